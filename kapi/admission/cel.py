@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
 
 from kapi.admission.celauthz import VARIABLE, Decisions, Undecided
-from kapi.crd.celengine import compiled, engine
+from kapi.cel.engine import compiled, engine
 
 if TYPE_CHECKING:
     from cel import Program

@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterator, Mapping
 from itertools import islice, product
 from typing import Any
 
-from kapi.admission.celtypes import DYN, Checker, Type, type_of
+from kapi.cel.checker import DYN, Checker, Type, type_of
 from kapi.registry.kind import Kind
 from kcore.meta.gvk import NAMESPACES, Resource
 from kcore.meta.schema import ANY, Node

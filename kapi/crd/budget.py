@@ -8,8 +8,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-from kapi.crd.cost import ENDLESS, estimate
-from kapi.crd.decls import Decl, decl_of
+from kapi.cel.cost import ENDLESS, estimate
+from kapi.cel.decls import Decl, decl_of
 from kapi.crd.rules import RULES_WORD
 from kapi.registry.broken import forbidden
 from kapi.registry.strategy import Invalid

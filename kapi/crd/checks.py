@@ -9,11 +9,11 @@ import re
 from collections.abc import Iterator
 from typing import Any
 
-from kapi.crd import patterns
 from kapi.crd.rules import RULES_WORD, RuleError, compile_rule, uncorrelatable
 from kapi.crd.values import MISSING, walk
 from kapi.registry.broken import duplicate, forbidden, invalid, not_supported, required, too_many
 from kapi.registry.strategy import Invalid
+from kapi.schemas import patterns
 from kapi.schemas.structural import (
     EMBEDDED,
     INT_OR_STRING,

@@ -13,10 +13,11 @@ from dataclasses import dataclass, field
 from datetime import timedelta
 from typing import TYPE_CHECKING, Any
 
-from kapi.crd.celengine import compiled, engine
-from kapi.crd.formats import FORMATS
+from kapi.cel.engine import compiled, engine
+from kapi.cel.names import NATIVE, escape
 from kapi.crd.values import MISSING, correlated, element_key
 from kapi.registry.strategy import Cause, Invalid
+from kapi.schemas.formats import FORMATS
 from kapi.schemas.structural import EMBEDDED, INT_OR_STRING, LIST_TYPE, Props, child
 from kcore.meta.times import parse_time
 
@@ -31,12 +32,6 @@ STEPS_MAX = 2_000_000
 _LOOPS = re.compile(r'\.\s*(?:all|exists|exists_one|existsOne|map|filter)\s*\(')
 _STRINGS = re.compile(r'"(?:\\.|[^"\\])*"|\'(?:\\.|[^\'\\])*\'')
 _PATHS = re.compile(r'(?<![\w.\])])self((?:\s*\.\s*[A-Za-z_]\w*)+)(\s*\()?')
-_RESERVED = frozenset(
-    (
-        'true', 'false', 'null', 'in', 'as', 'break', 'const', 'continue', 'else', 'for', 'function', 'if', 'import',
-        'let', 'loop', 'package', 'namespace', 'return', 'var', 'void', 'while',
-    )
-)  # fmt: skip
 _GO_DURATION = re.compile(r'([\d.]+)(ns|us|µs|ms|s|m|h)')
 _SECONDS = {'ns': 1e-9, 'us': 1e-6, 'µs': 1e-6, 'ms': 1e-3, 's': 1.0, 'm': 60.0, 'h': 3600.0}
 
@@ -121,19 +116,6 @@ def _check(source: str, program: Program, props: Props) -> int:
     return _depth(bare)
 
 
-NATIVE = frozenset(
-    (
-        'size', 'contains', 'startsWith', 'endsWith', 'matches', 'has', 'int', 'uint', 'double', 'string', 'bytes',
-        'bool', 'timestamp', 'duration', 'type', 'dyn', 'list', 'map', 'null_type', 'optional', 'of', 'none',
-        'ofNonZeroValue', 'hasValue', 'value', 'orValue', 'or', 'all', 'exists', 'exists_one', 'filter', 'math', 'sets',
-        'strings', 'base64', 'lists', 'greatest', 'least', 'equivalent', 'intersects', 'quote', 'encode', 'decode',
-        'range', 'abs', 'ceil', 'floor', 'round', 'trunc', 'sqrt', 'isNaN', 'isInf', 'isFinite', 'bitOr', 'bitAnd',
-        'bitXor', 'bitNot', 'bitShiftLeft', 'bitShiftRight', 'getFullYear', 'getMonth', 'getDate', 'getDayOfMonth',
-        'getDayOfWeek', 'getDayOfYear', 'getHours', 'getMinutes', 'getSeconds', 'getMilliseconds', 'max', 'min',
-    )
-)  # fmt: skip
-
-
 def unknown_field(props: Props, names: list[str]) -> str:
     """The first of the chained names that the schema says cannot be there; empty when all may be."""
     at: Props | None = props
@@ -174,16 +156,6 @@ def compile_tree(props: Props) -> RuleNode | None:
     if isinstance(props.get('items'), dict):
         node.items = compile_tree(props['items'])
     return node if node.rules or node.fields or node.values or node.items else None
-
-
-def escape(name: str) -> str:
-    """A field name as expressions spell it."""
-    if name in _RESERVED:
-        return f'__{name}__'
-    if re.fullmatch(r'[A-Za-z_]\w*', name) and '__' not in name:
-        return name
-    text = name.replace('__', '__underscores__')
-    return text.replace('.', '__dot__').replace('-', '__dash__').replace('/', '__slash__')
 
 
 def to_cel(props: Props | None, value: Any, *, root: bool = False) -> Any:

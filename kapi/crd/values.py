@@ -13,10 +13,10 @@ from typing import Any
 
 import orjson
 
-from kapi.crd import patterns
-from kapi.crd.formats import FORMATS
 from kapi.registry.broken import duplicate, not_supported, shown, too_many
 from kapi.registry.strategy import Invalid
+from kapi.schemas import patterns
+from kapi.schemas.formats import FORMATS
 from kapi.schemas.structural import INT_OR_STRING, LIST_KEYS, LIST_TYPE, Props, child, children
 
 MISSING: Any = object()

@@ -15,7 +15,6 @@ import orjson
 from kapi.admission.cel import CelError, Expressions
 from kapi.admission.celauthz import Decisions
 from kapi.admission.celobjects import plain
-from kapi.admission.celtypes import DYN, Checker
 from kapi.admission.chain import Attributes, Operation, Plugin
 from kapi.admission.matching import CONFIGURATION_GROUP, Selection, exempt
 from kapi.admission.plugins.owner_references import Find
@@ -23,6 +22,7 @@ from kapi.admission.policies import Bound, Policies, Scope, denial
 from kapi.admission.typechecking import UNTYPED, TypeChecking
 from kapi.admission.versions import seen_as
 from kapi.authz.union import Union
+from kapi.cel.checker import DYN, Checker
 from kapi.errors import InvalidObject
 from kapi.registry.strategy import Invalid
 from kapi.storage.cache import Cache

@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
-from kapi.admission.celtypes import Checker, type_of
 from kapi.admission.typechecking import UNTYPED
+from kapi.cel.checker import Checker, type_of
 from kapi.server.schemas import Schemas
 from kcore.meta.gvk import DEPLOYMENTS
 from tests.kapi.crd.conftest import Custom, acting, definition

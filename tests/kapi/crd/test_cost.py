@@ -8,9 +8,9 @@ from typing import Any
 
 import pytest
 
+from kapi.cel.cost import ENDLESS, estimate
+from kapi.cel.decls import decl_of
 from kapi.crd.budget import check_costs
-from kapi.crd.cost import ENDLESS, estimate
-from kapi.crd.decls import decl_of
 from kapi.kinds.apiextensions.customresourcedefinition import KIND
 
 

@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 
-from kapi.crd import patterns
 from kapi.crd.checks import check_schema
 from kapi.crd.values import Values
+from kapi.schemas import patterns
 
 
 def field(**schema: Any) -> dict[str, Any]:

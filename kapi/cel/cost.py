@@ -12,8 +12,8 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from kapi.crd.celparse import Expr, NotParsed, TooDeep, parse
-from kapi.crd.decls import DYN, STRING, Decl
+from kapi.cel.decls import DYN, STRING, Decl
+from kapi.cel.parser import Expr, NotParsed, TooDeep, parse
 
 ENDLESS = 2**64 - 1
 """Where sums and products stop."""

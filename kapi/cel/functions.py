@@ -15,8 +15,8 @@ from urllib.parse import parse_qs, urlsplit
 
 from cel import stdlib
 
-from kapi.crd import patterns
-from kapi.crd.celtext import CONVERSIONS, text
+from kapi.cel.conversions import CONVERSIONS, text
+from kapi.schemas import patterns
 from kcore.meta.quantity import QuantityError, parse
 
 Obj = dict[str, Any]

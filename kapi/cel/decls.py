@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-from kapi.crd.rules import escape
+from kapi.cel.names import escape
 from kapi.schemas.structural import EMBEDDED, INT_OR_STRING, Props
 
 REQUEST_BYTES = 3 * 1024 * 1024

@@ -5,7 +5,7 @@ from __future__ import annotations
 from functools import cache
 from typing import TYPE_CHECKING, Any
 
-from kapi.crd.celparse import NotParsed, renamed
+from kapi.cel.parser import NotParsed, renamed
 
 if TYPE_CHECKING:
     from cel import Program
@@ -19,7 +19,7 @@ def engine() -> tuple[Any, dict[str, Any]]:
     """The evaluator's module and the functions that expressions may call."""
     import cel  # noqa: PLC0415 — takes a third of a second, and most servers never see an expression
 
-    from kapi.crd.celfuncs import FUNCTIONS  # noqa: PLC0415
+    from kapi.cel.functions import FUNCTIONS  # noqa: PLC0415
 
     return cel, dict(FUNCTIONS)
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from kapi.crd.celengine import compiled, engine
+from kapi.cel.engine import compiled, engine
 
 AT = "timestamp('2009-02-13T23:31:30Z')"
 EVENING = "timestamp('2009-02-13T02:00:00Z')"

@@ -9,9 +9,9 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-from kapi.crd.celengine import engine
-from kapi.crd.celparse import Expr, NotParsed, parse
-from kapi.crd.rules import NATIVE, escape
+from kapi.cel.engine import engine
+from kapi.cel.names import NATIVE, escape
+from kapi.cel.parser import Expr, NotParsed, parse
 from kcore.meta.schema import Node
 
 

@@ -1,0 +1,1 @@
+"""The Common Expression Language, as rules of custom resources and admission use it."""
