@@ -20,7 +20,7 @@ from kapi.authz.node import NodeAuthorizer
 from kapi.authz.rbac import Rbac
 from kapi.authz.union import Attributes
 from kapi.flow.fairness import Fairness
-from kapi.server.requestinfo import parse
+from kapi.requestinfo import parse
 from kapi.storage.base import Versioned
 from kapi.storage.cache import Cache
 from kapi.storage.codec import encode

@@ -25,9 +25,10 @@ from multidict import CIMultiDict
 
 from bench.api import PODS, pod
 from bench.common import Figures, Settings, emit, now
+from kapi import requestinfo
 from kapi.admission.chain import Attributes, Chain
 from kapi.config import ApiConfig
-from kapi.server import bootstrap, requestinfo
+from kapi.loops import bootstrap
 from kapi.server.context import Context, Reply
 from kapi.server.pipeline import PIPELINE
 from kapi.server.respond import finish

@@ -11,7 +11,7 @@ import structlog
 from aiohttp import web
 
 from kapi.config import ApiConfig
-from kapi.server import bootstrap
+from kapi.loops import bootstrap
 from kapi.server.listener import Door, Listener
 from kapi.server.service import ApiServer
 from kapi.storage.base import StorageUnavailable

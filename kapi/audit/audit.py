@@ -16,7 +16,7 @@ import structlog
 import yaml
 
 from kapi.authn.user import User
-from kapi.server.requestinfo import RequestInfo
+from kapi.requestinfo import RequestInfo
 from kcore.env import AppendFile, Env
 from kcore.meta.times import format_micro
 from kcore.tasks import BadSetting

@@ -13,14 +13,14 @@ from dataclasses import dataclass
 from typing import Any
 
 from kapi.authn.user import User
-from kapi.authz.flow_defaults import LEVELS, MANDATORY, SCHEMAS
 from kapi.flow import work
+from kapi.flow.defaults import LEVELS, MANDATORY, SCHEMAS
 from kapi.flow.demand import Claim, Demand, share_out
 from kapi.flow.levels import Level, Refused
 from kapi.flow.matching import flow_of, matches
 from kapi.flow.stats import Stats
 from kapi.flow.turns import Turns
-from kapi.server.requestinfo import RequestInfo
+from kapi.requestinfo import RequestInfo
 from kapi.storage.cache import Cache
 from kcore.meta.objects import get_path
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from kapi.authn.user import MASTERS, User
 from kapi.errors import TooManyRequests
-from kapi.server.requestinfo import RequestInfo
+from kapi.requestinfo import RequestInfo
 
 RETRY_AFTER_S = 1
 _READS = frozenset({'get', 'list', 'watch', 'head'})

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from kapi.authn.user import User
-from kapi.server.requestinfo import RequestInfo
+from kapi.requestinfo import RequestInfo
 
 Obj = dict[str, Any]
 

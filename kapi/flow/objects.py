@@ -11,7 +11,7 @@ from collections.abc import Container
 from datetime import datetime
 from typing import Any
 
-from kapi.authz.flow_defaults import AUTOUPDATE, MANDATORY
+from kapi.flow.defaults import AUTOUPDATE, MANDATORY
 from kapi.flow.fairness import level_of
 from kcore.meta.objects import get_condition, set_condition
 

@@ -22,7 +22,7 @@ from collections import deque
 from collections.abc import Callable
 from typing import Generic, Protocol, TypeVar
 
-from kapi.server.deadlines import Deadlines
+from kapi.flow.deadlines import Deadlines
 
 PLACES, PLACES_BESIDE_WATCHERS = 1, 4
 """How many may begin in a turn, each some tenths of a millisecond of work; and when many watchers are told in it."""

@@ -9,7 +9,7 @@ from __future__ import annotations
 import math
 
 from kapi.registry.options import flag, text
-from kapi.server.requestinfo import RequestInfo
+from kapi.requestinfo import RequestInfo
 
 OBJECTS_PER_SEAT = 100
 WIDTH_MAX = 10

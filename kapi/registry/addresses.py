@@ -1,7 +1,7 @@
 """Service addresses: cluster IPs and node ports, one key in the store each, so that no two servers give one away twice.
 
 A claim is a conditional create of `/registry/ranges/<range>/<address>`; who loses the race picks another. A crash
-between claim and Service leaves an orphan, which `kapi/server/repair.py` gives back.
+between claim and Service leaves an orphan, which `kapi/loops/repair.py` gives back.
 """
 
 from __future__ import annotations

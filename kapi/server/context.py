@@ -13,8 +13,8 @@ from kapi.audit.audit import UNHEARD, Decision
 from kapi.authn.user import ANONYMOUS, User
 from kapi.flow.fairness import Seat
 from kapi.registry.kind import Kind
+from kapi.requestinfo import RequestInfo
 from kapi.server.negotiation import PLAIN, Form
-from kapi.server.requestinfo import RequestInfo
 
 if TYPE_CHECKING:
     from kapi.server.service import ApiServer

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from kapi.aggregation.proxy import proxy
 from kapi.errors import MethodNotAllowed, UnknownPath
 from kapi.registry.kind import Connect, Kind, Scale, Status
 from kapi.server.context import Context
 from kapi.server.handlers import binding, connect, create, delete, get, patch, reviews, update, usage, watch
 from kapi.server.handlers import scale as scales
+from kapi.server.handlers.aggregated import proxy
 from kapi.server.nonresource import nonresource
 
 VERBS: Mapping[str, connect.Handler] = {

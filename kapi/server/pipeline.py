@@ -13,13 +13,14 @@ from urllib.parse import unquote
 import structlog
 from aiohttp import web
 
+from kapi import requestinfo
 from kapi.authn.user import ANONYMOUS, AUTHENTICATED, MASTERS, UNAUTHENTICATED, User
 from kapi.authz.union import Attributes, Decision
 from kapi.errors import ApiError, BadRequest, DeadlineExceeded, Forbidden, Unauthorized, UnknownPath, known
 from kapi.flow import inflight, work
 from kapi.registry.catalog import key_prefix
 from kapi.registry.options import text
-from kapi.server import audit, negotiation, requestinfo
+from kapi.server import audit, negotiation
 from kapi.server.context import Context, Reply
 from kapi.server.dispatch import dispatch
 from kapi.server.listener import Connection

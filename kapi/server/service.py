@@ -8,12 +8,11 @@ from typing import Any
 
 from aiohttp import web
 
-from kapi import kinds
+from kapi import kinds, requestinfo
 from kapi.admission import plugins
 from kapi.admission.switches import Switches
 from kapi.admission.webhooks.client import WebhookClient
 from kapi.aggregation.aggregator import Aggregator
-from kapi.aggregation.controller import ApiServices
 from kapi.aggregation.endpoints import Resolver, Transport
 from kapi.audit.audit import Rotation, audit_log
 from kapi.authn.build import build as authentication
@@ -25,22 +24,23 @@ from kapi.authz.rbac import Rbac
 from kapi.authz.union import Union as Authorizers
 from kapi.authz.webhook import WebhookAuthorizer
 from kapi.config import ApiConfig
-from kapi.crd.controller import Definitions
 from kapi.crd.registrar import Registrar
 from kapi.errors import BadRequest
-from kapi.flow import inflight, keeper
+from kapi.flow import inflight
+from kapi.flow.deadlines import Deadlines
 from kapi.flow.fairness import Fairness
 from kapi.flow.stats import FlowCollector
+from kapi.loops import flows
+from kapi.loops.apiservices import ApiServices
+from kapi.loops.definitions import Definitions
+from kapi.loops.legacytokens import note_use
 from kapi.registry.addresses import ServiceAddresses
 from kapi.registry.catalog import Catalog
 from kapi.registry.kind import Kind
 from kapi.registry.store import Registry
-from kapi.server import requestinfo
 from kapi.server.context import Context, Reply
-from kapi.server.deadlines import Deadlines
 from kapi.server.discovery import Discovery
 from kapi.server.kubelet import Kubelets
-from kapi.server.legacytokens import note_use
 from kapi.server.metrics import Metrics
 from kapi.server.openapi import OpenApi
 from kapi.server.pipeline import serve
@@ -138,8 +138,8 @@ class ApiServer:
         return (
             ('definitions', Definitions(self).run),
             ('apiservices', ApiServices(self).run),
-            ('flow schemas', partial(keeper.keep, self)),
-            ('seats', partial(keeper.lend, self)),
+            ('flow schemas', partial(flows.keep, self)),
+            ('seats', partial(flows.lend, self)),
         )
 
     async def _storage_check(self) -> str:

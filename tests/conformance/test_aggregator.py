@@ -13,7 +13,7 @@ import orjson
 import pytest
 from aiohttp import web
 
-from kapi.aggregation.controller import ApiServices
+from kapi.loops.apiservices import ApiServices
 from kcore import tasks
 
 conformance = pytest.mark.conformance

@@ -24,7 +24,7 @@ from cryptography.x509.oid import NameOID
 
 from kapi.app import tls_context
 from kapi.config import ApiConfig
-from kapi.server import bootstrap
+from kapi.loops import bootstrap
 from kapi.server.listener import Listener
 from kapi.server.service import ApiServer
 from kapi.storage.urls import open_storage

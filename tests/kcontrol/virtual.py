@@ -19,7 +19,7 @@ from aiohttp import web
 from aiohttp.client_proto import ResponseHandler
 
 from kapi.config import ApiConfig
-from kapi.server import bootstrap
+from kapi.loops import bootstrap
 from kapi.server.service import ApiServer
 from kapi.storage.urls import open_storage
 from kclient.api import Client

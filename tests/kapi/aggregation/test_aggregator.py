@@ -12,9 +12,9 @@ import orjson
 import pytest
 from aiohttp import web
 
-from kapi.aggregation.controller import ApiServices
-from kapi.aggregation.proxy import forwarded_headers
 from kapi.authn.user import User
+from kapi.loops.apiservices import ApiServices
+from kapi.server.handlers.aggregated import forwarded_headers
 from kcore import tasks
 
 SERVICES = '/apis/apiregistration.k8s.io/v1/apiservices'

@@ -13,8 +13,8 @@ import pytest
 
 from kapi.audit.audit import EVERYTHING, AuditLog, BadPolicy, Policy, Rotation
 from kapi.authn.user import User
+from kapi.requestinfo import RequestInfo
 from kapi.server.audit import BODY_BYTES_MAX
-from kapi.server.requestinfo import RequestInfo
 from tests.hush import MARK, leaks
 
 POLICY = """

@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from kapi.crd.controller import Definitions
+from kapi.loops.definitions import Definitions
 from kcore import tasks
 
 Obj = dict[str, Any]

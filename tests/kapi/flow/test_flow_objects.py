@@ -7,8 +7,7 @@ from collections import Counter
 from types import SimpleNamespace
 from typing import Any
 
-from kapi.flow import keeper
-from kapi.server import bootstrap
+from kapi.loops import bootstrap, flows
 from kcore import tasks
 
 GROUP = '/apis/flowcontrol.apiserver.k8s.io/v1'
@@ -66,7 +65,7 @@ def schema(name: str, level: str) -> dict[str, Any]:
 
 
 async def test_a_schema_whose_level_does_not_exist_says_so_and_matches_nothing(world: Any, api: Any) -> None:
-    loop = tasks.start_detached('keeper', keeper.keep(world.server))
+    loop = tasks.start_detached('keeper', flows.keep(world.server))
     try:
         async with asyncio.timeout(20), api.watch(f'{SCHEMAS}?watch=true&resourceVersion=0') as event:
             assert (await api.post(SCHEMAS, schema('lost', 'nowhere'))).status == 201

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
+from kapi import requestinfo
 from kapi.authn.user import MASTERS, User
-from kapi.authz.flow_defaults import SCHEMAS
+from kapi.flow.defaults import SCHEMAS
 from kapi.flow.matching import flow_of, matches
 from kapi.flow.work import WIDTH_MAX, width, width_max
-from kapi.server import requestinfo
 
 PODS = '/api/v1/namespaces/default/pods'
 

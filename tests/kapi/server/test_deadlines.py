@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from kapi.server.deadlines import Deadlines
+from kapi.flow.deadlines import Deadlines
 
 
 async def held(deadlines: Deadlines, limit_s: float) -> None:

@@ -8,9 +8,9 @@ from typing import Any
 import orjson
 import pytest
 
+from kapi.loops import repair
+from kapi.loops.repair import AddressRepair, Findings, compare
 from kapi.registry.addresses import IPS, PORTS
-from kapi.server import repair
-from kapi.server.repair import AddressRepair, Findings, compare
 
 SERVICES = '/api/v1/namespaces/default/services'
 

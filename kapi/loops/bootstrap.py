@@ -14,12 +14,13 @@ import orjson
 import structlog
 
 from kapi.authn.user import SYSTEM
-from kapi.authz import flow_defaults, policy
+from kapi.authz import policy
 from kapi.authz.reconcile import mended
 from kapi.errors import AlreadyExists, ApiError, InvalidObject, NotFound
+from kapi.flow import defaults as flow_defaults
 from kapi.flow.objects import updated
+from kapi.loops.repair import AddressRepair
 from kapi.registry.store import Write
-from kapi.server.repair import AddressRepair
 from kapi.storage.base import KeyExists, KeyMissing, StorageError, Versioned
 from kapi.storage.codec import clone
 from kcore.config import split_address

@@ -12,9 +12,9 @@ from kapi.errors import ApiError, NotFound
 from kapi.flow.demand import ADJUSTMENT_S
 from kapi.flow.fairness import LEVEL_PREFIX, SCHEMA_PREFIX
 from kapi.flow.objects import tell_dangling, told
+from kapi.loops import bootstrap
 from kapi.registry.options import WriteOptions
 from kapi.registry.store import Write
-from kapi.server import bootstrap
 from kapi.storage.base import StorageError
 from kapi.storage.watchers import Overflow
 

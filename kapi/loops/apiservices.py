@@ -17,11 +17,11 @@ import structlog
 
 from kapi.aggregation.aggregator import PREFIX, Remote
 from kapi.aggregation.endpoints import EndpointUnknown
-from kapi.aggregation.trust import publish_trust
 from kapi.authn.user import SYSTEM
 from kapi.dialed import said
 from kapi.errors import AlreadyExists, ApiError, NotFound
 from kapi.kinds.apiregistration.apiservice import KIND
+from kapi.loops.trust import publish_trust
 from kapi.registry.options import DeleteOptions, WriteOptions
 from kapi.registry.store import Write
 from kapi.storage.base import StorageError

@@ -1,0 +1,1 @@
+"""What the API server writes by itself: default objects at start, and control loops beside the requests."""
