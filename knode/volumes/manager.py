@@ -29,15 +29,16 @@ from knode.pods.model import Obj, containers_of
 from knode.pods.state import PodState
 from knode.volumes import claims, payload
 from knode.volumes.payload import File
+from knode.volumes.tokens import Tokens
 from knode.watches import Ref
 
 log = structlog.get_logger('knode.volumes')
 
 DEFAULT_MODE = 0o644
-TOLD_ROUNDS = 10
-"""Files are looked at in one of so many rounds while changes are told and no token is old."""
-TOKEN_AGE = 0.8
-TOKEN_AGE_MAX_S = 86_400.0
+WATCHED_PERIODS = 10
+"""While all mounted objects are watched, they are read again only once in this many sync periods."""
+CHECK_S = 60.0
+"""The longest pause between two checks of the tokens' age, and between two attempts at a refresh that fails."""
 HOST_KINDS: Mapping[str, tuple[Callable[[int], bool], str]] = {
     **dict.fromkeys(('Directory', 'DirectoryOrCreate'), (stat.S_ISDIR, 'a directory')),
     **dict.fromkeys(('File', 'FileOrCreate'), (stat.S_ISREG, 'a file')),
@@ -72,7 +73,7 @@ class Volumes:
         self._writing = asyncio.Lock()
         self._read: dict[Ref, Obj | None] = {}
         """Of what is mounted: metadata, and whether it can change; None: there is no such object."""
-        self._tokens: dict[tuple[str, int], tuple[str, float]] = {}
+        self._tokens = Tokens(host)
 
     def path(self, name: str) -> Path:
         return self._paths.volumes / name
@@ -205,18 +206,9 @@ class Volumes:
             return self._downward(pod, source['downwardAPI'], mode)
         if 'serviceAccountToken' in source:
             ref = source['serviceAccountToken']
-            token = await self._token(pod, ref.get('audience') or '', int(ref.get('expirationSeconds') or 3600))
+            token = await self._tokens.get(pod, ref.get('audience') or '', int(ref.get('expirationSeconds') or 3600))
             return {payload.check_path(ref['path']): _token_file(pod, token, mode)}
         raise VolumeError(f'projected source {next(iter(source), "")} is not supported by this node')
-
-    async def _token(self, pod: Obj, audience: str, expires_s: int) -> str:
-        """The one it has until TOKEN_AGE of its life (a day at most) is over. Source: pkg/kubelet/token."""
-        now = self._host.env.clock.monotonic()
-        token, until = self._tokens.get((audience, expires_s), ('', 0.0))
-        if now >= until:
-            token = await self._host.objects.token(pod, audience, expires_s)
-            self._tokens[audience, expires_s] = token, now + min(TOKEN_AGE * expires_s, TOKEN_AGE_MAX_S)
-        return token
 
     def _downward(self, pod: Obj, source: Obj, mode: int) -> dict[str, File]:
         facts = self._host.downward(self._state.address)
@@ -227,43 +219,39 @@ class Volumes:
             else:
                 ref = item['resourceFieldRef']
                 text = resource_value(pod, {}, ref, facts)
-            found[payload.check_path(item['path'])] = File(text.encode(), int(item.get('mode') or mode))
+            found[payload.check_path(item['path'])] = File(text.encode(), int(item.get('mode', mode)))
         return found
 
     async def keep_fresh(self) -> NoReturn:
-        """Bring volumes made of API objects up to date when one of those or the pod's metadata changed.
-
-        And every so often: tokens age, and a watch may not be had.
-        """
+        """Refresh the volumes when a mounted object or the pod's metadata changes, and when a token is due."""
+        clock, period_s = self._host.env.clock, self._host.sync_frequency_s
+        refreshed_at, complete = clock.monotonic(), True
         while True:
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(self._patience_s()):
+                async with asyncio.timeout(min(period_s, CHECK_S, self._tokens.due_in_s() or CHECK_S) + 0.001):
                     await self.stale.wait()
+            periods = WATCHED_PERIODS if self._host.objects.tells(self._changeable()) else 1
+            old = clock.monotonic() >= refreshed_at + periods * period_s
+            due = self.stale.is_set() or old or not complete or not self._tokens.due_in_s()
             self.stale.clear()
-            if self._made:
-                await self.refresh(self._state.pod)
+            if self._made and due:
+                refreshed_at, complete = clock.monotonic(), await self.refresh(self._state.pod)
 
-    def _patience_s(self) -> float:
-        """Until somebody has to look: a token ages, or an object changes that nobody watches."""
-        often = self._host.sync_frequency_s
-        if not self._host.objects.tells(self._changeable()):
-            return often
-        now = self._host.env.clock.monotonic()
-        old = min((until - now for _, until in self._tokens.values()), default=float('inf'))
-        return min(max(old, often), often * TOLD_ROUNDS)
-
-    async def refresh(self, pod: Obj) -> None:
-        """A missing object leaves the old files; a mounted subPath shows them for ever, as upstream."""
+    async def refresh(self, pod: Obj) -> bool:
+        """False: a volume failed and keeps its old files. A mounted subPath never changes, as upstream."""
+        complete = True
         async with self._writing:
             for volume in pod['spec'].get('volumes') or ():
                 if not any(k in volume for k in CONTENT_KINDS):
                     continue
                 try:
                     await self._set_up(pod, volume)
-                except (NodeError, ClientError, OSError) as e:  # the next round may do better, and the next volume now
+                except (NodeError, ClientError, OSError) as e:
                     log.info('volume not refreshed', volume=volume['name'], err=str(e))
+                    complete = False
             if self._made:
                 self._follow()
+        return complete
 
     async def remove(self) -> None:
         """Unlinks host paths first, so that nothing outside the pod's directory can be reached by the removal."""
@@ -302,5 +290,5 @@ def _items(ref: Obj, data: Mapping[str, bytes], found: Any, what: str, mode: int
                 else 'configmap references non-existent config'
             )
             raise VolumeError(f'{words} key: {item["key"]}')
-        result[payload.check_path(item['path'])] = File(data[item['key']], int(item.get('mode') or mode))
+        result[payload.check_path(item['path'])] = File(data[item['key']], int(item.get('mode', mode)))
     return result

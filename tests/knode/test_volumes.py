@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import asyncio
 import errno
 import os
 import shutil
+from datetime import timedelta
 from types import SimpleNamespace
 
 import pytest
@@ -21,6 +23,7 @@ from knode.volumes import payload
 from knode.volumes.manager import Volumes
 from knode.volumes.memory import LINK, Memory, discard
 from knode.volumes.payload import File
+from tests.knode.virtual_node import VirtualNode
 
 
 def content(directory):
@@ -123,18 +126,65 @@ async def test_a_changed_object_reaches_its_files_without_waiting_for_the_next_r
     await stop(fresh)
 
 
-async def test_files_are_looked_at_less_often_while_changes_are_told_but_for_a_token_that_ages(volumes, make_pod):
-    pod = make_pod(volumes=[{'name': n, 'configMap': {'name': n}} for n in ('one', 'two')])
-    await volumes.set_up(pod)
-    assert volumes._patience_s() == 60
-    volumes.objects.watched = {'one'}
-    assert volumes._patience_s() == 60
-    volumes.objects.watched = {'one', 'two'}
-    assert volumes._patience_s() == 600
-    for seconds, patience in ((3600, 600), (600, 480), (60, 60)):
-        source = {'serviceAccountToken': {'path': 't', 'expirationSeconds': seconds}}
-        await volumes.files(pod, {'projected': {'sources': [source]}})
-        assert volumes._patience_s() == pytest.approx(patience, abs=1)
+def requests_of(node, volume, script):
+    """The seconds at which a pod with this volume asks the API for a token or an object, while `script` runs."""
+    times = []
+
+    async def token(*args):
+        times.append(round(node.now))
+        return 'token'
+
+    async def read(*args):
+        return {'metadata': {}, 'data': {'k': await token()}}
+
+    async def run():
+        node.create('p', volumes=[{'name': 'v', **volume}])
+        await script()
+
+    node.host.objects.token, node.host.objects.read = token, read
+    node.run(run)
+    return times
+
+
+def token_volume(seconds):
+    return {'projected': {'sources': [{'serviceAccountToken': {'path': 't', 'expirationSeconds': seconds}}]}}
+
+
+@pytest.mark.parametrize(('watched', 'period'), [(True, 600), (False, 60)])
+def test_a_watched_object_is_read_less_often(tmp_path, watched, period):
+    node = VirtualNode(tmp_path)
+    node.host.objects.tells = lambda refs: watched
+    assert requests_of(node, {'configMap': {'name': 'm'}}, lambda: asyncio.sleep(1210)) == [*range(0, 1210, period)]
+
+
+@pytest.mark.parametrize(('lifetime', 'age'), [(600, 480), (610, 488), (3600, 2880)])
+def test_a_token_is_renewed_at_80_percent_of_its_lifetime(tmp_path, lifetime, age):
+    times = requests_of(VirtualNode(tmp_path), token_volume(lifetime), lambda: asyncio.sleep(2 * lifetime))
+    assert times == [0, age, 2 * age]
+
+
+@pytest.mark.parametrize('jump', [36_000, -36_000], ids=['suspended', 'set back'])
+def test_a_token_is_renewed_within_a_minute_of_a_jump_of_the_clock(tmp_path, monkeypatch, jump):
+    node = VirtualNode(tmp_path)
+    clock = type(node.env.clock)
+
+    async def script():
+        await asyncio.sleep(10)
+        monkeypatch.setattr(clock, 'wall', lambda self, wall=clock.wall: wall(self) + timedelta(seconds=jump))
+        await asyncio.sleep(200)
+
+    assert requests_of(node, token_volume(3600), script) == [0, jump + 60]
+
+
+async def test_mode_0_of_an_item_is_not_the_default_mode(volumes, make_pod):
+    sources = [
+        {'configMap': {'name': 'one', 'items': [{'key': 'k', 'path': 'a', 'mode': 0}]}},
+        {'downwardAPI': {'items': [{'fieldRef': {'fieldPath': 'metadata.name'}, 'path': 'b', 'mode': 0}]}},
+    ]
+    assert await volumes.files(make_pod(), {'projected': {'sources': sources}}) == {
+        'a': File(b'1', 0),
+        'b': File(b'p', 0),
+    }
 
 
 async def test_what_cannot_change_is_not_followed_nor_what_nobody_reads_any_more(volumes, make_pod):

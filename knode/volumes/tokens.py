@@ -1,0 +1,49 @@
+"""The service account tokens of one pod, and when they are renewed. Source: pkg/kubelet/token/token_manager.go.
+
+A token expires by the wall clock. That clock also advances while the machine is suspended, and it can be set back.
+"""
+
+from __future__ import annotations
+
+import math
+from dataclasses import dataclass
+
+from knode.pods.host import Host
+from knode.pods.model import Obj
+
+TOKEN_AGE = 0.8
+"""The part of its lifetime after which a token is renewed."""
+TOKEN_AGE_MAX_S = 86_400.0
+
+
+@dataclass(frozen=True, slots=True)
+class _Token:
+    text: str
+    issued_at: float
+    renew_at: float
+
+    def due_in_s(self, now: float) -> float:
+        return max(0.0, self.renew_at - now) if now >= self.issued_at else 0.0
+
+
+class Tokens:
+    def __init__(self, host: Host) -> None:
+        self._host = host
+        self._tokens: dict[tuple[str, int], _Token] = {}
+
+    async def get(self, pod: Obj, audience: str, expires_s: int) -> str:
+        """Raises ClientError."""
+        now, token = self._now(), self._tokens.get((audience, expires_s))
+        if token is None or not token.due_in_s(now):
+            text = await self._host.objects.token(pod, audience, expires_s)
+            token = _Token(text, now, now + min(TOKEN_AGE * expires_s, TOKEN_AGE_MAX_S))
+            self._tokens[audience, expires_s] = token
+        return token.text
+
+    def due_in_s(self) -> float:
+        """Seconds until the first token has to be renewed; 0: now."""
+        now = self._now()
+        return min((token.due_in_s(now) for token in self._tokens.values()), default=math.inf)
+
+    def _now(self) -> float:
+        return self._host.env.clock.wall().timestamp()
