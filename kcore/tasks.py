@@ -117,3 +117,12 @@ def leaves(e: BaseException) -> list[BaseException]:
     if isinstance(e, BaseExceptionGroup):
         return [leaf for child in e.exceptions for leaf in leaves(child)]
     return [e]
+
+
+async def first(*waits: Coroutine[Any, Any, object]) -> None:
+    """Return when one of `waits` has ended, and cancel the others."""
+    tasks = [start_detached('wait', wait) for wait in waits]
+    try:
+        await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+    finally:
+        await stop(*tasks)

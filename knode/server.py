@@ -1,13 +1,13 @@
 """The kubelet's own HTTPS API: logs, health, pods; streams are in `knode.streams`, figures in `knode.stats`.
 
-Who may use it is `knode.access`'s matter. Beside it, when asked for: `/healthz` for those who only want to know whether
-the agent lives, and an open, read-only part without TLS. Errors are plain text with kubelet's words, which the API
-server turns into a Status.
+`knode.access` authorizes its clients. Two more listeners are optional: a plain `/healthz`, and a read-only API without
+TLS or authentication. Errors are plain text in the kubelet's words; the API server turns them into a Status.
 """
 
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import ssl
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from datetime import timedelta
@@ -25,7 +25,9 @@ from kcore.tls import Identity
 from knode.access import Access
 from knode.config import NodeConfig
 from knode.errors import BadRequestError, NotFoundError, ProtocolRefused
-from knode.logs import LogOptions, read_log
+from knode.logs.container import read_log
+from knode.logs.node import NodeLogs
+from knode.logs.records import LogOptions
 from knode.pods.model import containers_of
 from knode.pods.state import PodState
 from knode.pods.workers import Workers
@@ -35,6 +37,9 @@ from knode.streams.handlers import StreamHandlers
 from knode.traffic import Traffic
 
 log = structlog.get_logger('knode.server')
+
+HEAD_LINE_BYTES_MAX = 1 << 20
+"""Of the request line, which holds the command of an exec, and of a header. Source: the kubelet's MaxHeaderBytes."""
 
 Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
 
@@ -65,11 +70,12 @@ class NodeServer:
         app.router.add_get('/runningpods/', self._running_pods)
         app.router.add_get('/runningpods', self._running_pods)
         app.router.add_post('/checkpoint/{namespace}/{pod}/{container}', self._checkpoint)
+        NodeLogs(self._env, self._workers).add_routes(app.router)
         StreamHandlers(self._workers).add_routes(app.router)
         self.port = await self._listen(app, config.listen, self._tls())
 
     def _reading(self, app: web.Application) -> web.Application:
-        """What anybody may see where somebody has opened a read-only port."""
+        """Add the routes that the read-only port has, too."""
         self._add_health(app)
         app.router.add_get('/pods', self._pods)
         self._stats.add_routes(app.router)
@@ -80,7 +86,13 @@ class NodeServer:
             app.router.add_get(path, self._healthz)
 
     async def _listen(self, app: web.Application, address: str, tls: ssl.SSLContext | None) -> int:
-        runner = web.AppRunner(app, access_log=None, shutdown_timeout=1.0)
+        runner = web.AppRunner(
+            app,
+            access_log=None,
+            shutdown_timeout=1.0,
+            max_line_size=HEAD_LINE_BYTES_MAX,
+            max_field_size=HEAD_LINE_BYTES_MAX,
+        )
         await runner.setup()
         self._runners.append(runner)
         host, port = split_address(address)
@@ -91,7 +103,7 @@ class NodeServer:
         c = self._config
         if c.tls_cert is None or c.tls_key is None or c.client_ca is None:
             return None
-        # Who shows no certificate may still have a token.
+        # A client without a certificate may still have a token.
         wanted = ssl.CERT_OPTIONAL if c.authorization_mode == 'Webhook' else ssl.CERT_REQUIRED
         return Identity(self._env, (c.tls_cert, c.tls_key), (c.client_ca,), client_certificates=wanted).server()
 
@@ -144,9 +156,14 @@ class NodeServer:
         await response.prepare(request)
         changed = asyncio.Event()
         worker.listeners.add(changed)
+
+        def ended() -> bool:
+            return request.transport is None or _ended(worker.state, record)
+
         try:
-            async for text in read_log(Path(record.log), options, lambda: _ended(worker.state, record), changed):
-                await response.write(text)
+            async with contextlib.aclosing(read_log(Path(record.log), options, ended, changed)) as pieces:
+                async for text in pieces:
+                    await response.write(text)
             await response.write_eof()
         except ConnectionError:
             log.debug('log reader left', object=worker.state.key)
@@ -204,9 +221,7 @@ def log_options(query: Mapping[str, str], env: Env) -> LogOptions:
 def find_record(state: PodState, container: str, *, previous: bool) -> Record:
     """The attempt whose log is asked for. Raises BadRequestError, NotFoundError in kubelet's words."""
     name = state.pod['metadata']['name']
-    spec = state.pod['spec']
-    known = [c['name'] for key in ('containers', 'initContainers', 'ephemeralContainers') for c in spec.get(key) or ()]
-    if container not in known:
+    if container not in {c['name'] for c, _ in containers_of(state.pod['spec'])}:
         raise BadRequestError(f'container {container} is not valid for pod {name}')
     records = state.records().get(container) or []
     if previous:

@@ -7,7 +7,8 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from knode.logs import end_of
+from knode.logs.ends import end_of
+from knode.logs.records import Formatter, LogOptions
 from knode.pods.model import Obj
 from knode.pods.paths import Paths
 from knode.runtime.driver import Record
@@ -25,13 +26,6 @@ def termination_message(paths: Paths, c: Obj, record: Record, of: int) -> str:
     """The log stands in for an empty file when the policy asks for that. of: how many containers the pod has."""
     text = end_of(paths.termination(record.name, record.attempt), TERMINATION_MESSAGE_BYTES_MAX)
     if not text and c.get('terminationMessagePolicy') == 'FallbackToLogsOnError' and record.exit_code:
-        lines = end_of(Path(record.log), FALLBACK_READ_BYTES).splitlines(keepends=True)[-FALLBACK_LINES_MAX:]
-        text = b''.join(_content(line) for line in lines)[-FALLBACK_BYTES_MAX:]
+        records = end_of(Path(record.log), FALLBACK_READ_BYTES).split(b'\n')[-FALLBACK_LINES_MAX - 1 :]
+        text = Formatter(LogOptions()).text(b'\n'.join(records))[-FALLBACK_BYTES_MAX:]
     return text[: POD_MESSAGES_BYTES_MAX // max(of, 1)].decode(errors='replace')
-
-
-def _content(record: bytes) -> bytes:
-    parts = record.split(b' ', 3)
-    if len(parts) < 4:
-        return b''
-    return parts[3] if parts[2] == b'F' else parts[3].rstrip(b'\n')

@@ -7,7 +7,10 @@ from datetime import UTC, datetime
 
 import pytest
 
-from knode.logs import LogOptions, read_log
+from knode.eviction.disk import of_pod
+from knode.logs.container import GAP, read_log
+from knode.logs.records import LogOptions
+from knode.runtime.shim import logs
 from knode.runtime.shim.logs import LINE_BYTES_MAX, LineSplitter, LogFile
 
 NS = 1_700_000_000_123_456_789
@@ -146,3 +149,61 @@ def test_a_log_is_made_by_its_first_line(tmp_path):
     log.write(b'x')
     assert (tmp_path / 'logs' / 'c' / '0.log').read_bytes() == b'x'
     log.close()
+
+
+@pytest.mark.parametrize('ns', [NS, 1_700_000_000_999_999_998])
+def test_records_of_one_read_have_increasing_times(ns):
+    records = LineSplitter(b'stdout').feed(b'a\n100%\n' + b'x' * (LINE_BYTES_MAX + 1) + b'\nb\n', ns).splitlines()
+    stamps = [record.split()[0] for record in records]
+    assert stamps == sorted(set(stamps))
+    assert [len(s) for s in stamps] == [30] * 5
+
+
+@pytest.mark.parametrize('line', [b'x' * 20 * LINE_BYTES_MAX, b'10%\r50%\r100%', b'tty\r', b'', b' a  b '], ids=len)
+async def test_a_line_comes_back_unchanged_with_one_timestamp(log, line):
+    log.write_bytes(LineSplitter(b'stdout').feed(line + b'\n', NS))
+    assert await text_of(log) == line + b'\n'
+    assert await text_of(log, timestamps=True) == b'2023-11-14T22:13:20.123456789Z ' + line + b'\n'
+
+
+@pytest.fixture
+async def slow(tmp_path, monkeypatch):
+    """A follower that has read the first line, and a function that writes more lines, each to a file of its own."""
+    monkeypatch.setattr(logs, 'BACKLOG_FREE_BYTES_MIN', 0)
+    path = tmp_path / 'logs' / 'c' / '0.log'
+    writer = LogFile(str(path), file_bytes_max=1)
+
+    def write(count: int) -> list[bytes]:
+        for n in range(count):
+            writer.write(b'%s stdout F %d\n' % (stamp(0), n))
+        return [b'%d\n' % n for n in range(count)]
+
+    first = write(1)
+    pieces = read_log(path, LogOptions(follow=True), lambda: True, asyncio.Event())
+    assert [await anext(pieces)] == first
+    yield pieces, write
+    writer.close()
+    await pieces.aclose()
+    assert len(list(path.parent.iterdir())) == logs.FILES_MAX, 'the backlog goes with its reader'
+
+
+async def test_a_slow_follower_gets_every_line(slow):
+    pieces, write = slow
+    lines = write(logs.BACKLOG_FILES_MAX - 1)
+    assert [piece async for piece in pieces] == lines
+
+
+@pytest.mark.parametrize(('count', 'free'), [(logs.BACKLOG_FILES_MAX, 0), (10, 1 << 62)], ids=['limit', 'full disk'])
+async def test_a_gap_is_reported_to_a_follower_that_is_too_far_behind(slow, monkeypatch, count, free):
+    pieces, write = slow
+    monkeypatch.setattr(logs, 'BACKLOG_FREE_BYTES_MIN', free)
+    lines = write(count)
+    assert [piece async for piece in pieces] == [f'{GAP}\n'.encode(), *lines[-logs.FILES_MAX :]]
+
+
+async def test_a_slow_follower_does_not_get_the_pod_evicted(slow, tmp_path):
+    _, write = slow
+    write(logs.FILES_MAX)
+    before = of_pod(tmp_path, ['c'], [])
+    write(20)
+    assert of_pod(tmp_path, ['c'], []) == before

@@ -19,7 +19,7 @@ from knode.stats.handlers import StatsHandlers
 
 OPEN = ('/healthz', '/healthz/ping', '/pods', '/stats/summary', '/stats/summary?only_cpu_and_memory=true', '/metrics',
         '/metrics/resource', '/metrics/cadvisor', '/metrics/probes')  # fmt: skip
-GUARDED = ('/configz', '/runningpods/', '/containerLogs/default/p/c')
+GUARDED = ('/configz', '/runningpods/', '/containerLogs/default/p/c', '/logs/')
 
 
 def free_ports(count: int) -> list[int]:
@@ -126,3 +126,30 @@ async def test_the_settings_are_told_as_a_kubelets(doors):
     assert (told['readOnlyPort'], told['podPidsLimit'], told['authorization']) == (
         int(doors[2].rpartition(':')[2]), -1, {'mode': 'Certificate'},
     )  # fmt: skip
+
+
+AGENT_LOG = [f'{{"event": "e{n}", "ts": "2026-01-01T00:00:0{n}.5Z"}}\n' for n in range(3)]
+
+
+@pytest.mark.parametrize(
+    ('path', 'code', 'text'),
+    [
+        ('/', 200, '<pre>\n<a href="kubelet.log">kubelet.log</a>\n<a href="pods/">pods/</a>\n</pre>\n'),
+        ('/pods/default_p_u1/c/', 200, '<pre>\n<a href="0.log">0.log</a>\n</pre>\n'),
+        ('/pods/default_p_u1/c/0.log', 200, '2026-01-01T00:00:00.0Z stdout F hi\n'),
+        ('/kubelet.log', 200, ''.join(AGENT_LOG)),
+        ('?query=/kubelet.log', 200, ''.join(AGENT_LOG)),
+        ('?query=kubelet&tailLines=0', 200, ''),
+        ('/?query=kubelet&pattern=e[01]&tailLines=1', 200, AGENT_LOG[1]),
+        ('/?query=kubelet&sinceTime=2026-01-01T00:00:01Z&untilTime=2026-01-01T00:00:02Z', 200, AGENT_LOG[1]),
+        ('/?query=sshd', 200, '\nlog not found for sshd\n'),
+        ('/?query=kubelet&pattern=(', 400, 'pattern: Invalid value: "(": not a valid regular expression'),
+        ('/?query=kubelet&tailLines=-1', 400, 'tailLines: Invalid value: -1: must be between 0 and 100000, inclusive'),
+        ('/pods/..%2Fc.log', 404, '404 page not found\n'),
+    ],
+)
+async def test_the_logs_of_the_node_are_listed_and_queried(doors, tmp_path, monkeypatch, *, path, code, text):
+    (tmp_path / 'stderr').write_text(''.join(AGENT_LOG))
+    monkeypatch.setattr('knode.logs.node.STDERR', tmp_path / 'stderr')
+    async with aiohttp.ClientSession() as session, session.get(f'{doors[0]}/logs{path}') as answer:
+        assert (answer.status, await answer.text()) == (code, text)

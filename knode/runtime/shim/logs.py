@@ -3,23 +3,77 @@
 `F` ends a line, `P` says that the line goes on in the next record of its stream (longer than `LINE_BYTES_MAX`, or
 the stream ended without a newline). Source: the CRI log format in kubernetes/design-proposals-archive,
 node/kubelet-cri-logging.md.
+
+A reader holds a shared `flock` on the file that it reads. That file and all newer ones survive rotation as the
+reader's backlog. The container never waits for a reader.
 """
 
 from __future__ import annotations
 
+import contextlib
+import fcntl
 import os
+from collections.abc import Iterator
 
 from knode.runtime.shim import host
 
 LINE_BYTES_MAX = 16 * 1024
 FILE_BYTES_MAX = 10 * 1024 * 1024
 FILES_MAX = 5
+BACKLOG_FILES_MAX = 100
+"""The number of files, the live one included, while a reader is behind."""
+BACKLOG_FREE_BYTES_MIN = 1 << 30
+"""No backlog is kept on a disk with less free space."""
+BACKLOG_SUFFIX = '.unread'
+"""Of files that are kept only for a reader. They do not count as the pod's use of storage."""
+_SECOND_NS = 1_000_000_000
+
+
+def rotated(path: str, age: int) -> str:
+    """The name of the file that was the live one `age` rotations ago."""
+    return f'{path}.{age}{BACKLOG_SUFFIX if age >= FILES_MAX else ""}' if age else path
+
+
+def drop_backlog(path: str) -> None:
+    """Delete the files that were kept for a reader that has left."""
+    if os.path.exists(rotated(path, FILES_MAX)):
+        # The directory is locked or gone: the rotation or the removal that is under way deletes them.
+        with contextlib.suppress(BlockingIOError, FileNotFoundError), _locked(os.path.dirname(path)):
+            _trim(path, FILES_MAX)
+
+
+@contextlib.contextmanager
+def _locked(path: str) -> Iterator[None]:
+    """Raises BlockingIOError."""
+    fd = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
+    try:
+        fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        yield
+    finally:
+        os.close(fd)
+
+
+def _oldest_age(path: str) -> int:
+    age = 0
+    while os.path.exists(rotated(path, age + 1)):
+        age += 1
+    return age
+
+
+def _trim(path: str, keep: int) -> None:
+    """Delete the oldest files, down to `keep` files or to the first file that has a reader."""
+    disk = os.statvfs(os.path.dirname(path))
+    most = BACKLOG_FILES_MAX if disk.f_bavail * disk.f_frsize >= BACKLOG_FREE_BYTES_MIN else keep
+    with contextlib.suppress(BlockingIOError):
+        for age in range(_oldest_age(path), keep - 1, -1):
+            with _locked(rotated(path, age)) if age < most else contextlib.nullcontext():
+                os.unlink(rotated(path, age))
 
 
 class LogFile:
     """One container's log: the live file and up to `FILES_MAX - 1` older ones, `<path>.1` being the newest of them.
 
-    Made at the first output: one who never says a word costs neither a file nor its directories.
+    The first output creates the file and its directories.
     """
 
     def __init__(self, path: str, *, file_bytes_max: int = FILE_BYTES_MAX, files_max: int = FILES_MAX) -> None:
@@ -51,12 +105,14 @@ class LogFile:
             self.lost_bytes += len(view)
 
     def _rotate(self) -> None:
-        self.close()
-        for n in range(self._files - 1, 0, -1):
-            older = self.path if n == 1 else f'{self.path}.{n - 1}'
-            if os.path.exists(older):
-                os.replace(older, f'{self.path}.{n}')
-        self._size = 0
+        # If `drop_backlog` holds the lock, the next write rotates.
+        with contextlib.suppress(BlockingIOError), _locked(os.path.dirname(self.path)):
+            self.close()
+            self._size = 0
+            for age in range(_oldest_age(self.path), -1, -1):
+                os.replace(rotated(self.path, age), rotated(self.path, age + 1))
+            self._open()
+            _trim(self.path, self._files)
 
     def close(self) -> None:
         if self._fd >= 0:
@@ -72,19 +128,24 @@ class LineSplitter:
         self._rest = b''
 
     def feed(self, data: bytes, ns: int) -> bytes:
-        stamp = host.rfc3339_nano(ns).encode()
-        full = b'%s %s F ' % (stamp, self._stream)
-        part = b'%s %s P ' % (stamp, self._stream)
-        lines = (self._rest + data).split(b'\n')
-        self._rest = lines.pop()
-        out = []
+        """Each record is one nanosecond later than the one before: clients tell lines apart by their time."""
+        data = self._rest + data
+        second, nano = divmod(ns, _SECOND_NS)
+        if (
+            nano + data.count(b'\n') + len(data) // LINE_BYTES_MAX >= _SECOND_NS
+        ):  # all records of one read are in one second
+            second, nano = second + 1, 0
+        head = host.rfc3339_nano(second * _SECOND_NS).partition('.')[0].encode() + b'.%09dZ ' + self._stream
+        full, part = head + b' F %s\n', head + b' P %s\n'
+        *lines, self._rest = data.split(b'\n')
+        out: list[bytes] = []
         for line in lines:
             while len(line) > LINE_BYTES_MAX:
-                out += [part, line[:LINE_BYTES_MAX], b'\n']
+                out.append(part % (nano + len(out), line[:LINE_BYTES_MAX]))
                 line = line[LINE_BYTES_MAX:]  # noqa: PLW2901 — the remainder is the line now
-            out += [full, line, b'\n']
+            out.append(full % (nano + len(out), line))
         while len(self._rest) >= LINE_BYTES_MAX:
-            out += [part, self._rest[:LINE_BYTES_MAX], b'\n']
+            out.append(part % (nano + len(out), self._rest[:LINE_BYTES_MAX]))
             self._rest = self._rest[LINE_BYTES_MAX:]
         return b''.join(out)
 
