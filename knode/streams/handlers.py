@@ -9,13 +9,15 @@ import os
 import structlog
 from aiohttp import web
 
-from kcore.tasks import start_detached, stop
+from kcore.tasks import first, start_detached, stop
 from knode.errors import BadRequestError, NotFoundError, ShimError
+from knode.pods.model import containers_of
 from knode.pods.state import PodState
 from knode.pods.workers import Workers
 from knode.runtime.driver import Handle, Record, Streams
 from knode.streams import portchannels, portforward
 from knode.streams.channels import Channels
+from knode.streams.podports import PodPorts
 from knode.streams.portforward import TUNNELLED
 from knode.streams.remote import STDERR, STDOUT, RemoteStreams, exit_status, failure
 from knode.streams.spdy_remote import SpdyStreams
@@ -52,11 +54,11 @@ class StreamHandlers:
         worker = self._workers.find(where['namespace'], where['pod'])
         if worker is None:
             raise NotFoundError(f'pod does not exist: {where["pod"]}_{where["namespace"]}')
-        address = worker.state.address
+        pod = PodPorts(worker.state)
         if asks_for_spdy(request) or TUNNELLED in request.headers.get('Sec-WebSocket-Protocol', ''):
-            return await portforward.serve(request, address)
+            return await portforward.serve(request, pod)
         if _is_websocket(request):
-            return await portchannels.serve(request, address)
+            return await portchannels.serve(request, pod)
         raise BadRequestError('Upgrade request required')
 
     async def _exec(self, request: web.Request) -> web.StreamResponse:
@@ -92,6 +94,10 @@ class StreamHandlers:
         return streams.response
 
     async def _attach(self, request: web.Request) -> web.StreamResponse:
+        """The end of the client's input closes the container's input with `stdinOnce`, and otherwise detaches.
+
+        Source: containerd internal/cri/io/container_io.go, Attach.
+        """
         state, handle, record = self._target(request)
         wants = _wants(request)
         streams = _streams(request, wants)
@@ -112,24 +118,24 @@ class StreamHandlers:
         finally:
             os.close(child_out)
             os.close(child_err)
-        streams.carry(
-            stdin=attached.stdin if 'stdin' in wants else -1,
-            outputs=[(STDOUT, out), (STDERR, err)],
-            terminal=attached.stdin if attached.tty else -1,
-        )
-        ended = start_detached('attach output', streams.outputs_ended())
-        gone = start_detached('attach client', streams.left.wait())
-        await asyncio.wait({ended, gone}, return_when=asyncio.FIRST_COMPLETED)
-        await stop(ended, gone)
-        if 'stdin' in wants and (_container(state, record.name) or {}).get('stdinOnce') and record.running:
-            with contextlib.suppress(ShimError):  # it ended: there is no input left to close
+        stdin, once = attached.stdin, _stdin_once(state, record.name)
+        terminal = os.dup(stdin) if attached.tty and stdin >= 0 else -1
+        if stdin >= 0 and 'stdin' not in wants:
+            os.close(stdin)
+            stdin = -1
+        streams.carry(stdin=stdin, outputs=[(STDOUT, out), (STDERR, err)], terminal=terminal, end_key=once)
+        await first(streams.outputs_ended(), streams.left.wait(), streams.input_ended.wait())
+        if once and stdin >= 0:
+            with contextlib.suppress(ShimError):  # the container has ended
                 await state.driver.close_stdin(handle, record.id)
+            await first(streams.outputs_ended(), streams.left.wait())
+        await streams.detach()
         await streams.finish(exit_status(0))
         return streams.response
 
 
-def _container(state: PodState, name: str) -> dict[str, object] | None:
-    return next((dict(c) for c in state.pod['spec']['containers'] if c['name'] == name), None)
+def _stdin_once(state: PodState, name: str) -> bool:
+    return any(c['name'] == name and c.get('stdinOnce') for c, _ in containers_of(state.pod['spec']))
 
 
 def _is_websocket(request: web.Request) -> bool:
@@ -153,7 +159,9 @@ def _open_streams(streams: RemoteStreams, wants: set[str]) -> Streams:
     if 'tty' in wants:
         master, slave = os.openpty()
         os.set_inheritable(slave, False)
-        streams.carry(stdin=os.dup(master) if 'stdin' in wants else -1, outputs=[(STDOUT, master)], terminal=master)
+        streams.carry(
+            stdin=os.dup(master) if 'stdin' in wants else -1, outputs=[(STDOUT, master)], terminal=os.dup(master)
+        )
         return Streams(slave, os.dup(slave), os.dup(slave), tty=True)
     out, child_out = os.pipe2(os.O_CLOEXEC)
     err, child_err = os.pipe2(os.O_CLOEXEC)

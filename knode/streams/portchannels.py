@@ -17,7 +17,8 @@ from aiohttp import web
 from kcore.tasks import start_detached, stop
 from knode.errors import BadRequestError
 from knode.streams.channels import Socket
-from knode.streams.portforward import Relay, connect
+from knode.streams.podports import PodPorts
+from knode.streams.portforward import Relay
 
 log = structlog.get_logger('knode.portforward')
 
@@ -38,16 +39,14 @@ def ports_of(request: web.Request) -> list[int]:
     return [int(p) for p in texts]
 
 
-async def serve(request: web.Request, address: str) -> web.StreamResponse:
+async def serve(request: web.Request, pod: PodPorts) -> web.StreamResponse:
     """Raises BadRequestError."""
     ports = ports_of(request)
     socket = Socket()
     await socket.response.prepare(request)
     relays = [Relay() for _ in ports]
     reading = start_detached('forward input', _read(socket, relays))
-    writing = [
-        start_detached(f'forward {p}', _forward(socket, i, relays[i], (address, p))) for i, p in enumerate(ports)
-    ]
+    writing = [start_detached(f'forward {p}', _forward(socket, i, relays[i], pod, p)) for i, p in enumerate(ports)]
     ended = start_detached('forward all', _all(writing))
     try:
         await asyncio.wait({reading, ended}, return_when=asyncio.FIRST_COMPLETED)
@@ -68,11 +67,11 @@ async def _read(socket: Socket, relays: list[Relay]) -> None:
             await relays[channel // 2].put(data)
 
 
-async def _forward(socket: Socket, number: int, relay: Relay, to: tuple[str, int]) -> None:
+async def _forward(socket: Socket, number: int, relay: Relay, pod: PodPorts, port: int) -> None:
     with contextlib.suppress(ConnectionError):  # the client is gone
-        port = struct.pack('<H', to[1])
-        await socket.send(2 * number, port)
-        await socket.send(2 * number + 1, port)
-        problem = await relay.run(connect(*to), lambda data: socket.send(2 * number, data))
+        prefix = struct.pack('<H', port)
+        await socket.send(2 * number, prefix)
+        await socket.send(2 * number + 1, prefix)
+        problem = await relay.run(pod.connect(port), lambda data: socket.send(2 * number, data))
         if problem:
             await socket.send(2 * number + 1, problem.encode())

@@ -17,8 +17,8 @@ from aiohttp import web
 
 from kcore.tasks import start_detached, stop
 from kcore.upgrade import Upgraded
-from knode.errors import os_text
 from knode.streams.channels import HEARTBEAT_S, MESSAGE_BYTES_MAX
+from knode.streams.podports import Connection, PodPorts
 from knode.streams.spdy import DATA, RST_STREAM, SYN_STREAM, Frame, SpdyError
 from knode.streams.upgraded import SpdyConnection, accept, asks_for_spdy, negotiate
 
@@ -26,13 +26,11 @@ log = structlog.get_logger('knode.portforward')
 
 PROTOCOL = 'portforward.k8s.io'
 TUNNELLED = f'SPDY/3.1+{PROTOCOL}'
-CONNECTIONS_MAX = 256
-"""Connections of one forwarder at once; one more is refused."""
+CONNECTIONS_MAX = 2048
+"""Open connections of one forwarder. The error stream of one more names this limit."""
 WAITING_FRAMES_MAX = 4
 """Frames that a pod has not taken yet, per connection; then the forwarder reads no further."""
 READ_BYTES = 32 * 1024
-CONNECT_TIMEOUT_S = 5.0
-Connecting = Awaitable[tuple[asyncio.StreamReader, asyncio.StreamWriter]]
 
 
 class WebSocketCarrier:
@@ -56,19 +54,19 @@ class WebSocketCarrier:
         await self.response.send_bytes(data)
 
 
-async def serve(request: web.Request, address: str) -> web.StreamResponse:
+async def serve(request: web.Request, pod: PodPorts) -> web.StreamResponse:
     """Raises BadRequestError, ProtocolRefused: no protocol of ours is offered."""
     if asks_for_spdy(request):
         duplex = await accept(request, negotiate(request.headers, (PROTOCOL,)))
         try:
-            await Forwarder(address, SpdyConnection(duplex)).run()
+            await Forwarder(pod, SpdyConnection(duplex)).run()
         finally:
             duplex.close()
         return Upgraded()
     carrier = WebSocketCarrier()
     await carrier.response.prepare(request)
     try:
-        await Forwarder(address, SpdyConnection(carrier)).run()
+        await Forwarder(pod, SpdyConnection(carrier)).run()
     finally:
         await carrier.response.close()
     return carrier.response
@@ -86,16 +84,16 @@ class Relay:
         if not self._over:
             await self._waiting.put(data)
 
-    async def run(self, connection: Connecting, send: Callable[[bytes], Awaitable[None]]) -> str:
+    async def run(self, connection: Awaitable[Connection], send: Callable[[bytes], Awaitable[None]]) -> str:
         """Returns what went wrong with the pod; empty: nothing. Raises ConnectionError: the client is gone."""
         try:
             return await self._run(connection, send)
         finally:
             self._over = True
             while not self._waiting.empty():
-                self._waiting.get_nowait()  # lets go of whoever waits for room
+                self._waiting.get_nowait()  # unblocks a waiting `put`
 
-    async def _run(self, connection: Connecting, send: Callable[[bytes], Awaitable[None]]) -> str:
+    async def _run(self, connection: Awaitable[Connection], send: Callable[[bytes], Awaitable[None]]) -> str:
         try:
             reader, writer = await connection
         except OSError as e:
@@ -113,7 +111,7 @@ class Relay:
         return ''
 
     async def _feed(self, writer: asyncio.StreamWriter) -> None:
-        """Everything goes on being taken, also when the pod has stopped listening."""
+        """Empties the queue even after the pod has closed the connection."""
         listening = True
         while (data := await self._waiting.get()) is not None:
             if listening:
@@ -125,18 +123,6 @@ class Relay:
         if listening and writer.can_write_eof():
             with contextlib.suppress(OSError):
                 writer.write_eof()
-
-
-async def connect(address: str, port: int) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
-    """Raises OSError with a sentence for the client."""
-    try:
-        async with asyncio.timeout(CONNECT_TIMEOUT_S):
-            return await asyncio.open_connection(address, port)
-    except OSError as e:
-        why = f'dial tcp {address}:{port}: ' + (
-            'i/o timeout' if isinstance(e, TimeoutError) else f'connect: {os_text(e)}'
-        )
-        raise OSError(f'failed to connect to {address}:{port} inside the pod: {why}') from e
 
 
 async def _read(reader: asyncio.StreamReader) -> bytes:
@@ -159,8 +145,8 @@ class _Pair:
 class Forwarder:
     """One `kubectl port-forward`."""
 
-    def __init__(self, address: str, spdy: SpdyConnection) -> None:
-        self._address, self._spdy = address, spdy
+    def __init__(self, pod: PodPorts, spdy: SpdyConnection) -> None:
+        self._pod, self._spdy = pod, spdy
         self._errors: dict[str, int] = {}  # request id → error stream that waits for its data stream
         self._pairs: dict[int, _Pair] = {}
 
@@ -188,13 +174,17 @@ class Forwarder:
     async def _open(self, frame: Frame) -> None:
         request, port = frame.headers.get('requestid', ''), frame.headers.get('port', '')
         if frame.headers.get('streamtype') == 'error':
-            if len(self._pairs) + len(self._errors) >= CONNECTIONS_MAX:
+            if len(self._errors) >= CONNECTIONS_MAX:
                 await self._spdy.refuse(frame.stream)
                 return
             await self._spdy.reply(frame.stream)
             self._errors[request] = frame.stream
         elif request not in self._errors or not port.isdecimal() or not 1 <= int(port) <= 65535:
             await self._spdy.refuse(frame.stream)
+        elif len(self._pairs) >= CONNECTIONS_MAX:
+            await self._spdy.reply(frame.stream)
+            reason = f'too many connections: one port-forward carries at most {CONNECTIONS_MAX} at a time'
+            await self._end(frame.stream, self._errors.pop(request), self._pod.error(int(port), reason))
         else:
             await self._spdy.reply(frame.stream)
             pair = self._pairs[frame.stream] = _Pair(self._errors.pop(request), Relay())
@@ -208,10 +198,12 @@ class Forwarder:
 
     async def _relay(self, stream: int, pair: _Pair, port: int) -> None:
         try:
-            with contextlib.suppress(ConnectionError):  # the client is gone; `run` hears of it too
-                work = pair.relay.run(connect(self._address, port), lambda data: self._spdy.send(stream, data))
-                problem = await work
-                await self._spdy.send(stream, b'', fin=True)
-                await self._spdy.send(pair.error, problem.encode(), fin=True)
+            with contextlib.suppress(ConnectionError):  # the client is gone; `run` notices that too
+                work = pair.relay.run(self._pod.connect(port), lambda data: self._spdy.send(stream, data))
+                await self._end(stream, pair.error, await work)
         finally:
             self._pairs.pop(stream, None)
+
+    async def _end(self, data: int, error: int, problem: str) -> None:
+        await self._spdy.send(data, b'', fin=True)
+        await self._spdy.send(error, problem.encode(), fin=True)

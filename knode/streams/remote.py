@@ -54,6 +54,11 @@ class RemoteStreams(ABC):
         self._watching: asyncio.Task[None] | None = None
         self.left = asyncio.Event()
         """The client is gone."""
+        self.input_ended = asyncio.Event()
+        """The command's input has been closed on this side."""
+        self._end_key = True
+        self._sending = 0
+        """The number of outputs that wait for the client to take their bytes."""
 
     # — the carrier —
 
@@ -84,16 +89,19 @@ class RemoteStreams(ABC):
 
     @abstractmethod
     async def _finish(self, outcome: dict[str, Any]) -> None:
-        """Tell the outcome; the carrier closes afterwards. Raises ConnectionError."""
+        """Report the outcome; the carrier closes afterwards. Raises ConnectionError."""
 
     @abstractmethod
     async def _close(self) -> None: ...
 
     # — the descriptors —
 
-    def carry(self, *, stdin: int, outputs: Sequence[tuple[int, int]], terminal: int) -> None:
-        """Start moving bytes. outputs: (stream, descriptor); -1 for what there is not."""
-        self._stdin, self._terminal = stdin, terminal
+    def carry(self, *, stdin: int, outputs: Sequence[tuple[int, int]], terminal: int, end_key: bool = True) -> None:
+        """Start moving bytes. outputs: (stream, descriptor); -1 stands for no descriptor.
+
+        end_key:  type Ctrl-D on the terminal when the client's input ends.
+        """
+        self._stdin, self._terminal, self._end_key = stdin, terminal, end_key
         for fd in (stdin, *(fd for _, fd in outputs)):
             if fd >= 0:
                 os.set_blocking(fd, False)
@@ -104,13 +112,15 @@ class RemoteStreams(ABC):
     async def _send(self, stream: int, fd: int) -> None:
         try:
             while data := await fds.read(fd):
-                await self._write(stream, data)
+                self._sending += 1
+                try:
+                    await self._write(stream, data)
+                finally:
+                    self._sending -= 1
             await self._end(stream)
         except ConnectionError:
             self.left.set()
         finally:
-            if fd == self._terminal:
-                self._terminal = -1  # the number may soon be another descriptor's
             os.close(fd)
 
     async def _receive(self) -> None:
@@ -136,7 +146,7 @@ class RemoteStreams(ABC):
                 fds.resize(self._terminal, int(size['Width']), int(size['Height']))
 
     async def _end_input(self) -> None:
-        if self._terminal >= 0 and self._stdin >= 0:
+        if self._end_key and self._terminal >= 0 and self._stdin >= 0:
             await fds.write(self._stdin, END_OF_TRANSMISSION)  # a terminal has no end of file, only the key for it
         self.close_stdin()
 
@@ -144,17 +154,27 @@ class RemoteStreams(ABC):
         fd, self._stdin = self._stdin, -1
         if fd >= 0:
             os.close(fd)
+            self.input_ended.set()
 
     async def outputs_ended(self) -> None:
         if self._outputs:
             await asyncio.wait(self._outputs)
 
+    async def detach(self) -> None:
+        """Stop sending the output of a container that keeps running, after a moment for its answer."""
+        await asyncio.wait(self._outputs, timeout=0 if self.left.is_set() else DRAIN_S)
+        await stop(*self._outputs)
+
     async def finish(self, outcome: dict[str, Any]) -> None:
-        """Let the last output pass, tell the outcome, close."""
-        if self._outputs:
+        """Send the last output, however slowly the client reads it. Then report the outcome and close."""
+        while self._outputs:
             await asyncio.wait(self._outputs, timeout=DRAIN_S)
+            if not self._sending or self.left.is_set():
+                break
         with contextlib.suppress(ConnectionError):
             await self._finish(outcome)
         await stop(*self._outputs, self._input, self._watching)
         self.close_stdin()
+        if self._terminal >= 0:
+            os.close(self._terminal)
         await self._close()

@@ -22,8 +22,7 @@ from knode.access import Access
 from knode.config import NodeConfig
 from knode.pods.workers import Workers
 from knode.server import NodeServer
-from knode.streams import spdy_remote
-from knode.streams.portforward import CONNECTIONS_MAX
+from knode.streams import portforward, remote, spdy_remote
 from knode.streams.spdy import DATA, PING, RST_STREAM, SYN_REPLY, SYN_STREAM, Frame, Spdy, control, data_frame
 
 V4 = 'v4.channel.k8s.io'
@@ -91,7 +90,7 @@ async def node(rig: Any) -> AsyncIterator[SimpleNamespace]:
 
     state = SimpleNamespace(
         key='default/p', records=records, driver=rig.driver, pod={'spec': {'containers': [{'name': 'c'}]}},
-        handle=handle, address='127.0.0.1', removed=False,
+        handle=handle, address='127.0.0.1', removed=False, uid='u1',
     )  # fmt: skip
     workers = Workers(u1=SimpleNamespace(state=state))
     config = NodeConfig(name='n', kubeconfig='/dev/null', data_dir='/', listen='127.0.0.1:0')
@@ -117,7 +116,7 @@ async def node(rig: Any) -> AsyncIterator[SimpleNamespace]:
                 found += [a for a in process.cmdline()[-1:] if a == '1001']
         return found
 
-    yield SimpleNamespace(dial=ask, url=f'http://127.0.0.1:{server.port}', commands=commands)
+    yield SimpleNamespace(dial=ask, url=f'http://127.0.0.1:{server.port}', commands=commands, state=state)
     for client in clients:
         client.duplex.abort()
     await server.close()
@@ -287,16 +286,24 @@ async def test_a_port_where_nobody_listens_is_said_on_the_error_stream(node: Any
     client = await node.dial('/portForward/default/p', 'portforward.k8s.io')
     error = await client.open(streamtype='error', port='1', requestid='0')
     data = await client.open(streamtype='data', port='1', requestid='0')
-    assert b'failed to connect to 127.0.0.1:1 inside the pod' in (await client.all_ended(data, error))[1]
+    assert (await client.all_ended(data, error))[1] == (
+        b'error forwarding port 1 to pod u1, uid : failed to connect to 127.0.0.1:1 inside the pod: '
+        b'dial tcp 127.0.0.1:1: connect: connection refused'
+    )
     assert await client.open(streamtype='data', port='1', requestid='unknown') in client.refused
 
 
-async def test_one_connection_too_many_is_refused_and_the_others_live(node: Any, echo: int) -> None:
+async def test_one_connection_too_many_is_refused_and_the_others_live(
+    node: Any, echo: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(portforward, 'CONNECTIONS_MAX', 3)
     client = await node.dial('/portForward/default/p', 'portforward.k8s.io')
-    for i in range(CONNECTIONS_MAX):
+    for i in range(3):
         await client.open(streamtype='error', port=str(echo), requestid=str(i))
     assert await client.open(streamtype='error', port=str(echo), requestid='more') in client.refused
-    data = await client.open(streamtype='data', port=str(echo), requestid='0')
+    data, *_ = [await client.open(streamtype='data', port=str(echo), requestid=str(i)) for i in range(3)]
+    extra = [await client.open(streamtype=t, port=str(echo), requestid='3') for t in ('error', 'data')]
+    assert (await client.all_ended(*extra))[0].endswith(b'one port-forward carries at most 3 at a time')
     await client.duplex.send(data_frame(data, b'hi', fin=True))
     assert await client.all_ended(data) == [b'hi']
 
@@ -326,3 +333,64 @@ async def test_text_messages_are_input_too(node: Any) -> None:
     async with aiohttp.ClientSession() as session, session.ws_connect(url, protocols=(V4,)) as socket:
         await socket.send_str('\0héllo')
         assert (await socket.receive(timeout=10)).data == '\1héllo'.encode()
+
+
+async def test_a_long_command_is_run(node: Any) -> None:
+    client = await node.dial(exec_path('echo', 'a' * 100_000, stdout='1'), V4)
+    _, out = [await client.open(streamtype=t) for t in ('error', 'stdout')]
+    assert await client.all_ended(out) == [b'a' * 100_000 + b'\n']
+
+
+async def attach(node: Any, text: bytes) -> bytes:
+    """Send `text` and the end of input to the container `i`. Returns its output."""
+    client = await node.dial('/attach/default/p/i?stdin=1&stdout=1', V4)
+    error, stdin, out = [await client.open(streamtype=t) for t in ('error', 'stdin', 'stdout')]
+    await client.duplex.send(data_frame(stdin, text, fin=True))
+    output, outcome = await client.all_ended(out, error)
+    client.duplex.close()
+    assert orjson.loads(outcome)['status'] == 'Success'
+    return output
+
+
+@pytest.mark.parametrize('kind', ['containers', 'initContainers', 'ephemeralContainers'])
+async def test_stdin_once_ends_with_the_input_of_the_client(node: Any, rig: Any, kind: str) -> None:
+    node.state.pod['spec'][kind] = [{'name': 'i', 'stdinOnce': True}]
+    await rig.start(node.state.handle, 'wc', '-c', name='i', stdin=True)
+    watcher = await node.dial('/attach/default/p/i?stdout=1', V4)  # it must not keep the input open
+    _, out = [await watcher.open(streamtype=t) for t in ('error', 'stdout')]
+    assert await attach(node, b'hi\n') == b'3\n'
+    await watcher.all_ended(out)
+
+
+@pytest.mark.parametrize('tty', [False, True])
+async def test_without_stdin_once_the_end_of_input_detaches(
+    node: Any, rig: Any, eventually: Any, monkeypatch: pytest.MonkeyPatch, *, tty: bool
+) -> None:
+    monkeypatch.setattr(remote, 'DRAIN_S', 0)
+    await rig.start(node.state.handle, 'sh', '-c', 'read a; read b; exit $a$b', name='i', stdin=True, tty=tty)
+    await attach(node, b'4\n')
+    await attach(node, b'2\n')
+    await eventually(lambda: node.state.records()['i'][-1].exit_code == 42)
+
+
+@pytest.fixture
+def slow_client(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Each write to the client takes longer than the agent waits for the last output."""
+    write = spdy_remote.SpdyStreams._write
+
+    async def slowly(*args: Any) -> None:
+        await asyncio.sleep(0.003)
+        await write(*args)
+
+    monkeypatch.setattr(remote, 'DRAIN_S', 0.001)
+    monkeypatch.setattr(spdy_remote.SpdyStreams, '_write', slowly)
+
+
+@pytest.mark.usefixtures('slow_client')
+async def test_a_slow_client_gets_all_output_of_attach_and_exec(node: Any, rig: Any) -> None:
+    node.state.pod['spec']['containers'].append({'name': 'i', 'stdinOnce': True})
+    await rig.start(node.state.handle, 'sh', name='i', stdin=True)
+    assert len(await attach(node, b'head -c 3000000 /dev/zero\n')) == 3_000_000
+    client = await node.dial(exec_path('head', '-c', '300000', '/dev/zero', stdout='1'), V4)
+    _, out = [await client.open(streamtype=t) for t in ('error', 'stdout')]
+    assert len((await client.all_ended(out))[0]) == 300_000

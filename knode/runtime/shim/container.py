@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import fcntl
 import os
+import select
 from collections.abc import Mapping, Sequence
 from typing import Any
 
@@ -22,7 +23,7 @@ exit_code, signal, reason, message, log, stopping, meta (the agent's own facts).
 MARK = 'KUBELING_CONTAINER'
 """Environment variable that tells to which container a process belongs, wherever it ends up in the process tree."""
 ATTACH_PIPE_BYTES = 1 << 20
-"""Room for an attached reader; one that falls further behind is cut off, the container never waits for it."""
+"""The size to which the pipe of an attached client grows for the last output of a container that has ended."""
 F_SETPIPE_SZ = 1031
 
 
@@ -95,8 +96,7 @@ class Container:
         record = splitter.feed(data, now_ns) if data else splitter.end(now_ns)
         if record and self._log:
             self._log.write(record)
-        which = self._order.index(fd)
-        for reader in [r for r, stream in self._attached.items() if stream == which] if data else ():
+        for reader in self.readers(fd) if data else ():
             try:
                 complete = os.write(reader, data) == len(data)
             except OSError:  # full or gone
@@ -116,9 +116,26 @@ class Container:
     def attach(self, fds: Sequence[int]) -> None:
         for stream, fd in enumerate(fds):
             os.set_blocking(fd, False)
-            with contextlib.suppress(OSError):  # an unprivileged pipe budget may be spent: a smaller pipe works too
-                fcntl.fcntl(fd, F_SETPIPE_SZ, ATTACH_PIPE_BYTES)
             self._attached[fd] = stream
+
+    def readers(self, fd: int) -> list[int]:
+        """The pipes of the clients that are attached to this output."""
+        return [reader for reader, stream in self._attached.items() if stream == self._order.index(fd)]
+
+    def full_reader(self, fd: int) -> int | None:
+        """One of `readers` that has no room for `select.PIPE_BUF` bytes."""
+        for reader in self.readers(fd):
+            poll = select.poll()
+            poll.register(reader, select.POLLOUT)
+            if not poll.poll(0):
+                return reader
+        return None
+
+    def make_room(self) -> None:
+        """The container has ended, and its last output cannot wait for a slow client."""
+        for reader in self._attached:
+            with contextlib.suppress(OSError):  # an unprivileged user's budget for pipes may be spent
+                fcntl.fcntl(reader, F_SETPIPE_SZ, ATTACH_PIPE_BYTES)
 
     def _detach(self, fd: int) -> None:
         del self._attached[fd]

@@ -155,6 +155,7 @@ class Shim:
                 return
 
     def _finish(self, c: Container, code: int) -> None:
+        c.make_room()
         for fd in c.output_fds():
             self._read_output(c, fd, drain=True)
         c.record.update(
@@ -207,14 +208,27 @@ class Shim:
     # --- output
 
     def _on_output(self, c: Container, fd: int, events: int) -> None:
-        self._read_output(c, fd, drain=False)
+        """The output waits while an attached client is behind, as with containerd."""
+        if (full := c.full_reader(fd)) is None:
+            self._read_output(c, fd, drain=False)
+            return
+        handler, pipe = self._handlers[fd], os.dup(full)
+
+        def resume(events: int) -> None:
+            self._unwatch(pipe)
+            os.close(pipe)
+            if fd in c.output_fds():
+                self._watch(fd, select.POLLIN, handler)
+
+        self._unwatch(fd)
+        self._watch(pipe, select.POLLOUT, resume)
 
     def _read_output(self, c: Container, fd: int, *, drain: bool) -> None:
         """One read, or all there is; at the end of the stream the descriptor goes."""
         lost = c.lost_bytes
         while True:
             try:
-                data = os.read(fd, 1 << 16)
+                data = os.read(fd, select.PIPE_BUF if c.readers(fd) else 1 << 16)
             except BlockingIOError:
                 break
             except OSError:  # EIO: a terminal whose last process is gone
