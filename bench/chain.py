@@ -28,7 +28,6 @@ from bench.common import Figures, Settings, emit, now
 from kapi import requestinfo
 from kapi.admission.chain import Attributes, Chain
 from kapi.config import ApiConfig
-from kapi.loops import bootstrap
 from kapi.server.context import Context, Reply
 from kapi.server.pipeline import PIPELINE
 from kapi.server.respond import finish
@@ -91,7 +90,7 @@ async def serving(directory: Path) -> AsyncIterator[tuple[ApiServer, bytes]]:
     server = ApiServer(config, env, open_storage('memory://', env))
     await server.cache.start()
     follower = tasks.start_detached('cache', server.cache.run())
-    await bootstrap.bootstrap(server)
+    await server.bootstrap()
     group = 'rbac.authorization.k8s.io'
     binding = {
         'apiVersion': f'{group}/v1', 'kind': 'ClusterRoleBinding', 'metadata': {'name': 'devs', 'uid': 'u'},

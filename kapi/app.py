@@ -11,7 +11,7 @@ import structlog
 from aiohttp import web
 
 from kapi.config import ApiConfig
-from kapi.loops import bootstrap
+from kapi.loops import endpoints
 from kapi.server.listener import Door, Listener
 from kapi.server.service import ApiServer
 from kapi.storage.base import StorageUnavailable
@@ -58,7 +58,7 @@ async def run(config: ApiConfig, env: Env, ready: Ready) -> None:
             await _bootstrap(server)
             if isinstance(storage, EncryptedStorage):
                 tasks.start_restarting(group, 'reseal secrets', partial(_keep_sealed, storage), env)
-            for name, background in server.background():
+            for name, background in server.background().items():
                 tasks.start_restarting(group, name, background, env)
             await _serve(server, tls, ready)
     finally:
@@ -77,7 +77,7 @@ async def _start_cache(server: ApiServer) -> None:
 async def _bootstrap(server: ApiServer) -> None:
     while True:
         try:
-            return await bootstrap.bootstrap(server)
+            return await server.bootstrap()
         except StorageUnavailable as e:
             log.info('first objects were not written yet', err=str(e))
             await asyncio.sleep(STORAGE_RETRY_S)
@@ -112,9 +112,9 @@ async def _serve(server: ApiServer, tls: ssl.SSLContext, ready: Ready) -> NoRetu
             log.info('serving', address=address, rv=server.cache.revision)
             ready()
             try:
-                await bootstrap.keep_endpoints(server, address)
+                await endpoints.keep(server.own, address)
             finally:
-                await bootstrap.leave(server, address)
+                await endpoints.leave(server.own, address)
         raise AssertionError('unreachable')
     finally:
         server.cache.end_watches()

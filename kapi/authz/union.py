@@ -7,6 +7,8 @@ from dataclasses import dataclass
 from typing import Literal, NamedTuple, Protocol
 
 from kapi.authn.user import User
+from kapi.errors import Forbidden
+from kcore.meta.gvk import Resource
 
 
 class Attributes(NamedTuple):
@@ -57,3 +59,12 @@ class Union:
             if decision.reason:
                 reasons.append(decision.reason)
         return Decision('no opinion', ' '.join(reasons))
+
+
+def forbidden(a: Attributes, reason: str = '') -> Forbidden:
+    where = f'in the namespace "{a.namespace}"' if a.namespace else 'at the cluster scope'
+    why = (
+        f'User "{a.user.name}" cannot {a.verb} resource "{a.full_resource}" '
+        f'in API group "{a.group}" {where}{": " + reason if reason else ""}'
+    )
+    return Forbidden.on(Resource(a.group, a.version, a.resource, ''), a.name, why)

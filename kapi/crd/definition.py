@@ -10,7 +10,7 @@ from kapi.crd.columns import columns_of
 from kapi.crd.conversion import Converter, VersionView
 from kapi.crd.rules import compile_tree
 from kapi.crd.strategy import CustomStrategy
-from kapi.registry.kind import STANDARD_VERBS, Kind, Scale, Status, Subresource
+from kapi.registry.kind import STANDARD_VERBS, Kind, Scale, Status
 from kapi.schemas.structural import PRESERVE, Props, Structural
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import condition_is, get_path
@@ -83,8 +83,8 @@ def _kind(crd: Obj, version: Obj, schema: Structural, view: VersionView) -> Kind
     )
 
 
-def _subresources(declared: Obj) -> tuple[Subresource, ...]:
-    found: list[Subresource] = []
+def _subresources(declared: Obj) -> tuple[Status | Scale, ...]:
+    found: list[Status | Scale] = []
     if declared.get('status') is not None:
         found.append(Status())
     scale = declared.get('scale')

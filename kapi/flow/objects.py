@@ -35,7 +35,7 @@ def updated(have: Obj, wanted: Obj) -> Obj:
     return have
 
 
-def tell_dangling(schema: Obj, levels: Container[str], now: datetime) -> Obj:
+def set_dangling(schema: Obj, levels: Container[str], now: datetime) -> Obj:
     """`schema` with a condition that says whether its level exists."""
     level = level_of(schema)
     text = f'This FlowSchema references the PriorityLevelConfiguration object named "{level}"'
@@ -46,7 +46,7 @@ def tell_dangling(schema: Obj, levels: Container[str], now: datetime) -> Obj:
     return schema
 
 
-def told(schema: Obj, levels: Container[str]) -> bool:
-    """Whether the condition is there and true."""
+def dangling_is_current(schema: Obj, levels: Container[str]) -> bool:
+    """Whether the condition is present and correct."""
     found = get_condition(schema, DANGLING)
     return found is not None and found.get('status') == ('False' if level_of(schema) in levels else 'True')

@@ -1,4 +1,4 @@
-"""APIServices kept true: one for every group that is served here, and a probe of every server that is elsewhere.
+"""Registers an APIService for every local group and version, and probes the server of every remote one.
 
 Every API server runs this and writes the same. Source: kube-aggregator pkg/controllers/{autoregister,status/remote}.
 """
@@ -9,29 +9,24 @@ import asyncio
 import ssl
 from collections.abc import Iterator
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, NoReturn
+from typing import Any, NoReturn
 
 import aiohttp
 import orjson
 import structlog
 
-from kapi.aggregation.aggregator import PREFIX, Remote
-from kapi.aggregation.endpoints import EndpointUnknown
-from kapi.authn.user import SYSTEM
+from kapi.aggregation.aggregator import PREFIX, Aggregator, Remote
+from kapi.aggregation.endpoints import EndpointUnknown, Transport
+from kapi.crd.registrar import Registrar
 from kapi.dialed import said
-from kapi.errors import AlreadyExists, ApiError, NotFound
+from kapi.errors import ApiError
 from kapi.kinds.apiregistration.apiservice import KIND
-from kapi.loops.trust import publish_trust
-from kapi.registry.options import DeleteOptions, WriteOptions
-from kapi.registry.store import Write
+from kapi.loops.triggers import Changes
+from kapi.registry.catalog import Catalog
+from kapi.registry.own import OwnWrites
 from kapi.storage.base import StorageError
-from kapi.storage.watchers import Overflow
-from kcore.meta.objects import condition_is, get_condition, set_condition
+from kcore.meta.objects import Obj, condition_is, get_condition, set_condition
 
-if TYPE_CHECKING:
-    from kapi.server.service import ApiServer
-
-Obj = dict[str, Any]
 log = structlog.get_logger('kapi.aggregation')
 
 PROBE_INTERVAL_S = 5.0
@@ -60,37 +55,30 @@ PASSED = Health('True', 'Passed', 'all checks passed')
 class ApiServices:
     """The control loop over all APIServices."""
 
-    def __init__(self, server: ApiServer) -> None:
-        self._server = server
+    def __init__(
+        self, own: OwnWrites, catalog: Catalog, registrar: Registrar, aggregator: Aggregator, transport: Transport
+    ) -> None:
+        self._own = own
+        self._catalog = catalog
+        self._registrar = registrar
+        self._aggregator = aggregator
+        self._transport = transport
         self._generation = -1
 
     async def run(self) -> NoReturn:
-        await publish_trust(self._server)
-        cache = self._server.cache
-        while True:
-            watcher = cache.subscribe(PREFIX, PREFIX, cache.revision, None)
-            try:
-                while True:
-                    await self._pass()
-                    try:
-                        async with asyncio.timeout(PROBE_INTERVAL_S):
-                            await watcher.take()
-                    except TimeoutError:
-                        continue
-            except Overflow:
-                continue
-            finally:
-                cache.unsubscribe(PREFIX, PREFIX, watcher)
+        with Changes(self._own.cache, PREFIX) as changes:
+            while True:
+                await self._pass()
+                await changes.wait(PROBE_INTERVAL_S)
 
     async def _pass(self) -> None:
-        server = self._server
-        server.custom.sync()
+        self._registrar.sync()
         try:
-            if self._generation != server.catalog.generation or self._damaged():
-                generation = server.catalog.generation
+            if self._generation != self._catalog.generation or self._damaged():
+                generation = self._catalog.generation
                 await self._register_local()
                 self._generation = generation
-            await asyncio.gather(*(self._probe(r) for r in server.aggregator.remotes()))
+            await asyncio.gather(*(self._probe(r) for r in self._aggregator.remotes()))
         except (ApiError, StorageError) as e:
             log.warning('APIServices were not brought up to date', err=str(e))
 
@@ -99,15 +87,13 @@ class ApiServices:
     def _wanted(self) -> dict[str, Obj]:
         """Name → APIService of every group and version in the catalog."""
         found: dict[str, Obj] = {}
-        for kind in self._server.catalog:
+        for kind in self._catalog:
             r = kind.resource
             name = f'{r.version}.{r.group}'
             if name in found:
                 continue
             custom = kind.conversion is not None
             found[name] = {
-                'apiVersion': KIND.resource.api_version,
-                'kind': KIND.resource.kind,
                 'metadata': {'name': name, 'labels': {MANAGED: 'true' if custom else 'onstart'}},
                 'spec': {
                     'group': r.group, 'version': r.version, 'versionPriority': 100 if custom else 15,
@@ -117,32 +103,21 @@ class ApiServices:
         return found
 
     def _damaged(self) -> bool:
-        """Whether somebody took away or has not yet settled an APIService of ours."""
-        entries = self._server.cache.resource(PREFIX).entries
+        """Whether a local APIService was deleted or is not yet available."""
+        entries = self._own.cache.resource(PREFIX).entries
         ours = [e.obj for e in entries.values() if MANAGED in (e.obj['metadata'].get('labels') or {})]
         return not all(condition_is(o, 'Available') for o in ours) or len(ours) < len(self._wanted())
 
     async def _register_local(self) -> None:
-        server = self._server
-        wanted, entries = self._wanted(), server.cache.resource(PREFIX).entries
-        await asyncio.gather(*(self._create(o) for n, o in wanted.items() if PREFIX + n not in entries))
+        wanted, entries = self._wanted(), self._own.cache.resource(PREFIX).entries
+        await asyncio.gather(*(self._own.ensure(KIND, o) for o in wanted.values()))
         for entry in list(entries.values()):
             name, labels = entry.obj['metadata']['name'], entry.obj['metadata'].get('labels') or {}
             if labels.get(MANAGED) == 'true' and name not in wanted:
-                try:
-                    await server.registry.delete(KIND, '', name, DeleteOptions(), Write(SYSTEM))
-                except NotFound:
-                    continue
+                await self._own.delete(KIND, entry.obj)
             elif not (entry.obj.get('spec') or {}).get('service') and not condition_is(entry.obj, 'Available'):
                 why = 'Local APIServices are always available'
                 await self._set(name, Health('True', 'Local', why))
-
-    async def _create(self, obj: Obj) -> None:
-        write = Write(SYSTEM, WriteOptions(field_manager='kube-apiserver'))
-        try:
-            await self._server.registry.create(KIND, '', obj, write)
-        except AlreadyExists:
-            return  # another API server was faster
 
     # — remote groups —
 
@@ -156,7 +131,7 @@ class ApiServices:
         backend = remote.backend
         path = f'/apis/{remote.group}/{remote.version}'
         try:
-            url = self._server.transport.url(backend, path)
+            url = self._transport.url(backend, path)
         except EndpointUnknown as e:
             reason = 'ServiceNotFound' if 'not found' in str(e) else 'MissingEndpoints'
             if 'service port' in str(e):
@@ -180,7 +155,7 @@ class ApiServices:
         headers = {'Accept': accept, 'X-Remote-User': 'system:kube-aggregator', 'X-Remote-Group': 'system:masters'}
         async with (
             asyncio.timeout(PROBE_TIMEOUT_S),
-            self._server.transport.request(remote.backend, 'GET', path, headers=headers) as reply,
+            self._transport.request(remote.backend, 'GET', path, headers=headers) as reply,
         ):
             body = await reply.content.read(PROBE_BYTES_MAX)
             try:
@@ -198,7 +173,7 @@ class ApiServices:
             return
         paths = index.get('paths') if status == 200 and isinstance(index, dict) else None
         own = (paths or {}).get(f'apis/{remote.group}/{remote.version}') or {}
-        self._server.aggregator.learned(remote.group, remote.version, resources, own.get('serverRelativeURL') or '')
+        self._aggregator.learned(remote.group, remote.version, resources, own.get('serverRelativeURL') or '')
 
     async def _resources(self, remote: Remote) -> list[Obj]:
         status, found = await self._fetch(remote, '/apis', AGGREGATED)
@@ -213,24 +188,19 @@ class ApiServices:
         return list(_aggregated((listed or {}).get('resources') or (), remote)) if isinstance(listed, dict) else []
 
     async def _set(self, name: str, health: Health) -> None:
-        entry = self._server.cache.peek(PREFIX + name)
+        entry = self._own.cache.peek(PREFIX + name)
         if entry is None:
             return
-        now = self._server.env.clock.wall()
+        now = self._own.clock.wall()
 
         known = get_condition(entry.obj, 'Available') or {}
         if (known.get('status'), known.get('reason')) == (health.status, health.reason):
             return  # several servers may word the same failure differently; none overwrites another
 
-        async def change(obj: Obj) -> Obj:
+        def change(obj: Obj) -> None:
             set_condition(obj, 'Available', health.status, now, reason=health.reason, message=health.message)
-            return obj
 
-        write = Write(SYSTEM, WriteOptions(field_manager='kube-apiserver'), subresource='status')
-        try:
-            await self._server.registry.update(KIND, '', name, change, write)
-        except NotFound:
-            return
+        await self._own.change_status(KIND, entry.obj, change)
 
 
 def _failed(url: str, why: str) -> str:

@@ -1,36 +1,30 @@
 """What the API server does about definitions: accept their names, establish them, and empty them before they go.
 
-Every API server runs this; what it writes depends only on what is stored, so several agree, and a write that finds
-its work done is none. Source: apiextensions-apiserver pkg/controller/{status,establish,finalizer}.
+Every API server runs this loop. Its writes depend only on stored objects, so the servers agree.
+Source: apiextensions-apiserver pkg/controller/{status,establish,finalizer}.
 """
 
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING, Any, NoReturn
+from typing import NoReturn
 
 import structlog
 
-from kapi.authn.user import SYSTEM
 from kapi.crd.names import accept
-from kapi.crd.registrar import PREFIX
-from kapi.errors import ApiError, NotFound
+from kapi.crd.registrar import PREFIX, Registrar
+from kapi.errors import ApiError
 from kapi.kinds.apiextensions.customresourcedefinition import FINALIZER, KIND
+from kapi.loops.triggers import Changes
 from kapi.registry.catalog import key_prefix
 from kapi.registry.kind import Kind
-from kapi.registry.options import DeleteOptions, WriteOptions
-from kapi.registry.store import Write
+from kapi.registry.own import OwnWrites
 from kapi.storage.base import StorageError
 from kapi.storage.codec import clone
 from kapi.storage.entries import Entry
-from kapi.storage.watchers import Overflow
 from kcore import tasks
-from kcore.meta.objects import condition_is, deleting, set_condition
+from kcore.meta.objects import Obj, condition_is, deleting, name_of, set_condition
 
-if TYPE_CHECKING:
-    from kapi.server.service import ApiServer
-
-Obj = dict[str, Any]
 log = structlog.get_logger('kapi.crd')
 
 RETRY_S = 0.5
@@ -42,8 +36,9 @@ DELETES_AT_ONCE = 16
 class Definitions:
     """The control loop over all definitions."""
 
-    def __init__(self, server: ApiServer) -> None:
-        self._server = server
+    def __init__(self, own: OwnWrites, registrar: Registrar) -> None:
+        self._own = own
+        self._registrar = registrar
         self._done: dict[str, int] = {}
         """Key → version that needs nothing more."""
         self._emptying: set[str] = set()
@@ -51,27 +46,16 @@ class Definitions:
     async def run(self) -> NoReturn:
         """Reacts to every change, for ever."""
         async with asyncio.TaskGroup() as group:
-            while True:
-                cache = self._server.cache
-                watcher = cache.subscribe(PREFIX, PREFIX, cache.revision, None)
-                try:
-                    while True:
-                        self._server.custom.sync()
-                        again = await self._pass(group)
-                        try:
-                            async with asyncio.timeout(RETRY_S if again else None):
-                                await watcher.take()
-                        except TimeoutError:
-                            continue
-                except Overflow:
-                    continue  # the cache was read again; so do we
-                finally:
-                    cache.unsubscribe(PREFIX, PREFIX, watcher)
+            with Changes(self._own.cache, PREFIX) as changes:
+                while True:
+                    self._registrar.sync()
+                    again = await self._pass(group)
+                    await changes.wait(RETRY_S if again else None)
         raise AssertionError('unreachable')
 
     async def _pass(self, group: asyncio.TaskGroup) -> bool:
         """Look at every definition that changed. Returns whether something is to be tried again."""
-        entries = self._server.cache.resource(PREFIX).entries
+        entries = self._own.cache.resource(PREFIX).entries
         self._done = {k: rv for k, rv in self._done.items() if k in entries}
         again = False
         for key, entry in list(entries.items()):
@@ -91,26 +75,12 @@ class Definitions:
         return again
 
     async def _establish(self, entry: Entry) -> None:
-        now = self._server.env.clock.wall()
-        cache = self._server.cache
+        def settle(crd: Obj) -> bool:
+            others = (e.obj for k, e in self._own.cache.resource(PREFIX).entries.items() if k != entry.key)
+            return accept(crd, others, self._own.clock.wall())
 
-        async def settle(crd: Obj) -> Obj:
-            accept(crd, (e.obj for k, e in cache.resource(PREFIX).entries.items() if k != entry.key), now)
-            return crd
-
-        if await self._needs(entry):
-            await self._write_status(entry.obj['metadata']['name'], settle)
-
-    async def _needs(self, entry: Entry) -> bool:
-        others = (e.obj for k, e in self._server.cache.resource(PREFIX).entries.items() if k != entry.key)
-        return accept(clone(entry.obj), others, self._server.env.clock.wall())
-
-    async def _write_status(self, name: str, change: Any) -> None:
-        write = Write(SYSTEM, WriteOptions(field_manager='kube-apiserver'), subresource='status')
-        try:
-            await self._server.registry.update(KIND, '', name, change, write)
-        except NotFound:
-            return  # deleted meanwhile
+        if settle(clone(entry.obj)):
+            await self._own.change_status(KIND, entry.obj, settle)
 
     # — deletion —
 
@@ -118,75 +88,46 @@ class Definitions:
         if key in self._emptying or FINALIZER not in (entry.obj['metadata'].get('finalizers') or ()):
             return
         self._emptying.add(key)
-        tasks.start(group, f'empty {key}', self._empty_until_done(key, entry.obj['metadata']['name']))
+        tasks.start(group, f'empty {key}', self._empty_until_done(key, entry.obj))
 
-    async def _empty_until_done(self, key: str, name: str) -> None:
+    async def _empty_until_done(self, key: str, crd: Obj) -> None:
         try:
             while True:
                 try:
-                    return await self._empty_once(key, name)
+                    return await self._empty_once(crd)
                 except (ApiError, StorageError) as e:
-                    log.warning('custom resources were not deleted yet', crd=name, err=str(e))
+                    log.warning('custom resources were not deleted yet', crd=name_of(crd), err=str(e))
                     await asyncio.sleep(RETRY_S)
         finally:
             self._emptying.discard(key)
 
-    async def _empty_once(self, key: str, name: str) -> None:
-        server = self._server
-        kind = next((v.kind for v in server.custom.versions(name) if v.storage), None)
+    async def _empty_once(self, crd: Obj) -> None:
+        kind = next((v.kind for v in self._registrar.versions(name_of(crd)) if v.storage), None)
         if kind is not None:
-            await self._terminating(name)
+            await self._own.change_status(KIND, crd, self._mark_terminating)
             await self._delete_all(kind)
-            await self._gone(kind)
+        await self._own.change(KIND, crd, _remove_finalizer)
+        log.info('a definition is gone', crd=name_of(crd))
 
-        async def release(crd: Obj) -> Obj:
-            crd['metadata']['finalizers'] = [f for f in crd['metadata'].get('finalizers') or () if f != FINALIZER]
-            return crd
-
-        write = Write(SYSTEM, WriteOptions(field_manager='kube-apiserver'))
-        try:
-            await server.registry.update(KIND, '', name, release, write)
-        except NotFound:
-            return
-        log.info('a definition is gone', crd=name)
-
-    async def _terminating(self, name: str) -> None:
-        now = self._server.env.clock.wall()
+    def _mark_terminating(self, crd: Obj) -> None:
         reason, message = 'InstanceDeletionInProgress', 'CustomResource deletion is in progress'
-
-        async def settle(crd: Obj) -> Obj:
-            set_condition(crd, 'Terminating', 'True', now, reason=reason, message=message)
-            return crd
-
-        await self._write_status(name, settle)
+        set_condition(crd, 'Terminating', 'True', self._own.clock.wall(), reason=reason, message=message)
 
     async def _delete_all(self, kind: Kind) -> None:
-        server = self._server
-        await server.cache.fresh()
-        room = asyncio.Semaphore(DELETES_AT_ONCE)
+        """Returns when the last custom resource is gone. Those with finalizers wait for their controllers."""
+        cache, prefix = self._own.cache, key_prefix(kind.resource)
+        await cache.fresh()
+        slots = asyncio.Semaphore(DELETES_AT_ONCE)
 
-        async def one(meta: Obj) -> None:
-            async with room:
-                try:
-                    await server.registry.delete(
-                        kind, meta.get('namespace', ''), meta['name'], DeleteOptions(), Write(SYSTEM)
-                    )
-                except NotFound:
-                    return
+        async def delete(entry: Entry) -> None:
+            async with slots:
+                await self._own.delete(kind, entry.obj)
 
-        entries = list(server.cache.resource(key_prefix(kind.resource)).entries.values())
-        await asyncio.gather(*(one(e.obj['metadata']) for e in entries))
+        await asyncio.gather(*map(delete, cache.resource(prefix).entries.values()))
+        with Changes(cache, prefix) as changes:
+            while cache.resource(prefix).keys:
+                await changes.wait()
 
-    async def _gone(self, kind: Kind) -> None:
-        """Until the last custom resource is gone; those with finalizers wait for their owners."""
-        cache, prefix = self._server.cache, key_prefix(kind.resource)
-        while True:
-            watcher = cache.subscribe(prefix, prefix, cache.revision, None)
-            try:
-                while cache.resource(prefix).keys:
-                    await watcher.take()
-                return
-            except Overflow:
-                continue
-            finally:
-                cache.unsubscribe(prefix, prefix, watcher)
+
+def _remove_finalizer(crd: Obj) -> None:
+    crd['metadata']['finalizers'] = [f for f in crd['metadata'].get('finalizers') or () if f != FINALIZER]

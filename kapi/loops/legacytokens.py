@@ -1,4 +1,4 @@
-"""The use of tokens from Secrets, noted by the day in a label of the Secret; the controller manager cleans up after it.
+"""Labels a token Secret with the day of its last use. The controller manager removes tokens that stay unused.
 
 Source: pkg/serviceaccount/legacy.go (patchSecretWithLastUsedDate).
 """
@@ -6,38 +6,31 @@ Source: pkg/serviceaccount/legacy.go (patchSecretWithLastUsedDate).
 from __future__ import annotations
 
 from datetime import timedelta
-from typing import TYPE_CHECKING, Any
 
 import structlog
 
-from kapi.authn.user import SYSTEM
 from kapi.errors import ApiError
-from kapi.registry.store import Write
+from kapi.kinds.core.secret import KIND
+from kapi.registry.own import OwnWrites
 from kapi.storage.base import StorageError
+from kcore.meta.objects import Obj, key_of, labels_of
 from kcore.meta.tokensecrets import LAST_USED, day
 
-if TYPE_CHECKING:
-    from kapi.server.service import ApiServer
-
-Obj = dict[str, Any]
 log = structlog.get_logger('kapi.authn')
 
 
-async def note_use(server: ApiServer, secret: Obj) -> None:
-    """Writes at most once a day; a token is no worse when that fails."""
-    now, meta = server.env.clock.wall(), secret['metadata']
-    known = day(now), day(now + timedelta(days=1))  # tomorrow, where the clock of another server is
-    kind = server.catalog.find('', 'v1', 'secrets')
-    if kind is None or (meta.get('labels') or {}).get(LAST_USED) in known:
+async def note_use(own: OwnWrites, secret: Obj) -> None:
+    """Writes at most once a day. The token stays valid if the write fails."""
+    now = own.clock.wall()
+    recent = day(now), day(now + timedelta(days=1))  # another server's clock may be ahead
+    if labels_of(secret).get(LAST_USED) in recent:
         return
 
-    async def transform(old: Obj) -> Obj:
-        labels = old['metadata'].get('labels') or {}
-        if labels.get(LAST_USED) in known:
-            return old
-        return {**old, 'metadata': {**old['metadata'], 'labels': {**labels, LAST_USED: known[0]}}}
+    def label(current: Obj) -> None:
+        if labels_of(current).get(LAST_USED) not in recent:
+            current['metadata']['labels'] = {**labels_of(current), LAST_USED: day(now)}
 
     try:
-        await server.registry.update(kind, meta['namespace'], meta['name'], transform, Write(SYSTEM))
+        await own.change(KIND, secret, label)
     except (ApiError, StorageError) as e:
-        log.warning('the use of a token was not noted', secret=f'{meta["namespace"]}/{meta["name"]}', err=str(e))
+        log.warning('the use of a token was not noted', secret=key_of(secret), err=str(e))

@@ -1,36 +1,34 @@
-"""What aggregated servers need to believe us: the ConfigMap kube-system/extension-apiserver-authentication.
+"""Publishes kube-system/extension-apiserver-authentication, with which aggregated servers authenticate requests.
 
-It names the CA of client certificates, the CA of our own proxy certificate, and the headers in which we say who
-calls. Source: controlplane/controller/clusterauthenticationtrust.
+The ConfigMap holds the CA of client certificates, the CA of this server's proxy certificate, and the headers that carry
+the user. Source: pkg/controlplane/controller/clusterauthenticationtrust.
 """
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from functools import partial
+from typing import NoReturn
 
 import orjson
 
-from kapi.authn.user import SYSTEM
-from kapi.errors import AlreadyExists, NotFound
-from kapi.registry.options import WriteOptions
-from kapi.registry.store import Write
-
-if TYPE_CHECKING:
-    from kapi.server.service import ApiServer
-
-Obj = dict[str, Any]
+from kapi.config import ApiConfig
+from kapi.kinds.core.configmap import KIND
+from kapi.loops.triggers import every
+from kapi.registry.own import OwnWrites
+from kcore.env import Disk
+from kcore.meta.objects import Obj
 
 NAMESPACE = 'kube-system'
 NAME = 'extension-apiserver-authentication'
+PUBLISH_S = 60.0
+"""A renewed CA is published, and a deleted ConfigMap restored, within this time."""
 
 
-def trust_of(server: ApiServer) -> dict[str, str]:
-    """The ConfigMap's data."""
-    config, read = server.config, server.env.disk.read
-    client_ca = read(config.client_ca).decode()
+def _data(config: ApiConfig, disk: Disk) -> dict[str, str]:
+    client_ca = disk.read(config.client_ca).decode()
     own_ca = config.requestheader_client_ca_file
     # Without a front proxy CA of its own, our proxy certificate is one of the client CA.
-    proxy_ca = read(own_ca).decode() if own_ca is not None else client_ca
+    proxy_ca = disk.read(own_ca).decode() if own_ca is not None else client_ca
     return {
         'client-ca-file': client_ca,
         'requestheader-client-ca-file': proxy_ca,
@@ -41,21 +39,14 @@ def trust_of(server: ApiServer) -> dict[str, str]:
     }
 
 
-async def publish_trust(server: ApiServer) -> None:
-    """Create the ConfigMap or bring it up to date. Raises StorageError."""
-    kind = server.catalog.find('', 'v1', 'configmaps')
-    assert kind is not None
-    data = trust_of(server)
-    write = Write(SYSTEM, WriteOptions(field_manager='kube-apiserver'))
+async def publish(own: OwnWrites, config: ApiConfig, disk: Disk) -> None:
+    wanted = {'metadata': {'namespace': NAMESPACE, 'name': NAME}, 'data': _data(config, disk)}
+    await own.reconcile(KIND, wanted, _merge)
 
-    async def change(obj: Obj) -> Obj:
-        return {**obj, 'data': {**(obj.get('data') or {}), **data}}
 
-    try:
-        await server.registry.update(kind, NAMESPACE, NAME, change, write)
-    except NotFound:
-        made = {'apiVersion': 'v1', 'kind': 'ConfigMap', 'metadata': {'name': NAME}, 'data': data}
-        try:
-            await server.registry.create(kind, NAMESPACE, made, write)
-        except AlreadyExists:
-            return  # another API server was faster
+async def keep(own: OwnWrites, config: ApiConfig, disk: Disk) -> NoReturn:
+    await every(PUBLISH_S, 'trust', partial(publish, own, config, disk))
+
+
+def _merge(stored: Obj, wanted: Obj) -> None:
+    stored['data'] = {**(stored.get('data') or {}), **wanted['data']}

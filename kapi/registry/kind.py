@@ -67,24 +67,6 @@ class Scale:
 
 
 @dataclass(frozen=True, slots=True)
-class Connect:
-    """A subresource with a handler of its own: log, exec, binding, eviction, token, finalize, …
-
-    The handler is looked up by (`plural`, `name`) in `kapi/server/handlers/`. `kind`, `group` and `version` are what
-    discovery lists; they differ from the parent's for a foreign body such as policy/v1 Eviction.
-    """
-
-    name: str
-    kind: str
-    verbs: tuple[str, ...] = ('create',)
-    group: str | None = None
-    version: str | None = None
-
-
-Subresource = Status | Scale | Connect
-
-
-@dataclass(frozen=True, slots=True)
 class Alias:
     """A built-in view of objects that are stored as `stored`. The functions do not change their argument."""
 
@@ -104,7 +86,8 @@ class Kind:
     short: tuple[str, ...] = ()
     categories: tuple[str, ...] = ()
     verbs: tuple[str, ...] = STANDARD_VERBS
-    subresources: tuple[Subresource, ...] = ()
+    subresources: tuple[Status | Scale, ...] = ()
+    """The generic ones. Subresources with handlers or rules of their own are in `kapi/server/routes.py`."""
     columns: tuple[Col, ...] = ()
     """Without Name, which every Table begins with (but see `name_first`); Age only when declared."""
     name_first: bool = True

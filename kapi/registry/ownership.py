@@ -3,17 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from kapi.errors import BadRequest, Conflict
 from kapi.registry.kind import Kind
+from kapi.registry.write import Write
 from kcore.env import Env
 from kcore.meta import fields
 from kcore.meta.gvk import Resource
 from kcore.meta.schema import Node
-
-if TYPE_CHECKING:
-    from kapi.registry.store import Write
 
 Obj = dict[str, Any]
 UNKNOWN = 'unknown'
@@ -51,6 +49,4 @@ class Ownership:
 
     def _manager(self, kind: Kind, write: Write) -> fields.Manager:
         name = write.options.field_manager or UNKNOWN
-        operation = 'Apply' if write.operation == 'Apply' else 'Update'
-        subresource = '' if write.direct else write.subresource
-        return fields.Manager(name, operation, kind.resource.api_version, subresource)  # type: ignore[arg-type]
+        return fields.Manager(name, write.operation, kind.resource.api_version, write.subresource)

@@ -8,21 +8,20 @@ Source: apiserver pkg/registry/generic/registry/store.go, pkg/registry/rest/{cre
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Awaitable, Callable
 from typing import Any, Protocol
 
 import orjson
 
 from kapi.admission.chain import Attributes, Chain, Operation
-from kapi.authn.user import User
 from kapi.errors import AlreadyExists, BadRequest, Conflict, InvalidObject, NotFound
 from kapi.registry import deletion, metadata
 from kapi.registry.catalog import key_prefix
 from kapi.registry.kind import Kind
-from kapi.registry.options import DeleteOptions, WriteOptions, admission_options
+from kapi.registry.options import DeleteOptions, admission_options
 from kapi.registry.ownership import Ownership
 from kapi.registry.strategy import Invalid
+from kapi.registry.write import Write
 from kapi.storage.base import KeyExists, KeyMissing, RevisionConflict, Versioned
 from kapi.storage.cache import Cache
 from kapi.storage.codec import clone, decode, encode
@@ -36,29 +35,7 @@ Transform = Callable[[Obj], Awaitable[Obj]]
 """From a private copy of the stored object to the wanted one; may run several times."""
 
 GENERATE_ATTEMPTS_MAX = 8
-STATUS_LIKE = frozenset({'status', 'approval'})
-"""Subresources through which only `status` is written."""
 DELETE_ATTEMPTS_MAX = 20
-
-
-@dataclass(slots=True)
-class Write:
-    """Who writes, how, and where warnings go."""
-
-    user: User
-    options: WriteOptions = field(default_factory=WriteOptions)
-    warnings: list[str] = field(default_factory=list)
-    annotations: dict[str, str] = field(default_factory=dict)
-    """Of admission, for the audit log."""
-    subresource: str = ''
-    operation: str = 'Update'
-    """Of managed fields: Update or Apply."""
-    admitted: bool = False
-    """The handler has let admission judge the request's own body (a Scale, an Eviction) instead of the object."""
-    asked: Kind | None = None
-    """The kind of the URL, where that is a view of the one that is written."""
-    direct: bool = False
-    """The handler itself decides what may change (binding, finalize): the kind's update rules do not apply."""
 
 
 class Hooks(Protocol):
@@ -253,29 +230,14 @@ class Registry:
             missing = Invalid('metadata.resourceVersion', 'Invalid value: 0x0: must be specified for an update')
             self._refuse(kind, new, [missing])
         metadata.carry_over(new, old)
-        if write.subresource in STATUS_LIKE:
-            new = status_view(new, old, kind.strategy.status_keeps)
-        elif kind.has_status and not write.direct:
-            _copy_status(new, old)
+        new = write.rules.shape(kind, new, old)
         strategy = kind.strategy
         strategy.default(new)
         attributes = self._attributes('UPDATE', kind, namespace, write, obj=new, old=old)
         if not write.admitted:
             await self.admission.mutate(attributes)
         strategy.default(new)
-        broken = list(metadata.validate_change(kind, new, old))
-        if write.subresource in STATUS_LIKE:
-            strategy.prepare_status(new, old)
-            broken += strategy.validate_status(new, old)
-        elif not write.direct:
-            strategy.prepare(new, old)
-            if strategy.generation and 'spec' in new:
-                metadata.bump_generation(new, old)
-            strategy.observe(new)
-            broken += strategy.validate(new, old)
-        else:
-            broken += strategy.validate_part(write.subresource, new, old)
-        self._refuse(kind, new, broken)
+        self._refuse(kind, new, [*metadata.validate_change(kind, new, old), *write.rules.check(kind, new, old)])
         if not write.admitted:
             await self.admission.validate(attributes)
         write.warnings[:] = [*dict.fromkeys([*write.warnings, *strategy.warnings(new, old)])]
@@ -396,31 +358,3 @@ def _unmoved(rv: int) -> Callable[[Versioned], None]:
             raise _Moved
 
     return check
-
-
-def _copy_status(new: Obj, old: Obj) -> None:
-    if 'status' in old:
-        new['status'] = _copied(old, 'status', new)
-    else:
-        new.pop('status', None)
-
-
-def _copied(old: Obj, field: str, new: Obj) -> Any:
-    """A field of the old object that shares nothing with it: the new object's own, where that is the same."""
-    value = old[field]
-    if field in new and orjson.dumps(new[field]) == orjson.dumps(value):  # much less work than making a copy
-        return new[field]
-    return clone({field: value})[field]
-
-
-def status_view(new: Obj, old: Obj, keeps: Sequence[str]) -> Obj:
-    """What a write through /status stores: the old object with the new status, and the new metadata but for `keeps`."""
-    view = {k: _copied(old, k, new) for k in old if k not in {'metadata', 'status'}}
-    if 'status' in new:
-        view['status'] = new['status']
-    given = new['metadata']
-    kept = clone(old['metadata']) if keeps else {}
-    if '*' in keeps:
-        given = kept | {k: v for k, v in given.items() if k == 'managedFields'}
-    view['metadata'] = {k: v for k, v in given.items() if k not in keeps} | {k: kept[k] for k in keeps if k in kept}
-    return view

@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Awaitable, Callable, Iterator, Mapping
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any
 
 from aiohttp import web
 
@@ -13,13 +12,12 @@ from kapi.audit.audit import UNHEARD, Decision
 from kapi.authn.user import ANONYMOUS, User
 from kapi.flow.fairness import Seat
 from kapi.registry.kind import Kind
+from kapi.registry.options import WriteOptions
+from kapi.registry.write import WHOLE, Rules, Write
 from kapi.requestinfo import RequestInfo
 from kapi.server.negotiation import PLAIN, Form
-
-if TYPE_CHECKING:
-    from kapi.server.service import ApiServer
-
-Obj = dict[str, Any]
+from kapi.server.services import Services
+from kcore.meta.objects import Obj
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,13 +40,15 @@ class Reply:
 
 @dataclass(slots=True)
 class Context:
-    server: ApiServer
+    server: Services
     raw: web.BaseRequest
     info: RequestInfo
     audit_id: str
     user: User = ANONYMOUS
     form: Form = PLAIN
     kind: Kind | None = None
+    rules: Rules = WHOLE
+    """What an update through this URL may change."""
     warnings: list[str] = field(default_factory=list)
     reply: Reply | web.StreamResponse | None = None
     deadline: asyncio.Timeout | None = None
@@ -60,7 +60,7 @@ class Context:
     audit_body: bytes = b''
     """The request's body as it came, if the audit log wants it."""
     admitted: bool = False
-    """Whether it is known who asks, and the request has had its turn."""
+    """Whether the request has passed authentication and flow control."""
     seat: Seat | None = None
     on_exit: list[Callable[[], None]] = field(default_factory=list)
 
@@ -71,3 +71,12 @@ class Context:
     @property
     def user_agent(self) -> str:
         return self.raw.headers.get('User-Agent', '')
+
+    def write(self, options: WriteOptions) -> Write:
+        """The write that this request asks for."""
+        return Write(
+            self.user, options, self.warnings, self.annotations, self.info.subresource, self.rules, asked=self.kind
+        )
+
+
+Handler = Callable[[Context, Kind], Awaitable[Reply | web.StreamResponse]]

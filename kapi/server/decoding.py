@@ -30,7 +30,7 @@ async def read_object(
         obj = ctx.server.schemas.parse_json(data, target.resource.kind)
     else:
         obj, told = await parsed(ctx, data, media)
-    if not ctx.server.is_builtin(target):
+    if not ctx.server.schemas.builtin(target.resource):
         _says_what_it_is(target, obj, data)
     if alike and obj.get('apiVersion') == alike:
         obj['apiVersion'] = target.resource.api_version

@@ -7,17 +7,16 @@ pkg/endpoints/discovery, pkg/endpoints/discovery/aggregated; API_FACTS 2 and 3 o
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Iterable
-from typing import Any
+from collections.abc import Callable, Iterable, Sequence
+from typing import Any, Protocol
 
 import orjson
 
 from kapi.aggregation.aggregator import Aggregator
 from kapi.registry.catalog import Catalog
-from kapi.registry.kind import Kind, Subresource
-from kapi.registry.kind import Scale as ScaleSubresource
-from kapi.registry.kind import Status as StatusSubresource
+from kapi.registry.kind import Kind
 from kapi.server.negotiation import clauses
+from kcore.meta.gvk import Resource
 
 Obj = dict[str, Any]
 
@@ -53,20 +52,31 @@ def groups_of(kinds: Iterable[Kind]) -> dict[str, dict[str, list[Kind]]]:
     }
 
 
-def _subresource_type(kind: Kind, sub: Subresource) -> tuple[str, str, str]:
+class Advertised(Protocol):
+    """What discovery shows of a `kapi.server.routes.Subresource`."""
+
+    @property
+    def name(self) -> str: ...
+    @property
+    def verbs(self) -> tuple[str, ...]: ...
+    @property
+    def body(self) -> Resource | None: ...
+
+
+SubresourcesOf = Callable[[Kind], Sequence[Advertised]]
+
+
+def _subresource_type(kind: Kind, sub: Advertised) -> tuple[str, str, str]:
     """(group, version, kind) of a subresource's body."""
-    r = kind.resource
-    if isinstance(sub, StatusSubresource):
-        return r.group, r.version, r.kind
-    if isinstance(sub, ScaleSubresource):
-        return 'autoscaling', 'v1', 'Scale'
-    return r.group if sub.group is None else sub.group, r.version if sub.version is None else sub.version, sub.kind
+    body = sub.body or kind.resource
+    return body.group, body.version, body.kind
 
 
 class Discovery:
     """The documents, by path; rebuilt when the catalog's generation has moved."""
 
-    def __init__(self, catalog: Catalog, aggregator: Aggregator) -> None:
+    def __init__(self, catalog: Catalog, aggregator: Aggregator, subresources_of: SubresourcesOf) -> None:
+        self._subresources_of = subresources_of
         self._catalog = catalog
         self._aggregator = aggregator
         self._generation = (-1, -1)
@@ -109,13 +119,16 @@ class Discovery:
                 found[f'/apis/{group}'] = {'kind': 'APIGroup', 'apiVersion': 'v1', **_group(group, versions)}
             for version, kinds in own.get(group, {}).items():
                 path = f'/apis/{group}/{version}' if group else f'/api/{version}'
-                found[path] = _resource_list(f'{group}/{version}' if group else version, kinds)
+                found[path] = _resource_list(f'{group}/{version}' if group else version, kinds, self._subresources_of)
         self._documents = {path: orjson.dumps(body) for path, body in found.items()}
 
     def _aggregated(self, *, core: bool, version: str) -> Obj:
         items = []
         found: dict[str, dict[str, Obj]] = {
-            group: {v: _version(v, [_aggregated_resource(k) for k in kinds]) for v, kinds in versions.items()}
+            group: {
+                v: _version(v, [_aggregated_resource(k, self._subresources_of(k)) for k in kinds])
+                for v, kinds in versions.items()
+            }
             for group, versions in groups_of(self._catalog).items()
         }
         for remote in self._aggregator.remotes():
@@ -144,7 +157,7 @@ def _group(name: str, versions: Iterable[str]) -> Obj:
     return {'name': name, 'versions': listed, 'preferredVersion': listed[0]}
 
 
-def _resource_list(group_version: str, kinds: Iterable[Kind]) -> Obj:
+def _resource_list(group_version: str, kinds: Iterable[Kind], subresources_of: SubresourcesOf) -> Obj:
     resources: list[Obj] = []
     for kind in kinds:
         r = kind.resource
@@ -159,7 +172,7 @@ def _resource_list(group_version: str, kinds: Iterable[Kind]) -> Obj:
         if 'create' in kind.verbs and 'get' in kind.verbs:
             entry['storageVersionHash'] = hashlib.sha256(f'{r.api_version}/{r.kind}'.encode()).hexdigest()[:11] + '='
         resources.append(entry)
-        for sub in kind.subresources:
+        for sub in subresources_of(kind):
             group, version, name = _subresource_type(kind, sub)
             found: Obj = {
                 'name': f'{r.plural}/{sub.name}', 'singularName': '', 'namespaced': r.namespaced, 'kind': name,
@@ -171,7 +184,7 @@ def _resource_list(group_version: str, kinds: Iterable[Kind]) -> Obj:
     return {'kind': 'APIResourceList', 'apiVersion': 'v1', 'groupVersion': group_version, 'resources': resources}
 
 
-def _aggregated_resource(kind: Kind) -> Obj:
+def _aggregated_resource(kind: Kind, subresources: Sequence[Advertised]) -> Obj:
     r = kind.resource
     entry: Obj = {
         'resource': r.plural,
@@ -184,12 +197,12 @@ def _aggregated_resource(kind: Kind) -> Obj:
         entry['shortNames'] = list(kind.short)
     if kind.categories:
         entry['categories'] = list(kind.categories)
-    if kind.subresources:
-        entry['subresources'] = [_aggregated_subresource(kind, s) for s in kind.subresources]
+    if subresources:
+        entry['subresources'] = [_aggregated_subresource(kind, s) for s in subresources]
     return entry
 
 
-def _aggregated_subresource(kind: Kind, sub: Subresource) -> Obj:
+def _aggregated_subresource(kind: Kind, sub: Advertised) -> Obj:
     group, version, name = _subresource_type(kind, sub)
     return {
         'subresource': sub.name,

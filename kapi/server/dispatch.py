@@ -2,28 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-
 from kapi.errors import MethodNotAllowed, UnknownPath
-from kapi.registry.kind import Connect, Kind, Scale, Status
-from kapi.server.context import Context
-from kapi.server.handlers import binding, connect, create, delete, get, patch, reviews, update, usage, watch
-from kapi.server.handlers import scale as scales
+from kapi.registry.kind import Kind
+from kapi.server.context import Context, Handler
 from kapi.server.handlers.aggregated import proxy
 from kapi.server.nonresource import nonresource
-
-VERBS: Mapping[str, connect.Handler] = {
-    'get': get.get,
-    'list': get.list_,
-    'watch': watch.watch,
-    'create': create.create,
-    'update': update.update,
-    'patch': patch.patch,
-    'delete': delete.delete,
-    'deletecollection': delete.delete_collection,
-}
-STATUS_VERBS: Mapping[str, connect.Handler] = {'get': get.get, 'update': update.update, 'patch': patch.patch}
-SCALE_VERBS = {'get': scales.get, 'update': scales.update, 'patch': scales.patch}
+from kapi.server.routes import COMPUTED, VERBS, subresources_of
 
 
 async def dispatch(ctx: Context) -> None:
@@ -44,20 +28,16 @@ async def dispatch(ctx: Context) -> None:
     if kind is None:
         raise UnknownPath(info.path)
     ctx.kind = kind
-    if info.subresource:
-        await _subresource(ctx, kind)
-        return
-    if (info.group, info.plural) in reviews.REVIEWS and info.verb == 'create':
-        ctx.reply = await reviews.review(ctx, kind)
-        return
-    if (info.group, info.plural, info.verb) == ('', 'bindings', 'create'):
-        ctx.reply = await binding.bind(ctx, kind)
-        return
-    _check_scope(ctx, kind)
-    handler = (usage.VERBS if info.group == usage.GROUP else VERBS).get(info.verb)
-    if handler is None or info.verb not in kind.verbs:
-        raise MethodNotAllowed
+    handler = _subresource_handler(ctx, kind) if info.subresource else _resource_handler(ctx, kind)
     ctx.reply = await handler(ctx, kind)
+
+
+def _resource_handler(ctx: Context, kind: Kind) -> Handler:
+    info = ctx.info
+    _check_scope(ctx, kind)
+    if info.verb not in kind.verbs:
+        raise MethodNotAllowed
+    return COMPUTED.get((info.group, info.plural), VERBS)[info.verb]
 
 
 def _check_scope(ctx: Context, kind: Kind) -> None:
@@ -71,22 +51,13 @@ def _check_scope(ctx: Context, kind: Kind) -> None:
         raise MethodNotAllowed
 
 
-async def _subresource(ctx: Context, kind: Kind) -> None:
+def _subresource_handler(ctx: Context, kind: Kind) -> Handler:
+    """Also sets `ctx.rules`."""
     info = ctx.info
-    found = next((s for s in kind.subresources if s.name == info.subresource), None)
-    if found is None or (info.rest and info.subresource != 'proxy'):
+    found = next((s for s in subresources_of(kind) if s.name == info.subresource), None)
+    if found is None or (info.rest and not found.is_proxy):
         raise UnknownPath(info.path)
-    # A proxy passes OPTIONS on as well, which discovery has no verb for.
-    if info.verb not in found.verbs and (info.subresource, info.verb) != ('proxy', 'options'):
+    if info.verb not in found.verbs and not (found.is_proxy and info.verb == 'options'):
         raise MethodNotAllowed
-    if isinstance(found, Status):
-        ctx.reply = await STATUS_VERBS[info.verb](ctx, kind)
-    elif isinstance(found, Scale):
-        ctx.reply = await SCALE_VERBS[info.verb](ctx, kind, found)
-    else:
-        assert isinstance(found, Connect)
-        handler = connect.HANDLERS.get((kind.resource.plural, found.name))
-        if handler is None:
-            raise UnknownPath(info.path)
-        await connect.admit_connection(ctx, kind)
-        ctx.reply = await handler(ctx, kind)
+    ctx.rules = found.rules
+    return found.handler

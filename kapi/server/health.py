@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Mapping
 
 from kapi.errors import UnknownPath
 from kapi.registry.options import Query, flag
 from kapi.server.context import Reply
+from kapi.server.services import Check
 
-Check = Callable[[], Awaitable[str]]
-"""Empty when all is well, else what is wrong."""
 TEXT = 'text/plain; charset=utf-8'
 
 

@@ -14,7 +14,7 @@ import orjson
 
 from kapi.aggregation.aggregator import Aggregator
 from kapi.registry.catalog import Catalog
-from kapi.registry.kind import Kind, Scale, Status
+from kapi.registry.kind import Kind, Status
 from kapi.server import openapiv2
 from kapi.server.discovery import groups_of
 from kapi.server.schemas import Schemas
@@ -135,8 +135,6 @@ class OpenApi:
         if r.namespaced and 'list' in kind.verbs:
             found[r.path()] = {'get': self._operation(kind, r, 'get', 'list')}
         for sub in kind.subresources:
-            if not isinstance(sub, Status | Scale):
-                continue
             body = r if isinstance(sub, Status) else Resource('autoscaling', 'v1', 'scales', 'Scale')
             operations = {m: self._operation(kind, body, m, a) for m, a in (_ACTIONS[v] for v in sub.verbs)}
             found[f'{one}/{sub.name}'] = operations

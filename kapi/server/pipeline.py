@@ -15,7 +15,7 @@ from aiohttp import web
 
 from kapi import requestinfo
 from kapi.authn.user import ANONYMOUS, AUTHENTICATED, MASTERS, UNAUTHENTICATED, User
-from kapi.authz.union import Attributes, Decision
+from kapi.authz.union import Attributes, Decision, forbidden
 from kapi.errors import ApiError, BadRequest, DeadlineExceeded, Forbidden, Unauthorized, UnknownPath, known
 from kapi.flow import inflight, work
 from kapi.registry.catalog import key_prefix
@@ -25,7 +25,6 @@ from kapi.server.context import Context, Reply
 from kapi.server.dispatch import dispatch
 from kapi.server.listener import Connection
 from kapi.server.respond import error_reply, finish, not_found_text
-from kcore.meta.gvk import Resource
 from kcore.meta.selectors import parse_field_selector
 from kcore.meta.times import parse_duration
 
@@ -182,15 +181,6 @@ def _named(info: requestinfo.RequestInfo) -> str:
     if 'metadata.name' not in selector:
         return ''
     return parse_field_selector(selector).exact('metadata.name') or ''
-
-
-def forbidden(a: Attributes, reason: str = '') -> Forbidden:
-    where = f'in the namespace "{a.namespace}"' if a.namespace else 'at the cluster scope'
-    why = (
-        f'User "{a.user.name}" cannot {a.verb} resource "{a.full_resource}" '
-        f'in API group "{a.group}" {where}{": " + reason if reason else ""}'
-    )
-    return Forbidden.on(Resource(a.group, a.version, a.resource, ''), a.name, why)
 
 
 async def negotiate(ctx: Context) -> None:

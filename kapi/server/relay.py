@@ -3,16 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import TYPE_CHECKING
 
 import aiohttp
 from aiohttp import web
 
 from kapi.server import audit
+from kapi.server.context import Context
 from kapi.server.websockets import Sink
-
-if TYPE_CHECKING:
-    from kapi.server.context import Context
 
 HOP_BY_HOP = frozenset(
     (

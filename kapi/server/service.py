@@ -30,13 +30,14 @@ from kapi.flow import inflight
 from kapi.flow.deadlines import Deadlines
 from kapi.flow.fairness import Fairness
 from kapi.flow.stats import FlowCollector
-from kapi.loops import flows
+from kapi.loops import bootstrap, flows, trust
 from kapi.loops.apiservices import ApiServices
 from kapi.loops.definitions import Definitions
 from kapi.loops.legacytokens import note_use
+from kapi.loops.repair import AddressRepair
 from kapi.registry.addresses import ServiceAddresses
 from kapi.registry.catalog import Catalog
-from kapi.registry.kind import Kind
+from kapi.registry.own import OwnWrites
 from kapi.registry.store import Registry
 from kapi.server.context import Context, Reply
 from kapi.server.discovery import Discovery
@@ -45,15 +46,17 @@ from kapi.server.metrics import Metrics
 from kapi.server.openapi import OpenApi
 from kapi.server.pipeline import serve
 from kapi.server.respond import error_reply, finish
+from kapi.server.routes import subresources_of
 from kapi.server.schemas import Schemas
+from kapi.server.services import Services
 from kapi.storage.base import Storage, StorageError
 from kapi.storage.cache import Cache
 from kapi.usage.figures import Figures
 from kcore.env import Env
 
 
-class ApiServer:
-    """Everything that a request can reach. Built before the loop runs; `cache.start` loads it."""
+class ApiServer(Services):
+    """Builds the services and owns their lifetime. `cache.start` and `bootstrap` make it ready."""
 
     def __init__(self, config: ApiConfig, env: Env, storage: Storage) -> None:
         self.config = config
@@ -66,7 +69,7 @@ class ApiServer:
         self._access = from_kubeconfig(access, env) if access is not None else None
         webhook = (WebhookAuthorizer(self._access, env),) if self._access is not None else ()
         self.authz = Authorizers((Masters(), NodeAuthorizer(self.cache), Components(), self.rbac, *webhook))
-        self.authentication = authentication(config, env, self.cache, partial(note_use, self))
+        self.authentication = authentication(config, env, self.cache, lambda secret: note_use(self.own, secret))
         self.authn = self.authentication.union
         self.tokens = self.authentication.tokens
         self.webhooks = WebhookClient(self.cache, env)
@@ -78,6 +81,7 @@ class ApiServer:
         switches = Switches(config.enable_admission_plugins, config.disable_admission_plugins, config.admission_modules)
         self.admission = plugins.chain(needs, switches)
         self.registry = Registry(self.cache, env, self.admission, self.schemas.node)
+        self.own: OwnWrites = OwnWrites(self.registry, env.clock)
         ports = range(config.node_port_min, config.node_port_max + 1)
         self.addresses = ServiceAddresses(self.cache, env, config.service_cidr, ports)
         self.registry.hooks['services'] = self.addresses
@@ -93,20 +97,21 @@ class ApiServer:
         for kind in self.in_flight.counts:
             self.metrics.inflight.labels(kind).set_function(partial(self.in_flight.counts.__getitem__, kind))
         self.streams = 0
-        """Upgraded connections passed on at this moment."""
         self.kubelets = Kubelets(config, env)
         self.figures = Figures(self.kubelets.summary, env.clock)
         self.transport = Transport(Resolver(self.cache, env.rng), env.disk, config.proxy_client_pair)
         self.custom = Registrar(self.cache, self.catalog, self.schemas, self.transport, env.new_uid)
         self.aggregator = Aggregator(self.cache, self.transport)
-        self.discovery = Discovery(self.catalog, self.aggregator)
+        self.discovery = Discovery(self.catalog, self.aggregator, subresources_of)
         self.openapi = OpenApi(self.catalog, self.schemas, self.aggregator)
         self.live_checks = {'ping': _ping}
         self.ready_checks = {'ping': _ping, 'storage': self._storage_check, 'watch-cache': self._cache_check}
-        self.bootstrapped = False
+        self._bootstrapped = False
 
-    def is_builtin(self, kind: Kind) -> bool:
-        return self.schemas.builtin(kind.resource)
+    async def bootstrap(self) -> None:
+        """Write the default objects; the server is ready afterwards. Raises StorageUnavailable."""
+        await bootstrap.ensure_defaults(self.own, self.addresses.first_ip)
+        self._bootstrapped = True
 
     async def handle(self, request: web.BaseRequest) -> web.StreamResponse:
         try:
@@ -133,14 +138,17 @@ class ApiServer:
             self.audit_log.close()
         await self.cache.close()
 
-    def background(self) -> tuple[tuple[str, Callable[[], Coroutine[Any, Any, object]]], ...]:
-        """(name, task) of what runs beside the requests; each is started anew when it fails."""
-        return (
-            ('definitions', Definitions(self).run),
-            ('apiservices', ApiServices(self).run),
-            ('flow schemas', partial(flows.keep, self)),
-            ('seats', partial(flows.lend, self)),
-        )
+    def background(self) -> dict[str, Callable[[], Coroutine[Any, Any, object]]]:
+        """The control loops, by name. Each is restarted when it fails."""
+        return {
+            'definitions': Definitions(self.own, self.custom).run,
+            'apiservices': ApiServices(self.own, self.catalog, self.custom, self.aggregator, self.transport).run,
+            'trust': partial(trust.keep, self.own, self.config, self.env.disk),
+            'defaults': partial(bootstrap.keep, self.own, self.addresses.first_ip),
+            'address repair': AddressRepair(self.own, self.addresses).run,
+            'flow schemas': partial(flows.report_dangling, self.own),
+            'seats': partial(flows.lend_seats, self.fairness),
+        }
 
     async def _storage_check(self) -> str:
         try:
@@ -150,7 +158,7 @@ class ApiServer:
         return ''
 
     async def _cache_check(self) -> str:
-        return '' if self.bootstrapped else 'the first objects are not there yet'
+        return '' if self._bootstrapped else 'the first objects are not there yet'
 
 
 def _not_utf8(request: web.BaseRequest) -> Reply | None:
@@ -166,6 +174,3 @@ def _not_utf8(request: web.BaseRequest) -> Reply | None:
 
 async def _ping() -> str:
     return ''
-
-
-__all__ = ['ApiServer', 'Reply']

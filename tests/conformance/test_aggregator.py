@@ -13,7 +13,7 @@ import orjson
 import pytest
 from aiohttp import web
 
-from kapi.loops.apiservices import ApiServices
+from kapi.loops.trust import publish
 from kcore import tasks
 
 conformance = pytest.mark.conformance
@@ -90,7 +90,8 @@ def _status(code: int, reason: str, message: str, details: Obj | None = None) ->
 async def world(serve: Any, authority: Any) -> AsyncIterator[SimpleNamespace]:
     cert, key = authority.issue('front-proxy', 'front-proxy-client')
     async with serve(proxy_client_cert_file=cert, proxy_client_key_file=key) as running:
-        task = tasks.start_detached('apiservices', ApiServices(running.server).run())
+        await publish(running.server.own, running.config, running.server.env.disk)
+        task = tasks.start_detached('apiservices', running.server.background()['apiservices']())
         yield running
         await tasks.stop(task)
 

@@ -24,7 +24,6 @@ from cryptography.x509.oid import NameOID
 
 from kapi.app import tls_context
 from kapi.config import ApiConfig
-from kapi.loops import bootstrap
 from kapi.server.listener import Listener
 from kapi.server.service import ApiServer
 from kapi.storage.urls import open_storage
@@ -135,7 +134,7 @@ async def serving(authority: Authority, storage: Any = None, **settings: Any) ->
     server = ApiServer(config, env, storage or open_storage('memory://', env))
     await server.cache.start()
     follower = tasks.start_detached('cache', server.cache.run())
-    await bootstrap.bootstrap(server)
+    await server.bootstrap()
     listener = Listener(server.handle, turns=server.fairness.turns)
     runner = web.ServerRunner(listener, access_log=None, shutdown_timeout=0.1)
     await runner.setup()

@@ -19,7 +19,6 @@ from aiohttp import web
 from aiohttp.client_proto import ResponseHandler
 
 from kapi.config import ApiConfig
-from kapi.loops import bootstrap
 from kapi.server.service import ApiServer
 from kapi.storage.urls import open_storage
 from kclient.api import Client
@@ -146,7 +145,7 @@ async def _plane(world: World, pki: Path):
         async with asyncio.TaskGroup() as group:
             plane.group = group
             tasks.start_essential(group, 'watch cache', server.cache.run())
-            await bootstrap.bootstrap(server)
+            await server.bootstrap()
             serve = web.Server(partial(plane.handle, server), access_log=None, keepalive_timeout=1e9)
             await env.net.listen(serve, *ADDRESS)
             try:

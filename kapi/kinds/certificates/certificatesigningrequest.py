@@ -8,7 +8,7 @@ from datetime import datetime
 from kapi.kinds.base import PlainStrategy
 from kapi.kinds.printing import AGE, NONE, text
 from kapi.kinds.rules import immutable, invalid, not_supported, required
-from kapi.registry.kind import READ_WRITE, Col, Connect, Kind, Obj, Status
+from kapi.registry.kind import Col, Kind, Obj, Status
 from kapi.registry.strategy import Invalid
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import get_path
@@ -83,7 +83,7 @@ KIND = Kind(
     resource=Resource('certificates.k8s.io', 'v1', 'certificatesigningrequests', 'CertificateSigningRequest', False),
     strategy=CertificateSigningRequestStrategy(),
     short=('csr',),
-    subresources=(Connect('approval', 'CertificateSigningRequest', READ_WRITE), Status()),
+    subresources=(Status(),),
     columns=(
         AGE,
         Col('SignerName', text('spec.signerName', NONE), description='Who is to sign.'),

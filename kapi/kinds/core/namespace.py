@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from kapi.kinds.base import PlainStrategy, spec_of
 from kapi.kinds.printing import AGE, text
 from kapi.kinds.rules import forbidden
-from kapi.registry.kind import Col, Connect, Kind, Obj, Status
+from kapi.registry.kind import Col, Kind, Obj, Status
 from kapi.registry.strategy import Invalid
 from kcore.meta import gvk, names
 
@@ -49,7 +49,7 @@ KIND = Kind(
     strategy=NamespaceStrategy(),
     short=('ns',),
     verbs=('create', 'delete', 'get', 'list', 'patch', 'update', 'watch'),
-    subresources=(Status(), Connect('finalize', 'Namespace', ('update',))),
+    subresources=(Status(),),
     columns=(Col('Status', text('status.phase'), description='Active or Terminating.'), AGE),
     selectable={'status.phase': 'status.phase'},
 )

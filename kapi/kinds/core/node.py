@@ -10,14 +10,13 @@ from kapi.kinds.core.pod_defaults import normalize_resources
 from kapi.kinds.core.pod_rules import EFFECTS
 from kapi.kinds.printing import AGE, NONE, UNKNOWN, Cell, boolean, text
 from kapi.kinds.rules import complaints, duplicate, forbidden, one_of, quantity
-from kapi.registry.kind import Col, Connect, Kind, Obj, Status
+from kapi.registry.kind import Col, Kind, Obj, Status
 from kapi.registry.strategy import Invalid
 from kcore.meta import gvk, names
 from kcore.meta.objects import get_condition
 
 ROLE_PREFIX = 'node-role.kubernetes.io/'
 ROLE_LABEL = 'kubernetes.io/role'
-ANY_VERB = ('create', 'delete', 'get', 'patch', 'update')
 
 
 class NodeStrategy(PlainStrategy):
@@ -86,7 +85,7 @@ KIND = Kind(
     resource=gvk.NODES,
     strategy=NodeStrategy(),
     short=('no',),
-    subresources=(Status(), Connect('proxy', 'NodeProxyOptions', ANY_VERB)),
+    subresources=(Status(),),
     columns=(
         Col('Status', _status, description='Whether the node is ready, and whether it takes new pods.'),
         Col('Roles', _roles, description='Roles that its labels give it.'),

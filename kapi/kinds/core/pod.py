@@ -8,15 +8,12 @@ from kapi.kinds.base import BuiltinStrategy
 from kapi.kinds.core.pod_columns import POD_COLUMNS, row_conditions
 from kapi.kinds.core.pod_defaults import GRACE_PERIOD_S, default_pod
 from kapi.kinds.core.pod_qos import qos_class
-from kapi.kinds.core.pod_resize import pod_resize
-from kapi.kinds.core.pod_rules import pod_ephemeral, pod_spec, pod_update
+from kapi.kinds.core.pod_rules import pod_spec, pod_update
 from kapi.kinds.printing import boolean
-from kapi.registry.kind import READ_WRITE, Connect, Kind, Obj, Status
+from kapi.registry.kind import Kind, Obj, Status
 from kapi.registry.strategy import Invalid
 from kcore.meta import gvk
 from kcore.meta.objects import get_path, is_pod_finished
-
-ANY_VERB = ('create', 'delete', 'get', 'patch', 'update')
 
 
 class PodStrategy(BuiltinStrategy):
@@ -52,12 +49,6 @@ class PodStrategy(BuiltinStrategy):
         yield from pod_spec('spec', new.get('spec') or {})
         if old is not None:
             yield from pod_update(new, old)
-
-    def validate_part(self, subresource: str, new: Obj, old: Obj) -> Iterator[Invalid]:
-        if subresource == 'resize':
-            yield from pod_resize(new, old)
-        elif subresource == 'ephemeralcontainers':
-            yield from pod_ephemeral(new, old)
 
     def validate_status(self, new: Obj, old: Obj) -> Iterator[Invalid]:
         nominated = get_path(new, 'spec.nodeName')
@@ -97,18 +88,7 @@ KIND = Kind(
     strategy=PodStrategy(),
     short=('po',),
     categories=('all',),
-    subresources=(
-        Status(),
-        Connect('attach', 'PodAttachOptions', ('create', 'get')),
-        Connect('binding', 'Binding', ('create',)),
-        Connect('ephemeralcontainers', 'Pod', READ_WRITE),
-        Connect('eviction', 'Eviction', ('create',), 'policy', 'v1'),
-        Connect('exec', 'PodExecOptions', ('create', 'get')),
-        Connect('log', 'Pod', ('get',)),
-        Connect('portforward', 'PodPortForwardOptions', ('create', 'get')),
-        Connect('proxy', 'PodProxyOptions', ANY_VERB),
-        Connect('resize', 'Pod', READ_WRITE),
-    ),
+    subresources=(Status(),),
     columns=POD_COLUMNS,
     row_conditions=row_conditions,
     selectable={

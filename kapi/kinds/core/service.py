@@ -9,7 +9,7 @@ from kapi.kinds.base import PlainStrategy, put_defaults, spec_of
 from kapi.kinds.core.container_rules import PROTOCOLS, port_ref
 from kapi.kinds.printing import AGE, NONE, balancer_addresses, labels_at, text
 from kapi.kinds.rules import between, complaints, duplicate, forbidden, immutable, invalid, labels, one_of, required
-from kapi.registry.kind import Col, Connect, Kind, Obj, Status
+from kapi.registry.kind import Col, Kind, Obj, Status
 from kapi.registry.strategy import Invalid
 from kcore.meta import gvk, names
 
@@ -18,7 +18,6 @@ AFFINITY_TIMEOUT_S = 10800
 MAX_AFFINITY_TIMEOUT_S = 86400
 EXTERNAL = frozenset({'LoadBalancer', 'NodePort'})
 LB_WIDTH = 16
-ANY_VERB = ('create', 'delete', 'get', 'patch', 'update')
 HEADLESS = 'None'
 
 
@@ -219,7 +218,7 @@ KIND = Kind(
     strategy=ServiceStrategy(),
     short=('svc',),
     categories=('all',),
-    subresources=(Status(), Connect('proxy', 'ServiceProxyOptions', ANY_VERB)),
+    subresources=(Status(),),
     columns=(
         Col('Type', text('spec.type'), description='How the service is exposed.'),
         Col('Cluster-IP', _cluster_ip, description='Its address inside the cluster.'),

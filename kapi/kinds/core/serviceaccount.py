@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from kapi.kinds.base import PlainStrategy
 from kapi.kinds.printing import AGE, count_of
-from kapi.registry.kind import Col, Connect, Kind
+from kapi.registry.kind import Col, Kind
 from kcore.meta import gvk
 
 
@@ -16,6 +16,5 @@ KIND = Kind(
     resource=gvk.SERVICEACCOUNTS,
     strategy=ServiceAccountStrategy(),
     short=('sa',),
-    subresources=(Connect('token', 'TokenRequest', ('create',), 'authentication.k8s.io', 'v1'),),
     columns=(Col('Secrets', count_of('secrets'), 'string', description='Number of secrets it may use.'), AGE),
 )

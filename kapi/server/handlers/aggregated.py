@@ -6,7 +6,6 @@ Source: kube-aggregator pkg/apiserver/handler_proxy.go; apimachinery pkg/util/pr
 from __future__ import annotations
 
 import ssl
-from typing import TYPE_CHECKING
 from urllib.parse import quote
 
 import aiohttp
@@ -18,10 +17,8 @@ from kapi.aggregation.aggregator import Remote
 from kapi.aggregation.endpoints import EndpointUnknown
 from kapi.authn.user import User
 from kapi.errors import Unavailable
+from kapi.server.context import Context
 from kapi.server.relay import HOP_BY_HOP, pass_back
-
-if TYPE_CHECKING:
-    from kapi.server.context import Context
 
 log = structlog.get_logger('kapi.aggregation')
 

@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 import copy
+from dataclasses import replace
 from typing import Any
 
-from kapi.authz.union import Attributes
-from kapi.errors import AlreadyExists, BadRequest, Forbidden, InvalidObject, NotFound
+from kapi.authz.union import Attributes, forbidden
+from kapi.errors import AlreadyExists, BadRequest, InvalidObject, NotFound
 from kapi.registry.alias import stored_kind, to_stored
 from kapi.registry.kind import Kind
 from kapi.registry.options import WriteOptions, text, write_options
-from kapi.registry.store import Write
 from kapi.server.bodies import parsed, read_body
 from kapi.server.context import Context, Reply
 from kapi.server.decoding import check_type, conform
@@ -34,10 +34,7 @@ async def apply(ctx: Context, kind: Kind) -> Reply:
     if told and options.field_validation == 'Warn':
         ctx.warnings.append(told)
     config = to_stored(kind, conform(ctx, kind, config, 'Ignore'))
-    write = Write(
-        ctx.user, options, ctx.warnings, ctx.annotations, subresource=ctx.info.subresource, operation='Apply',
-        asked=kind,
-    )  # fmt: skip
+    write = replace(ctx.write(options), operation='Apply')
     rules = stored_kind(kind)
     registry, namespace, name = ctx.server.registry, namespace_of(ctx, kind), ctx.info.name
 
@@ -104,7 +101,4 @@ async def _may_create(ctx: Context) -> None:
     info = ctx.info
     question = Attributes(ctx.user, 'create', info.group, info.version, info.plural, '', info.namespace, info.name)
     if (await ctx.server.authz.decide(question)).verdict != 'allow':
-        from kapi.server.pipeline import forbidden  # noqa: PLC0415 — the pipeline imports the handlers
-
-        refusal: Forbidden = forbidden(question)
-        raise refusal
+        raise forbidden(question)

@@ -9,7 +9,7 @@ import orjson
 from kapi.errors import BadRequest, Conflict, InvalidObject
 from kapi.registry.kind import Kind
 from kapi.registry.options import write_options
-from kapi.registry.store import Write
+from kapi.registry.write import UNRESTRICTED, Write
 from kapi.server.context import Context, Reply
 from kapi.server.decoding import read_object
 from kapi.server.handlers.admit import admit
@@ -46,7 +46,7 @@ async def bind(ctx: Context, kind: Kind) -> Reply:
         set_condition(pod, 'PodScheduled', 'True', now)
         return pod
 
-    write = Write(ctx.user, options, ctx.warnings, subresource='binding', direct=True, admitted=True)
+    write = Write(ctx.user, options, ctx.warnings, rules=UNRESTRICTED, admitted=True)
     await ctx.server.registry.update(pods, ctx.info.namespace, name, transform, write)
     done = {'kind': 'Status', 'apiVersion': 'v1', 'metadata': {}, 'status': 'Success', 'code': 201}
     return Reply(orjson.dumps(done), 201)

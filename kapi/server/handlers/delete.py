@@ -12,7 +12,7 @@ from kapi.registry.alias import stored_kind
 from kapi.registry.kind import Kind
 from kapi.registry.listing import Listed, list_objects
 from kapi.registry.options import DeleteOptions, WriteOptions, delete_options, list_options
-from kapi.registry.store import Write
+from kapi.registry.write import Write
 from kapi.server.bodies import parsed, read_body
 from kapi.server.context import Context, Reply
 from kapi.server.handlers.get import namespace_of

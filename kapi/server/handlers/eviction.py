@@ -16,7 +16,7 @@ from kapi.kinds.policy import poddisruptionbudget
 from kapi.registry.deletion import check_preconditions
 from kapi.registry.kind import Kind
 from kapi.registry.options import DeleteOptions, WriteOptions, delete_options, write_options
-from kapi.registry.store import Write
+from kapi.registry.write import STATUS, Write
 from kapi.server.context import Context, Reply
 from kapi.server.decoding import read_object
 from kapi.server.handlers.admit import admit
@@ -107,7 +107,7 @@ async def _mark(ctx: Context, kind: Kind, options: DeleteOptions) -> str:
         status['conditions'] = [*others, condition]
         return pod
 
-    write = Write(ctx.user, WriteOptions(), ctx.warnings, subresource='status', admitted=True)
+    write = Write(ctx.user, WriteOptions(), ctx.warnings, subresource='status', rules=STATUS, admitted=True)
     return _version((await ctx.server.registry.update(kind, ctx.info.namespace, ctx.info.name, transform, write)).obj)
 
 
@@ -153,7 +153,7 @@ async def _take_permission(ctx: Context, budget: Obj, pod: Obj, options: WriteOp
         disrupted[pod_name] = now
         return budget
 
-    write = Write(ctx.user, options, ctx.warnings, subresource='status', admitted=True)
+    write = Write(ctx.user, options, ctx.warnings, subresource='status', rules=STATUS, admitted=True)
     await ctx.server.registry.update(poddisruptionbudget.KIND, namespace, name, transform, write)
 
 

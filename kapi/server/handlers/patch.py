@@ -13,7 +13,6 @@ from kapi.errors import BadRequest, InvalidObject, TooLarge, UnsupportedMediaTyp
 from kapi.registry.alias import stored_kind, to_served, to_stored
 from kapi.registry.kind import Kind
 from kapi.registry.options import write_options
-from kapi.registry.store import Write
 from kapi.server.bodies import parse_json, read_body
 from kapi.server.context import Context, Reply
 from kapi.server.decoding import check_type, conform
@@ -40,7 +39,7 @@ async def patch(ctx: Context, kind: Kind) -> Reply:
             'PatchOptions', 'meta.k8s.io', 'force', 'Forbidden: may not be specified for non-apply patch'
         )
     change = await read_patch(ctx, kind)
-    write = Write(ctx.user, options, ctx.warnings, ctx.annotations, subresource=ctx.info.subresource, asked=kind)
+    write = ctx.write(options)
 
     async def transform(old: Obj) -> Obj:
         new = change(to_served(kind, old))
@@ -61,7 +60,7 @@ async def read_patch(ctx: Context, kind: Kind) -> Callable[[Obj], Obj]:
     """The body as a function from the old object to the new one. Raises UnsupportedMediaType, BadRequest."""
     media = media_of(ctx)
     node = ctx.server.schemas.node(kind.resource)
-    accepted = BUILT_IN if ctx.server.is_builtin(kind) else (JSON_PATCH, MERGE_PATCH, APPLY)
+    accepted = BUILT_IN if ctx.server.schemas.builtin(kind.resource) else (JSON_PATCH, MERGE_PATCH, APPLY)
     if media not in accepted:
         listed = ', '.join(accepted)
         raise UnsupportedMediaType(

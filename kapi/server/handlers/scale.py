@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from typing import Any
+from typing import Any, Literal
 
 from kapi.registry.kind import Kind, Scale
 from kapi.registry.options import WriteOptions, write_options
 from kapi.registry.scale import SCALES, apply_scale, scale_of
-from kapi.registry.store import Transform, Write
+from kapi.registry.store import Transform
+from kapi.registry.write import Write
 from kapi.server.bodies import parsed, read_body
 from kapi.server.context import Context, Reply
 from kapi.server.decoding import conform, read_object
@@ -23,6 +24,10 @@ from kapi.storage.entries import Entry
 Obj = dict[str, Any]
 
 
+async def serve(scale: Scale, ctx: Context, kind: Kind) -> Reply:
+    return await {'get': get, 'update': update, 'patch': patch}[ctx.info.verb](ctx, kind, scale)
+
+
 def _reply(ctx: Context, kind: Kind, scale: Scale, entry: Entry) -> Reply:
     return obj_reply(ctx, SCALES, scale_of(kind, scale, served_obj(kind, entry)))
 
@@ -33,7 +38,12 @@ async def get(ctx: Context, kind: Kind, scale: Scale) -> Reply:
 
 
 async def _written(
-    ctx: Context, kind: Kind, options: WriteOptions, transform: Transform, *, operation: str = 'Update'
+    ctx: Context,
+    kind: Kind,
+    options: WriteOptions,
+    transform: Transform,
+    *,
+    operation: Literal['Update', 'Apply'] = 'Update',
 ) -> Entry:
     write = Write(ctx.user, options, ctx.warnings, subresource='scale', operation=operation, admitted=True)
     return await ctx.server.registry.update(kind, namespace_of(ctx, kind), ctx.info.name, transform, write)

@@ -8,7 +8,6 @@ from kapi.errors import BadRequest, NotFound
 from kapi.registry.alias import stored_kind, to_stored
 from kapi.registry.kind import Kind
 from kapi.registry.options import write_options
-from kapi.registry.store import Write
 from kapi.server.context import Context, Reply
 from kapi.server.decoding import read_object
 from kapi.server.handlers.get import namespace_of
@@ -28,7 +27,7 @@ async def update(ctx: Context, kind: Kind) -> Reply:
         if not given:
             raise BadRequest('name must be provided')
         raise BadRequest(f'the name of the object ({given}) does not match the name on the URL ({name})')
-    write = Write(ctx.user, options, ctx.warnings, ctx.annotations, subresource=ctx.info.subresource, asked=kind)
+    write = ctx.write(options)
     stored, rules = to_stored(kind, wanted), stored_kind(kind)
 
     async def transform(_: Obj) -> Obj:

@@ -17,7 +17,6 @@ from kcore.meta.gvk import Resource
 
 Obj = dict[str, Any]
 
-GROUP = 'metrics.k8s.io'
 NODES = '/registry/nodes/'
 
 

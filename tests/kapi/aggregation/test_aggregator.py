@@ -14,11 +14,16 @@ from aiohttp import web
 
 from kapi.authn.user import User
 from kapi.loops.apiservices import ApiServices
+from kapi.loops.trust import publish
 from kapi.server.handlers.aggregated import forwarded_headers
 from kcore import tasks
 
 SERVICES = '/apis/apiregistration.k8s.io/v1/apiservices'
 FLUNDERS = '/apis/wardle.example.com/v1alpha1/namespaces/default/flunders'
+
+
+def loop_of(server: Any) -> ApiServices:
+    return ApiServices(server.own, server.catalog, server.custom, server.aggregator, server.transport)
 
 
 @pytest.fixture
@@ -65,7 +70,8 @@ async def aggregated(world: SimpleNamespace, api: Any, sample: Any) -> AsyncIter
     subsets = [{'addresses': [{'ip': '127.0.0.1'}], 'ports': [{'port': sample.port}]}]
     endpoints = {'metadata': {'name': 'sample'}, 'subsets': subsets}
     assert (await api.post('/api/v1/namespaces/default/endpoints', endpoints)).status == 201
-    task = tasks.start_detached('apiservices', ApiServices(world.server).run())
+    await publish(world.server.own, world.config, world.server.env.disk)
+    task = tasks.start_detached('apiservices', loop_of(world.server).run())
     spec = {'group': 'wardle.example.com', 'version': 'v1alpha1', 'groupPriorityMinimum': 2000, 'versionPriority': 200,
             'insecureSkipTLSVerify': True, 'service': {'namespace': 'default', 'name': 'sample'}}  # fmt: skip
     made = await api.post(SERVICES, {'metadata': {'name': 'v1alpha1.wardle.example.com'}, 'spec': spec})
@@ -106,7 +112,7 @@ async def test_discovery_lists_the_remote_group_in_both_forms(aggregated: Any, w
     listed = (await aggregated.get('/apis/wardle.example.com/v1alpha1')).json
     assert [r['name'] for r in listed['resources']] == ['flunders']
     remote = world.server.aggregator.remotes()[0]
-    await ApiServices(world.server)._learn(remote)
+    await loop_of(world.server)._learn(remote)
     accept = {'Accept': 'application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList'}
     items = orjson.loads((await aggregated.get('/apis', headers=accept)).text)['items']
     [found] = [i for i in items if i['metadata']['name'] == 'wardle.example.com']
@@ -119,7 +125,7 @@ async def test_an_unavailable_server_is_503_and_the_others_are_unaffected(
 ) -> None:
     await available(aggregated, 'True')
     sample.up = False
-    await ApiServices(world.server)._probe(world.server.aggregator.remotes()[0])
+    await loop_of(world.server)._probe(world.server.aggregator.remotes()[0])
     assert (await available(aggregated, 'False'))['reason'] == 'FailedDiscoveryCheck'
     assert (await aggregated.get(FLUNDERS)).status == 503
     assert (await aggregated.get('/api/v1/namespaces/default/configmaps')).status == 200

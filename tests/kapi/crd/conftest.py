@@ -10,7 +10,6 @@ from typing import Any
 
 import pytest
 
-from kapi.loops.definitions import Definitions
 from kcore import tasks
 
 Obj = dict[str, Any]
@@ -70,7 +69,7 @@ def established(crd: Obj) -> bool:
 
 @contextlib.asynccontextmanager
 async def acting(server: Any) -> AsyncIterator[None]:
-    task = tasks.start_detached('definitions', Definitions(server).run())
+    task = tasks.start_detached('definitions', server.background()['definitions']())
     try:
         yield
     finally:

@@ -22,7 +22,7 @@ async def by_name(api: Any, path: str) -> dict[str, Any]:
 
 async def test_a_second_start_changes_nothing(world: Any, api: Any) -> None:
     before = await by_name(api, LEVELS) | await by_name(api, SCHEMAS)
-    await bootstrap.ensure_flows(world.server)
+    await bootstrap.ensure_flows(world.server.own)
     assert await by_name(api, LEVELS) | await by_name(api, SCHEMAS) == before
 
 
@@ -39,7 +39,7 @@ async def test_suggested_objects_are_ours_until_an_administrator_says_otherwise(
     await shares(api, 'system', 3, None)  # changed by somebody, and nobody says whose it is
     await shares(api, 'catch-all', 4, 'false')  # mandatory
     await api.delete(f'{SCHEMAS}/service-accounts')
-    await bootstrap.ensure_flows(world.server)
+    await bootstrap.ensure_flows(world.server.own)
     found = await by_name(api, LEVELS)
     limits = {n: o['spec']['limited']['nominalConcurrencyShares'] for n, o in found.items() if 'limited' in o['spec']}
     assert {n: limits[n] for n in ('workload-low', 'workload-high', 'system', 'catch-all')} == {
@@ -52,7 +52,7 @@ async def test_suggested_objects_are_ours_until_an_administrator_says_otherwise(
 async def test_what_an_exempt_level_lends_is_for_the_administrator_to_say(world: Any, api: Any) -> None:
     lent = {'nominalConcurrencyShares': 10, 'lendablePercent': 50}
     await api.patch(f'{LEVELS}/exempt', {'spec': {'exempt': lent}})
-    await bootstrap.ensure_flows(world.server)
+    await bootstrap.ensure_flows(world.server.own)
     assert (await api.get(f'{LEVELS}/exempt')).json['spec']['exempt'] == lent
 
 
@@ -65,7 +65,7 @@ def schema(name: str, level: str) -> dict[str, Any]:
 
 
 async def test_a_schema_whose_level_does_not_exist_says_so_and_matches_nothing(world: Any, api: Any) -> None:
-    loop = tasks.start_detached('keeper', flows.keep(world.server))
+    loop = tasks.start_detached('keeper', flows.report_dangling(world.server.own))
     try:
         async with asyncio.timeout(20), api.watch(f'{SCHEMAS}?watch=true&resourceVersion=0') as event:
             assert (await api.post(SCHEMAS, schema('lost', 'nowhere'))).status == 201

@@ -8,7 +8,8 @@ import pytest
 from kapi.kinds.core.pod import KIND, pod_warnings
 from kapi.kinds.core.pod_defaults import pull_policy
 from kapi.kinds.core.pod_qos import qos_class
-from kapi.kinds.core.pod_rules import pod_spec, pod_update
+from kapi.kinds.core.pod_resize import pod_resize
+from kapi.kinds.core.pod_rules import pod_ephemeral, pod_spec, pod_update
 
 NOW = datetime(2026, 1, 1, 0, 10, tzinfo=UTC)
 STRATEGY = KIND.strategy
@@ -358,20 +359,20 @@ TO_COMPUTE = ('spec', 'Forbidden: only cpu and memory resources are mutable')
 )  # fmt: skip
 def test_a_resize_changes_cpu_and_memory_within_the_class_of_service(change, found):
     old = pod(sized())
-    assert {(i.field, i.message) for i in STRATEGY.validate_part('resize', change, old)} == found
+    assert {(i.field, i.message) for i in pod_resize(change, old)} == found
 
 
 def test_a_resize_cannot_take_a_request_away():
     old, new = (
         pod({**sized(), 'resources': {'requests': wants}}) for wants in ({'cpu': '1', 'memory': '1Mi'}, {'cpu': '1'})
     )
-    [refusal] = STRATEGY.validate_part('resize', new, old)
+    [refusal] = pod_resize(new, old)
     assert (refusal.field, refusal.message) == (f'{PLAIN}.requests', 'Forbidden: resource requests cannot be removed')
 
 
 def test_memory_can_be_taken_from_a_container_that_is_restarted_for_it():
     old, new = pod(sized(**RESTARTS)), pod(sized(limits={'memory': '96Mi'}, **RESTARTS))
-    assert not list(STRATEGY.validate_part('resize', new, old))
+    assert not list(pod_resize(new, old))
 
 
 def test_sidecars_are_resized_and_other_init_containers_are_not():
@@ -379,8 +380,8 @@ def test_sidecars_are_resized_and_other_init_containers_are_not():
         return pod(sized(), initContainers=[sized(cpu, name='i', **more)])
 
     sidecar = {'restartPolicy': 'Always'}
-    assert not list(STRATEGY.validate_part('resize', with_init('200m', **sidecar), with_init('100m', **sidecar)))
-    [refusal] = STRATEGY.validate_part('resize', with_init('200m'), with_init('100m'))
+    assert not list(pod_resize(with_init('200m', **sidecar), with_init('100m', **sidecar)))
+    [refusal] = pod_resize(with_init('200m'), with_init('100m'))
     assert refusal.message == 'Forbidden: resources for non-sidecar init containers are immutable'
 
 
@@ -388,10 +389,10 @@ def test_static_pods_are_neither_resized_nor_debugged():
     mirror = pod(sized())
     mirror['metadata']['annotations'] = {'kubernetes.io/config.mirror': 'x'}
     for part, message in (
-        ('resize', 'Forbidden: static pods cannot be resized'),
-        ('ephemeralcontainers', 'Forbidden: static pods do not support ephemeral containers'),
+        (pod_resize, 'Forbidden: static pods cannot be resized'),
+        (pod_ephemeral, 'Forbidden: static pods do not support ephemeral containers'),
     ):
-        [refusal] = STRATEGY.validate_part(part, mirror, mirror)
+        [refusal] = part(mirror, mirror)
         assert refusal.message == message
 
 
@@ -400,7 +401,7 @@ def test_ephemeral_containers_are_added_and_stay_as_they_are():
         return pod(ephemeralContainers=[{'name': n, 'image': image} for n in names])
 
     def refused(new, old):
-        return {i.message for i in STRATEGY.validate_part('ephemeralcontainers', new, old)}
+        return {i.message for i in pod_ephemeral(new, old)}
 
     assert not refused(debugged('d', 'e'), debugged('d'))
     assert refused(debugged('e'), debugged('d')) == {'Forbidden: existing ephemeral containers "d" may not be removed'}

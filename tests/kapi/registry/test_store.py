@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from kapi.registry.store import status_view
+from kapi.registry.write import status_view
 
 Obj = dict[str, Any]
 

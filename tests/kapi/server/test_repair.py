@@ -11,6 +11,7 @@ import pytest
 from kapi.loops import repair
 from kapi.loops.repair import AddressRepair, Findings, compare
 from kapi.registry.addresses import IPS, PORTS
+from kapi.registry.own import OwnWrites
 
 SERVICES = '/api/v1/namespaces/default/services'
 
@@ -35,9 +36,7 @@ class Shop:
     def __init__(self, world: Any, api: Any) -> None:
         self.cache, self.api, self.now = world.server.cache, api, 0.0
         clock = SimpleNamespace(monotonic=lambda: self.now, wall=world.server.env.clock.wall)
-        env = SimpleNamespace(clock=clock)
-        known = ('cache', 'addresses', 'catalog', 'registry')
-        self._repair = AddressRepair(SimpleNamespace(env=env, **{k: getattr(world.server, k) for k in known}))
+        self._repair = AddressRepair(OwnWrites(world.server.registry, clock), world.server.addresses)
 
     async def service(self, name: str, **spec: Any) -> Any:
         body = {'metadata': {'name': name}, 'spec': {'ports': [{'port': 80}], 'type': 'NodePort', **spec}}

@@ -1,0 +1,106 @@
+"""Publishes the addresses of all API servers as the endpoints of the Service `default/kubernetes`.
+
+Each server renews a key with a time to live under `/registry/masterleases/`. The endpoints are the keys that exist.
+Source: pkg/controlplane/reconcilers/lease.go.
+"""
+
+from __future__ import annotations
+
+from typing import NoReturn
+
+import orjson
+import structlog
+
+from kapi.errors import ApiError
+from kapi.kinds.core import endpoints
+from kapi.kinds.discovery import endpointslice
+from kapi.loops.triggers import every
+from kapi.registry.catalog import key_prefix
+from kapi.registry.own import OwnWrites
+from kapi.storage.base import KeyExists, KeyMissing, StorageError, Versioned
+from kcore.config import split_address
+from kcore.meta.objects import Obj, labels_of, name_of
+
+log = structlog.get_logger('kapi.bootstrap')
+
+MASTER_LEASES = '/registry/masterleases/'
+MASTER_LEASE_TTL_S = 15
+MASTER_LEASE_REFRESH_S = 5.0
+SERVICE = {'namespace': 'default', 'name': 'kubernetes'}
+
+
+async def keep(own: OwnWrites, address: str) -> NoReturn:
+    """Stay in the list of API servers, and keep the published list up to date."""
+
+    async def refresh() -> None:
+        await _renew(own, address)
+        await _publish(own)
+
+    await every(MASTER_LEASE_REFRESH_S, 'endpoints', refresh)
+
+
+async def _renew(own: OwnWrites, address: str) -> None:
+    key = MASTER_LEASES + address
+    # The value changes with every renewal, because an equal one would not be written and the key would expire.
+    stamp = own.clock.wall().isoformat()
+    value = orjson.dumps({'metadata': {'name': address}, 'renewed': stamp})
+
+    async def change(_: Versioned) -> bytes:
+        return value
+
+    try:
+        await own.cache.update(key, change, ttl_s=MASTER_LEASE_TTL_S)
+    except KeyMissing:
+        try:
+            await own.cache.create(key, value, ttl_s=MASTER_LEASE_TTL_S)
+        except KeyExists:
+            return  # written by ourselves a moment ago through a retried request
+
+
+async def leave(own: OwnWrites, address: str) -> None:
+    """Take this server off the list at an orderly stop."""
+    try:
+        await own.cache.delete(MASTER_LEASES + address)
+        await _publish(own)
+    except (StorageError, ApiError) as e:
+        log.info('endpoints of the API were left behind', err=str(e))
+
+
+async def _publish(own: OwnWrites) -> None:
+    await own.cache.fresh()
+    addresses = [split_address(k.removeprefix(MASTER_LEASES)) for k in own.cache.resource(MASTER_LEASES).keys]
+    if not addresses:
+        return
+    subsets: list[Obj] = [
+        {
+            'addresses': [{'ip': h} for h, p in addresses if p == port],
+            'ports': [{'name': 'https', 'port': port, 'protocol': 'TCP'}],
+        }
+        for port in sorted({p for _, p in addresses})
+    ]
+    meta = {**SERVICE, 'labels': {'endpointslice.kubernetes.io/skip-mirror': 'true'}}
+    await own.reconcile(endpoints.KIND, {'metadata': meta, 'subsets': subsets}, _replace_content)
+    await _publish_slices(own, subsets)
+
+
+async def _publish_slices(own: OwnWrites, subsets: list[Obj]) -> None:
+    """One slice per port. The slice of a port on which no server listens any more is deleted."""
+    labels = {'kubernetes.io/service-name': SERVICE['name']}
+    ready = {'ready': True, 'serving': True, 'terminating': False}
+    wanted = {f'kubernetes-{s["ports"][0]["port"]}' if len(subsets) > 1 else 'kubernetes': s for s in subsets}
+    for name, subset in wanted.items():
+        obj = {
+            'metadata': {**SERVICE, 'name': name, 'labels': labels},
+            'addressType': 'IPv4',
+            'endpoints': [{'addresses': [a['ip']], 'conditions': ready} for a in subset['addresses']],
+            'ports': subset['ports'],
+        }
+        await own.reconcile(endpointslice.KIND, obj, _replace_content)
+    prefix = key_prefix(endpointslice.KIND.resource)
+    for entry in list(own.cache.resource(prefix).select(f'{prefix}default/kubernetes')):
+        if labels_of(entry.obj) == labels and name_of(entry.obj) not in wanted:
+            await own.delete(endpointslice.KIND, entry.obj)
+
+
+def _replace_content(stored: Obj, wanted: Obj) -> None:
+    stored.update({key: value for key, value in wanted.items() if key != 'metadata'})

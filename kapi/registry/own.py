@@ -1,0 +1,77 @@
+"""The API server's own writes: made as the system user, through the same registry as a client's.
+
+Several API servers make the same writes at the same time. So an object that exists already, or is gone already, is no
+error. All methods raise StorageError, and ApiError when admission or validation refuses.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextlib import suppress
+
+from kapi.authn.user import SYSTEM
+from kapi.errors import AlreadyExists, NotFound
+from kapi.registry.kind import Kind
+from kapi.registry.options import DeleteOptions, WriteOptions
+from kapi.registry.store import Registry
+from kapi.registry.write import STATUS, Write
+from kapi.storage.codec import clone
+from kcore.env import Clock
+from kcore.meta.objects import Obj, name_of, namespace_of
+
+Edit = Callable[[Obj], object]
+"""Changes a private copy of the stored object in place. It may run several times."""
+MANAGER = 'kube-apiserver'
+_OPTIONS = WriteOptions(field_manager=MANAGER)
+
+
+class OwnWrites:
+    def __init__(self, registry: Registry, clock: Clock) -> None:
+        self._registry = registry
+        self.cache = registry.cache
+        self.clock = clock
+
+    def _cached(self, kind: Kind, obj: Obj) -> Obj | None:
+        entry = self.cache.peek(self._registry.key(kind, namespace_of(obj), name_of(obj)))
+        return entry.obj if entry is not None else None
+
+    async def ensure(self, kind: Kind, wanted: Obj) -> bool:
+        """Create the object unless it exists. Returns whether this call created it."""
+        if self._cached(kind, wanted) is not None:
+            return False
+        obj = {'apiVersion': kind.resource.api_version, 'kind': kind.resource.kind, **clone(wanted)}
+        try:
+            await self._registry.create(kind, namespace_of(obj), obj, Write(SYSTEM, _OPTIONS))
+        except AlreadyExists:
+            return False
+        return True
+
+    async def reconcile(self, kind: Kind, wanted: Obj, merge: Callable[[Obj, Obj], object]) -> None:
+        """Create the object, or edit the stored one by `merge(stored, wanted)` if that changes it."""
+        stored = self._cached(kind, wanted)
+        if stored is None:
+            await self.ensure(kind, wanted)
+            return
+        merge(merged := clone(stored), wanted)
+        if merged != stored:
+            await self.change(kind, stored, lambda obj: merge(obj, clone(wanted)))
+
+    async def change(self, kind: Kind, obj: Obj, edit: Edit) -> None:
+        """Edit the current version of `obj`."""
+        await self._update(kind, obj, edit, Write(SYSTEM, _OPTIONS))
+
+    async def change_status(self, kind: Kind, obj: Obj, edit: Edit, *, manager: str = MANAGER) -> None:
+        write = Write(SYSTEM, WriteOptions(field_manager=manager), subresource='status', rules=STATUS)
+        await self._update(kind, obj, edit, write)
+
+    async def _update(self, kind: Kind, obj: Obj, edit: Edit, write: Write) -> None:
+        async def transform(current: Obj) -> Obj:
+            edit(current)
+            return current
+
+        with suppress(NotFound):
+            await self._registry.update(kind, namespace_of(obj), name_of(obj), transform, write)
+
+    async def delete(self, kind: Kind, obj: Obj) -> None:
+        with suppress(NotFound):
+            await self._registry.delete(kind, namespace_of(obj), name_of(obj), DeleteOptions(), Write(SYSTEM))

@@ -1,0 +1,133 @@
+"""One write, and the rules that say which part of an object it may change: `WHOLE`, `STATUS` or a `Part`.
+
+Source: apiserver pkg/registry/rest/update.go, where a resource has one update strategy per subresource.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import dataclass, field
+from typing import Any, Literal
+
+import orjson
+
+from kapi.authn.user import User
+from kapi.registry import metadata
+from kapi.registry.kind import Kind
+from kapi.registry.options import WriteOptions
+from kapi.registry.strategy import Invalid
+from kapi.storage.codec import clone
+from kcore.meta.objects import Obj
+
+
+class Rules:
+    """What an update may change. This base class restricts nothing: it is for handlers that build the object."""
+
+    def shape(self, kind: Kind, new: Obj, old: Obj) -> Obj:
+        """The requested object without the changes that this write may not make. Runs before admission."""
+        return new
+
+    def check(self, kind: Kind, new: Obj, old: Obj) -> Iterable[Invalid]:
+        """Fill in the fields that the server owns, then validate. Runs after mutating admission."""
+        return ()
+
+
+class _Whole(Rules):
+    def shape(self, kind: Kind, new: Obj, old: Obj) -> Obj:
+        if kind.has_status:
+            _copy_status(new, old)
+        return new
+
+    def check(self, kind: Kind, new: Obj, old: Obj) -> Iterable[Invalid]:
+        kind.strategy.prepare(new, old)
+        if kind.strategy.generation and 'spec' in new:
+            metadata.bump_generation(new, old)
+        kind.strategy.observe(new)
+        return kind.strategy.validate(new, old)
+
+
+class _Status(Rules):
+    def shape(self, kind: Kind, new: Obj, old: Obj) -> Obj:
+        return status_view(new, old, kind.strategy.status_keeps)
+
+    def check(self, kind: Kind, new: Obj, old: Obj) -> Iterable[Invalid]:
+        kind.strategy.prepare_status(new, old)
+        return kind.strategy.validate_status(new, old)
+
+
+@dataclass(frozen=True, slots=True)
+class Part(Rules):
+    """A write that changes some fields and ignores the rest of the request."""
+
+    copy: Callable[[Obj, Obj], None]
+    """(requested object, copy of the stored one): copies the writable fields from the first to the second."""
+    validate: Callable[[Obj, Obj], Iterable[Invalid]] | None = None
+    """(new object, old object). Replaces the kind's own validation."""
+    counts_generation: bool = True
+    """A change of the spec raises `metadata.generation`."""
+
+    def shape(self, kind: Kind, new: Obj, old: Obj) -> Obj:
+        shaped = clone(old)
+        if managed := new['metadata'].get('managedFields'):  # an apply has updated them already
+            shaped['metadata']['managedFields'] = managed
+        self.copy(new, shaped)
+        return shaped
+
+    def check(self, kind: Kind, new: Obj, old: Obj) -> Iterable[Invalid]:
+        if self.counts_generation:
+            metadata.bump_generation(new, old)
+        return self.validate(new, old) if self.validate is not None else ()
+
+
+UNRESTRICTED = Rules()
+WHOLE: Rules = _Whole()
+"""Everything except the status, if the kind has a status subresource."""
+STATUS: Rules = _Status()
+"""The status, and the metadata that the kind allows."""
+
+
+@dataclass(slots=True)
+class Write:
+    """Who writes, how, and where warnings go."""
+
+    user: User
+    options: WriteOptions = field(default_factory=WriteOptions)
+    warnings: list[str] = field(default_factory=list)
+    annotations: dict[str, str] = field(default_factory=dict)
+    """Set by admission, for the audit log."""
+    subresource: str = ''
+    rules: Rules = WHOLE
+    operation: Literal['Update', 'Apply'] = 'Update'
+    """As recorded in the managed fields."""
+    admitted: bool = False
+    """Admission has already run on the request's own body (a Scale, an Eviction) instead of the object."""
+    asked: Kind | None = None
+    """The kind of the URL, where that is a view of the one that is written."""
+
+
+def _copy_status(new: Obj, old: Obj) -> None:
+    if 'status' in old:
+        new['status'] = _copied(old, 'status', new)
+    else:
+        new.pop('status', None)
+
+
+def _copied(old: Obj, field: str, new: Obj) -> Any:
+    """A field of the old object that shares nothing with it: the new object's own, where that is the same."""
+    value = old[field]
+    if field in new and orjson.dumps(new[field]) == orjson.dumps(value):  # much less work than making a copy
+        return new[field]
+    return clone({field: value})[field]
+
+
+def status_view(new: Obj, old: Obj, keeps: Sequence[str]) -> Obj:
+    """What a write through /status stores: the old object with the new status, and the new metadata but for `keeps`."""
+    view = {k: _copied(old, k, new) for k in old if k not in {'metadata', 'status'}}
+    if 'status' in new:
+        view['status'] = new['status']
+    given = new['metadata']
+    kept = clone(old['metadata']) if keeps else {}
+    if '*' in keeps:
+        given = kept | {k: v for k, v in given.items() if k == 'managedFields'}
+    view['metadata'] = {k: v for k, v in given.items() if k not in keeps} | {k: kept[k] for k in keeps if k in kept}
+    return view

@@ -1,0 +1,38 @@
+"""Rules of the subresources that write one part of a spec."""
+
+from __future__ import annotations
+
+from kapi.kinds.core.pod_resize import pod_resize
+from kapi.kinds.core.pod_rules import pod_ephemeral
+from kapi.registry.write import Part
+from kcore.meta.objects import Obj
+
+
+def _copy_ephemeral(wanted: Obj, pod: Obj) -> None:
+    given = (wanted.get('spec') or {}).get('ephemeralContainers') or []
+    if given or 'ephemeralContainers' in pod['spec']:
+        pod['spec']['ephemeralContainers'] = given
+
+
+def _copy_resources(wanted: Obj, pod: Obj) -> None:
+    """Also copies names and extra containers, so that validation can refuse them."""
+    for field in ('containers', 'initContainers'):
+        present, asked = pod['spec'].get(field) or [], (wanted.get('spec') or {}).get(field) or []
+        if len(present) != len(asked):
+            pod['spec'][field] = asked
+            continue
+        for container, other in zip(present, asked, strict=True):
+            container['name'] = other.get('name')
+            for part in ('resources', 'resizePolicy'):
+                container.pop(part, None)
+                if part in other:
+                    container[part] = other[part]
+
+
+def _copy_finalizers(wanted: Obj, namespace: Obj) -> None:
+    namespace.setdefault('spec', {})['finalizers'] = list((wanted.get('spec') or {}).get('finalizers') or ())
+
+
+EPHEMERAL_CONTAINERS = Part(_copy_ephemeral, pod_ephemeral)
+CONTAINER_RESOURCES = Part(_copy_resources, pod_resize)
+NAMESPACE_FINALIZERS = Part(_copy_finalizers, counts_generation=False)

@@ -1,0 +1,76 @@
+"""What the stages and handlers of a request may use: the type of `Context.server`."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Mapping
+
+from kapi.admission.chain import Chain
+from kapi.aggregation.aggregator import Aggregator
+from kapi.aggregation.endpoints import Transport
+from kapi.audit.audit import AuditLog
+from kapi.authn.build import Authentication
+from kapi.authn.tokens import Tokens
+from kapi.authn.union import Union as Authenticators
+from kapi.authz.rbac import Rbac
+from kapi.authz.union import Union as Authorizers
+from kapi.config import ApiConfig
+from kapi.crd.registrar import Registrar
+from kapi.flow.deadlines import Deadlines
+from kapi.flow.fairness import Fairness
+from kapi.flow.inflight import InFlight
+from kapi.registry.catalog import Catalog
+from kapi.registry.store import Registry
+from kapi.server.discovery import Discovery
+from kapi.server.kubelet import Kubelets
+from kapi.server.metrics import Metrics
+from kapi.server.openapi import OpenApi
+from kapi.server.schemas import Schemas
+from kapi.storage.cache import Cache
+from kapi.usage.figures import Figures
+from kcore.env import Env
+
+Check = Callable[[], Awaitable[str]]
+"""A health check. It returns what is wrong, or an empty string."""
+
+
+class Services:
+    """A record without behaviour. `ApiServer` fills it in, and none of its members knows about requests."""
+
+    config: ApiConfig
+    env: Env
+
+    # objects
+    cache: Cache
+    catalog: Catalog
+    schemas: Schemas
+    registry: Registry
+    custom: Registrar
+
+    # access
+    authentication: Authentication
+    authn: Authenticators
+    tokens: Tokens
+    authz: Authorizers
+    rbac: Rbac
+    admission: Chain
+    audit_log: AuditLog | None
+
+    # load
+    deadlines: Deadlines
+    fairness: Fairness
+    in_flight: InFlight
+    streams: int
+    """Upgraded connections that are being relayed."""
+
+    # other servers
+    kubelets: Kubelets
+    figures: Figures
+    aggregator: Aggregator
+    transport: Transport
+
+    # documents
+    discovery: Discovery
+    openapi: OpenApi
+    metrics: Metrics
+    live_checks: Mapping[str, Check]
+    ready_checks: Mapping[str, Check]
