@@ -10,7 +10,7 @@ from kstore.config import StoreConfig
 
 def main(argv: list[str]) -> int:
     if argv and not argv[0].startswith('-'):
-        from kstore.cli import main as cli  # noqa: PLC0415 — a member's start does not need it
+        from kstore.ops.cli import main as cli  # noqa: PLC0415 — a member's start does not need it
 
         return cli(argv)
     from kstore.server import run  # noqa: PLC0415 — and the command line does not need this

@@ -1,4 +1,4 @@
-"""A store member as a process: disk and socket around `kstore.member`."""
+"""A store member as a process: disk and socket around `kstore.member.member`."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from kstore.config import StoreConfig
 from kstore.datadir import claim, hold
 from kstore.engine.disk import LmdbBackend
 from kstore.engine.layers import Engine
-from kstore.member import Member
+from kstore.member.member import Member
 
 log = structlog.get_logger('kstore.server')
 
@@ -42,7 +42,7 @@ async def _serve(config: StoreConfig, env: Env, ready: Ready) -> None:
             async with asyncio.TaskGroup() as group:
                 start_essential(group, 'member', member.run(dialling))
                 if config.http is not None:
-                    from kstore.http import serve  # noqa: PLC0415 — the HTTP stack is not loaded for nothing
+                    from kstore.member.http import serve  # noqa: PLC0415 — the HTTP stack is not loaded for nothing
 
                     start_essential(group, 'http', serve(member, config.http))
                 log.info('store member serving', member=config.id, listen=config.listen, rv=member.store.revision)

@@ -50,7 +50,9 @@ class Op(IntEnum):
     """What a client asks for."""
 
     RANGE = 1
-    WRITE = 2  # a packed command (see kstore.fsm) and, for a compare-and-swap, its key (see kstore.contention)
+    WRITE = (
+        2  # a packed command (see kstore.state.fsm) and, for a compare-and-swap, its key (see kstore.member.contention)
+    )
     WATCH = 3
     UNWATCH = 4
     KEEPALIVE = 5

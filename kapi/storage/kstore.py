@@ -34,9 +34,8 @@ from kcore.config import split_address
 from kcore.env import Env
 from kcore.tls import Identity
 from kstore import errors
-from kstore.client import StoreClient, prefix_end
+from kstore.client import StoreClient, WatchStream, prefix_end
 from kstore.model import KeyValue
-from kstore.watchstream import WatchStream
 
 LEASE_SHARE_S_MAX = 60.0
 """Longest time during which writes join one lease."""

@@ -19,9 +19,9 @@ from typing import NamedTuple
 
 from kstore.engine.layers import Engine, Table
 from kstore.errors import Compacted, FutureRevision, Stopped
-from kstore.lease import LeaseBook
 from kstore.model import NO_END, RangeFlag, RangeQuery
 from kstore.mvcc import select
+from kstore.mvcc.lease import LeaseBook
 from kstore.wire import pack
 
 RANGE_BYTES_MAX = 4 * 1024 * 1024

@@ -10,8 +10,8 @@ from typing import Any
 import pytest
 
 from kcore.env import Env
-from kstore import backup
 from kstore.errors import BadRequest, Compacted, Corrupt
+from kstore.ops import backup
 
 Stores = Callable[..., Awaitable[Any]]
 

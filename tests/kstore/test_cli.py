@@ -12,8 +12,8 @@ from typing import Any
 import pytest
 
 from kcore import log
-from kstore.cli import _compare, _operation, main
-from kstore.output import UsageError
+from kstore.ops.cli import _compare, _operation, main
+from kstore.ops.output import UsageError
 
 Stores = Callable[..., Awaitable[Any]]
 

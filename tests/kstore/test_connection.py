@@ -10,10 +10,10 @@ import pytest
 
 from kcore.env import Env
 from kstore.config import StoreConfig
-from kstore.connection import Connection
 from kstore.engine.layers import Engine
 from kstore.engine.memory import MemoryBackend
-from kstore.member import Member
+from kstore.member.connection import Connection
+from kstore.member.member import Member
 from kstore.model import NO_END
 from kstore.mvcc.watch import Scope
 from kstore.wire import FrameReader, Stream, pack, success, unpack

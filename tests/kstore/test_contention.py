@@ -7,9 +7,9 @@ from collections.abc import Callable
 
 import pytest
 
-from kstore.contention import LET_GO_SHARE, Contention
 from kstore.errors import NoLeader, StoreError
-from kstore.proposals import Ticket
+from kstore.member.contention import LET_GO_SHARE, Contention
+from kstore.member.proposals import Ticket
 from kstore.wire import Op
 
 KEY = b'/k'

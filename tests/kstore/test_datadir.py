@@ -13,12 +13,13 @@ import pytest
 
 from kcore.env import Env
 from kcore.sim import SimDisk
-from kstore import backup, server
+from kstore import server
 from kstore.config import StoreConfig
 from kstore.datadir import claim, hold
 from kstore.engine.disk import LmdbBackend
 from kstore.engine.layers import Engine, Table
 from kstore.errors import Corrupt, Refused
+from kstore.ops import backup
 
 Stores = Callable[..., Awaitable[Any]]
 

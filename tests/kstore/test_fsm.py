@@ -11,13 +11,13 @@ import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
-from kstore import session
 from kstore.engine.layers import Engine, Table
 from kstore.engine.memory import Image, MemoryBackend
 from kstore.errors import BadRequest, LeaseExists, LeaseNotFound, SessionExpired, Stopped, TooLarge
-from kstore.fsm import Command, StoreFsm, encode
 from kstore.model import RangeQuery
 from kstore.raft.messages import ConfState, Entry, EntryKind, SnapshotMeta
+from kstore.state import session
+from kstore.state.fsm import Command, StoreFsm, encode
 from kstore.wire import frame, pack, split_result
 
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kstore.lease import LeaseBook, LeaseClock
+from kstore.mvcc.lease import LeaseBook, LeaseClock
 
 
 def clock_with(*ttls: int) -> tuple[LeaseBook, LeaseClock]:

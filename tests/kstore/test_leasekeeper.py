@@ -9,10 +9,10 @@ from typing import Any
 from kcore.sim import World
 from kstore.engine.layers import Engine
 from kstore.engine.memory import MemoryBackend
-from kstore.fsm import Command, StoreFsm, encode
-from kstore.leasekeeper import CHECKPOINT_S, LEASE_TICK_S, LeaseKeeper
-from kstore.proposals import Ticket
+from kstore.member.leasekeeper import CHECKPOINT_S, LEASE_TICK_S, LeaseKeeper
+from kstore.member.proposals import Ticket
 from kstore.raft.messages import Entry, EntryKind
+from kstore.state.fsm import Command, StoreFsm, encode
 from kstore.wire import Op, split_result, unpack
 
 ME, LEASE, TTL_S = 1, 7, 12

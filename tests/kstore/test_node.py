@@ -11,10 +11,10 @@ import pytest
 
 from kcore.sim.disk import LATENCY_S
 from kcore.tasks import Died
-from kstore.node import Node
 from kstore.raft.confchange import ConfChange, parse
 from kstore.raft.errors import LeadershipLost, LogCorrupt, LogFull, NotLeader, ProposalDropped, RaftError, ReadDropped
 from kstore.raft.messages import Entry, Message, MessageType
+from kstore.replication.node import Node
 from tests.sim.kstore.node_world import DATA, SimCluster
 
 Body = Callable[[SimCluster], Coroutine[Any, Any, None]]

@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 
 from kcore.env import Env
-from kstore.peers import NEWS_S, PeerLink, Peers
 from kstore.raft.messages import Entry, Message, MessageType
+from kstore.replication.peers import NEWS_S, PeerLink, Peers
 from kstore.wire import FrameReader, Hello, Peer, Role, unpack
 
 HELLO = Hello(Role.PEER, 1, 1)

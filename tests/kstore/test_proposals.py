@@ -10,7 +10,7 @@ import pytest
 from kcore.env import Env
 from kcore.sim import World
 from kstore.errors import NoLeader, Overloaded
-from kstore.proposals import INFLIGHT_MAX, ORDINARY_INFLIGHT_MAX, SWEEP_S, Proposals
+from kstore.member.proposals import INFLIGHT_MAX, ORDINARY_INFLIGHT_MAX, SWEEP_S, Proposals
 from kstore.wire import Op, split_result
 
 

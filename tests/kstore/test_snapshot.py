@@ -12,9 +12,9 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from kcore.sim import SimDisk, World
-from kstore import snapshot
 from kstore.raft.messages import ConfState, Message, MessageType, SnapshotMeta
-from kstore.snapshot import Receiver, Sender, SnapshotFiles
+from kstore.replication import snapshot
+from kstore.replication.snapshot import Receiver, Sender, SnapshotFiles
 
 META = SnapshotMeta(7, 2, ConfState((1, 2, 3)))
 DIRECTORY = Path('/snap')

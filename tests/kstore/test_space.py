@@ -17,9 +17,9 @@ from kstore.client import StoreClient
 from kstore.engine.disk import SLICE_RECORDS, SLICES, LmdbBackend
 from kstore.engine.layers import Engine, Table
 from kstore.errors import Corrupt, NoSpace
-from kstore.fsm import Command, encode
+from kstore.member.space import Space
 from kstore.model import Do
-from kstore.space import Space
+from kstore.state.fsm import Command, encode
 
 Stores = Callable[..., Awaitable[Any]]
 
@@ -61,7 +61,7 @@ def test_only_what_needs_room_is_refused_and_only_while_there_is_none():
 
 
 async def test_puts_are_refused_over_the_quota_until_deletes_made_room(stores: Stores, monkeypatch: pytest.MonkeyPatch):
-    monkeypatch.setattr('kstore.member.COMPACT_CHECK_S', 0.05)
+    monkeypatch.setattr('kstore.member.member.COMPACT_CHECK_S', 0.05)
     client = await (await stores(1, quota_mb=4, flush_ms=10, compact_age_s=0)).client()
 
     async def fill() -> None:
@@ -79,7 +79,7 @@ async def test_puts_are_refused_over_the_quota_until_deletes_made_room(stores: S
 async def test_a_full_disk_stops_puts_and_nothing_else_and_ends_by_itself(
     stores: Stores, monkeypatch: pytest.MonkeyPatch
 ):
-    monkeypatch.setattr('kstore.member.RETRY_S', 0.02)
+    monkeypatch.setattr('kstore.member.member.RETRY_S', 0.02)
     client = await (await stores(1, flush_ms=10)).client()
     write = LmdbBackend.write
 

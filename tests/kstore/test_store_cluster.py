@@ -14,6 +14,7 @@ import pytest
 
 from kcore.env import Env
 from kstore.client import StoreClient
+from kstore.client.watchstream import WatchStream
 from kstore.errors import (
     BadRequest,
     Compacted,
@@ -26,10 +27,9 @@ from kstore.errors import (
     TooLarge,
     Unreachable,
 )
-from kstore.fsm import Command
 from kstore.model import NO_END, Do, Event, Relation, Target, WatchBatch
 from kstore.mvcc.txn import VALUE_BYTES_MAX
-from kstore.watchstream import WatchStream
+from kstore.state.fsm import Command
 from kstore.wire import Op
 
 Stores = Callable[..., Awaitable[Any]]
@@ -237,7 +237,7 @@ async def test_progress_is_told_when_asked_for(stores: Stores):
 async def test_a_reader_that_sleeps_gets_everything_from_history_later(
     stores: Stores, monkeypatch: pytest.MonkeyPatch, limit: str
 ):
-    monkeypatch.setattr(f'kstore.watchstream.{limit}', 20)
+    monkeypatch.setattr(f'kstore.client.watchstream.{limit}', 20)
     monkeypatch.setattr('kstore.mvcc.watch.HISTORY_BYTES', 1_000)
     store = await stores(1)
     client = await store.client()
@@ -252,7 +252,7 @@ async def test_a_reader_that_sleeps_gets_everything_from_history_later(
 async def test_a_connection_that_does_not_read_is_fed_from_history_once_it_does(
     stores: Stores, monkeypatch: pytest.MonkeyPatch
 ):
-    monkeypatch.setattr('kstore.connection.WRITE_BUFFER_BYTES', 64 * 1024)
+    monkeypatch.setattr('kstore.member.connection.WRITE_BUFFER_BYTES', 64 * 1024)
     store = await stores(1)
     slow, fast = await store.client(), await store.client()
     async with slow.watch(b'/', b'0', prev_kv=False) as stream:

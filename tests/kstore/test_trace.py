@@ -8,9 +8,9 @@ from typing import Any
 import pytest
 from structlog.testing import capture_logs
 
-from kstore.fsm import Command, encode
-from kstore.trace import PHASES, Tracer, describe
-from kstore.waiters import Waiters
+from kstore.replication.trace import PHASES, Tracer, describe
+from kstore.replication.waiters import Waiters
+from kstore.state.fsm import Command, encode
 
 Stores = Callable[..., Awaitable[Any]]
 

@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from kstore import usage
 from kstore.errors import BadRequest
+from kstore.member import usage
 
 Stores = Callable[..., Awaitable[Any]]
 

@@ -18,9 +18,9 @@ from hypothesis import strategies as st
 
 from kcore.env import RealDisk
 from kcore.sim import SimDisk
-from kstore import wal as wal_module
 from kstore.raft.messages import ConfState, Entry, HardState, SnapshotMeta
-from kstore.wal import DiskFull, Recovered, Wal, WalCorrupt
+from kstore.replication import wal as wal_module
+from kstore.replication.wal import DiskFull, Recovered, Wal, WalCorrupt
 
 CONF = ConfState((1, 2, 3))
 STATE = HardState(1, 1, 0)

@@ -14,8 +14,8 @@ from typing import Any
 import msgpack
 
 from kstore.engine.layers import Table
-from kstore.fsm import Command, StoreFsm
 from kstore.raft.messages import Entry
+from kstore.state.fsm import Command, StoreFsm
 from tests.sim.kstore.raft_world import Violation
 
 LogEvent = tuple[bool, bytes, tuple[Any, ...] | None]

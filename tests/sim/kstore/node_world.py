@@ -20,8 +20,8 @@ import msgpack
 from kcore import tasks
 from kcore.sim import Host, World
 from kcore.sim.disk import LATENCY_S
-from kstore.node import Node, NodeConfig
 from kstore.raft.messages import Entry, EntryKind, Message, MessageType, SnapshotMeta
+from kstore.replication.node import Node, NodeConfig
 from tests.sim.kstore.raft_world import Violation
 
 CHUNK = 200

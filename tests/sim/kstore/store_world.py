@@ -22,11 +22,11 @@ from kstore.client import StoreClient
 from kstore.config import StoreConfig
 from kstore.engine.layers import Engine
 from kstore.engine.memory import Image, MemoryBackend
-from kstore.fsm import SNAPSHOT_CHUNK_BYTES
-from kstore.member import Member
+from kstore.member.member import Member
 from kstore.mvcc.watch import HISTORY_RECORDS
 from kstore.raft.confchange import ConfChange, Op
 from kstore.raft.errors import RaftError
+from kstore.state.fsm import SNAPSHOT_CHUNK_BYTES
 from tests.sim.kstore import judges
 from tests.sim.kstore.history import History, WatchRun
 from tests.sim.kstore.ledger import Ledger, dump

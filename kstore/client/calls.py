@@ -20,7 +20,8 @@ from kcore.config import split_address
 from kcore.env import Env
 from kcore.tasks import start_detached, stop
 from kcore.tls import BadCertificate, ClientTls, trouble
-from kstore.clientlink import ClientLink
+from kstore.client.link import ClientLink
+from kstore.client.watchstream import WatchStream, WatchTable
 from kstore.errors import (
     Corrupt,
     NoLeader,
@@ -32,8 +33,7 @@ from kstore.errors import (
     Unreachable,
     from_wire,
 )
-from kstore.fsm import COMMAND_BYTES_MAX, Command, encode
-from kstore.watchstream import WatchStream, WatchTable
+from kstore.state.fsm import COMMAND_BYTES_MAX, Command, encode
 from kstore.wire import Op, frame, pack
 
 log = structlog.get_logger('kstore.client')

@@ -19,26 +19,26 @@ from kcore.env import Env, is_full
 from kcore.tasks import start_essential
 from kcore.tls import ClientTls
 from kstore import __version__
-from kstore.admin import Admin
 from kstore.config import StoreConfig
-from kstore.connection import Connection, Outbox
-from kstore.contention import Contention
 from kstore.engine.layers import Engine
 from kstore.errors import BadRequest, ProtocolError, Refused, Stopped, StoreError, TooLarge
-from kstore.fsm import COMMAND_BYTES_MAX, Command, StoreFsm, encode
-from kstore.leasekeeper import LeaseKeeper
+from kstore.member.admin import Admin
+from kstore.member.connection import Connection, Outbox
+from kstore.member.contention import Contention
+from kstore.member.leasekeeper import LeaseKeeper
+from kstore.member.proposals import Proposals, Ticket
+from kstore.member.space import RETRY_S, Space
+from kstore.member.usage import DEPTH_MAX, Usage, Use
+from kstore.member.verify import Verifier
 from kstore.model import RangeFlag, RangeQuery
 from kstore.mvcc import txn
 from kstore.mvcc.store import Change
 from kstore.mvcc.watch import Hub, Scope
-from kstore.node import DISK_BUCKETS_S, Node, NodeConfig
-from kstore.peers import Peers
-from kstore.proposals import Proposals, Ticket
 from kstore.raft.messages import Message
-from kstore.space import RETRY_S, Space
-from kstore.trace import Tracer
-from kstore.usage import DEPTH_MAX, Usage, Use
-from kstore.verify import Verifier
+from kstore.replication.node import DISK_BUCKETS_S, Node, NodeConfig
+from kstore.replication.peers import Peers
+from kstore.replication.trace import Tracer
+from kstore.state.fsm import COMMAND_BYTES_MAX, Command, StoreFsm, encode
 from kstore.wire import Hello, Op, Peer, Role, failure, pack, success
 
 log = structlog.get_logger('kstore.member')

@@ -18,12 +18,12 @@ from typing import Any
 from kstore import wire
 from kstore.engine.layers import Engine, EngineView, Table
 from kstore.errors import BadRequest, Corrupt, LeaseExists, LeaseNotFound, StoreError, TooLarge
-from kstore.lease import LEASES_MAX, TTL_S_MAX, TTL_S_MIN
 from kstore.model import RangeQuery
 from kstore.mvcc import txn
+from kstore.mvcc.lease import LEASES_MAX, TTL_S_MAX, TTL_S_MIN
 from kstore.mvcc.store import Change, Store, pack_array
 from kstore.raft.messages import Entry, SnapshotMeta
-from kstore.session import Sessions
+from kstore.state.session import Sessions
 from kstore.wire import pack
 
 COMMAND_BYTES_MAX = 4 * 1024 * 1024
@@ -55,7 +55,7 @@ def encode(client: int, sequence: int, acked: int, retry: bool, *command: Any) -
 
 
 class StoreFsm:
-    """Keys, leases and sessions behind the `Fsm` protocol of `kstore.node`."""
+    """Keys, leases and sessions behind the `Fsm` protocol of `kstore.replication.node`."""
 
     def __init__(self, engine: Engine) -> None:
         self.engine = engine
@@ -98,7 +98,7 @@ class StoreFsm:
         return self.engine.durable_index
 
     def apply(self, entries: Sequence[Entry]) -> list[bytes | None]:
-        """See `kstore.node.Fsm`. A result is packed; None for entries that are no command."""
+        """See `kstore.replication.node.Fsm`. A result is packed; None for entries that are no command."""
         results = [None if e.kind or not e.data else self._command(e.data, e.index) for e in entries]
         if entries:
             self._applied = entries[-1].index
@@ -108,7 +108,7 @@ class StoreFsm:
         return results
 
     def publish(self) -> None:
-        """See `kstore.node.Fsm`."""
+        """See `kstore.replication.node.Fsm`."""
         if self._changes:
             changes, self._changes = self._changes, []
             self.on_changes(changes, self.store.revision)
@@ -165,7 +165,7 @@ class StoreFsm:
     def refusal(self, data: bytes) -> bytes | None:
         """The result of a transaction that fails its compares here and now and then only reads; else None.
 
-        Only for a first try, and only after a read round: see kstore.contention.
+        Only for a first try, and only after a read round: see kstore.member.contention.
         """
         try:
             _, _, _, retry, what, compares, _, failure = wire.unpack(data)
@@ -270,13 +270,13 @@ class StoreFsm:
         self.sessions.save()
 
     def snapshot(self) -> AsyncIterator[bytes]:
-        """See `kstore.node.Fsm`. Raises Stopped while one is being taken over here."""
+        """See `kstore.replication.node.Fsm`. Raises Stopped while one is being taken over here."""
         self.store.check_whole()
         self._save()
         return _stream(self.engine.view(), self._applied, self.chunk_bytes)
 
     async def restore(self, meta: SnapshotMeta, chunks: AsyncIterable[bytes]) -> None:
-        """See `kstore.node.Fsm`."""
+        """See `kstore.replication.node.Fsm`."""
         async with self.engine.turn:
             self.store.whole = False
             await self.engine.clear()

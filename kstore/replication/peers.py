@@ -146,7 +146,7 @@ class PeerLink(asyncio.Protocol):
 
 
 class Peers:
-    """All links of a member: the `Transport` of `kstore.node`, and the way of forwarded requests."""
+    """All links of a member: the `Transport` of `kstore.replication.node`, and the way of forwarded requests."""
 
     def __init__(self, hello: Hello, addresses: Mapping[int, tuple[str, int]], env: Env) -> None:
         self._hello = Hello(Role.PEER, hello.cluster, hello.member)
@@ -161,7 +161,7 @@ class Peers:
         """Called when the link to a peer breaks."""
 
     def send(self, messages: Sequence[Message]) -> None:
-        """See `kstore.node.Transport`."""
+        """See `kstore.replication.node.Transport`."""
         links = self._links
         urgent: dict[PeerLink, None] = {}
         for message in messages:

@@ -17,18 +17,18 @@ from typing import TYPE_CHECKING, Any, cast
 import structlog
 
 from kcore.tasks import start_detached
-from kstore.connection import Connection
 from kstore.errors import BadRequest, NotLeader, Overloaded, Refused, StoreError, Timeout
-from kstore.fsm import Command, encode
+from kstore.member.connection import Connection
+from kstore.member.proposals import Ticket
 from kstore.mvcc import txn
-from kstore.proposals import Ticket
 from kstore.raft.confchange import ConfChange, Op
 from kstore.raft.errors import NotLeader as NoLeaderHere
 from kstore.raft.errors import ProposalDropped, RaftError
+from kstore.state.fsm import Command, encode
 from kstore.wire import failure, pack, success
 
 if TYPE_CHECKING:
-    from kstore.member import Member
+    from kstore.member.member import Member
 
 log = structlog.get_logger('kstore.admin')
 

@@ -10,10 +10,10 @@ from pathlib import Path
 from typing import Any
 
 from kcore.env import Env
-from kstore import backup
 from kstore.client import StoreClient
 from kstore.errors import StoreError
-from kstore.output import Output, UsageError, show
+from kstore.ops import backup
+from kstore.ops.output import Output, UsageError, show
 from kstore.raft.errors import LogCorrupt
 
 POLL_S = 0.02

@@ -20,7 +20,7 @@ from kstore import __version__
 from kstore.errors import StoreError
 
 if TYPE_CHECKING:
-    from kstore.member import Member
+    from kstore.member.member import Member
 
 HEALTH_TIMEOUT_S = 2.0
 """A linearizable read that takes longer makes a member unhealthy."""

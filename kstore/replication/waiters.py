@@ -6,8 +6,8 @@ from collections import deque
 from collections.abc import Sequence
 from typing import Any
 
-from kstore.ports import Done
-from kstore.trace import Trace, Tracer
+from kstore.replication.ports import Done
+from kstore.replication.trace import Trace, Tracer
 
 
 class _Waiter:
@@ -37,7 +37,7 @@ class Waiters:
         self._waiting.append(_Waiter(index, done, trace))
 
     def reached(self, phases: int, index: int) -> None:
-        """Everything up to `index` has its first `phases` phases behind it: see `kstore.trace`."""
+        """Everything up to `index` has its first `phases` phases behind it: see `kstore.replication.trace`."""
         if self.tracer is None:
             return
         now = self.tracer.now()

@@ -2,7 +2,7 @@
 
 A renewal is answered only after a read round has proved that this member still leads, and expiry is proposed only after
 one: a leader that was stalled or cut off neither keeps a lease alive nor ends one. Neither costs a log write, but for a
-lease with a checkpoint on record, which is withdrawn first (see kstore.lease).
+lease with a checkpoint on record, which is withdrawn first (see kstore.mvcc.lease).
 """
 
 from __future__ import annotations
@@ -13,10 +13,10 @@ from typing import Any, NoReturn
 
 from kcore.env import Env
 from kstore.errors import StoreError
-from kstore.fsm import Command, StoreFsm, encode
-from kstore.lease import LeaseClock
-from kstore.node import Node
-from kstore.proposals import Proposals, Ticket
+from kstore.member.proposals import Proposals, Ticket
+from kstore.mvcc.lease import LeaseClock
+from kstore.replication.node import Node
+from kstore.state.fsm import Command, StoreFsm, encode
 from kstore.wire import Op, pack, success
 
 LEASE_TICK_S = 0.1

@@ -19,10 +19,10 @@ import structlog
 
 from kcore.tasks import start_detached
 from kstore.errors import Corrupt, Overloaded, StoreError
+from kstore.member.proposals import Proposals, Ticket
 from kstore.mvcc import select
 from kstore.mvcc.store import Store
-from kstore.node import Node
-from kstore.proposals import Proposals, Ticket
+from kstore.replication.node import Node
 from kstore.wire import Op, failure, pack, split_result, success
 
 log = structlog.get_logger('kstore.verify')

@@ -18,7 +18,6 @@ from kcore import log
 from kcore.config import split_address
 from kcore.env import Env
 from kcore.tls import BadCertificate, ClientTls, Identity
-from kstore import cluster
 from kstore.client import StoreClient
 from kstore.errors import StoreError
 from kstore.model import (
@@ -34,7 +33,8 @@ from kstore.model import (
     WriteReply,
     prefix_end,
 )
-from kstore.output import Output, UsageError, show
+from kstore.ops import cluster
+from kstore.ops.output import Output, UsageError, show
 
 Verb = Callable[[StoreClient, argparse.Namespace, Output], Awaitable[int]]
 

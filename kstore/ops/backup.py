@@ -1,6 +1,6 @@
 """Backups as files, and data directories made from them or from what a disaster left.
 
-A backup file is the stream that members send each other (see `kstore.fsm`): length-prefixed msgpack frames, first a
+A backup file is the stream sent between members (see `kstore.state.fsm`): length-prefixed msgpack frames, first a
 header `['kstore-snapshot', version, log index]`, then `[table, [key, value, key, value, ...]]`, last `[-1, CRC-32]` of
 all bytes before. `restore` founds a *new* cluster on it: run it once for each member, from the same file. `recover`
 makes one surviving member of a cluster that lost its majority the only member of a new one, with all that its log
@@ -20,9 +20,9 @@ from kstore.datadir import claim, hold
 from kstore.engine.disk import LmdbBackend
 from kstore.engine.layers import Engine, Table
 from kstore.errors import BadRequest, Corrupt, ProtocolError
-from kstore.fsm import SNAPSHOT_MAGIC, SNAPSHOT_VERSION, StoreFsm, load_snapshot
 from kstore.raft.messages import NO_ONE, ConfState, HardState, SnapshotMeta
-from kstore.wal import Wal
+from kstore.replication.wal import Wal
+from kstore.state.fsm import SNAPSHOT_MAGIC, SNAPSHOT_VERSION, StoreFsm, load_snapshot
 
 READ_BYTES = 1024 * 1024
 RESTORED_TERM = 1

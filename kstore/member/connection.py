@@ -2,7 +2,7 @@
 
 Bytes that are no frame of the protocol close this connection, with a logged reason, and nothing else. A client that
 does not read is not read from either, so its own requests bound what is buffered for it; events are not buffered for it
-at all (see kstore.watching).
+at all (see kstore.member.watching).
 """
 
 from __future__ import annotations
@@ -15,9 +15,9 @@ from typing import Any, Protocol, cast
 import structlog
 
 from kstore.errors import ProtocolError, StoreError
+from kstore.member.watching import Watches
 from kstore.mvcc.store import Store
 from kstore.mvcc.watch import Hub, Scope
-from kstore.watching import Watches
 from kstore.wire import (
     FRAME_BYTES_MAX,
     HELLO_BYTES_MAX,

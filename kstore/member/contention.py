@@ -18,8 +18,8 @@ import asyncio
 from collections import deque
 
 from kstore.errors import StoreError
-from kstore.fsm import StoreFsm
-from kstore.proposals import Proposals, Ticket
+from kstore.member.proposals import Proposals, Ticket
+from kstore.state.fsm import StoreFsm
 
 HELD_MAX = 10_000
 """Swaps that may wait, over all keys; more are proposed at once."""

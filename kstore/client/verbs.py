@@ -1,28 +1,13 @@
-"""The client: one object that survives members, leaders and connections.
-
-It keeps one connection, to the leader where it can, and sends everything on it. When the connection breaks, falls
-silent or its member has no leader, it goes to another endpoint and sends again whatever is unanswered: reads are
-harmless, and each write carries a request id, so a write is applied once however often it is sent. Only the caller's
-deadline ends that: then the call raises Timeout (or NoLeader, Unreachable, by what was wrong last).
-
-    async with StoreClient([('127.0.0.1', 2390)], env) as client:
-        await client.put(b'/a', b'1')
-        async with client.watch(b'/', b'0') as stream:
-            async for batch in stream: ...
-
-Keys and values are bytes. `end` is exclusive; `prefix_end(prefix)` gives the end of a prefix, NO_END means no end.
-"""
+"""The public methods of the client: each builds a request and decodes its reply."""
 
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Sequence
 from typing import Any
 
-from kstore.clientcalls import Calls
-from kstore.errors import (
-    LeaseExists,
-)
-from kstore.fsm import Command
+from kstore.client.calls import Calls
+from kstore.client.watchstream import WatchStream
+from kstore.errors import LeaseExists
 from kstore.model import (
     CasReply,
     DeleteReply,
@@ -39,16 +24,13 @@ from kstore.model import (
     WatchFlag,
     WriteReply,
     key_value,
-    prefix_end,
 )
-from kstore.watchstream import WatchStream
+from kstore.state.fsm import Command
 from kstore.wire import Op
-
-__all__ = ['StoreClient', 'prefix_end']
 
 
 class StoreClient(Calls):
-    """See the module's text. All methods raise StoreErrors; safe for concurrent use on one event loop."""
+    """A client of one store. All methods raise StoreErrors; safe for concurrent use on one event loop."""
 
     # -- reads ---------------------------------------------------------------------------------------------------
 
@@ -185,7 +167,7 @@ class StoreClient(Calls):
         return int(at), int(crc)
 
     async def usage(self, prefix: bytes = b'', *, depth: int = 2) -> list[tuple[bytes, int, int]]:
-        """`(prefix, keys, bytes)` of live keys at the connected member, the biggest first: see `kstore.usage`."""
+        """`(prefix, keys, bytes)` of live keys at the connected member, the biggest first."""
         return [(name, keys, size) for name, keys, size in await self._call(Op.USAGE, prefix, depth)]
 
     async def defragment(self) -> tuple[int, int]:
@@ -194,7 +176,7 @@ class StoreClient(Calls):
         return int(before), int(after)
 
     async def snapshot(self) -> AsyncIterator[bytes]:
-        """A consistent copy of the whole state, in chunks: see `kstore.backup`. Raises BadRequest when cut off."""
+        """A consistent copy of the whole state, in chunks: see `kstore.ops.backup`. Raises BadRequest when cut off."""
         chunk = 0
         while data := await self._call(Op.SNAPSHOT, chunk):
             yield data

@@ -14,7 +14,7 @@ import structlog
 
 from kcore.env import Clock
 from kstore.errors import ProtocolError
-from kstore.fsm import Command
+from kstore.state.fsm import Command
 from kstore.wire import unpack
 
 log = structlog.get_logger('kstore.trace')

@@ -14,9 +14,9 @@ from typing import Any, NoReturn
 
 from kcore.env import Env
 from kstore.errors import NoLeader, NoSpace, NotLeader, Overloaded, StoreError, Timeout
-from kstore.node import Node
-from kstore.peers import Peers
 from kstore.raft.errors import LeadershipLost, LogFull
+from kstore.replication.node import Node
+from kstore.replication.peers import Peers
 from kstore.wire import Op, failure, pack, unpack
 
 INFLIGHT_MAX = 20_000
@@ -39,7 +39,7 @@ class Ticket:
     respond: Respond
     deadline: float
     guard: bytes | None = None
-    """Key of a compare-and-swap: see kstore.contention."""
+    """Key of a compare-and-swap: see kstore.member.contention."""
     uncertain: bool = False
     """A former try may have been applied."""
 

@@ -12,8 +12,8 @@ from __future__ import annotations
 import structlog
 
 from kstore.errors import NoSpace, ProtocolError
-from kstore.fsm import Command
 from kstore.model import Do
+from kstore.state.fsm import Command
 from kstore.wire import unpack
 
 log = structlog.get_logger('kstore.space')

@@ -28,16 +28,16 @@ import structlog
 from kcore import tasks
 from kcore.buckets import Buckets
 from kcore.env import Env, is_full
-from kstore.ports import Done, Fsm, NodeConfig, NodeStatus, PeerStatus, Transport
 from kstore.raft.confchange import ConfChange
 from kstore.raft.core import RaftConfig, RaftCore, Ready, Stored
 from kstore.raft.errors import LeadershipLost, LogCorrupt, LogFull, ProposalDropped, RaftError, ReadDropped
 from kstore.raft.messages import NO_ONE, ConfState, Entry, Message, MessageType, SnapshotMeta
-from kstore.reads import Reads
-from kstore.snapshot import Receiver, Sender, SnapshotFiles
-from kstore.trace import Trace, Tracer
-from kstore.waiters import Waiters
-from kstore.wal import Batch, DiskFull, Recovered, Wal
+from kstore.replication.ports import Done, Fsm, NodeConfig, NodeStatus, PeerStatus, Transport
+from kstore.replication.reads import Reads
+from kstore.replication.snapshot import Receiver, Sender, SnapshotFiles
+from kstore.replication.trace import Trace, Tracer
+from kstore.replication.waiters import Waiters
+from kstore.replication.wal import Batch, DiskFull, Recovered, Wal
 
 __all__ = ['Done', 'Fsm', 'Node', 'NodeConfig', 'NodeStatus', 'PeerStatus', 'Transport']
 

@@ -1,0 +1,1 @@
+"""The operator's tools: the command line, backups and disaster recovery."""
