@@ -46,7 +46,7 @@ async def _serve(config: StoreConfig, env: Env, ready: Ready) -> None:
 
                     start_essential(group, 'http', serve(member, config.http))
                 log.info('store member serving', member=config.id, listen=config.listen, rv=member.store.revision)
-                await member.led.wait()
+                await member.leader_known.wait()
                 ready()
         finally:
             server.close()

@@ -1,8 +1,7 @@
-"""Calls that survive members, leaders and connections: the engine room of `kstore.client`.
+"""The client's unanswered requests: numbering, deadlines, sessions and retries.
 
-It keeps one connection, to the leader where it can, and sends everything on it. When the connection breaks, falls
-silent or its member has no leader, it goes to another endpoint and sends again whatever is unanswered: reads are
-harmless, and each write carries a request id, so a write is applied once however often it is sent.
+A new connection gets every unanswered request again. Repeating a read is harmless. A write carries its session and
+sequence number, so it is applied once however often it is sent.
 """
 
 from __future__ import annotations
@@ -11,17 +10,17 @@ import asyncio
 import math
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import Any, NoReturn, Self, cast
+from typing import Any, Self
 
 import structlog
 
-from kcore.backoff import Backoff
-from kcore.config import split_address
 from kcore.env import Env
 from kcore.tasks import start_detached, stop
-from kcore.tls import BadCertificate, ClientTls, trouble
+from kcore.tls import ClientTls
+from kstore.client.connector import DIAL_TIMEOUT_S, SILENCE_S, Connector, Hooks
 from kstore.client.link import ClientLink
 from kstore.client.watchstream import WatchStream, WatchTable
+from kstore.command import COMMAND_BYTES_MAX, Action, Command, too_large
 from kstore.errors import (
     Corrupt,
     NoLeader,
@@ -29,25 +28,14 @@ from kstore.errors import (
     Stopped,
     StoreError,
     Timeout,
-    TooLarge,
-    Unreachable,
     from_wire,
 )
-from kstore.state.fsm import COMMAND_BYTES_MAX, Command, encode
 from kstore.wire import Op, frame, pack
 
 log = structlog.get_logger('kstore.client')
 
 INFLIGHT_MAX = 2_048
 """Unanswered requests of one client; further callers wait for one of them."""
-SILENCE_S, SILENCE_MAX_S = 0.75, 12.0
-"""A connection without a byte for this long, though something was asked, is given up; twice as long each time until a
-call is answered: a member may be busy with the very thing it is asked for again and again.
-"""
-PING_S = 0.25
-DIAL_TIMEOUT_S = 0.5
-LEADER_CHECK_ROUNDS = 12
-"""Pings between two looks at who leads, so that a client comes back to the leader after a failure."""
 _NO_WATCH = 0
 RETRY_S = 0.02
 """Pause before a request that a member could not serve is sent again."""
@@ -88,12 +76,8 @@ class Calls:
         """`deadline_s`: longest time of one call. `follow_leader` False stays with the first endpoint that answers."""
         if not endpoints:
             raise ValueError('endpoints must not be empty')
-        self._endpoints = list(endpoints)
         self._env = env
-        self._tls = tls
         self.deadline_s = deadline_s
-        self._follow = follow_leader
-        self._link: ClientLink | None = None
         self._calls: dict[int, _Call] = {}
         self._number = 0
         self._session = 0
@@ -104,18 +88,22 @@ class Calls:
         self._tasks: list[asyncio.Task[Any]] = []
         self._slots = asyncio.Semaphore(INFLIGHT_MAX)
         self._closed = False
-        self._hint: tuple[str, int] | None = None
-        self._shunned: tuple[str, int] | None = None
         self._opening: asyncio.Future[None] | None = None
         self._timer: asyncio.TimerHandle | None = None
         """Fires when the oldest call may be overdue."""
-        self._silence_s = SILENCE_S
-        self._leaderless = False
-        """Our member knew no leader when it was last asked."""
-        self._trouble = ''
-        """What certificates had to do with the last failure to connect."""
-        self.endpoint: tuple[str, int] | None = None
-        """Whom we are connected to."""
+        hooks = Hooks(
+            message=self._on_message,
+            connected=self._attach,
+            disconnected=self._watches.reset,
+            ping=lambda: self._notify(Op.PROGRESS, _NO_WATCH),  # the cheapest request
+            status=self._status_of,
+        )
+        self._connector = Connector(endpoints, env, hooks, tls=tls, follow_leader=follow_leader)
+
+    @property
+    def endpoint(self) -> tuple[str, int] | None:
+        """The address of the connected member."""
+        return self._connector.endpoint
 
     async def __aenter__(self) -> Self:
         await self.start()
@@ -126,7 +114,10 @@ class Calls:
 
     async def start(self) -> None:
         """Begin to connect; returns at once: calls wait for a connection until their deadline."""
-        self._tasks = [start_detached('store client', self._keep()), start_detached('store client ping', self._ping())]
+        self._tasks = [
+            start_detached('store client', self._connector.run()),
+            start_detached('store client ping', self._connector.monitor()),
+        ]
 
     async def close(self) -> None:
         """End everything; unanswered calls and open watches get Stopped."""
@@ -143,9 +134,7 @@ class Calls:
 
     def request_progress(self, stream: WatchStream) -> None:
         """Ask for a progress notice on `stream` now; it comes if the stream is in the present."""
-        if self._link is not None and self._link.up:
-            self._number += 1
-            self._link.send(frame(pack([self._number, int(Op.PROGRESS), stream.id])))
+        self._notify(Op.PROGRESS, stream.id)
 
     def register(self, stream: WatchStream) -> None:
         """For WatchStream."""
@@ -165,21 +154,19 @@ class Calls:
     def suspend(self, stream: WatchStream) -> None:
         """For WatchStream: end it at the server, keep it here."""
         self._watches.drop(stream)
-        if self._link is not None and self._link.up:
-            self._number += 1
-            self._link.send(frame(pack([self._number, int(Op.UNWATCH), stream.id])))
+        self._notify(Op.UNWATCH, stream.id)
 
     def resume(self, stream: WatchStream) -> None:
         """For WatchStream: ask the server for everything from `stream.next` on."""
-        if self._link is None or not self._link.up or stream.suspended:
+        if self._connector.link is None or not self._connector.link.up or stream.suspended:
             return
         future: asyncio.Future[Any] = asyncio.get_running_loop().create_future()
         call = self._begin(future, Op.WATCH, (stream.id, stream.start, stream.end, stream.next, stream.flags))
-        link = self._link
+        link = self._connector.link
 
         def began(done: asyncio.Future[Any]) -> None:
             error = None if done.cancelled() else done.exception()
-            if done.cancelled() or self._link is not link or stream.id not in self._watches.streams:
+            if done.cancelled() or self._connector.link is not link or stream.id not in self._watches.streams:
                 return
             if error is None:
                 stream.began(done.result())
@@ -194,10 +181,8 @@ class Calls:
 
     def unavailable(self) -> StoreError:
         """What to tell a caller whose deadline passed without any answer."""
-        if self._link is None or not self._link.up:
-            names = ', '.join(f'{host}:{port}' for host, port in self._endpoints)
-            why = f': {self._trouble}' if self._trouble else ''
-            return Unreachable(f'no member of the store answers at {names}{why}')
+        if self._connector.link is None or not self._connector.link.up:
+            return self._connector.unreachable()
         return Timeout(f'no answer within {self.deadline_s:g} s')
 
     async def _call(self, op: Op, *arguments: Any) -> Any:
@@ -224,7 +209,7 @@ class Calls:
             self._opening = asyncio.get_running_loop().create_future()
             session = self._env.rng.getrandbits(63) + 1
             try:
-                await self._run(Op.WRITE, (Command.NOTHING,), -session)
+                await self._run(Op.WRITE, (Action.NOTHING,), -session)
                 self._session = session
             finally:
                 opening, self._opening = self._opening, None
@@ -263,18 +248,19 @@ class Calls:
         return call
 
     def _send(self, call: _Call) -> None:
-        link = self._link
+        link = self._connector.link
         if link is None or not link.up:
             return  # sent when there is one
         call.tries += 1
         if call.op == Op.WRITE:
+            action, arguments = call.arguments[0], call.arguments[1:]
             if call.sequence < 0:  # opens a session: harmless to repeat, so never a retry
-                command = encode(-call.sequence, 0, 0, False, *call.arguments)
+                command = Command(action, client=-call.sequence).encode()
             else:
                 acked = next(iter(self._unacked), call.sequence)
-                command = encode(call.session, call.sequence, acked, call.tries > 1, *call.arguments)
+                command = Command(action, arguments, call.session, call.sequence, acked, call.tries > 1).encode()
             if len(command) > COMMAND_BYTES_MAX:
-                self._fail(call, TooLarge(f'request of {len(command)} bytes is over the limit of {COMMAND_BYTES_MAX}'))
+                self._fail(call, too_large(command))
                 return
             guard = call.arguments[1][0][0] if call.guarded and call.tries == 1 else None
             data = frame(pack((call.number, call.op, command, guard)))
@@ -308,19 +294,17 @@ class Calls:
         code = message[1]
         if code == 0:
             if call.op != Op.STATUS:
-                self._silence_s = SILENCE_S
+                self._connector.silence_s = SILENCE_S
             del self._calls[number]
             call.future.set_result(message[2])
             return
         error = from_wire(code, message[2])
-        elsewhere = isinstance(error, Corrupt) and len(self._endpoints) > 1
+        elsewhere = isinstance(error, Corrupt) and len(self._connector.endpoints) > 1
         if elsewhere or error.retriable or (isinstance(error, Timeout) and call.op == Op.WRITE):
             call.error = error
             asyncio.get_running_loop().call_later(RETRY_S, self._again, call)
-            if isinstance(error, NoLeader | Stopped | Corrupt) and self._link is not None:
-                if elsewhere:
-                    self._shunned = self.endpoint
-                self._link.close()  # perhaps another member has a leader, or sound contents
+            if isinstance(error, NoLeader | Stopped | Corrupt):
+                self._connector.leave(avoid=elsewhere)  # another member may have a leader, or intact contents
         else:
             self._fail(call, error)
 
@@ -329,60 +313,6 @@ class Calls:
             self._send(call)
 
     # -- the connection ------------------------------------------------------------------------------------------
-
-    async def _keep(self) -> NoReturn:
-        """Keep a connection up, for ever."""
-        backoff = Backoff(0.02, 0.5, self._env.rng)
-        turn = self._env.rng.randrange(len(self._endpoints)) if self._follow else 0
-        skipped = False
-        while True:
-            target, self._hint = self._hint, None
-            if target is None:
-                target = self._endpoints[turn % len(self._endpoints)]
-                turn += 1
-                if target == self._shunned and len(self._endpoints) > 1 and not skipped:
-                    skipped = True  # everyone else first
-                    continue
-            link = None
-            try:
-                link = await self._dial(target)
-                self._hint = await self._leader_elsewhere(link)
-            except (OSError, TimeoutError, StoreError, BadCertificate) as e:
-                log.debug('endpoint unreachable', endpoint=f'{target[0]}:{target[1]}', err=str(e))
-                self._trouble = trouble(e) or trouble(e.__cause__)
-                self._shunned = target  # its peers may still take it for the leader
-                if link is not None:
-                    link.close()
-                if turn % len(self._endpoints) == 0:
-                    await asyncio.sleep(backoff.next())
-                continue
-            if self._hint is not None:
-                link.close()
-                continue
-            self._link, self.endpoint, skipped = link, target, False
-            backoff.reset()
-            self._trouble = ''
-            try:
-                self._attach()
-                await link.lost
-            finally:
-                self._link = self.endpoint = None
-                link.close()
-                self._watches.reset()
-
-    async def _dial(self, target: tuple[str, int]) -> ClientLink:
-        """A ready connection."""
-        async with asyncio.timeout(DIAL_TIMEOUT_S):
-            _, protocol = await self._env.net.connect(
-                lambda: ClientLink(self._on_message), target[0], target[1], tls=self._tls and self._tls()
-            )
-            link = cast(ClientLink, protocol)
-            try:
-                await link.ready
-            except BaseException:
-                link.close()
-                raise
-        return link
 
     def _attach(self) -> None:
         """On a fresh connection: everything unanswered again, every watch from where it is."""
@@ -395,65 +325,24 @@ class Calls:
         for stream in tuple(self._watches.streams.values()):
             self.resume(stream)
 
-    async def _leader_elsewhere(self, link: ClientLink) -> tuple[str, int] | None:
-        """The leader's address, if that is another of our endpoints and not one that just failed us."""
-        if not self._follow or len(self._endpoints) == 1:
-            return None
+    async def _status_of(self, link: ClientLink) -> dict[str, Any]:
         future: asyncio.Future[Any] = asyncio.get_running_loop().create_future()
         call = self._begin(future, Op.STATUS, ())
         try:
             link.send(frame(pack((call.number, int(Op.STATUS)))))
             async with asyncio.timeout(DIAL_TIMEOUT_S):
-                status = await future
+                return dict(await future)
         finally:
             self._calls.pop(call.number, None)
-        self._leaderless = not status['leader']
-        address = status['members'].get(status['leader'])
-        if not address or status['leader'] == status['member']:
-            return None
-        found = split_address(address)
-        return found if found in self._endpoints and found != self._shunned else None
 
-    async def _ping(self) -> NoReturn:
-        """Give up a connection that has fallen silent: its member may be stopped without having closed it."""
-        loop = asyncio.get_running_loop()
-        rounds = 0
-        while True:
-            await asyncio.sleep(PING_S)
-            link = self._link
-            if link is None or not link.up:
-                continue
-            if loop.time() - link.heard > self._silence_s:
-                self._silence_s = min(2 * self._silence_s, SILENCE_MAX_S)
-                log.info('connection given up', endpoint=str(self.endpoint), err='no answer')
-                self._shunned = self.endpoint
-                link.close()
-            elif loop.time() - link.heard > PING_S:
-                self._number += 1
-                link.send(frame(pack((self._number, int(Op.PROGRESS), _NO_WATCH))))  # the cheapest question there is
-            rounds += 1
-            if rounds % LEADER_CHECK_ROUNDS == 0:
-                self._shunned = None
-                if await self._moved(link):
-                    link.close()
-
-    async def _moved(self, link: ClientLink) -> bool:
-        """Whether to look elsewhere: another member leads, or ours has known no leader twice in a row.
-
-        The latter is cut off from the others, and a watch there waits in silence.
-        """
-        alone, self._leaderless = self._leaderless, False
-        try:
-            self._hint = await self._leader_elsewhere(link)
-        except (OSError, TimeoutError, StoreError):
-            self._hint = None  # silence is for the next round to judge
-        if alone and self._leaderless:
-            log.info('connection given up', endpoint=str(self.endpoint), err='it knows no leader')
-            self._shunned = self.endpoint
-            return True
-        return self._hint is not None
+    def _notify(self, op: Op, watch_id: int) -> None:
+        """Send a request about a watch and ignore its reply. Does nothing while disconnected."""
+        link = self._connector.link
+        if link is not None and link.up:
+            self._number += 1
+            link.send(frame(pack((self._number, int(op), watch_id))))
 
 
 def _is_swap(command: tuple[Any, ...]) -> bool:
     """Whether a command is a transaction with one compare, of one key."""
-    return command[0] == Command.TXN and len(command[1]) == 1 and command[1][0][1] is None
+    return command[0] == Action.TXN and len(command[1]) == 1 and command[1][0][1] is None

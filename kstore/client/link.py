@@ -20,7 +20,7 @@ class ClientLink(asyncio.Protocol):
         self._reader = FrameReader()
         self._out: list[bytes] = []
         self._transport: asyncio.Transport | None = None
-        self.heard = self._loop.time()
+        self.received_at = self._loop.time()
         """Loop time of the last bytes from the server."""
         self.ready: asyncio.Future[Hello] = self._loop.create_future()
         self.lost: asyncio.Future[None] = self._loop.create_future()
@@ -37,7 +37,7 @@ class ClientLink(asyncio.Protocol):
         self._transport.write(Hello(Role.CLIENT, 0, 0).encode())
 
     def data_received(self, data: bytes) -> None:
-        self.heard = self._loop.time()
+        self.received_at = self._loop.time()
         try:
             for payload in self._reader.feed(data):
                 if self.ready.done():

@@ -7,6 +7,7 @@ from typing import Any
 
 from kstore.client.calls import Calls
 from kstore.client.watchstream import WatchStream
+from kstore.command import Action
 from kstore.errors import LeaseExists
 from kstore.model import (
     CasReply,
@@ -25,7 +26,6 @@ from kstore.model import (
     WriteReply,
     key_value,
 )
-from kstore.state.fsm import Command
 from kstore.wire import Op
 
 
@@ -90,7 +90,7 @@ class StoreClient(Calls):
     async def put(self, key: bytes, value: bytes, *, lease: int = 0, prev_kv: bool = False) -> WriteReply:
         """Raises LeaseNotFound, TooLarge, NoSpace."""
         flags = int(PutFlag.PREV_KV) if prev_kv else 0
-        revision, previous = await self._write(Command.PUT, key, value, lease, flags)
+        revision, previous = await self._write(Action.PUT, key, value, lease, flags)
         return WriteReply(revision, key_value(previous))
 
     async def delete(self, key: bytes, *, prev_kv: bool = False) -> DeleteReply:
@@ -99,14 +99,14 @@ class StoreClient(Calls):
     async def delete_range(self, start: bytes, end: bytes | None, *, prev_kv: bool = False) -> DeleteReply:
         """All keys of the range go at one revision, with one event each."""
         flags = int(PutFlag.PREV_KV) if prev_kv else 0
-        revision, deleted, previous = await self._write(Command.DELETE, start, end, flags)
+        revision, deleted, previous = await self._write(Action.DELETE, start, end, flags)
         return DeleteReply(revision, deleted, [KeyValue(*kv) for kv in previous])
 
     async def cas(self, key: bytes, expected_mod_revision: int, value: bytes, *, lease: int = 0) -> CasReply:
         """Put if the key is at `expected_mod_revision` (0: does not exist); else `.kv` is the current version."""
         compare = [[key, None, int(Target.MOD), int(Relation.EQUAL), expected_mod_revision]]
         revision, succeeded, results = await self._write(
-            Command.TXN, compare, [[int(Do.PUT), key, value, lease]], [[int(Do.RANGE), key]]
+            Action.TXN, compare, [[int(Do.PUT), key, value, lease]], [[int(Do.RANGE), key]]
         )
         if succeeded:
             return CasReply(results[0][0], True, None)
@@ -116,7 +116,7 @@ class StoreClient(Calls):
         """Delete if the key is at `expected_mod_revision`; `.kv` is what was deleted, or the current version."""
         compare = [[key, None, int(Target.MOD), int(Relation.EQUAL), expected_mod_revision]]
         revision, succeeded, results = await self._write(
-            Command.TXN, compare, [[int(Do.DELETE), key, None, int(PutFlag.PREV_KV)]], [[int(Do.RANGE), key]]
+            Action.TXN, compare, [[int(Do.DELETE), key, None, int(PutFlag.PREV_KV)]], [[int(Do.RANGE), key]]
         )
         kvs = results[0][2] if succeeded else results[0][3]
         return CasReply(results[0][0] if succeeded else revision, succeeded, key_value(kvs[0] if kvs else None))
@@ -131,7 +131,7 @@ class StoreClient(Calls):
         """
         chosen = success, failure
         revision, succeeded, raw = await self._write(
-            Command.TXN, [list(c) for c in compare], [list(o) for o in success], [list(o) for o in failure]
+            Action.TXN, [list(c) for c in compare], [list(o) for o in success], [list(o) for o in failure]
         )
         operations = chosen[0] if succeeded else chosen[1]
         return TxnReply(revision, succeeded, [_result(o[0], r) for o, r in zip(operations, raw, strict=True)])
@@ -141,7 +141,7 @@ class StoreClient(Calls):
 
         Raises Compacted, FutureRevision.
         """
-        return int((await self._write(Command.COMPACT, revision))[0])
+        return int((await self._write(Action.COMPACT, revision))[0])
 
     # -- operating -----------------------------------------------------------------------------------------------
 
@@ -189,7 +189,7 @@ class StoreClient(Calls):
         while True:
             lease_id = self._env.rng.getrandbits(62) + 1
             try:
-                await self._write(Command.GRANT, lease_id, ttl_s)
+                await self._write(Action.GRANT, lease_id, ttl_s)
             except LeaseExists:
                 continue
             return lease_id
@@ -200,7 +200,7 @@ class StoreClient(Calls):
 
     async def lease_revoke(self, lease_id: int) -> None:
         """End a lease and delete its keys. Raises LeaseNotFound."""
-        await self._write(Command.REVOKE, lease_id)
+        await self._write(Action.REVOKE, lease_id)
 
     async def lease_ttl(self, lease_id: int) -> LeaseReply:
         """`.ttl_s` is -1 when there is no such lease."""

@@ -10,14 +10,11 @@ from __future__ import annotations
 import asyncio
 from collections import deque
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any, Self
+from typing import Any, Protocol, Self
 
 from kstore.errors import Stopped, StoreError, from_wire
 from kstore.model import Event, KeyValue, WatchBatch
 from kstore.wire import Stream
-
-if TYPE_CHECKING:
-    from kstore.client import StoreClient
 
 STREAM_EVENTS_MAX = 10_000
 STREAM_BYTES_MAX = 64 * 1024 * 1024
@@ -26,13 +23,29 @@ once they are read."""
 _TYPES = ('delete', 'put')
 
 
+class Owner(Protocol):
+    """The client, as its streams use it."""
+
+    deadline_s: float
+
+    def register(self, stream: WatchStream) -> None: ...
+
+    def unregister(self, stream: WatchStream) -> None: ...
+
+    def suspend(self, stream: WatchStream) -> None: ...
+
+    def resume(self, stream: WatchStream) -> None: ...
+
+    def unavailable(self) -> StoreError: ...
+
+
 class WatchStream:
     """`async with client.watch(...) as stream: async for batch in stream`. Made by `StoreClient.watch`.
 
     Ends with Compacted when the revision to resume from is gone, with Stopped when the client is closed.
     """
 
-    def __init__(self, client: StoreClient, start: bytes, end: bytes | None, revision: int, flags: int) -> None:
+    def __init__(self, client: Owner, start: bytes, end: bytes | None, revision: int, flags: int) -> None:
         self._client = client
         self.start = start
         self.end = end

@@ -10,32 +10,26 @@ A backup is pulled chunk by chunk over one connection, so a slow reader costs on
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator, Callable
+from collections.abc import Callable, Mapping
 from functools import partial
-from typing import TYPE_CHECKING, Any, cast
+from typing import Any
 
 import structlog
 
-from kcore.tasks import start_detached
-from kstore.errors import BadRequest, NotLeader, Overloaded, Refused, StoreError, Timeout
-from kstore.member.connection import Connection
-from kstore.member.proposals import Ticket
+from kstore.command import Action, Command
+from kstore.errors import BadRequest, NotLeader, Refused, Timeout
+from kstore.member.tickets import Ticket, Tickets
 from kstore.mvcc import txn
 from kstore.raft.confchange import ConfChange, Op
 from kstore.raft.errors import NotLeader as NoLeaderHere
 from kstore.raft.errors import ProposalDropped, RaftError
-from kstore.state.fsm import Command, encode
-from kstore.wire import failure, pack, success
-
-if TYPE_CHECKING:
-    from kstore.member.member import Member
+from kstore.replication.node import Node
+from kstore.wire import pack, success
 
 log = structlog.get_logger('kstore.admin')
 
 PROMOTE_LAG_MAX = 1_000
 """Log entries by which a learner may lag when it is promoted."""
-BACKUPS_MAX = 4
-"""Backups under way at one member; one more is refused."""
 
 Step = Callable[[], None]
 
@@ -43,9 +37,10 @@ Step = Callable[[], None]
 class Admin:
     """See the module's text."""
 
-    def __init__(self, member: Member) -> None:
-        self._member = member
-        self._backups: dict[Connection, _Backup] = {}
+    def __init__(self, node: Node, tickets: Tickets, addresses: Callable[[], Mapping[int, str]]) -> None:
+        self._node = node
+        self._tickets = tickets
+        self._addresses = addresses
         self._verbs: dict[str, Callable[..., None]] = {
             'add': self._add,
             'promote': self._promote,
@@ -54,38 +49,35 @@ class Admin:
         }
 
     def serve(self, ticket: Ticket) -> None:
-        """One request, at the leader."""
+        """Serve one request at the leader. Raises BadRequest, Refused."""
         word, *arguments = ticket.body
         verb = self._verbs.get(word)
+        if verb is None:
+            raise BadRequest(f'unknown administrative request {word!r}')
         try:
-            if verb is None:
-                raise BadRequest(f'unknown administrative request {word!r}')
-            try:
-                verb(ticket, *arguments)
-            except TypeError as e:
-                raise BadRequest(f'malformed {word}: {e}') from e
-        except StoreError as e:
-            self._member.proposals.finish(ticket, failure(e))
+            verb(ticket, *arguments)
+        except TypeError as e:
+            raise BadRequest(f'malformed {word}: {e}') from e
         except ProposalDropped as e:
-            self._member.proposals.finish(ticket, failure(Refused(str(e))))
+            raise Refused(str(e)) from e
 
     # -- membership ----------------------------------------------------------------------------------------------
 
     def _add(self, ticket: Ticket, member: Any, address: Any) -> None:
-        everyone = self._everyone()
+        known = self._member_ids()
         txn.check_int(member, 'member')
         host, _, port = address.rpartition(':') if isinstance(address, str) else ('', '', '')
         if not 0 < member < 1 << 31 or not host or not port.isdigit() or int(port) > 65_535:
             raise BadRequest('add wants a member id from 1 to 2^31-1 and HOST:PORT')
-        if member in everyone:
+        if member in known:
             raise Refused(f'{member} is a member already')
-        if any(a == address and m in everyone for m, a in self._member.members.items()):
+        if any(a == address and m in known for m, a in self._addresses().items()):
             raise Refused(f'another member has the address {address}')
         change = ConfChange(((Op.ADD_LEARNER, member),))
         self._set_address(ticket, member, address, lambda: self._change(ticket, change, lambda: self._done(ticket)))
 
     def _promote(self, ticket: Ticket, member: Any) -> None:
-        status = self._member.node.status()
+        status = self._node.status()
         if member not in status.conf.learners:
             raise Refused(f'{member} is no learner')
         peer = status.peers.get(member)
@@ -96,22 +88,22 @@ class Admin:
         self._change(ticket, ConfChange(((Op.ADD_VOTER, member),)), lambda: self._done(ticket))
 
     def _remove(self, ticket: Ticket, member: Any) -> None:
-        status = self._member.node.status()
+        status = self._node.status()
         forget = partial(self._set_address, ticket, member, '', partial(self._done, ticket))
-        if member not in self._everyone():
-            if member not in self._member.members:
+        if member not in self._member_ids():
+            if member not in self._addresses():
                 raise Refused(f'{member} is no member')
-            forget()  # it removed itself as leader, and somebody else has to say where it is no longer
+            forget()  # it removed itself as leader, so its successor has to delete its address
             return
         rest = [v for v in status.conf.voters if v != member]
-        well = sum(v == self._member.config.id or status.peers[v].active for v in rest)
-        if not rest or (member in status.conf.voters and well < len(rest) // 2 + 1):
-            raise Refused(f'without {member} only {well} of {len(rest)} voters would answer: unhealthy cluster')
+        active = sum(v == self._node.config.id or status.peers[v].active for v in rest)
+        if not rest or (member in status.conf.voters and active < len(rest) // 2 + 1):
+            raise Refused(f'without {member} only {active} of {len(rest)} voters would answer: unhealthy cluster')
         change = ConfChange(((Op.REMOVE, member),))
         self._change(ticket, change, forget)
 
-    def _everyone(self) -> set[int]:
-        conf = self._member.node.status().conf
+    def _member_ids(self) -> set[int]:
+        conf = self._node.status().conf
         return {*conf.voters, *conf.learners, *conf.outgoing, *conf.learners_next}
 
     def _set_address(self, ticket: Ticket, member: int, address: str, then: Step) -> None:
@@ -121,7 +113,7 @@ class Admin:
             else:
                 self._unconfirmed(ticket, result)
 
-        self._member.node.propose(encode(0, 0, 0, False, Command.MEMBER, member, address), done)
+        self._node.propose(Command(Action.MEMBER, [member, address]).encode(), done)
 
     def _change(self, ticket: Ticket, change: ConfChange, then: Step) -> None:
         def done(result: Any) -> None:
@@ -131,72 +123,26 @@ class Admin:
                 log.info('membership changed', changes=str(change.changes))
                 then()
 
-        self._member.node.propose_conf_change(change, done)
+        self._node.propose_conf_change(change, done)
 
     def _unconfirmed(self, ticket: Ticket, error: Exception) -> None:
         if isinstance(error, NoLeaderHere):
-            self._member.proposals.finish(ticket, failure(NotLeader('leadership has moved')))
+            self._tickets.fail(ticket, NotLeader('leadership has moved'))
         elif isinstance(error, ProposalDropped):
-            self._member.proposals.finish(ticket, failure(Refused(str(error))))
+            self._tickets.fail(ticket, Refused(str(error)))
         else:
             text = f'the change was not confirmed ({error}): see `members` for what holds'
-            self._member.proposals.finish(ticket, failure(Timeout(text)))
+            self._tickets.fail(ticket, Timeout(text))
 
     def _done(self, ticket: Ticket) -> None:
-        conf = self._member.node.status().conf
-        self._member.proposals.finish(ticket, success(pack([list(conf.voters), list(conf.learners)])))
+        conf = self._node.status().conf
+        self._tickets.finish(ticket, success(pack([list(conf.voters), list(conf.learners)])))
 
     # -- leadership ----------------------------------------------------------------------------------------------
 
     def _move(self, ticket: Ticket, target: Any) -> None:
         """Answered at once: the caller sees in `status` who leads."""
-        if target == self._member.config.id:
+        if target == self._node.config.id:
             raise Refused(f'{target} leads already')
-        self._member.node.transfer_leader(txn.check_int(target, 'member'))
+        self._node.transfer_leader(txn.check_int(target, 'member'))
         self._done(ticket)
-
-    # -- backup --------------------------------------------------------------------------------------------------
-
-    def snapshot(self, connection: Connection, number: int, chunk: Any) -> None:
-        """Answer with chunk number `chunk` of a backup that begins with chunk 0; empty after the last.
-
-        Raises BadRequest, Overloaded.
-        """
-        backup = self._backups.get(connection)
-        if chunk == 0:
-            if backup is None and len(self._backups) >= BACKUPS_MAX:
-                raise Overloaded(f'more than {BACKUPS_MAX} backups are under way')
-            self.closed(connection)
-            backup = self._backups[connection] = _Backup(self._member.fsm.snapshot())
-        if backup is None or backup.next != chunk or backup.busy:
-            raise BadRequest('no backup is under way on this connection: begin again')
-        backup.next += 1
-        backup.busy = True
-        start_detached('backup', self._pull(connection, number, backup))
-
-    async def _pull(self, connection: Connection, number: int, backup: _Backup) -> None:
-        data = await anext(backup.chunks, b'')
-        backup.busy = False
-        if self._backups.get(connection) is backup:
-            connection.answer(number, success(pack(data)))
-            if not data:
-                del self._backups[connection]
-        else:
-            await backup.chunks.aclose()
-
-    def closed(self, connection: Connection) -> None:
-        """The connection is gone, and its backup with it."""
-        backup = self._backups.pop(connection, None)
-        if backup is not None and not backup.busy:
-            start_detached('backup end', _close(backup.chunks))
-
-
-class _Backup:
-    def __init__(self, chunks: Any) -> None:
-        self.chunks = cast('AsyncGenerator[bytes, None]', chunks)
-        self.next = 0
-        self.busy = False
-
-
-async def _close(chunks: AsyncGenerator[bytes, None]) -> None:
-    await chunks.aclose()

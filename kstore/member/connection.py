@@ -79,9 +79,6 @@ class Handler(Protocol):
     def hello(self, theirs: Hello) -> Hello:
         """Ours in answer. Raises ProtocolError when we should not talk to each other."""
 
-    def request(self, connection: Connection, request: list[Any]) -> None:
-        """A client's request `[id, op, ...]`. Raises StoreError, which becomes its reply."""
-
     def peer_frame(self, peer: int, frame: list[Any]) -> None:
         """A peer's frame `[kind, body]`. Raises ProtocolError."""
 
@@ -96,7 +93,9 @@ class Handler(Protocol):
 class Connection(asyncio.Protocol):
     """See the module's text."""
 
-    def __init__(self, handler: Handler) -> None:
+    def __init__(self, handler: Handler, dispatch: Callable[[Connection, list[Any]], None]) -> None:
+        """dispatch: serves a request `[id, op, ...]`. A StoreError that it raises becomes the reply."""
+        self._dispatch = dispatch
         self._handler = handler
         self._reader = FrameReader(HELLO_BYTES_MAX)
         self._loop = asyncio.get_running_loop()
@@ -218,7 +217,7 @@ class Connection(asyncio.Protocol):
         if not isinstance(request, list) or len(request) < 2 or type(request[0]) is not int or request[0] <= 0:
             raise ProtocolError('malformed request')
         try:
-            self._handler.request(self, request)
+            self._dispatch(self, request)
         except StoreError as e:
             self.answer(request[0], failure(e))
 

@@ -16,9 +16,11 @@ from __future__ import annotations
 
 import asyncio
 from collections import deque
+from collections.abc import Callable
 
 from kstore.errors import StoreError
-from kstore.member.proposals import Proposals, Ticket
+from kstore.member.barrier import ReadBarrier
+from kstore.member.tickets import Ticket, Tickets
 from kstore.state.fsm import StoreFsm
 
 HELD_MAX = 10_000
@@ -29,6 +31,9 @@ LET_GO_SHARE = 16
 """And one more for each so many that wait."""
 PACE_S = 0.002
 """How long those who were let go have to come back before the next are."""
+
+Propose = Callable[[Ticket, Callable[[], None]], None]
+"""Replicates a ticket, and calls back when the attempt has ended."""
 
 
 class _Line:
@@ -59,19 +64,20 @@ class _Line:
 class Contention:
     """See the module's text. Only the leader's tickets come here."""
 
-    def __init__(self, fsm: StoreFsm, proposals: Proposals) -> None:
+    def __init__(self, fsm: StoreFsm, tickets: Tickets, barrier: ReadBarrier, propose: Propose) -> None:
         self._fsm = fsm
-        self._proposals = proposals
+        self._tickets = tickets
+        self._barrier = barrier
+        self._propose = propose
         self._loop = asyncio.get_running_loop()
         self._lines: dict[bytes, _Line] = {}
         self._count = 0
 
-    def submit(self, ticket: Ticket) -> None:
-        """Propose the ticket, perhaps after others of its key."""
+    def take(self, ticket: Ticket) -> bool:
+        """Take over a compare-and-swap, to propose or refuse it in its turn. Returns False for other writes."""
         key = ticket.guard
         if key is None or ticket.uncertain or self._count >= HELD_MAX:
-            self._proposals.propose(ticket)
-            return
+            return False
         line = self._lines.get(key)
         if line is None:
             line = self._lines[key] = _Line(key)
@@ -80,15 +86,16 @@ class Contention:
             line.arrived += 1
             self._count += 1
             self._ask(line)
-            return
+            return True
         self._swap(line, ticket)
+        return True
 
     def _swap(self, line: _Line, ticket: Ticket) -> None:
         if line.timer is not None:
             line.timer.cancel()
             line.timer = None
         line.busy = True
-        self._proposals.propose(ticket, lambda: self._swapped(line))
+        self._propose(ticket, lambda: self._swapped(line))
 
     def _swapped(self, line: _Line) -> None:
         """The swap under way has ended, whatever came of it."""
@@ -100,7 +107,7 @@ class Contention:
         if not line.asking:
             line.asking = True
             arrived = line.arrived
-            self._proposals.read(lambda error: self._proved(line, arrived, error))
+            self._barrier.read(lambda error: self._proved(line, arrived, error))
 
     def _proved(self, line: _Line, arrived: int, error: StoreError | None) -> None:
         line.asking = False
@@ -108,7 +115,7 @@ class Contention:
             held, line.held = line.held, deque()
             self._count -= len(held)
             for ticket in held:
-                self._proposals.retry(ticket, uncertain=False)
+                self._tickets.retry(ticket, uncertain=False)
         line.proven = arrived
         if line.arrived > arrived and line.held:
             self._ask(line)
@@ -132,7 +139,7 @@ class Contention:
             if refusal is None:
                 self._swap(line, ticket)
             else:
-                self._proposals.finish(ticket, refusal)
+                self._tickets.finish(ticket, refusal)
                 room -= 1
         line.deciding = False
         if line.busy:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Iterable
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from aiohttp import web
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, HistogramMetricFamily, Metric
@@ -18,9 +18,7 @@ from kcore.config import split_address
 from kcore.metrics import CONTENT_TYPE, CollectorRegistry, render
 from kstore import __version__
 from kstore.errors import StoreError
-
-if TYPE_CHECKING:
-    from kstore.member.member import Member
+from kstore.member.member import Member
 
 HEALTH_TIMEOUT_S = 2.0
 """A linearizable read that takes longer makes a member unhealthy."""
@@ -40,7 +38,7 @@ class MemberCollector:
             'etcd_server_is_leader': ('1 on the leader', int(status['role'] == 'leader')),
             'etcd_server_proposals_committed_total': ('Log index known to be committed', status['commit_index']),
             'etcd_server_proposals_applied_total': ('Log index applied', status['applied_index']),
-            'etcd_server_proposals_pending': ('Requests under way', self._member.proposals.inflight),
+            'etcd_server_proposals_pending': ('Requests under way', self._member.tickets.inflight),
             'etcd_mvcc_db_total_size_in_bytes': ('Bytes of the state on disk', backend.size_bytes),
             'etcd_mvcc_db_total_size_in_use_in_bytes': ('Bytes of it in use', backend.used_bytes),
             'etcd_debugging_mvcc_current_revision': ('Revision of the store', status['revision']),
@@ -71,26 +69,28 @@ class MemberCollector:
         yield version
         yield from self._counters()
         yield _histogram(
-            'etcd_disk_wal_fsync_duration_seconds', 'Writing and syncing a batch of the log', self._member.node.syncs
+            'etcd_disk_wal_fsync_duration_seconds',
+            'Writing and syncing a batch of the log',
+            self._member.node.writer.syncs,
         )
         yield _histogram(
-            'etcd_disk_backend_commit_duration_seconds', 'Bringing the state to the disk', self._member.commits
+            'etcd_disk_backend_commit_duration_seconds', 'Bringing the state to the disk', self._member.flusher.commits
         )
         yield from self._peers(status)
         yield from self._by_prefix()
         yield from self._phases()
 
     def _counters(self) -> Iterable[Metric]:
-        member, proposals = self._member, self._member.proposals
+        member = self._member
         counters = {
             'kstore_hash_checks': ('Comparisons without a difference', member.verifier.checks),
             'etcd_debugging_mvcc_events': ('Events given to watches', member.hub.events),
             'etcd_server_leader_changes_seen': ('Changes of leader seen', member.leader_changes),
             'etcd_server_proposals_failed': (
                 'Requests given up for want of a leader or of its answer',
-                proposals.failed,
+                member.router.failed,
             ),
-            'etcd_server_read_indexes_failed': ('Linearizable reads given up', proposals.failed_reads),
+            'etcd_server_read_indexes_failed': ('Linearizable reads given up', member.barrier.failed),
         }
         for name, (text, value) in counters.items():
             yield CounterMetricFamily(name, text, value)
@@ -142,7 +142,7 @@ class Probes:
             if not done.done():
                 done.set_result(error)
 
-        self._member.proposals.read(ready)
+        self._member.barrier.read(ready)
         try:
             async with asyncio.timeout(HEALTH_TIMEOUT_S):
                 error = await done

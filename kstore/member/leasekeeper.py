@@ -12,11 +12,13 @@ from collections.abc import Sequence
 from typing import Any, NoReturn
 
 from kcore.env import Env
+from kstore.command import Action, Command
 from kstore.errors import StoreError
-from kstore.member.proposals import Proposals, Ticket
+from kstore.member.barrier import ReadBarrier
+from kstore.member.tickets import Ticket, Tickets
 from kstore.mvcc.lease import LeaseClock
 from kstore.replication.node import Node
-from kstore.state.fsm import Command, StoreFsm, encode
+from kstore.state.fsm import StoreFsm
 from kstore.wire import Op, pack, success
 
 LEASE_TICK_S = 0.1
@@ -28,10 +30,11 @@ CHECKPOINT_S = 1.0
 class LeaseKeeper:
     """See the module's text."""
 
-    def __init__(self, fsm: StoreFsm, node: Node, proposals: Proposals, env: Env) -> None:
+    def __init__(self, fsm: StoreFsm, node: Node, tickets: Tickets, barrier: ReadBarrier, env: Env) -> None:
         self._fsm = fsm
         self._node = node
-        self._proposals = proposals
+        self._tickets = tickets
+        self._barrier = barrier
         self._clock = env.clock
         self._leases = LeaseClock(fsm.store.leases)
         self._leading = 0
@@ -61,20 +64,20 @@ class LeaseKeeper:
             self._term = term
             self._leases.promote(self._fsm.store.leases, self._clock.monotonic())
 
-        self._proposals.read(ready)
+        self._barrier.read(ready)
 
     def serve(self, ticket: Ticket) -> None:
         """KEEPALIVE and LEASE_TTL at the leader."""
 
         def ready(error: StoreError | None) -> None:
             if error is not None or not self._term:
-                self._proposals.retry(ticket, uncertain=False)
+                self._tickets.retry(ticket, uncertain=False)
             elif ticket.op == Op.KEEPALIVE:
                 self._renew(ticket)
             else:
-                self._proposals.finish(ticket, success(pack(self.describe(ticket.body))))
+                self._tickets.finish(ticket, success(pack(self.describe(ticket.body))))
 
-        self._proposals.read(ready)
+        self._barrier.read(ready)
 
     def describe(self, lease_id: int) -> list[Any]:
         """`[lease, ttl, remaining, keys]`; ttl -1 for an unknown lease."""
@@ -95,13 +98,13 @@ class LeaseKeeper:
             if isinstance(result, bytes):
                 self._renew(ticket)  # looks again: another checkpoint may be on its way behind the withdrawal
             else:
-                self._proposals.retry(ticket, uncertain=False)
+                self._tickets.retry(ticket, uncertain=False)
 
-        self._node.propose(encode(0, 0, 0, False, Command.CHECKPOINT, withdrawals), done)
+        self._node.propose(Command(Action.CHECKPOINT, [withdrawals]).encode(), done)
 
     def _answer(self, ticket: Ticket) -> None:
         ttl_s = self._leases.renew(ticket.body, self._clock.monotonic())
-        self._proposals.finish(ticket, success(pack([ticket.body, ttl_s])))
+        self._tickets.finish(ticket, success(pack([ticket.body, ttl_s])))
 
     def _granted(self, lease_id: int) -> None:
         lease = self._fsm.store.leases.get(lease_id)
@@ -123,14 +126,14 @@ class LeaseKeeper:
                 continue
             if self._leases.expired(now):
                 self._proposed = True
-                self._proposals.read(self._expire)
+                self._barrier.read(self._expire)
             elif look:
                 self._checkpoint()
 
     def _expire(self, error: StoreError | None) -> None:
         due = self._leases.expired(self._clock.monotonic()) if error is None and self._term else []
         if due:
-            self._propose(Command.EXPIRE, due)
+            self._propose(Action.EXPIRE, due)
         else:
             self._proposed = False
 
@@ -139,11 +142,11 @@ class LeaseKeeper:
         if due:
             self._proposed = True
             self._leases.on_the_way = {lease_id for lease_id, _ in due}
-            self._propose(Command.CHECKPOINT, due)
+            self._propose(Action.CHECKPOINT, due)
 
-    def _propose(self, command: Command, arguments: Sequence[Any]) -> None:
+    def _propose(self, action: Action, arguments: Sequence[Any]) -> None:
         def done(_: Any) -> None:
             self._leases.on_the_way = set()
             self._proposed = False  # applied, or leadership moved: either way look again
 
-        self._node.propose(encode(0, 0, 0, False, command, arguments), done)
+        self._node.propose(Command(action, [arguments]).encode(), done)

@@ -11,10 +11,9 @@ from __future__ import annotations
 
 import structlog
 
-from kstore.errors import NoSpace, ProtocolError
+from kstore.command import Action, Command
+from kstore.errors import NoSpace, StoreError
 from kstore.model import Do
-from kstore.state.fsm import Command
-from kstore.wire import unpack
 
 log = structlog.get_logger('kstore.space')
 
@@ -83,14 +82,14 @@ class Space:
         raise NoSpace(f'the state uses {used} MiB of its quota of {quota} MiB: delete keys; puts are refused meanwhile')
 
 
-def _grows(command: bytes) -> bool:
-    """A retry counts as none that does: it may have been applied, so no refusal would be true."""
+def _grows(data: bytes) -> bool:
+    """Whether a command needs space. A retry never counts: it may have been applied, so a refusal could be false."""
     try:
-        retry, what, *arguments = unpack(command)[3:]
-        if retry:
+        command = Command.decode(data)
+        if command.retry:
             return False
-        if what == Command.TXN:
-            return any(operation[0] == Do.PUT for branch in arguments[1:3] for operation in branch)
-    except (ProtocolError, ValueError, TypeError, IndexError):
-        return False  # the state machine says what is wrong with it
-    return what in (Command.PUT, Command.GRANT)
+        if command.action == Action.TXN:
+            return any(operation[0] == Do.PUT for branch in command.arguments[1:3] for operation in branch)
+    except (StoreError, TypeError, LookupError):
+        return False  # the state machine reports malformed commands
+    return command.action in (Action.PUT, Action.GRANT)

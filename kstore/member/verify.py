@@ -12,14 +12,14 @@ from __future__ import annotations
 
 import asyncio
 import zlib
-from collections.abc import Callable
 from typing import Any, NoReturn
 
 import structlog
 
 from kcore.tasks import start_detached
 from kstore.errors import Corrupt, Overloaded, StoreError
-from kstore.member.proposals import Proposals, Ticket
+from kstore.member.router import Router
+from kstore.member.tickets import Respond, Ticket, Tickets
 from kstore.mvcc import select
 from kstore.mvcc.store import Store
 from kstore.replication.node import Node
@@ -46,42 +46,47 @@ async def content_hash(store: Store, revision: int) -> int:
         await asyncio.sleep(0)
 
 
-class Verifier:
-    """See the module's text."""
+class Hasher:
+    """Computes checksums for operators and, at the leader, for followers."""
 
-    def __init__(self, store: Store, node: Node, proposals: Proposals, interval_s: float) -> None:
-        """interval_s: 0 for never."""
+    def __init__(self, store: Store, tickets: Tickets) -> None:
         self._store = store
-        self._node = node
-        self._proposals = proposals
-        self._interval_s = interval_s
+        self._tickets = tickets
         self._running = 0
-        self.corrupt = ''
-        """Why this member does not serve; empty while it does."""
-        self.checks = 0
-        """Comparisons that found no difference."""
 
-    def serve(self, revision: int, respond: Callable[[bytes], None]) -> None:
+    def compute(self, revision: int, respond: Respond) -> None:
         """Answer with `[revision, hash]`; revision 0 means now. Raises Overloaded."""
         if self._running >= HASHES_MAX:
             raise Overloaded(f'more than {HASHES_MAX} hashes are under way')
         self._running += 1
         start_detached('hash', self._answer(revision or self._store.revision, respond))
 
-    def lead(self, ticket: Ticket) -> None:
-        """A follower asks."""
-        try:
-            self.serve(ticket.body, lambda result: self._proposals.finish(ticket, result))
-        except StoreError as e:
-            self._proposals.finish(ticket, failure(e))
+    def serve(self, ticket: Ticket) -> None:
+        """Answer a follower. Raises Overloaded."""
+        self.compute(ticket.body, lambda result: self._tickets.finish(ticket, result))
 
-    async def _answer(self, revision: int, respond: Callable[[bytes], None]) -> None:
+    async def _answer(self, revision: int, respond: Respond) -> None:
         try:
             respond(success(pack([revision, await content_hash(self._store, revision)])))
         except StoreError as e:
             respond(failure(e))
         finally:
             self._running -= 1
+
+
+class Verifier:
+    """See the module's text."""
+
+    def __init__(self, store: Store, node: Node, router: Router, interval_s: float) -> None:
+        """interval_s: 0 for never."""
+        self._store = store
+        self._node = node
+        self._router = router
+        self._interval_s = interval_s
+        self.corrupt = ''
+        """Why this member does not serve; empty while it does."""
+        self.checks = 0
+        """Comparisons that found no difference."""
 
     async def run(self) -> NoReturn:
         """Compare, for ever."""
@@ -104,7 +109,7 @@ class Verifier:
                 answer.set_result(result)
 
         leader = self._node.leader_id
-        self._proposals.submit(Op.HASH, revision, respond)
+        self._router.submit(Op.HASH, revision, respond)
         code, body = split_result(await answer)
         if code:
             raise StoreError(str(body[0]))

@@ -13,6 +13,8 @@ LOG_KEEP_ENTRIES = 10_000
 """Applied entries kept for followers that lag; one that lags further gets a snapshot. The log is cut at twice this."""
 LOG_KEEP_BYTES = 32 << 20
 """The same bound in bytes of data."""
+FULL_RETRY_S = 0.5
+"""Pause before a log batch or a snapshot that did not fit on the disk is retried."""
 
 Done = Callable[[Any], None]
 """Receives the result of `Fsm.apply` for the entry (or the read index), or an exception instance. Called once, on the

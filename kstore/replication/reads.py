@@ -9,18 +9,15 @@ from __future__ import annotations
 
 import random
 from collections import deque
-from collections.abc import Callable
-from typing import Any
 
 from kstore.raft.core import RaftConfig, RaftCore
 from kstore.raft.errors import NotLeader, ReadDropped
+from kstore.replication.ports import Done
 
 READS_MAX = 65_536
 """Reads that may wait; more are refused with ReadDropped."""
 PATIENCE_ELECTIONS = 4
 """Election timeouts after which a read that found no leader is given up."""
-
-Done = Callable[[Any], None]
 
 
 class Reads:

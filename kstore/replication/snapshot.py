@@ -40,26 +40,26 @@ class SnapshotFiles:
 
     def __init__(self, directory: Path, disk: Disk) -> None:
         self._directory = directory
-        self._disk = disk
+        self.disk = disk
 
     def clear(self) -> None:
         """Remove everything, the completed marker first."""
-        for name in sorted(self._disk.listdir(self._directory), key=lambda n: not n.endswith('.meta')):
-            self._disk.remove(self._directory / name)
+        for name in sorted(self.disk.listdir(self._directory), key=lambda n: not n.endswith('.meta')):
+            self.disk.remove(self._directory / name)
 
     def put(self, index: int, n: int, chunk: bytes) -> None:
         """Store chunk `n` durably."""
-        self._disk.mkdir(self._directory)
-        self._disk.replace(self._chunk(index, n), zlib.crc32(chunk).to_bytes(_CRC_BYTES, 'big') + chunk)
+        self.disk.mkdir(self._directory)
+        self.disk.replace(self._chunk(index, n), zlib.crc32(chunk).to_bytes(_CRC_BYTES, 'big') + chunk)
 
     def complete(self, meta: SnapshotMeta, chunks: int) -> None:
         """All `chunks` are stored."""
         body = msgpack.packb((meta, chunks))
-        self._disk.replace(self._meta(meta.index), zlib.crc32(body).to_bytes(_CRC_BYTES, 'big') + body)
+        self.disk.replace(self._meta(meta.index), zlib.crc32(body).to_bytes(_CRC_BYTES, 'big') + body)
 
     def completed(self) -> tuple[SnapshotMeta, int] | None:
         """The newest complete snapshot and its number of chunks. Raises ValueError when it is damaged."""
-        names = [n for n in self._disk.listdir(self._directory) if n.endswith('.meta')]
+        names = [n for n in self.disk.listdir(self._directory) if n.endswith('.meta')]
         if not names:
             return None
         body = self._checked(self._directory / names[-1])
@@ -72,11 +72,11 @@ class SnapshotFiles:
     async def chunks(self, meta: SnapshotMeta, count: int) -> AsyncIterator[bytes]:
         """The stored chunks in order. Raises ValueError when one is damaged."""
         for n in range(count):
-            yield await self._disk.offload(self._checked, self._chunk(meta.index, n))
+            yield await self.disk.offload(self._checked, self._chunk(meta.index, n))
 
     def _checked(self, path: Path) -> bytes:
         try:
-            data = self._disk.read(path)
+            data = self.disk.read(path)
         except FileNotFoundError:
             raise ValueError(f'{path} is missing; remove the files in {path.parent} and start again') from None
         if zlib.crc32(data[_CRC_BYTES:]).to_bytes(_CRC_BYTES, 'big') != data[:_CRC_BYTES]:

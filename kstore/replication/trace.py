@@ -1,25 +1,34 @@
 """Where a write spends its time at the leader: `--trace-ms N` logs each one that took longer than N milliseconds.
 
-A write passes five phases. *queue*: from its arrival to the turn in which Raft takes it. *append*: until the disk is
-asked to write it. *fsync*: until this member's own disk has it. *replicate*: until a majority has it, too. *apply*:
-until the state machine has its result. Their totals are in `/metrics`. Without the flag nothing of this costs anything.
+`/metrics` has the total of each phase. Without the flag no traces are made.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable
+from enum import IntEnum
 from typing import Any
 
 import structlog
 
 from kcore.env import Clock
-from kstore.errors import ProtocolError
-from kstore.state.fsm import Command
-from kstore.wire import unpack
+from kstore.command import Action, Command
+from kstore.errors import StoreError
 
 log = structlog.get_logger('kstore.trace')
 
-PHASES = ('queue', 'append', 'fsync', 'replicate', 'apply')
+
+class Phase(IntEnum):
+    """The phases of a write, in order, and what ends each."""
+
+    QUEUE = 1  # the Raft core accepts it
+    APPEND = 2  # its batch is handed to the disk
+    FSYNC = 3  # the local disk has it
+    REPLICATE = 4  # a majority has it
+    APPLY = 5  # the state machine has its result
+
+
+PHASES = tuple(phase.name.lower() for phase in Phase)
 KEY_CHARS_MAX = 120
 """Of a key in the log."""
 
@@ -33,9 +42,9 @@ class Trace:
         self.data = data
         self.marks = [now]
 
-    def mark(self, phases: int, now: float) -> None:
-        """The first `phases` phases are over; those that were not seen to end took no time."""
-        self.marks += [now] * (phases + 1 - len(self.marks))
+    def mark(self, phase: Phase, now: float) -> None:
+        """End `phase`, and all earlier phases that are still open."""
+        self.marks += [now] * (phase + 1 - len(self.marks))
 
 
 class Tracer:
@@ -53,7 +62,7 @@ class Tracer:
 
     def end(self, trace: Trace) -> None:
         """The result is there."""
-        trace.mark(len(PHASES), self.now())
+        trace.mark(Phase.APPLY, self.now())
         marks = trace.marks
         took = {phase: after - before for phase, before, after in zip(PHASES, marks, marks[1:], strict=False)}
         self.requests += 1
@@ -70,17 +79,17 @@ class Tracer:
 def describe(data: bytes) -> dict[str, Any]:
     """What a command is, in words: its name, and the first key it names."""
     try:
-        _, _, _, retry, what, *arguments = unpack(data)
-        named: dict[str, Any] = {'command': Command(what).name.lower()}
-    except (ProtocolError, ValueError, TypeError):
+        command = Command.decode(data)
+    except StoreError:
         return {'command': 'malformed'}
-    if retry:
+    named: dict[str, Any] = {'command': command.action.name.lower()}
+    if command.retry:
         named['retry'] = True
-    found = arguments[0] if arguments else None
+    found = command.arguments[0] if command.arguments else None
     while isinstance(found, list) and found:  # a transaction's first compare
         found = found[0]
     if isinstance(found, bytes):
         named['key'] = found.decode('utf-8', 'backslashreplace')[:KEY_CHARS_MAX]
     elif isinstance(found, int):
-        named['lease' if what in (Command.GRANT, Command.REVOKE) else 'number'] = found
+        named['lease' if command.action in (Action.GRANT, Action.REVOKE) else 'number'] = found
     return named

@@ -12,10 +12,10 @@ from __future__ import annotations
 
 import zlib
 from collections.abc import AsyncIterable, AsyncIterator, Callable, Iterator, Sequence
-from enum import IntEnum
 from typing import Any
 
 from kstore import wire
+from kstore.command import Action, Command
 from kstore.engine.layers import Engine, EngineView, Table
 from kstore.errors import BadRequest, Corrupt, LeaseExists, LeaseNotFound, StoreError, TooLarge
 from kstore.model import RangeQuery
@@ -26,36 +26,14 @@ from kstore.raft.messages import Entry, SnapshotMeta
 from kstore.state.session import Sessions
 from kstore.wire import pack
 
-COMMAND_BYTES_MAX = 4 * 1024 * 1024
-"""Largest packed command; refused before it is proposed."""
 SNAPSHOT_CHUNK_BYTES = 512 * 1024
 SNAPSHOT_MAGIC = 'kstore-snapshot'
 SNAPSHOT_VERSION = 1
 _COUNTERS = (b'revision', b'compacted', b'swept')
 
 
-class Command(IntEnum):
-    """Numbers are part of the log format."""
-
-    TXN = 1  # [compares, success, failure] → [revision, succeeded, results]
-    PUT = 2  # [key, value, lease, flags] → [revision, previous]
-    DELETE = 3  # [key, end, flags] → [revision, deleted, previous]
-    COMPACT = 4  # [revision] → [revision]
-    GRANT = 5  # [lease, ttl] → [lease, ttl]
-    REVOKE = 6  # [lease] → [revision]
-    EXPIRE = 7  # [[lease, ...]] → [revision]
-    CHECKPOINT = 8  # [[[lease, remaining], ...]] → [revision]
-    NOTHING = 9  # [] → [revision]; a barrier
-    MEMBER = 10  # [member, address] → [revision]; where a member is reached, an empty address once it is gone
-
-
-def encode(client: int, sequence: int, acked: int, retry: bool, *command: Any) -> bytes:
-    """One packed command."""
-    return pack((client, sequence, acked, retry, *command))
-
-
 class StoreFsm:
-    """Keys, leases and sessions behind the `Fsm` protocol of `kstore.replication.node`."""
+    """Keys, leases and sessions behind the `Fsm` protocol of `kstore.replication.ports`."""
 
     def __init__(self, engine: Engine) -> None:
         self.engine = engine
@@ -75,16 +53,16 @@ class StoreFsm:
         self.on_member: Callable[[], None] = lambda: None
         """Called when `members` changed."""
         self._handlers: dict[int, Callable[..., bytes]] = {
-            Command.TXN: self._txn,
-            Command.PUT: self._put,
-            Command.DELETE: self._delete,
-            Command.COMPACT: self._compact,
-            Command.GRANT: self._grant,
-            Command.REVOKE: self._revoke,
-            Command.EXPIRE: self._expire,
-            Command.CHECKPOINT: self._checkpoint,
-            Command.NOTHING: self._nothing,
-            Command.MEMBER: self._member,
+            Action.TXN: self._txn,
+            Action.PUT: self._put,
+            Action.DELETE: self._delete,
+            Action.COMPACT: self._compact,
+            Action.GRANT: self._grant,
+            Action.REVOKE: self._revoke,
+            Action.EXPIRE: self._expire,
+            Action.CHECKPOINT: self._checkpoint,
+            Action.NOTHING: self._nothing,
+            Action.MEMBER: self._member,
         }
         self._changes: list[Change] = []
         self.chunk_bytes = SNAPSHOT_CHUNK_BYTES
@@ -98,7 +76,7 @@ class StoreFsm:
         return self.engine.durable_index
 
     def apply(self, entries: Sequence[Entry]) -> list[bytes | None]:
-        """See `kstore.replication.node.Fsm`. A result is packed; None for entries that are no command."""
+        """See `kstore.replication.ports.Fsm`. A result is packed; None for entries that are no command."""
         results = [None if e.kind or not e.data else self._command(e.data, e.index) for e in entries]
         if entries:
             self._applied = entries[-1].index
@@ -108,39 +86,31 @@ class StoreFsm:
         return results
 
     def publish(self) -> None:
-        """See `kstore.replication.node.Fsm`."""
+        """See `kstore.replication.ports.Fsm`."""
         if self._changes:
             changes, self._changes = self._changes, []
             self.on_changes(changes, self.store.revision)
 
     def _command(self, data: bytes, index: int) -> bytes:
         try:
-            client, sequence, acked, retry, what, *arguments = wire.unpack(data)
-            handler = self._handlers[what]
-            if not (type(client) is type(sequence) is type(acked) is int and 0 <= client < 1 << 64 and sequence >= 0):
-                raise BadRequest('malformed command')
-        except (ValueError, TypeError, KeyError):
-            return wire.failure(BadRequest('malformed command'))
-        except StoreError as e:
-            return wire.failure(e)
-        try:
-            if client:
-                known = self.sessions.begin(client, sequence, acked, retry, index)
+            command = Command.decode(data)
+            if command.client:
+                known = self.sessions.begin(command, index)
                 if known is not None:
                     return known
         except StoreError as e:
             return wire.failure(e)
         before = len(self._changes)
         try:
-            result = b'\x00' + handler(*arguments)
+            result = b'\x00' + self._handlers[command.action](*command.arguments)
         except StoreError as e:
             result = wire.failure(e)
         except TypeError as e:  # the wrong number of arguments, which python finds before the handler starts
             if len(self._changes) != before:
                 raise
             result = wire.failure(BadRequest(f'malformed command: {e}'))
-        if client:
-            self.sessions.record(client, sequence, result)
+        if command.client:
+            self.sessions.record(command.client, command.sequence, result)
         return result
 
     # -- commands ------------------------------------------------------------------------------------------------
@@ -168,9 +138,10 @@ class StoreFsm:
         Only for a first try, and only after a read round: see kstore.member.contention.
         """
         try:
-            _, _, _, retry, what, compares, _, failure = wire.unpack(data)
-            if retry or what != Command.TXN:
+            command = Command.decode(data)
+            if command.retry or command.action != Action.TXN:
                 return None
+            compares, _, failure = command.arguments
             conditions = txn.parse_compares(compares)
             operations = txn.parse_operations(failure)
             if all(txn.holds(self.store, c) for c in conditions):
@@ -270,13 +241,13 @@ class StoreFsm:
         self.sessions.save()
 
     def snapshot(self) -> AsyncIterator[bytes]:
-        """See `kstore.replication.node.Fsm`. Raises Stopped while one is being taken over here."""
+        """See `kstore.replication.ports.Fsm`. Raises Stopped while one is being taken over here."""
         self.store.check_whole()
         self._save()
         return _stream(self.engine.view(), self._applied, self.chunk_bytes)
 
     async def restore(self, meta: SnapshotMeta, chunks: AsyncIterable[bytes]) -> None:
-        """See `kstore.replication.node.Fsm`."""
+        """See `kstore.replication.ports.Fsm`."""
         async with self.engine.turn:
             self.store.whole = False
             await self.engine.clear()

@@ -12,6 +12,7 @@ from __future__ import annotations
 from collections import OrderedDict
 from dataclasses import dataclass, field
 
+from kstore.command import Command
 from kstore.engine.layers import Engine, Table
 from kstore.errors import Overloaded, SessionExpired
 from kstore.wire import pack, unpack
@@ -68,14 +69,15 @@ class Sessions:
                 )
         self._dirty.clear()
 
-    def begin(self, client: int, sequence: int, acked: int, retry: bool, index: int) -> bytes | None:
+    def begin(self, command: Command, index: int) -> bytes | None:
         """The result of an earlier run of this request, or None: run it now and `record` its result.
 
         Raises SessionExpired, Overloaded.
         """
+        client, sequence, acked = command.client, command.sequence, command.acked
         session = self._sessions.get(client)
         if session is None:
-            if retry:
+            if command.retry:
                 raise SessionExpired('the outcome of the first try is unknown: its session has been forgotten')
             session = self._sessions[client] = Session()
         else:

@@ -9,7 +9,7 @@ import pytest
 
 from kstore.errors import NoLeader, StoreError
 from kstore.member.contention import LET_GO_SHARE, Contention
-from kstore.member.proposals import Ticket
+from kstore.member.tickets import Ticket
 from kstore.wire import Op
 
 KEY = b'/k'
@@ -73,20 +73,20 @@ async def leader() -> Leader:
 
 @pytest.fixture
 async def line(leader: Leader) -> Contention:
-    return Contention(leader, leader)  # type: ignore[arg-type]
+    return Contention(leader, leader, leader, leader.propose)  # type: ignore[arg-type]
 
 
 async def test_losers_come_back_one_at_a_time_and_each_of_them_wins(leader: Leader, line: Contention):
     tickets = [ticket(0) for _ in range(8)]
     for t in tickets:
-        line.submit(t)
+        assert line.take(t)
     assert [t for t, _ in leader.proposed] == tickets[:1]
     leader.prove()
     leader.prove()  # of those who came while the first round was under way
     for n in range(1, 8):
         leader.apply()
         assert leader.lost == tickets[1 : n + 1], 'in order of arrival'
-        line.submit(ticket(leader.revision))
+        assert line.take(ticket(leader.revision))
         assert len(leader.proposed) == 1
     leader.apply()
     assert leader.revision == 9 - 1
@@ -96,7 +96,7 @@ async def test_losers_come_back_one_at_a_time_and_each_of_them_wins(leader: Lead
 async def test_nobody_waits_long_for_one_that_does_not_come_back(leader: Leader, line: Contention):
     tickets = [ticket(0) for _ in range(20 * LET_GO_SHARE)]
     for t in tickets:
-        line.submit(t)
+        assert line.take(t)
     leader.prove()
     leader.prove()
     leader.apply()
@@ -109,9 +109,9 @@ async def test_nobody_waits_long_for_one_that_does_not_come_back(leader: Leader,
 
 async def test_a_loser_is_told_only_after_a_read_round_that_began_after_it_came(leader: Leader, line: Contention):
     first, second, third = (ticket(0) for _ in range(3))
-    line.submit(first)
-    line.submit(second)
-    line.submit(third)
+    assert line.take(first)
+    assert line.take(second)
+    assert line.take(third)
     assert len(leader.rounds) == 1, 'it began with the second, before the third had come'
     leader.apply()
     assert leader.lost == []
@@ -126,7 +126,7 @@ async def test_a_loser_is_told_only_after_a_read_round_that_began_after_it_came(
 async def test_without_a_leader_all_who_wait_are_tried_again(leader: Leader, line: Contention):
     tickets = [ticket(0) for _ in range(5)]
     for t in tickets:
-        line.submit(t)
+        assert line.take(t)
     leader.prove(NoLeader('nobody leads'))
     assert leader.again == tickets[1:]
     leader.apply()
@@ -136,20 +136,20 @@ async def test_without_a_leader_all_who_wait_are_tried_again(leader: Leader, lin
 async def test_proposals_that_come_to_nothing_at_once_do_not_pile_up(leader: Leader, line: Contention):
     tickets = [ticket(0) for _ in range(3000)]
     for t in tickets:
-        line.submit(t)
+        assert line.take(t)
     leader.prove()
     leader.prove()
     leader.drops = True
     leader.proposed.pop()[1]()  # its fate: dropped
     assert leader.again == tickets[1:]
     leader.drops = False
-    line.submit(ticket(0))
+    assert line.take(ticket(0))
     assert len(leader.proposed) == 1
 
 
 async def test_keys_do_not_wait_for_each_other(leader: Leader, line: Contention):
-    line.submit(ticket(0))
+    assert line.take(ticket(0))
     other = ticket(0)
     other.guard = b'/other'
-    line.submit(other)
+    assert line.take(other)
     assert len(leader.proposed) == 2

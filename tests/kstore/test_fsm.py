@@ -11,13 +11,14 @@ import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
+from kstore.command import Action, Command
 from kstore.engine.layers import Engine, Table
 from kstore.engine.memory import Image, MemoryBackend
 from kstore.errors import BadRequest, LeaseExists, LeaseNotFound, SessionExpired, Stopped, TooLarge
 from kstore.model import RangeQuery
 from kstore.raft.messages import ConfState, Entry, EntryKind, SnapshotMeta
 from kstore.state import session
-from kstore.state.fsm import Command, StoreFsm, encode
+from kstore.state.fsm import StoreFsm
 from kstore.wire import frame, pack, split_result
 
 
@@ -29,7 +30,9 @@ class Machine:
         self.fsm = StoreFsm(Engine(MemoryBackend(self.image)))
 
     def do(self, *command: Any, client: int = 0, sequence: int = 1, acked: int = 0, retry: bool = False) -> Any:
-        return self.raw(encode(client, sequence, acked, retry, *command))
+        return self.raw(
+            Command(command[0], command[1:], client=client, sequence=sequence, acked=acked, retry=retry).encode()
+        )
 
     def raw(self, data: bytes, kind: int = EntryKind.NORMAL) -> Any:
         (result,) = self.fsm.apply([Entry(1, self.fsm.applied_index + 1, kind, data)])
@@ -45,13 +48,13 @@ class Machine:
 commands = st.lists(
     st.one_of(
         st.tuples(
-            st.just(Command.PUT), st.sampled_from([b'a', b'b', b'c']), st.binary(max_size=4), st.sampled_from([0, 7, 8])
+            st.just(Action.PUT), st.sampled_from([b'a', b'b', b'c']), st.binary(max_size=4), st.sampled_from([0, 7, 8])
         ),
-        st.tuples(st.just(Command.DELETE), st.sampled_from([b'a', b'b']), st.sampled_from([None, b'c'])),
-        st.tuples(st.just(Command.GRANT), st.sampled_from([7, 8]), st.integers(0, 99)),
-        st.tuples(st.just(Command.REVOKE), st.sampled_from([7, 8])),
-        st.tuples(st.just(Command.EXPIRE), st.just([7, 8, 9])),
-        st.tuples(st.just(Command.COMPACT), st.integers(0, 20)),
+        st.tuples(st.just(Action.DELETE), st.sampled_from([b'a', b'b']), st.sampled_from([None, b'c'])),
+        st.tuples(st.just(Action.GRANT), st.sampled_from([7, 8]), st.integers(0, 99)),
+        st.tuples(st.just(Action.REVOKE), st.sampled_from([7, 8])),
+        st.tuples(st.just(Action.EXPIRE), st.just([7, 8, 9])),
+        st.tuples(st.just(Action.COMPACT), st.integers(0, 20)),
     ),
     max_size=25,
 )  # fmt: skip
@@ -62,19 +65,19 @@ commands = st.lists(
 async def test_a_restart_at_any_point_and_a_snapshot_give_the_same_state(history: list[tuple[Any, ...]], flush_at: int):
     steady, crashed = Machine(), Machine()
     for n, command in enumerate(history, 1):
-        data = encode(5, n, 0, False, *command)
+        data = Command(command[0], command[1:], client=5, sequence=n, acked=0).encode()
         assert steady.raw(data) == crashed.raw(data)
         if n == flush_at:
             await crashed.fsm.flush()
     revived = Machine(crashed.image)
     for n, command in enumerate(history, 1):
         if n > revived.fsm.applied_index:
-            revived.raw(encode(5, n, 0, False, *command))
+            revived.raw(Command(command[0], command[1:], client=5, sequence=n, acked=0).encode())
     assert revived.state() == steady.state()
     copy = Machine()
     stream = steady.fsm.snapshot()
-    steady.do(Command.PUT, b'later', b'')
-    steady.do(Command.DELETE, b'later')
+    steady.do(Action.PUT, b'later', b'')
+    steady.do(Action.DELETE, b'later')
     await copy.fsm.restore(SnapshotMeta(len(history), 1, ConfState((1,))), stream)
     assert copy.state() == revived.state()
     assert copy.fsm.store.revision == revived.fsm.store.revision
@@ -85,26 +88,26 @@ async def test_a_restart_at_any_point_and_a_snapshot_give_the_same_state(history
 def test_no_bytes_of_a_command_harm_the_machine(data: bytes):
     machine = Machine()
     machine.raw(data or b'\xc0')
-    machine.do(Command.PUT, b'a', b'1')
+    machine.do(Action.PUT, b'a', b'1')
     assert machine.fsm.store.revision == 2
 
 
 def test_a_repeated_request_gets_the_first_result_and_changes_nothing():
     machine = Machine()
-    first = machine.do(Command.PUT, b'a', b'1', client=9, sequence=1)
-    assert machine.do(Command.PUT, b'a', b'1', client=9, sequence=1, retry=True) == first
+    first = machine.do(Action.PUT, b'a', b'1', client=9, sequence=1)
+    assert machine.do(Action.PUT, b'a', b'1', client=9, sequence=1, retry=True) == first
     assert machine.fsm.store.revision == 2
-    failed = machine.do(Command.REVOKE, 5, client=9, sequence=2)
-    machine.do(Command.GRANT, 5, 10)
-    assert machine.do(Command.REVOKE, 5, client=9, sequence=2, retry=True) == failed
+    failed = machine.do(Action.REVOKE, 5, client=9, sequence=2)
+    machine.do(Action.GRANT, 5, 10)
+    assert machine.do(Action.REVOKE, 5, client=9, sequence=2, retry=True) == failed
 
 
 async def test_exactly_once_survives_a_restart():
     machine = Machine()
-    first = machine.do(Command.PUT, b'a', b'1', client=9, sequence=1)
+    first = machine.do(Action.PUT, b'a', b'1', client=9, sequence=1)
     await machine.fsm.flush()
     revived = Machine(machine.image)
-    assert revived.do(Command.PUT, b'a', b'1', client=9, sequence=1, retry=True) == first
+    assert revived.do(Action.PUT, b'a', b'1', client=9, sequence=1, retry=True) == first
     assert revived.fsm.store.revision == 2
 
 
@@ -112,8 +115,8 @@ def test_a_retry_of_a_forgotten_client_is_refused(monkeypatch: pytest.MonkeyPatc
     monkeypatch.setattr(session, 'SESSIONS_MAX', 2)
     machine = Machine()
     for client in (1, 2, 3):
-        machine.do(Command.PUT, b'a', b'', client=client)
-    code, _ = machine.do(Command.PUT, b'a', b'', client=1, retry=True)
+        machine.do(Action.PUT, b'a', b'', client=client)
+    code, _ = machine.do(Action.PUT, b'a', b'', client=1, retry=True)
     assert code == SessionExpired.code
     assert machine.fsm.store.revision == 4
 
@@ -121,9 +124,9 @@ def test_a_retry_of_a_forgotten_client_is_refused(monkeypatch: pytest.MonkeyPatc
 def test_acknowledged_results_are_dropped():
     machine = Machine()
     for n in range(1, 100):
-        machine.do(Command.PUT, b'a', b'', client=1, sequence=n, acked=n)
+        machine.do(Action.PUT, b'a', b'', client=1, sequence=n, acked=n)
     assert machine.fsm.sessions.size < 100
-    code, _ = machine.do(Command.PUT, b'a', b'', client=1, sequence=3, acked=99)
+    code, _ = machine.do(Action.PUT, b'a', b'', client=1, sequence=3, acked=99)
     assert code == SessionExpired.code
 
 
@@ -131,15 +134,15 @@ def test_leases_end_with_their_keys_in_one_revision():
     machine = Machine()
     heard: list[tuple[int, bytes]] = []
     machine.fsm.on_changes = lambda changes, _: heard.extend((c.revision, c.key) for c in changes)
-    assert machine.do(Command.GRANT, 7, 60) == (0, [7, 60])
-    assert machine.do(Command.GRANT, 7, 60)[0] == LeaseExists.code
-    assert machine.do(Command.GRANT, 8, 1 << 40)[0] == TooLarge.code
-    assert machine.do(Command.PUT, b'x', b'', 99)[0] == LeaseNotFound.code
+    assert machine.do(Action.GRANT, 7, 60) == (0, [7, 60])
+    assert machine.do(Action.GRANT, 7, 60)[0] == LeaseExists.code
+    assert machine.do(Action.GRANT, 8, 1 << 40)[0] == TooLarge.code
+    assert machine.do(Action.PUT, b'x', b'', 99)[0] == LeaseNotFound.code
     for key in (b'b', b'a'):
-        machine.do(Command.PUT, key, b'', 7)
-    assert machine.do(Command.EXPIRE, [7, 1234]) == (0, [4])
+        machine.do(Action.PUT, key, b'', 7)
+    assert machine.do(Action.EXPIRE, [7, 1234]) == (0, [4])
     assert heard[2:] == [(4, b'a'), (4, b'b')]
-    assert machine.do(Command.REVOKE, 7)[0] == LeaseNotFound.code
+    assert machine.do(Action.REVOKE, 7)[0] == LeaseNotFound.code
 
 
 def test_entries_without_a_command_only_move_the_index():
@@ -153,7 +156,7 @@ def test_entries_without_a_command_only_move_the_index():
 async def test_a_snapshot_is_cut_small_and_any_damage_is_noticed():
     machine = Machine()
     for n in range(4):
-        machine.do(Command.PUT, b'big%d' % n, bytes([n]) * 1_500_000)
+        machine.do(Action.PUT, b'big%d' % n, bytes([n]) * 1_500_000)
     pieces = [piece async for piece in machine.fsm.snapshot()]
     assert max(map(len, pieces)) <= 1 << 20
 
@@ -177,7 +180,7 @@ async def test_a_snapshot_is_cut_small_and_any_damage_is_noticed():
 async def test_nobody_reads_or_flushes_a_state_that_is_half_replaced():
     machine = Machine()
     for n in range(50):
-        machine.do(Command.PUT, b'%02d' % n, b'new')
+        machine.do(Action.PUT, b'%02d' % n, b'new')
     machine.fsm.chunk_bytes = 500
     pieces = [piece async for piece in machine.fsm.snapshot()]
     half, go_on = asyncio.Event(), asyncio.Event()
@@ -190,7 +193,7 @@ async def test_nobody_reads_or_flushes_a_state_that_is_half_replaced():
             yield piece
 
     behind = Machine()
-    behind.do(Command.PUT, b'00', b'old')
+    behind.do(Action.PUT, b'00', b'old')
     restored = asyncio.create_task(behind.fsm.restore(SnapshotMeta(50, 1, ConfState((1,))), stream()))
     await half.wait()
     for ask in (lambda: behind.fsm.store.range(RangeQuery(b'00')), behind.fsm.snapshot):
@@ -207,7 +210,7 @@ async def test_nobody_reads_or_flushes_a_state_that_is_half_replaced():
 
 async def test_a_snapshot_that_found_no_room_can_be_restored_again():
     machine, behind = Machine(), Machine()
-    machine.do(Command.PUT, b'a', b'new')
+    machine.do(Action.PUT, b'a', b'new')
     pieces = [piece async for piece in machine.fsm.snapshot()]
 
     async def stream() -> AsyncIterator[bytes]:
@@ -225,9 +228,9 @@ async def test_a_snapshot_that_found_no_room_can_be_restored_again():
 
 def _small_snapshot() -> bytes:
     machine = Machine()
-    machine.do(Command.GRANT, 7, 60)
+    machine.do(Action.GRANT, 7, 60)
     for n in range(3):
-        machine.do(Command.PUT, b'/%d' % n, b'value', 7, client=5, sequence=n + 1)
+        machine.do(Action.PUT, b'/%d' % n, b'value', 7, client=5, sequence=n + 1)
 
     async def whole() -> bytes:
         return b''.join([piece async for piece in machine.fsm.snapshot()])

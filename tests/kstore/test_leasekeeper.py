@@ -7,12 +7,13 @@ from collections.abc import Callable
 from typing import Any
 
 from kcore.sim import World
+from kstore.command import Action, Command
 from kstore.engine.layers import Engine
 from kstore.engine.memory import MemoryBackend
 from kstore.member.leasekeeper import CHECKPOINT_S, LEASE_TICK_S, LeaseKeeper
-from kstore.member.proposals import Ticket
+from kstore.member.tickets import Ticket
 from kstore.raft.messages import Entry, EntryKind
-from kstore.state.fsm import Command, StoreFsm, encode
+from kstore.state.fsm import StoreFsm
 from kstore.wire import Op, split_result, unpack
 
 ME, LEASE, TTL_S = 1, 7, 12
@@ -60,7 +61,7 @@ class Stage:
         self.fsm = StoreFsm(Engine(MemoryBackend()))
         self.log = Log(self.fsm)
         env = self.world.host('10.0.0.1').env
-        self.keeper = LeaseKeeper(self.fsm, self.log, self.log, env)  # type: ignore[arg-type]
+        self.keeper = LeaseKeeper(self.fsm, self.log, self.log, self.log, env)  # type: ignore[arg-type]
 
     def lead(self, term: int) -> None:
         self.keeper.leadership(ME, term, ME)
@@ -82,7 +83,7 @@ class Stage:
 
 
 def grant() -> bytes:
-    return encode(0, 0, 0, False, Command.GRANT, LEASE, TTL_S)
+    return Command(Action.GRANT, [LEASE, TTL_S]).encode()
 
 
 def test_a_renewal_withdraws_a_checkpoint_that_is_still_on_its_way():
@@ -97,9 +98,9 @@ def test_a_renewal_withdraws_a_checkpoint_that_is_still_on_its_way():
         assert len(log.proposed) == 1, 'the checkpoint of what is left'
         stage.renew()
         assert log.answers == [], 'a leader that came now would count from the checkpoint'
-        assert log.commit_next() == [Command.CHECKPOINT, [[LEASE, 7]]]
+        assert log.commit_next() == [Action.CHECKPOINT, [[LEASE, 7]]]
         assert log.answers == []
-        assert log.commit_next() == [Command.CHECKPOINT, [[LEASE, TTL_S]]]
+        assert log.commit_next() == [Action.CHECKPOINT, [[LEASE, TTL_S]]]
         assert log.answers == [[LEASE, TTL_S]]
         assert stage.fsm.store.leases.get(LEASE).remaining_s == TTL_S  # type: ignore[union-attr]
 
@@ -119,7 +120,7 @@ def test_a_checkpoint_behind_a_withdrawal_is_withdrawn_too():
         stage.renew()
         await asyncio.sleep(5.2)  # the withdrawal is slow, and meanwhile the next checkpoint is due
         assert len(log.proposed) == 2
-        assert log.commit_next() == [Command.CHECKPOINT, [[LEASE, TTL_S]]]
+        assert log.commit_next() == [Action.CHECKPOINT, [[LEASE, TTL_S]]]
         assert log.answers == []
         log.commit_next()
         log.commit_next()
@@ -135,10 +136,10 @@ def test_a_new_leader_counts_from_what_its_predecessors_last_entries_say():
     async def main() -> None:
         log = stage.log
         log.commit(grant())
-        log.commit(encode(0, 0, 0, False, Command.CHECKPOINT, [[LEASE, 2]]))
+        log.commit(Command(Action.CHECKPOINT, [[[LEASE, 2]]]).encode())
         stage.lead(4)
         await asyncio.sleep(1.0)
-        log.commit(encode(0, 0, 0, False, Command.CHECKPOINT, [[LEASE, TTL_S]]))  # withdrawn by the one before
+        log.commit(Command(Action.CHECKPOINT, [[[LEASE, TTL_S]]]).encode())  # withdrawn by the one before
         log.confirm()
         await asyncio.sleep(5.0)
         assert not log.proposed, 'two seconds would be over'
@@ -179,7 +180,7 @@ def test_nobody_looks_for_leases_to_end_before_one_is_due():
     async def main() -> None:
         stage.lead(3)
         stage.log.confirm()
-        stage.log.commit(encode(0, 0, 0, False, Command.GRANT, LEASE, ttl_s))
+        stage.log.commit(Command(Action.GRANT, [LEASE, ttl_s]).encode())
         await asyncio.sleep(ttl_s - 0.1)
         assert len(looks) <= ttl_s / CHECKPOINT_S + 1, 'no oftener than at checkpoints'
         assert not stage.log.reads
@@ -196,7 +197,7 @@ def test_a_lease_that_is_granted_between_two_looks_does_not_end_late():
         stage.lead(3)
         stage.log.confirm()
         await asyncio.sleep(3.5)
-        stage.log.commit(encode(0, 0, 0, False, Command.GRANT, LEASE, 1))
+        stage.log.commit(Command(Action.GRANT, [LEASE, 1]).encode())
         await asyncio.sleep(0.9)
         assert not stage.log.reads
         await asyncio.sleep(0.1 + LEASE_TICK_S)

@@ -103,7 +103,7 @@ def test_a_follower_acknowledges_what_it_wrote_before_it_applies_what_was_commit
         follower = next(n for n in c.nodes.values() if n is not leader)
         fsm, disk = c.fsms[follower.config.id], c.world.host(f'h{follower.config.id}').disk
         happened: list[str] = []
-        receive, send, apply = follower.receive, follower._transport.send, fsm.apply
+        receive, send, apply = follower.receive, follower._traffic._transport.send, fsm.apply
 
         async def at_once(call: Callable[..., Any], *args: Any) -> Any:
             return call(*args)
@@ -117,7 +117,7 @@ def test_a_follower_acknowledges_what_it_wrote_before_it_applies_what_was_commit
             return apply(entries)
 
         disk.sync_soon = at_once  # type: ignore[method-assign]
-        follower._transport.send = sending  # type: ignore[method-assign]
+        follower._traffic._transport.send = sending  # type: ignore[method-assign]
         fsm.apply = applying  # type: ignore[method-assign]
         follower.receive = lambda m: receive(m) if m.entries else None  # type: ignore[method-assign]
         await put(leader, b'a')
@@ -233,7 +233,7 @@ def test_a_snapshot_holds_all_that_its_index_says_also_what_is_committed_in_the_
 
         def asking() -> Any:
             rd = ready()
-            if rd is None or not (rd.committed and rd.entries) or peer in leader._senders:
+            if rd is None or not (rd.committed and rd.entries) or peer in leader._traffic._senders:
                 return rd
             wanted = Message(MessageType.SNAPSHOT, peer, core.id, core.term, core.log.applied)
             return rd._replace(send_now=(*rd.send_now, wanted))
@@ -329,7 +329,7 @@ def test_what_a_failed_sync_should_have_written_is_confirmed_by_no_later_turn() 
     async def body(c: SimCluster) -> None:
         leader = await leader_of(c)
         follower = next(n for n in c.nodes.values() if n is not leader)
-        host, send = c.world.host(f'h{follower.config.id}'), follower._transport.send
+        host, send = c.world.host(f'h{follower.config.id}'), follower._traffic._transport.send
         acknowledged: list[int] = []
 
         def sending(messages: Sequence[Message]) -> None:
@@ -345,7 +345,7 @@ def test_what_a_failed_sync_should_have_written_is_confirmed_by_no_later_turn() 
 
         await put(leader, b'before')
         host.disk.sync_now = failing_once  # type: ignore[method-assign]
-        follower._transport.send = sending  # type: ignore[method-assign]
+        follower._traffic._transport.send = sending  # type: ignore[method-assign]
         await put(leader, b'x')
         await until(c.running[follower.config.id].done)
         assert not [index for index in acknowledged if index >= leader.status().last]

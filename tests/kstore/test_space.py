@@ -14,12 +14,12 @@ import pytest
 
 from kcore.env import is_full
 from kstore.client import StoreClient
+from kstore.command import Action, Command
 from kstore.engine.disk import SLICE_RECORDS, SLICES, LmdbBackend
 from kstore.engine.layers import Engine, Table
 from kstore.errors import Corrupt, NoSpace
 from kstore.member.space import Space
 from kstore.model import Do
-from kstore.state.fsm import Command, encode
 
 Stores = Callable[..., Awaitable[Any]]
 
@@ -32,18 +32,20 @@ async def alarms(client: StoreClient, wanted: list[str]) -> None:
 
 def test_only_what_needs_room_is_refused_and_only_while_there_is_none():
     space = Space(1000)
-    put = encode(1, 1, 1, False, Command.PUT, b'k', b'v')
-    swap = encode(1, 1, 1, False, Command.TXN, [], [[int(Do.PUT), b'k', b'v']], [])
-    delete = encode(1, 1, 1, False, Command.DELETE, b'k')
-    read = encode(1, 1, 1, False, Command.TXN, [], [[int(Do.DELETE), b'k']], [[int(Do.RANGE), b'k']])
-    retry = encode(1, 1, 1, True, Command.PUT, b'k', b'v')
+    put = Command(Action.PUT, [b'k', b'v'], client=1, sequence=1, acked=1).encode()
+    swap = Command(Action.TXN, [[], [[int(Do.PUT), b'k', b'v']], []], client=1, sequence=1, acked=1).encode()
+    delete = Command(Action.DELETE, [b'k'], client=1, sequence=1, acked=1).encode()
+    read = Command(
+        Action.TXN, [[], [[int(Do.DELETE), b'k']], [[int(Do.RANGE), b'k']]], client=1, sequence=1, acked=1
+    ).encode()
+    retry = Command(Action.PUT, [b'k', b'v'], client=1, sequence=1, acked=1, retry=True).encode()
     space.flushed(799)
     assert space.alarms == []
     space.flushed(800)
     assert space.alarms == ['SPACE_LOW']
     space.admit(put)
     space.flushed(1000)
-    for command in (put, swap, encode(1, 1, 1, False, Command.GRANT, 1, 60)):
+    for command in (put, swap, Command(Action.GRANT, [1, 60], client=1, sequence=1, acked=1).encode()):
         with pytest.raises(NoSpace, match='quota'):
             space.admit(command)
     for command in (delete, read, retry, b'\xc1'):
@@ -61,7 +63,7 @@ def test_only_what_needs_room_is_refused_and_only_while_there_is_none():
 
 
 async def test_puts_are_refused_over_the_quota_until_deletes_made_room(stores: Stores, monkeypatch: pytest.MonkeyPatch):
-    monkeypatch.setattr('kstore.member.member.COMPACT_CHECK_S', 0.05)
+    monkeypatch.setattr('kstore.member.upkeep.COMPACT_CHECK_S', 0.05)
     client = await (await stores(1, quota_mb=4, flush_ms=10, compact_age_s=0)).client()
 
     async def fill() -> None:
@@ -79,7 +81,7 @@ async def test_puts_are_refused_over_the_quota_until_deletes_made_room(stores: S
 async def test_a_full_disk_stops_puts_and_nothing_else_and_ends_by_itself(
     stores: Stores, monkeypatch: pytest.MonkeyPatch
 ):
-    monkeypatch.setattr('kstore.member.member.RETRY_S', 0.02)
+    monkeypatch.setattr('kstore.member.upkeep.RETRY_S', 0.02)
     client = await (await stores(1, flush_ms=10)).client()
     write = LmdbBackend.write
 

@@ -15,6 +15,7 @@ import pytest
 from kcore.env import Env
 from kstore.client import StoreClient
 from kstore.client.watchstream import WatchStream
+from kstore.command import Action
 from kstore.errors import (
     BadRequest,
     Compacted,
@@ -29,7 +30,6 @@ from kstore.errors import (
 )
 from kstore.model import NO_END, Do, Event, Relation, Target, WatchBatch
 from kstore.mvcc.txn import VALUE_BYTES_MAX
-from kstore.state.fsm import Command
 from kstore.wire import Op
 
 Stores = Callable[..., Awaitable[Any]]
@@ -101,7 +101,7 @@ async def test_bad_requests_are_errors_and_leave_the_connection_alone(stores: St
     with pytest.raises(BadRequest):
         await client._write(77)
     with pytest.raises(BadRequest):
-        await client._write(Command.PUT, 1, 2, 3, 4, 5, 6)
+        await client._write(Action.PUT, 1, 2, 3, 4, 5, 6)
     await client.put(b'/big', bytes(VALUE_BYTES_MAX))
     assert (await client.get(b'/big')).kv.value == bytes(VALUE_BYTES_MAX)
 
@@ -256,12 +256,12 @@ async def test_a_connection_that_does_not_read_is_fed_from_history_once_it_does(
     store = await stores(1)
     slow, fast = await store.client(), await store.client()
     async with slow.watch(b'/', b'0', prev_kv=False) as stream:
-        assert slow._link is not None
-        assert slow._link._transport is not None
-        slow._link._transport.pause_reading()
+        assert slow._connector.link is not None
+        assert slow._connector.link._transport is not None
+        slow._connector.link._transport.pause_reading()
         for n in range(30):
             await fast.put(b'/k%03d' % n, bytes(1_000_000))
-        slow._link._transport.resume_reading()
+        slow._connector.link._transport.resume_reading()
         events = await take(stream, 30)
     assert [e.kv.mod_revision for e in events] == list(range(2, 32))
 
@@ -364,13 +364,13 @@ async def test_a_reply_that_is_lost_does_not_make_the_write_happen_twice(stores:
     def lossy(message: list[Any]) -> None:
         if message[0] and not dropped:
             dropped.append(message)
-            assert client._link is not None
-            client._link.close()
+            assert client._connector.link is not None
+            client._connector.link.close()
         else:
             original(message)
 
-    assert client._link is not None
-    client._link._on_message = lossy
+    assert client._connector.link is not None
+    client._connector.link._on_message = lossy
     reply = await client.put(b'/n', b'1')
     assert dropped
     kv = (await client.get(b'/n')).kv

@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
 from structlog.testing import capture_logs
 
-from kstore.replication.trace import PHASES, Tracer, describe
-from kstore.replication.waiters import Waiters
-from kstore.state.fsm import Command, encode
+from kstore.command import Action, Command
+from kstore.raft.messages import Entry, EntryKind
+from kstore.replication.applier import Applier
+from kstore.replication.trace import PHASES, Phase, Tracer, describe
 
 Stores = Callable[..., Awaitable[Any]]
 
@@ -25,18 +27,25 @@ class Clock:
 
 
 def test_each_phase_gets_the_time_that_passed_in_it() -> None:
-    clock, waiters, results = Clock(), Waiters(), []
-    tracer = waiters.tracer = Tracer(clock, 0.010)  # type: ignore[arg-type]
-    trace = tracer.begin(encode(0, 0, 0, False, Command.PUT, b'/a', b'1', 0, 0))
+    clock, results = Clock(), []
+
+    def apply(entries: list[Entry]) -> list[bytes]:
+        clock.at = 0.015
+        return [e.data for e in entries]
+
+    tracer = Tracer(clock, 0.010)  # type: ignore[arg-type]
+    applier = Applier(SimpleNamespace(apply=apply, publish=lambda: None), tracer)
+    trace = tracer.begin(Command(Action.PUT, [b'/a', b'1', 0, 0]).encode())
     clock.at = 0.001
-    waiters.add(7, results.append, trace)
-    for phases, at in ((2, 0.003), (3, 0.006), (4, 0.010)):
+    applier.expect(7, results.append, trace)
+    for phase, at in ((Phase.APPEND, 0.003), (Phase.FSYNC, 0.006)):
         clock.at = at
-        waiters.reached(phases, 6)  # others' entries, before ours
-        waiters.reached(phases, 8)
-    clock.at = 0.015
+        applier.passed(phase, 6)  # others' entries, before ours
+        applier.passed(phase, 8)
+    clock.at = 0.010
+    applier.committed += [Entry(1, 6, EntryKind.NORMAL, b'other'), Entry(1, 7, EntryKind.NORMAL, b'ours')]
     with capture_logs() as logs:
-        waiters.applied(6, [b'other', b'ours'])
+        applier.apply()
     assert results == [b'ours']
     (line,) = logs
     assert [line[f'{phase}_ms'] for phase in PHASES] == pytest.approx([1, 2, 3, 4, 5])
@@ -56,14 +65,14 @@ def test_a_quick_write_is_counted_and_not_logged() -> None:
 @pytest.mark.parametrize(
     ('command', 'told'),
     [
-        ((Command.TXN, [[b'/t', None, 2, 0, 5]], [], []), {'command': 'txn', 'key': '/t'}),
-        ((Command.GRANT, 7, 60), {'command': 'grant', 'lease': 7}),
-        ((Command.COMPACT, 9), {'command': 'compact', 'number': 9}),
+        ((Action.TXN, [[b'/t', None, 2, 0, 5]], [], []), {'command': 'txn', 'key': '/t'}),
+        ((Action.GRANT, 7, 60), {'command': 'grant', 'lease': 7}),
+        ((Action.COMPACT, 9), {'command': 'compact', 'number': 9}),
         ((99,), {'command': 'malformed'}),
     ],
 )
 def test_a_command_is_named_in_words(command: tuple[Any, ...], told: dict[str, Any]) -> None:
-    assert describe(encode(0, 0, 0, False, *command)) == told
+    assert describe(Command(command[0], command[1:]).encode()) == told
 
 
 async def test_a_member_started_with_the_flag_tells_of_every_write(stores: Stores):

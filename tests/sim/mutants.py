@@ -34,10 +34,10 @@ class Mutant(NamedTuple):
 
 MUTANTS = (
     # --- durability -----------------------------------------------------------------------------------------------
-    Mutant('acknowledge before the write', 'store', 'kstore/replication/node.py',
-           '            if batch.payloads:\n                self._waiters.reached(2, batch.last)\n',
-           '            for rd in islice(self._unsynced, open_):\n                self._send(core, rd.send_durable)\n'
-           '            if batch.payloads:\n                self._waiters.reached(2, batch.last)\n'),
+    Mutant('acknowledge before the write', 'store', 'kstore/replication/logwriter.py',
+           '            if batch.payloads:\n',
+           '            for rd in list(self.unsynced)[:count]:\n                self._traffic.send(core, rd.send_durable)\n'
+           '            if batch.payloads:\n'),
     Mutant('write without a sync', 'store', 'kstore/replication/wal.py', '        file.sync()\n        self._writes += 1',
            '        self._writes += 1'),
     Mutant('leave half a batch on a full disk', 'store', 'kstore/replication/wal.py', '            file.truncate(durable)\n', ''),
@@ -74,7 +74,7 @@ MUTANTS = (
            'if not self._has_committed_own:\n            self._early', 'if False:\n            self._early'),
     # --- node -----------------------------------------------------------------------------------------------------
     Mutant('a waiter of an old term gets the result of another command', 'store', 'kstore/replication/node.py',
-           '        if leader != self.config.id or term != self._waiters.term:\n            self._fail_waiters()',
+           '        if leader != self.config.id or term != self._applier.term:\n            self._fail_proposals()',
            '        pass'),
     Mutant('a read accepts the answer to an older question', 'node', 'kstore/replication/reads.py',
            'if self._round and token == self._token:', 'if self._round:'),
@@ -88,12 +88,12 @@ MUTANTS = (
            'if table is Table.SESSIONS or (table is Table.META and key not in _COUNTERS):'),
     Mutant('sessions are not flushed', 'store', 'kstore/state/fsm.py', '        self.store.save()\n        self.sessions.save()',
            '        self.store.save()'),
-    Mutant('a retry is not marked as one', 'store', 'kstore/member/proposals.py', '    parts[3] = True\n',
-           '    parts[1] += 1 << 20\n'),
-    Mutant('a full disk refuses what may have been done', 'store', 'kstore/member/proposals.py',
-           'isinstance(result, LogFull) and not _may_be_applied(ticket)', 'isinstance(result, LogFull)'),
+    Mutant('a retry is not marked as one', 'store', 'kstore/member/tickets.py', 'replace(command, retry=True)',
+           'replace(command, sequence=command.sequence + (1 << 20))'),
+    Mutant('a full disk refuses what may have been done', 'store', 'kstore/member/leader.py',
+           'isinstance(result, LogFull) and not ticket.may_be_applied', 'isinstance(result, LogFull)'),
     Mutant('a swap is refused without asking who leads', 'store', 'kstore/member/contention.py',
-           'self._proposals.read(lambda error: self._proved(line, arrived, error))', 'self._proved(line, arrived, None)'),
+           'self._barrier.read(lambda error: self._proved(line, arrived, error))', 'self._proved(line, arrived, None)'),
     # --- watches --------------------------------------------------------------------------------------------------
     Mutant('compaction takes the deletion at its own revision', 'store', 'kstore/mvcc/store.py',
            'if not record[12] and revision < target:', 'if not record[12] and revision <= target:'),
@@ -116,7 +116,7 @@ MUTANTS = (
            'previous = (self._store.current(change.key) if with_prev else None) or _NIL'),
     # --- leases ---------------------------------------------------------------------------------------------------
     Mutant('a renewal needs no proof of leadership', 'store', 'kstore/member/leasekeeper.py',
-           '        self._proposals.read(ready)\n\n    def describe', '        ready(None)\n\n    def describe'),
+           '        self._barrier.read(ready)\n\n    def describe', '        ready(None)\n\n    def describe'),
     Mutant('a lease is revived after its deadline', 'store', 'kstore/mvcc/lease.py',
            'if lease is None or deadline is None or deadline <= now:', 'if lease is None or deadline is None:'),
     Mutant('a renewal keeps the old checkpoint', 'store', 'kstore/member/leasekeeper.py',
@@ -124,7 +124,7 @@ MUTANTS = (
     Mutant('a renewal overlooks a checkpoint on its way', 'unit tests/kstore/test_leasekeeper.py', 'kstore/mvcc/lease.py',
            'if e.remaining_s < e.ttl_s or e.id in self.on_the_way]', 'if e.remaining_s < e.ttl_s]'),
     Mutant('a new leader counts leases before all is applied', 'unit tests/kstore/test_leasekeeper.py', 'kstore/member/leasekeeper.py',
-           '        self._proposals.read(ready)\n\n    def serve', '        ready(None)\n\n    def serve'),
+           '        self._barrier.read(ready)\n\n    def serve', '        ready(None)\n\n    def serve'),
     Mutant('a new leader starts every lease anew', 'store', 'kstore/mvcc/lease.py',
            'now + lease.remaining_s for lease', 'now + lease.ttl_s for lease'),
     Mutant('a lease ends and its keys stay', 'store', 'kstore/state/fsm.py',

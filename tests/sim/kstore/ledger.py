@@ -13,9 +13,10 @@ from typing import Any
 
 import msgpack
 
+from kstore.command import Action
 from kstore.engine.layers import Table
 from kstore.raft.messages import Entry
-from kstore.state.fsm import Command, StoreFsm
+from kstore.state.fsm import StoreFsm
 from tests.sim.kstore.raft_world import Violation
 
 LogEvent = tuple[bool, bytes, tuple[Any, ...] | None]
@@ -79,7 +80,7 @@ class Ledger:
         if entry.kind or not entry.data:
             return
         _, _, _, _, what, *arguments = msgpack.unpackb(entry.data, strict_map_key=False)
-        if what == Command.CHECKPOINT:
+        if what == Action.CHECKPOINT:
             for lease, remaining_s in arguments[0]:
                 self.checkpoints.setdefault(lease, []).append((self.clock(), remaining_s))
 

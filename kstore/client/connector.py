@@ -1,0 +1,186 @@
+"""Keeps a client's one connection open, to the leader if possible.
+
+It moves to another endpoint when the connection breaks or falls silent, or when its member knows no leader.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import dataclass
+from typing import Any, NoReturn, cast
+
+import structlog
+
+from kcore.backoff import Backoff
+from kcore.config import split_address
+from kcore.env import Env
+from kcore.tls import BadCertificate, ClientTls, trouble
+from kstore.client.link import ClientLink
+from kstore.errors import (
+    StoreError,
+    Unreachable,
+)
+
+log = structlog.get_logger('kstore.client')
+
+SILENCE_S, SILENCE_MAX_S = 0.75, 12.0
+"""A connection without a byte for this long, though something was asked, is given up; twice as long each time until a
+call is answered: a member may be busy with the very thing it is asked for again and again.
+"""
+PING_S = 0.25
+DIAL_TIMEOUT_S = 0.5
+LEADER_CHECK_ROUNDS = 12
+"""Pings between two looks at who leads, so that a client comes back to the leader after a failure."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Hooks:
+    """How the connector calls its client."""
+
+    message: Callable[[list[Any]], None]
+    connected: Callable[[], None]
+    disconnected: Callable[[], None]
+    ping: Callable[[], None]
+    status: Callable[[ClientLink], Awaitable[dict[str, Any]]]
+    """Requests the member's status over a link that may not be the current one yet."""
+
+
+class Connector:
+    """Chooses the endpoint, connects, and detects dead connections."""
+
+    def __init__(
+        self, endpoints: Sequence[tuple[str, int]], env: Env, hooks: Hooks, *, tls: ClientTls, follow_leader: bool
+    ) -> None:
+        self.endpoints = list(endpoints)
+        self._env = env
+        self._hooks = hooks
+        self._tls = tls
+        self._follow = follow_leader
+        self.link: ClientLink | None = None
+        self.endpoint: tuple[str, int] | None = None
+        self.silence_s = SILENCE_S
+        self._hint: tuple[str, int] | None = None
+        """The leader's endpoint, to connect to next."""
+        self._avoided: tuple[str, int] | None = None
+        """The endpoint that failed last."""
+        self._leaderless = False
+        """The member knew no leader at the last check."""
+        self._tls_problem = ''
+        """The certificate problem behind the last failure to connect, if any."""
+
+    def unreachable(self) -> Unreachable:
+        names = ', '.join(f'{host}:{port}' for host, port in self.endpoints)
+        why = f': {self._tls_problem}' if self._tls_problem else ''
+        return Unreachable(f'no member of the store answers at {names}{why}')
+
+    def leave(self, *, avoid: bool) -> None:
+        """Close the connection. avoid: try the other endpoints before this one."""
+        if self.link is not None:
+            if avoid:
+                self._avoided = self.endpoint
+            self.link.close()
+
+    async def run(self) -> NoReturn:
+        """Keep a connection up, for ever."""
+        backoff = Backoff(0.02, 0.5, self._env.rng)
+        attempt = self._env.rng.randrange(len(self.endpoints)) if self._follow else 0
+        skipped = False
+        while True:
+            target, self._hint = self._hint, None
+            if target is None:
+                target = self.endpoints[attempt % len(self.endpoints)]
+                attempt += 1
+                if target == self._avoided and len(self.endpoints) > 1 and not skipped:
+                    skipped = True  # try the other endpoints first
+                    continue
+            link = None
+            try:
+                link = await self._dial(target)
+                self._hint = await self._leader_elsewhere(link)
+            except (OSError, TimeoutError, StoreError, BadCertificate) as e:
+                log.debug('endpoint unreachable', endpoint=f'{target[0]}:{target[1]}', err=str(e))
+                self._tls_problem = trouble(e) or trouble(e.__cause__)
+                self._avoided = target  # its peers may still take it for the leader
+                if link is not None:
+                    link.close()
+                if attempt % len(self.endpoints) == 0:
+                    await asyncio.sleep(backoff.next())
+                continue
+            if self._hint is not None:
+                link.close()
+                continue
+            self.link, self.endpoint, skipped = link, target, False
+            backoff.reset()
+            self._tls_problem = ''
+            try:
+                self._hooks.connected()
+                await link.lost
+            finally:
+                self.link = self.endpoint = None
+                link.close()
+                self._hooks.disconnected()
+
+    async def _dial(self, target: tuple[str, int]) -> ClientLink:
+        """A ready connection."""
+        async with asyncio.timeout(DIAL_TIMEOUT_S):
+            _, protocol = await self._env.net.connect(
+                lambda: ClientLink(self._hooks.message), target[0], target[1], tls=self._tls and self._tls()
+            )
+            link = cast(ClientLink, protocol)
+            try:
+                await link.ready
+            except BaseException:
+                link.close()
+                raise
+        return link
+
+    async def _leader_elsewhere(self, link: ClientLink) -> tuple[str, int] | None:
+        """The leader's address, if that is another of our endpoints and not one that just failed us."""
+        if not self._follow or len(self.endpoints) == 1:
+            return None
+        status = await self._hooks.status(link)
+        self._leaderless = not status['leader']
+        address = status['members'].get(status['leader'])
+        if not address or status['leader'] == status['member']:
+            return None
+        found = split_address(address)
+        return found if found in self.endpoints and found != self._avoided else None
+
+    async def monitor(self) -> NoReturn:
+        """Give up a connection that has fallen silent: its member may be stopped without having closed it."""
+        loop = asyncio.get_running_loop()
+        rounds = 0
+        while True:
+            await asyncio.sleep(PING_S)
+            link = self.link
+            if link is None or not link.up:
+                continue
+            if loop.time() - link.received_at > self.silence_s:
+                self.silence_s = min(2 * self.silence_s, SILENCE_MAX_S)
+                log.info('connection given up', endpoint=str(self.endpoint), err='no answer')
+                self._avoided = self.endpoint
+                link.close()
+            elif loop.time() - link.received_at > PING_S:
+                self._hooks.ping()
+            rounds += 1
+            if rounds % LEADER_CHECK_ROUNDS == 0:
+                self._avoided = None
+                if await self._moved(link):
+                    link.close()
+
+    async def _moved(self, link: ClientLink) -> bool:
+        """Whether to look elsewhere: another member leads, or ours has known no leader twice in a row.
+
+        The latter is cut off from the others, and a watch there waits in silence.
+        """
+        alone, self._leaderless = self._leaderless, False
+        try:
+            self._hint = await self._leader_elsewhere(link)
+        except (OSError, TimeoutError, StoreError):
+            self._hint = None  # the next round detects a silent connection
+        if alone and self._leaderless:
+            log.info('connection given up', endpoint=str(self.endpoint), err='it knows no leader')
+            self._avoided = self.endpoint
+            return True
+        return self._hint is not None

@@ -1,0 +1,158 @@
+"""The requests of clients: one handler per operation checks the arguments and passes the request on."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from functools import partial
+from typing import Any
+
+from kstore.command import COMMAND_BYTES_MAX, too_large
+from kstore.errors import BadRequest, StoreError
+from kstore.member.backups import Backups
+from kstore.member.barrier import ReadBarrier
+from kstore.member.connection import Connection
+from kstore.member.router import Router
+from kstore.member.upkeep import Flusher
+from kstore.member.usage import DEPTH_MAX, Usage, Use
+from kstore.member.verify import Hasher, Verifier
+from kstore.model import RangeFlag, RangeQuery
+from kstore.mvcc import txn
+from kstore.mvcc.store import Store
+from kstore.mvcc.watch import Hub, Scope
+from kstore.wire import Op, failure, pack, success
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Requests:
+    """The handlers, and the parts of the member that they use."""
+
+    store: Store
+    hub: Hub
+    router: Router
+    barrier: ReadBarrier
+    verifier: Verifier
+    hasher: Hasher
+    backups: Backups
+    usage: Usage
+    flusher: Flusher
+    status: Callable[[], dict[str, Any]]
+
+    def dispatch(self, connection: Connection, request: list[Any]) -> None:
+        """Dispatch `[id, op, ...]`; each operation answers through `connection.answer`."""
+        number, op, *arguments = request
+        self.verifier.guard(op)
+        handler = _HANDLERS.get(op)
+        if handler is None:
+            raise BadRequest(f'unknown operation {op!r}')
+        try:
+            handler(self, connection, number, *arguments)
+        except TypeError as e:
+            raise BadRequest(f'malformed request: {e}') from e
+
+    def write(self, connection: Connection, number: int, command: Any, guard: Any = None) -> None:
+        if type(command) is not bytes or not (guard is None or type(guard) is bytes):
+            raise BadRequest('a command and its guard must be bytes')
+        if len(command) > COMMAND_BYTES_MAX:
+            raise too_large(command)
+        self.router.submit(Op.WRITE, command, partial(connection.answer, number), guard)
+
+    def _range(self, connection: Connection, number: int, *raw: Any) -> None:
+        query = txn.parse_range(raw)
+        if query.flags & RangeFlag.SERIALIZABLE:
+            connection.answer(number, self._read(query))
+            return
+
+        def ready(error: StoreError | None) -> None:
+            connection.answer(number, self._read(query) if error is None else failure(error))
+
+        self.barrier.read(ready)
+
+    def _read(self, query: RangeQuery) -> bytes:
+        try:
+            return success(self.store.range(query).encode())
+        except StoreError as e:
+            return failure(e)
+
+    def _lease_request(self, op: Op, connection: Connection, number: int, lease_id: Any) -> None:
+        txn.check_int(lease_id, 'lease')
+        self.router.submit(op, lease_id, partial(connection.answer, number))
+
+    def _keepalive(self, connection: Connection, number: int, lease_id: Any) -> None:
+        self._lease_request(Op.KEEPALIVE, connection, number, lease_id)
+
+    def _lease_ttl(self, connection: Connection, number: int, lease_id: Any) -> None:
+        self._lease_request(Op.LEASE_TTL, connection, number, lease_id)
+
+    def _leases(self, connection: Connection, number: int) -> None:
+        self._after_read(connection, number, lambda: pack([lease.id for lease in self.store.leases.all()]))
+
+    def _revision(self, connection: Connection, number: int) -> None:
+        self._after_read(connection, number, lambda: pack(self.store.revision))
+
+    def _after_read(self, connection: Connection, number: int, body: Callable[[], bytes]) -> None:
+        def ready(error: StoreError | None) -> None:
+            connection.answer(number, success(body()) if error is None else failure(error))
+
+        self.barrier.read(ready)
+
+    def _watch(self, connection: Connection, number: int, *arguments: Any) -> None:
+        if len(arguments) != 5 or type(arguments[0]) is not int:
+            raise BadRequest('watch must be [id, op, watch id, key, end, revision, flags]')
+        watch_id, key, end, start, flags = arguments
+        scope = Scope(txn.check_key(key), txn.check_end(end), txn.check_int(flags, 'flags'))
+        first = connection.watch(watch_id, scope, txn.check_int(start, 'revision'))
+        connection.answer(number, success(pack(first)))
+
+    def _unwatch(self, connection: Connection, number: int, watch_id: Any) -> None:
+        connection.watches.remove(watch_id)
+        connection.answer(number, success(pack(None)))
+
+    def _ask_progress(self, connection: Connection, number: int, watch_id: Any) -> None:
+        connection.watches.progress(watch_id)
+        connection.answer(number, success(pack(self.hub.published)))
+
+    def _admin(self, connection: Connection, number: int, *request: Any) -> None:
+        if not request or not isinstance(request[0], str):
+            raise BadRequest('an administrative request is a word and its arguments')
+        self.router.submit(Op.ADMIN, list(request), partial(connection.answer, number))
+
+    def _snapshot(self, connection: Connection, number: int, chunk: Any) -> None:
+        self.backups.serve(connection, number, chunk)
+
+    def _hash(self, connection: Connection, number: int, revision: Any) -> None:
+        self.hasher.compute(txn.check_int(revision, 'revision'), partial(connection.answer, number))
+
+    def _usage(self, connection: Connection, number: int, prefix: Any, depth: Any) -> None:
+        if type(prefix) is not bytes or not 0 < txn.check_int(depth, 'depth') <= DEPTH_MAX:
+            raise BadRequest(f'usage wants a prefix in bytes, and a depth of 1 to {DEPTH_MAX}')
+
+        def respond(found: list[Use] | StoreError) -> None:
+            connection.answer(number, failure(found) if isinstance(found, StoreError) else success(pack(found)))
+
+        self.usage.serve(prefix, depth, respond)
+
+    def _defrag(self, connection: Connection, number: int) -> None:
+        self.flusher.defragment(partial(connection.answer, number))
+
+    def _status(self, connection: Connection, number: int) -> None:
+        connection.answer(number, success(pack(self.status())))
+
+
+_HANDLERS: dict[int, Callable[..., None]] = {
+    Op.RANGE: Requests._range,
+    Op.WRITE: Requests.write,
+    Op.WATCH: Requests._watch,
+    Op.UNWATCH: Requests._unwatch,
+    Op.KEEPALIVE: Requests._keepalive,
+    Op.LEASE_TTL: Requests._lease_ttl,
+    Op.LEASES: Requests._leases,
+    Op.STATUS: Requests._status,
+    Op.REVISION: Requests._revision,
+    Op.PROGRESS: Requests._ask_progress,
+    Op.ADMIN: Requests._admin,
+    Op.SNAPSHOT: Requests._snapshot,
+    Op.HASH: Requests._hash,
+    Op.DEFRAG: Requests._defrag,
+    Op.USAGE: Requests._usage,
+}

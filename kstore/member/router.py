@@ -1,0 +1,134 @@
+"""Brings each ticket to the leader: serves it here, forwards it, or holds it until a leader is known.
+
+A ticket waits at most until its deadline. Then it fails with NoLeader, or with Timeout if it may have been applied.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Sequence
+from typing import Any, NoReturn
+
+from kcore.env import Clock
+from kstore.errors import NoLeader, NotLeader, Overloaded, StoreError, Timeout
+from kstore.member.barrier import ReadBarrier
+from kstore.member.leader import Leader
+from kstore.member.tickets import Respond, Ticket, Tickets
+from kstore.replication.node import Node
+from kstore.replication.peers import Peers
+from kstore.wire import failure
+
+SWEEP_S = 0.05
+"""Interval at which waiting requests are retried and their deadlines checked."""
+
+
+class Router:
+    """Routes the tickets of one member."""
+
+    def __init__(
+        self,
+        node: Node,
+        peers: Peers,
+        leader: Leader,
+        *,
+        tickets: Tickets,
+        barrier: ReadBarrier,
+        clock: Clock,
+        pending: asyncio.Event,
+    ) -> None:
+        """pending: set when a ticket or a read starts to wait."""
+        self._node = node
+        self._peers = peers
+        self._leader = leader
+        self._tickets = tickets
+        self._barrier = barrier
+        self._clock = clock
+        self._pending = pending
+        self._forwarded: dict[int, tuple[int, Ticket]] = {}
+        """Forward id → the member that got the ticket, and the ticket."""
+        self._last_id = 0
+        self.failed = 0
+        """Tickets that reached their deadline."""
+
+    def submit(self, op: int, body: Any, respond: Respond, guard: bytes | None = None) -> None:
+        """Have the leader serve a request. Raises Overloaded."""
+        self._route(self._tickets.open(op, body, respond, guard))
+
+    def _route(self, ticket: Ticket) -> None:
+        if self._node.is_leader:
+            self._leader.serve(ticket)
+        elif not self._forward(ticket):
+            self._tickets.retry(ticket, uncertain=False)
+
+    # -- forwarding ----------------------------------------------------------------------------------------------
+
+    def _forward(self, ticket: Ticket) -> bool:
+        leader = self._node.leader_id
+        if not leader:
+            return False
+        self._last_id += 1
+        if not self._peers.forward(leader, [self._last_id, ticket.op, ticket.body, ticket.guard]):
+            return False
+        self._forwarded[self._last_id] = (leader, ticket)
+        self._pending.set()
+        return True
+
+    def serve_forwarded(self, peer: int, item: Sequence[Any]) -> None:
+        """Serve `[id, op, body, guard]` from a peer that takes this member for the leader."""
+        number, op, body, guard = item
+
+        def respond(result: bytes) -> None:
+            self._peers.answer(peer, [number, result])
+
+        if not self._node.is_leader:
+            respond(failure(NotLeader('leadership has moved')))
+            return
+        try:
+            self.submit(op, body, respond, guard)
+        except Overloaded as e:
+            respond(failure(e))
+
+    def answered(self, number: int, result: bytes) -> None:
+        """Take the leader's answer to a forwarded ticket. A late answer is dropped."""
+        found = self._forwarded.pop(number, None)
+        if found is None:
+            return
+        if result and result[0] == NotLeader.code:
+            self._tickets.retry(found[1], uncertain=False)
+        else:
+            self._tickets.finish(found[1], result)
+
+    def peer_lost(self, peer: int) -> None:
+        """Retry the tickets that were forwarded to `peer`. Their outcome is unknown."""
+        for number in [number for number, (target, _) in self._forwarded.items() if target == peer]:
+            self._tickets.retry(self._forwarded.pop(number)[1], uncertain=True)
+
+    # -- deadlines -----------------------------------------------------------------------------------------------
+
+    async def run(self) -> NoReturn:
+        """Sweep periodically while any request waits."""
+        while True:
+            await self._pending.wait()
+            await asyncio.sleep(SWEEP_S)
+            if not (self._tickets.waiting or self._forwarded or self._barrier.waiting):
+                self._pending.clear()
+            self.sweep()
+
+    def sweep(self) -> None:
+        """Retry waiting requests and fail overdue ones. Also called at each change of leader."""
+        now = self._clock.monotonic()
+        waiting, self._tickets.waiting = self._tickets.waiting, []
+        for ticket in waiting:
+            if ticket.deadline > now:
+                self._route(ticket)
+            elif ticket.uncertain:
+                self._expire(ticket, Timeout('the write was not confirmed in time; retrying the same request is safe'))
+            else:
+                self._expire(ticket, NoLeader('no leader was elected in time'))
+        for number in [number for number, (_, ticket) in self._forwarded.items() if ticket.deadline <= now]:
+            self._expire(self._forwarded.pop(number)[1], Timeout('the leader did not answer in time'))
+        self._barrier.sweep(now)
+
+    def _expire(self, ticket: Ticket, error: StoreError) -> None:
+        self.failed += 1
+        self._tickets.fail(ticket, error)

@@ -1,0 +1,88 @@
+"""Requests that need the leader, from admission to their answer.
+
+A write carries its client's request id. An attempt with an unknown outcome (leadership lost, link down) is therefore
+repeated, marked as a retry, and the state machine answers it with the result of the first attempt.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass, replace
+from typing import Any
+
+from kcore.env import Clock
+from kstore.command import Command
+from kstore.errors import Overloaded, StoreError
+from kstore.wire import Op, failure
+
+INFLIGHT_MAX = 20_000
+"""Requests in flight at one member; one more is refused as Overloaded."""
+ORDINARY_INFLIGHT_MAX = 18_000
+"""The same for writes. The difference is reserved for lease renewals and operators."""
+
+Respond = Callable[[bytes], None]
+"""Takes a packed result, once."""
+
+
+@dataclass(eq=False, slots=True)
+class Ticket:
+    """One request that needs the leader."""
+
+    op: int
+    body: Any
+    """For a write, the encoded command."""
+    respond: Respond
+    deadline: float
+    guard: bytes | None = None
+    """Key of a compare-and-swap: see kstore.member.contention."""
+    uncertain: bool = False
+    """An earlier attempt by this member may have been applied."""
+
+    @property
+    def command(self) -> Command | None:
+        """The command of a write. None if it is malformed, which the state machine reports."""
+        try:
+            return Command.decode(self.body)
+        except StoreError:
+            return None
+
+    @property
+    def may_be_applied(self) -> bool:
+        """Whether an earlier attempt, through any member, may have been applied. A refusal could then be false."""
+        return (command := self.command) is not None and command.retry
+
+
+class Tickets:
+    """Counts the open tickets of a member, and holds those that wait for another attempt."""
+
+    def __init__(self, clock: Clock, timeout_s: float, wake: Callable[[], None]) -> None:
+        """wake: starts the router's sweeps."""
+        self._now = clock.monotonic
+        self._timeout_s = timeout_s
+        self._wake = wake
+        self.inflight = 0
+        self.waiting: list[Ticket] = []
+
+    def open(self, op: int, body: Any, respond: Respond, guard: bytes | None = None) -> Ticket:
+        """Admit a request. Raises Overloaded."""
+        most = ORDINARY_INFLIGHT_MAX if op == Op.WRITE else INFLIGHT_MAX
+        if self.inflight >= most:
+            raise Overloaded(f'more than {most} requests under way')
+        self.inflight += 1
+        return Ticket(op, body, respond, self._now() + self._timeout_s, guard)
+
+    def finish(self, ticket: Ticket, result: bytes) -> None:
+        self.inflight -= 1
+        ticket.respond(result)
+
+    def fail(self, ticket: Ticket, error: StoreError) -> None:
+        self.finish(ticket, failure(error))
+
+    def retry(self, ticket: Ticket, *, uncertain: bool) -> None:
+        """Queue the ticket for the router's next sweep. uncertain: the last attempt may have been applied."""
+        if uncertain and ticket.op == Op.WRITE and not ticket.uncertain:
+            ticket.uncertain = True
+            if (command := ticket.command) is not None:
+                ticket.body = replace(command, retry=True).encode()
+        self.waiting.append(ticket)
+        self._wake()

@@ -1,0 +1,122 @@
+"""Background work on the state: flush it to the tables, defragment them, and compact old revisions."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import deque
+from typing import NoReturn
+
+import structlog
+
+from kcore.buckets import Buckets
+from kcore.env import Clock, is_full
+from kstore.command import Action, Command
+from kstore.config import StoreConfig
+from kstore.errors import Refused
+from kstore.member.space import RETRY_S, Space
+from kstore.member.tickets import Respond
+from kstore.mvcc.store import Store
+from kstore.replication.logwriter import DISK_BUCKETS_S
+from kstore.replication.node import Node
+from kstore.state.fsm import StoreFsm
+from kstore.wire import failure, pack, success
+
+log = structlog.get_logger('kstore.member')
+
+COMPACT_CHECK_S = 10.0
+COMPACT_SAMPLES = 64
+"""Points of (time, revision) remembered for compaction by age: revisions are kept up to 1/64 longer than asked."""
+
+
+class Flusher:
+    """Writes applied changes to the tables after `interval_s`. Until then the log keeps them durable."""
+
+    def __init__(self, fsm: StoreFsm, space: Space, clock: Clock, interval_s: float) -> None:
+        self._fsm = fsm
+        self._space = space
+        self._clock = clock
+        self._interval_s = interval_s
+        self._unflushed, self._flush_now = asyncio.Event(), asyncio.Event()
+        self._defrags: list[Respond] = []
+        self.commits = Buckets(DISK_BUCKETS_S)
+        """Time of one flush."""
+        fsm.on_applied = self._unflushed.set
+        fsm.on_full = self._flush_now.set
+
+    def defragment(self, respond: Respond) -> None:
+        """Shrink the file after the next flush, and answer with its size before and after."""
+        self._defrags.append(respond)
+        self._hurry()
+
+    def _hurry(self) -> None:
+        self._unflushed.set()
+        self._flush_now.set()
+
+    async def run(self) -> NoReturn:
+        self._unflushed.set()  # the last run may have left something to sweep
+        while True:
+            await self._unflushed.wait()
+            try:
+                async with asyncio.timeout(self._interval_s):
+                    await self._flush_now.wait()
+            except TimeoutError:
+                pass
+            self._unflushed.clear()
+            self._flush_now.clear()
+            if self._fsm.store.sweeping:
+                self._fsm.store.sweep()
+                self._hurry()
+            await self._flush_once()
+            if self._defrags:
+                await self._defrag_now()
+
+    async def _flush_once(self) -> None:
+        if self._fsm.applied_index > self._fsm.durable_index or self._fsm.engine.dirty or self._space.disk_full:
+            began = self._clock.monotonic()
+            try:
+                await self._fsm.flush()
+            except OSError as e:
+                if not is_full(e):
+                    raise
+                self._space.refused(e)
+                self._unflushed.set()
+                await asyncio.sleep(RETRY_S)
+            else:
+                self.commits.add(self._clock.monotonic() - began)
+                self._space.flushed(self._fsm.engine.backend.used_bytes)
+
+    async def _defrag_now(self) -> None:
+        waiting, self._defrags = self._defrags, []
+        backend = self._fsm.engine.backend
+        before = backend.size_bytes
+        try:
+            await self._fsm.engine.compact()
+            result = success(pack([before, backend.size_bytes]))
+            log.info('state was defragmented', before=before, after=backend.size_bytes)
+        except OSError as e:
+            result = failure(Refused(f'not defragmented: {e}'))
+        for respond in waiting:
+            respond(result)
+
+
+async def compact_history(config: StoreConfig, store: Store, node: Node, space: Space, clock: Clock) -> NoReturn:
+    """Propose compactions by age and by count, while this member leads."""
+    age, count = config.compact_age_s, config.compact_count
+    samples: deque[tuple[float, int]] = deque()
+    previous = 0
+    while True:
+        await asyncio.sleep(min(COMPACT_CHECK_S, age / COMPACT_SAMPLES or COMPACT_CHECK_S))
+        now, revision = clock.monotonic(), store.revision
+        target = 0
+        if age:
+            samples.append((now, revision))
+            while samples[0][0] <= now - age:
+                target = samples.popleft()[1]
+        if count:
+            target = max(target, revision - count)
+        if space.over_quota:  # deletes free space only once the old revisions are compacted
+            target = max(target, previous)
+        previous = revision
+        least = 1 if space.over_quota else min(1000, count or 1000)
+        if node.is_leader and target - store.compacted >= least:
+            node.propose(Command(Action.COMPACT, [target]).encode(), lambda _: None)  # the next check repeats a failure

@@ -1,0 +1,59 @@
+"""The end of a write: apply committed entries to the state machine and give each proposer its result."""
+
+from __future__ import annotations
+
+from collections import deque
+
+from kstore.raft.messages import Entry
+from kstore.replication.ports import Done, Fsm
+from kstore.replication.trace import Phase, Trace, Tracer
+
+
+class Applier:
+    """Committed entries that are not applied yet, and the proposers that wait for entries, both in log order."""
+
+    def __init__(self, fsm: Fsm, tracer: Tracer | None) -> None:
+        self._fsm = fsm
+        self._tracer = tracer
+        self.committed: list[Entry] = []
+        self.waiters: deque[tuple[int, Done, Trace | None]] = deque()
+        self.term = 0
+        """The term in which the waiters proposed. A later leader may replace their entries."""
+
+    def expect(self, index: int, done: Done, trace: Trace | None = None) -> None:
+        """Call `done` with the result of entry `index`. Indices must increase."""
+        if trace is not None and self._tracer is not None:
+            trace.mark(Phase.QUEUE, self._tracer.now())
+        self.waiters.append((index, done, trace))
+
+    def apply(self) -> None:
+        """Apply all committed entries, answer their proposers, then notify watches."""
+        if not self.committed:
+            return
+        entries, self.committed = self.committed, []
+        first, last = entries[0].index, entries[-1].index
+        self.passed(Phase.REPLICATE, last)
+        results = self._fsm.apply(entries)
+        waiters = self.waiters
+        while waiters and waiters[0][0] <= last:
+            index, done, trace = waiters.popleft()
+            if trace is not None and self._tracer is not None:
+                self._tracer.end(trace)
+            done(results[index - first])
+        self._fsm.publish()
+
+    def passed(self, phase: Phase, last: int) -> None:
+        """Record in their traces that the entries up to `last` have completed `phase`."""
+        if self._tracer is None:
+            return
+        now = self._tracer.now()
+        for index, _, trace in self.waiters:
+            if index > last:
+                break
+            if trace is not None:
+                trace.mark(phase, now)
+
+    def fail_waiters(self, error: Exception) -> None:
+        waiters, self.waiters = self.waiters, deque()
+        for _, done, _ in waiters:
+            done(error)

@@ -1,0 +1,181 @@
+"""Makes the Raft core's output durable, then releases the votes and acknowledgements that depended on it.
+
+Everything queued since the last sync forms one batch. Each batch goes through `_take`, `Wal.write` and `_confirm`, one
+batch at a time. The event loop itself waits for a quick disk (docs/decisions/0004). In all other cases the task `run`
+waits, and the loop keeps accepting work for the next batch.
+
+A full disk stops the log but not the member: the batch is retried until it fits, and reads continue. A leader whose
+disk is full or slow hands over to a member whose disk is ahead. A failed sync ends the member.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import deque
+from collections.abc import Callable
+from typing import NoReturn
+
+import structlog
+
+from kcore.buckets import Buckets
+from kcore.env import Env
+from kstore.raft.core import RaftCore, Ready
+from kstore.raft.log import RaftLog
+from kstore.raft.messages import NO_ONE, SnapshotMeta
+from kstore.replication.applier import Applier
+from kstore.replication.ports import FULL_RETRY_S, Fsm, NodeConfig
+from kstore.replication.trace import Phase
+from kstore.replication.traffic import Traffic
+from kstore.replication.wal import Batch, DiskFull, Wal
+
+log = structlog.get_logger('kstore.node')
+
+DISK_BUCKETS_S = tuple(0.001 * 2**n for n in range(14))
+"""1 ms to 8.2 s, as in etcd's disk histograms."""
+
+
+class LogWriter:
+    """The only writer of a running member's log."""
+
+    def __init__(
+        self, config: NodeConfig, env: Env, applier: Applier, traffic: Traffic, wake: Callable[[], None]
+    ) -> None:
+        """wake: schedules an iteration of the node."""
+        self._config = config
+        self._disk = env.disk
+        self._now = env.clock.monotonic
+        self._applier = applier
+        self._traffic = traffic
+        self._wake = wake
+        self.wal = Wal(config.data_dir / 'wal', env.disk)
+        self.unsynced: deque[Ready] = deque()
+        self.disk_full = False
+        self.syncs = Buckets(DISK_BUCKETS_S)
+        """Time to write and sync one batch."""
+        self._work = asyncio.Event()
+        self._in_task: int | None = None
+        """How many of `unsynced` are in the batch that `run` is writing; None while `run` is idle."""
+        self._writing_since: float | None = None
+        self._cut: SnapshotMeta | None = None
+        """The new start of the log. Older segments are deleted once its record is durable."""
+
+    def append(self, core: RaftCore, rd: Ready) -> None:
+        """Queue `rd` for the next batch. The core gets its confirmations in the order of these calls."""
+        if rd.must_sync or self.unsynced:
+            if rd.snapshot is not None:
+                self.wal.mark(rd.snapshot, replaces=True)
+            self.wal.append(rd.hard_state, rd.entries)
+            self.unsynced.append(rd)
+        else:
+            self._release(core, rd)
+
+    def flush(self, core: RaftCore) -> bool:
+        """Write what is queued. Returns True if it is durable now, False if `run` takes over. Raises OSError."""
+        ordinary = not self.disk_full and self._cut is None and self._received() is None
+        if ordinary and self._in_task is None and self._disk.quick:
+            batch, count = self._take()
+            began = self._now()
+            try:
+                self._disk.sync_now(self.wal.write, batch)
+            except DiskFull:
+                self.wal.give_back(batch)
+            else:
+                self.syncs.add(self._now() - began)
+                self._confirm(core, batch, count)
+                return True
+        if len(self.unsynced) > (self._in_task or 0):
+            self._work.set()
+        return False
+
+    async def run(self, core: RaftCore, written: Callable[[], None]) -> NoReturn:
+        """Write the batches that `flush` leaves, and call `written` after each. Raises OSError."""
+        while True:
+            await self._work.wait()
+            self._work.clear()
+            received, cut = self._received(), self._cut
+            batch, count = self._take()
+            self._in_task = count
+            if received is not None:
+                await self._traffic.install_received(received)
+            if batch.payloads:
+                await self._write_until_it_fits(core, batch)
+            self._confirm(core, batch, count)
+            self._in_task = 0
+            if received is not None:
+                await self._traffic.discard_received()
+            if cut is not None:
+                self._cut = None
+                await self._disk.offload(self.wal.drop, cut.index)
+            self._in_task = None
+            written()
+
+    def _take(self) -> tuple[Batch, int]:
+        """The next batch, and how many of `unsynced` it covers."""
+        batch = self.wal.take()
+        self._applier.passed(Phase.APPEND, batch.last)
+        return batch, len(self.unsynced)
+
+    def _confirm(self, core: RaftCore, batch: Batch, count: int) -> None:
+        self._applier.passed(Phase.FSYNC, batch.last)
+        for _ in range(count):
+            self._release(core, self.unsynced.popleft())
+
+    def _release(self, core: RaftCore, rd: Ready) -> None:
+        if rd.send_durable:
+            self._traffic.send(core, rd.send_durable)
+        core.advance()
+
+    def _received(self) -> SnapshotMeta | None:
+        """The newest queued snapshot. It must be in the state machine before the log refers to it."""
+        if not self._traffic.installing:
+            return None
+        return next((rd.snapshot for rd in reversed(self.unsynced) if rd.snapshot is not None), None)
+
+    async def _write_until_it_fits(self, core: RaftCore, batch: Batch) -> None:
+        while True:
+            self._writing_since = began = self._now()
+            try:
+                await self._disk.sync_soon(self.wal.write, batch)
+                self.syncs.add(self._now() - began)
+                break
+            except DiskFull as e:
+                if not self.disk_full:
+                    log.error('log disk full', dir=str(self._config.data_dir), err=str(e))
+                    self.disk_full = True
+                if core.leading is not None and (target := core.leading.ahead()) != NO_ONE:
+                    core.transfer_leader(target)
+                    self._wake()
+            finally:
+                self._writing_since = None
+            await asyncio.sleep(FULL_RETRY_S)
+        if self.disk_full:
+            log.warning('log disk has room again', dir=str(self._config.data_dir))
+            self.disk_full = False
+
+    def hand_over_if_slow(self, core: RaftCore) -> None:
+        """Give up leadership when one write outlasts an election timeout while another member's disk keeps up."""
+        since, config = self._writing_since, self._config
+        if since is not None and core.leading is not None:
+            waited_s = self._now() - since
+            if waited_s > config.election_ticks * config.tick_s and (target := core.leading.ahead()) != NO_ONE:
+                log.warning('slow disk, leadership handed over', to=target, waited_s=round(waited_s, 3))
+                self._writing_since = None  # once per write
+                core.transfer_leader(target)
+
+    def cut(self, core: RaftCore, index: int) -> None:
+        """Drop the entries up to `index`, unless an earlier cut is still being written."""
+        if self._cut is None:
+            self._cut = core.compact(index)
+            self.wal.mark(self._cut, replaces=False)
+            self._work.set()
+
+
+def cut_point(entries: RaftLog, config: NodeConfig, fsm: Fsm) -> int:
+    """Where to cut the log once it holds twice as much as is kept for lagging followers; 0 until then."""
+    heavy = entries.bytes >= 2 * config.log_keep_bytes
+    most = 2 * config.log_keep_entries
+    if not heavy and (entries.applied - entries.offset < most or fsm.durable_index - entries.offset < most):
+        return 0
+    durable = min(fsm.durable_index, entries.applied)
+    keep = min(config.log_keep_entries, (durable - entries.offset) // 2)
+    return durable - keep if durable - keep > entries.offset else 0
