@@ -9,10 +9,14 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from functools import lru_cache
+from itertools import product
+from sys import getsizeof
 from typing import Any
 
 from kapi.authn.user import User
 from kapi.authz.union import NO_OPINION, Attributes, Decision
+from kapi.memo import Memo
 from kapi.storage.cache import Cache
 from kcore.meta.selectors import from_label_selector
 
@@ -23,8 +27,8 @@ ROLES, CLUSTER_ROLES = f'{_GROUP}roles/', f'{_GROUP}clusterroles/'
 BINDINGS, CLUSTER_BINDINGS = f'{_GROUP}rolebindings/', f'{_GROUP}clusterrolebindings/'
 _ALL = (ROLES, CLUSTER_ROLES, BINDINGS, CLUSTER_BINDINGS)
 EVERYWHERE = ''
-VERDICTS_MAX = 10_000
-"""Answers remembered until a role or binding changes; beyond it all are found anew."""
+TARGETS_KEPT = 256
+"""Combinations of verb, group and resource whose names one escalation check remembers."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,12 +46,16 @@ class Rule:
         if not _has(self.verbs, a.verb):
             return False
         if a.path:
-            return any(p in {'*', a.path} or (p.endswith('*') and a.path.startswith(p[:-1])) for p in self.paths)
+            return _path_matches(self.paths, a.path)
         return _has(self.groups, a.group) and _resource_matches(self.resources, a.full_resource, a.subresource)
 
 
 def _has(allowed: tuple[str, ...], wanted: str) -> bool:
     return wanted in allowed or '*' in allowed
+
+
+def _path_matches(allowed: tuple[str, ...], path: str) -> bool:
+    return any(p == path or (p.endswith('*') and path.startswith(p[:-1])) for p in allowed)
 
 
 def _resource_matches(allowed: tuple[str, ...], full: str, subresource: str) -> bool:
@@ -107,28 +115,31 @@ class Rbac:
         self._seen: tuple[int, ...] = ()
         self._grants: dict[str, dict[str, list[Grant]]] = {}
         """subject → namespace (or EVERYWHERE) → what bindings give it."""
-        self._verdicts: dict[tuple[str | tuple[str, ...], ...], Verdict] = {}
+        self._verdicts: Memo[tuple[str | tuple[str, ...], ...], Verdict] = Memo()
+        self._rules: dict[str, list[Rule]] = {}
+        """By the key of the role: all bindings of a role share one list."""
 
     async def decide(self, a: Attributes) -> Decision:
         self._index()  # forgets the verdicts when it is built anew
         key = (a.user.name, a.user.groups, a.namespace, a.verb, a.group, a.resource, a.subresource, a.path)
         verdict = self._verdicts.get(key)
         if verdict is None:
-            if len(self._verdicts) >= VERDICTS_MAX:
-                self._verdicts.clear()
-            verdict = self._verdicts[key] = self._judge(a)
+            verdict = self._evaluate(a)
+            self._verdicts.keep(key, verdict, value_bytes=getsizeof(verdict))
         return verdict if isinstance(verdict, Decision) else verdict.get(a.name, NO_OPINION)
 
-    def _judge(self, a: Attributes) -> Verdict:
+    def _evaluate(self, a: Attributes) -> Verdict:
         names: dict[str, Decision] = {}
         for grant in self._grants_for(a.user, a.namespace):
-            for rule in grant.rules:
-                if not rule.covers(a):
-                    continue
-                allowed = Decision('allow', grant.reason)
+            matching = [rule for rule in grant.rules if rule.covers(a)]
+            if not matching:
+                continue
+            allowed = Decision('allow', grant.reason)
+            for rule in matching:
                 if a.path or not rule.names:
                     return allowed
-                names = dict.fromkeys(rule.names, allowed) | names
+                for name in rule.names:
+                    names.setdefault(name, allowed)
         return names
 
     def rules_for(self, user: User, namespace: str) -> Iterator[Rule]:
@@ -148,6 +159,7 @@ class Rbac:
         seen = tuple([source.changes for source in self._sources])
         if seen != self._seen:
             self._grants = {}
+            self._rules = {}
             self._verdicts.clear()
             for prefix in (CLUSTER_BINDINGS, BINDINGS):
                 for entry in self._cache.resource(prefix).select(prefix):
@@ -157,17 +169,22 @@ class Rbac:
 
     def _grant(self, binding: Obj) -> None:
         namespace = binding['metadata'].get('namespace') or EVERYWHERE
-        rules = self.role_rules(binding.get('roleRef') or {}, namespace) or []
+        rules = self._compiled(binding.get('roleRef') or {}, namespace) or []
         for subject in binding.get('subjects') or ():
             key = _subject_key(subject, namespace)
             self._grants.setdefault(key, {}).setdefault(namespace, []).append(Grant(rules, binding, subject))
 
     def role_rules(self, ref: Obj, namespace: str) -> list[Rule] | None:
         """The rules of a roleRef; None when the role does not exist."""
+        self._index()
+        return self._compiled(ref, namespace)
+
+    def _compiled(self, ref: Obj, namespace: str) -> list[Rule] | None:
         cluster = ref.get('kind') == 'ClusterRole'
         key = f'{CLUSTER_ROLES}{ref.get("name")}' if cluster else f'{ROLES}{namespace}/{ref.get("name")}'
-        entry = self._cache.peek(key)
-        return [rule_of(r) for r in self._expanded(entry.obj, set())] if entry is not None else None
+        if key not in self._rules and (entry := self._cache.peek(key)) is not None:
+            self._rules[key] = list(dict.fromkeys(map(rule_of, self._expanded(entry.obj, set()))))
+        return self._rules.get(key)
 
     def _expanded(self, role: Obj, seen: set[str]) -> Iterator[Obj]:
         """Its rules and those of the roles that it gathers, of which some may gather others. `seen` are names."""
@@ -183,32 +200,27 @@ class Rbac:
                 yield from self._expanded(entry.obj, seen)
 
 
-def uncovered(wanted: Sequence[Rule], held: Sequence[Rule]) -> list[Rule]:
-    """The parts of `wanted` that no rule of `held` grants; for escalation prevention."""
-    return [atom for rule in wanted for atom in _atoms(rule) if not any(_covers(h, atom) for h in held)]
+def uncovered(wanted: Sequence[Rule], held: Sequence[Rule]) -> Iterator[Rule]:
+    """The parts of `wanted` that `held` does not grant, each with one verb and one target."""
+    by_resource: dict[str, list[Rule]] = {}
+    for rule in held:
+        for resource in rule.resources:
+            by_resource.setdefault(resource, []).append(rule)
+    of_paths = [rule for rule in held if rule.paths]
 
+    @lru_cache(TARGETS_KEPT)
+    def names_held(verb: str, group: str, resource: str) -> frozenset[str] | None:
+        """None stands for all names."""
+        subresource = resource.partition('/')[2]
+        patterns = (resource, '*', f'*/{subresource}') if subresource else (resource, '*')
+        rules = [r for p in patterns for r in by_resource.get(p, ()) if _has(r.verbs, verb) and _has(r.groups, group)]
+        return frozenset(name for r in rules for name in r.names) if all(r.names for r in rules) else None
 
-def _atoms(rule: Rule) -> Iterator[Rule]:
-    """A rule as rules of one verb on one thing each."""
-    for verb in rule.verbs:
-        for path in rule.paths:
-            yield Rule((verb,), paths=(path,))
-        for group in rule.groups:
-            for resource in rule.resources:
-                for name in rule.names or ('',):
-                    yield Rule((verb,), (group,), (resource,), (name,) if name else ())
-
-
-def _covers(held: Rule, atom: Rule) -> bool:
-    if not _has(held.verbs, atom.verbs[0]):
-        return False
-    if atom.paths:
-        path = atom.paths[0]
-        return any(p in {'*', path} or (p.endswith('*') and path.startswith(p[:-1])) for p in held.paths)
-    if not held.resources or not _has(held.groups, atom.groups[0]):
-        return False
-    resource = atom.resources[0]
-    _, _, subresource = resource.partition('/')
-    if not _resource_matches(held.resources, resource, subresource):
-        return False
-    return not held.names or bool(atom.names and atom.names[0] in held.names)
+    for rule in wanted:
+        for verb, path in product(rule.verbs, rule.paths):
+            if not any(_has(r.verbs, verb) and _path_matches(r.paths, path) for r in of_paths):
+                yield Rule((verb,), paths=(path,))
+        for verb, group, resource in product(rule.verbs, rule.groups, rule.resources):
+            if (names := names_held(verb, group, resource)) is not None:
+                missing = [(name,) for name in rule.names if name not in names] if rule.names else [()]
+                yield from (Rule((verb,), (group,), (resource,), name) for name in missing)

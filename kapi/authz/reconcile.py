@@ -1,6 +1,6 @@
-"""Bootstrap roles and bindings kept whole: at every start what is missing of them is added, nothing is taken away.
+"""Completes a stored default role or binding: adds what it lacks and removes nothing.
 
-The annotation `autoupdate: "false"` on an object says hands off. Source: component-helpers/auth/rbac/reconciliation.
+An object with the annotation `autoupdate: "false"` is left alone. Source: component-helpers/auth/rbac/reconciliation.
 """
 
 from __future__ import annotations
@@ -13,18 +13,23 @@ from kapi.authz.rbac import rule_of, uncovered
 Obj = dict[str, Any]
 
 
-def mended(have: Obj, wanted: Obj) -> Obj:
-    """`have` with the rules, subjects, labels and annotations of `wanted` that it lacks."""
-    meta = have['metadata']
+def complete(stored: Obj, wanted: Obj) -> None:
+    meta = stored['metadata']
     if (meta.get('annotations') or {}).get(AUTOUPDATE) == 'false':
-        return have
+        return
+    if stored.get('roleRef') != wanted.get('roleRef'):
+        return  # the administrator's own binding: the default subjects must not get its role
     for field in ('labels', 'annotations'):
-        meta[field] = {**(wanted['metadata'].get(field) or {}), **(meta.get(field) or {})}
-    if 'rules' in wanted and 'aggregationRule' not in wanted:
-        held = [rule_of(r) for r in have.get('rules') or ()]
-        missing = [r for r in wanted['rules'] if uncovered([rule_of(r)], held)]
-        have['rules'] = [*(have.get('rules') or ()), *missing]
-    if 'subjects' in wanted:
-        subjects = have.get('subjects') or []
-        have['subjects'] = [*subjects, *(s for s in wanted['subjects'] if s not in subjects)]
-    return have
+        meta[field] = {**wanted['metadata'][field], **(meta.get(field) or {})}
+    if wanted.get('rules') != stored.get('rules'):
+        held = [rule_of(r) for r in stored.get('rules') or ()]
+        _add(stored, 'rules', [r for r in wanted.get('rules', ()) if any(uncovered([rule_of(r)], held))])
+    if aggregation := wanted.get('aggregationRule'):
+        _add(stored.setdefault('aggregationRule', {}), 'clusterRoleSelectors', aggregation['clusterRoleSelectors'])
+    _add(stored, 'subjects', wanted.get('subjects', []))
+
+
+def _add(obj: Obj, field: str, items: list[Obj]) -> None:
+    present = obj.get(field) or []
+    if missing := [item for item in items if item not in present]:
+        obj[field] = [*present, *missing]

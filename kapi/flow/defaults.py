@@ -53,14 +53,13 @@ def _resources(verbs: list[str], groups: list[str], resources: list[str], namesp
     return {**rule, 'clusterScope': True}
 
 
-def _namespaced(verbs: list[str], group: str, resource: str) -> Obj:
-    return {'verbs': verbs, 'apiGroups': [group], 'resources': [resource], 'namespaces': ['*']}
+def _namespaced(verbs: list[str], group: str, *resources: str) -> Obj:
+    return {'verbs': verbs, 'apiGroups': [group], 'resources': list(resources), 'namespaces': ['*']}
 
 
 _ALL = _resources(['*'], ['*'], ['*'], ['*'])
 _PATHS: Obj = {'verbs': ['*'], 'nonResourceURLs': ['*']}
-_HEALTH: Obj = {'verbs': ['get', 'head'], 'nonResourceURLs': ['/healthz', '/healthz/*', '/livez', '/livez/*', '/readyz',
-                                                              '/readyz/*']}  # fmt: skip
+_HEALTH: Obj = {'verbs': ['get'], 'nonResourceURLs': ['/healthz', '/readyz', '/livez']}
 _WRITES = ['get', 'create', 'update']
 
 
@@ -88,9 +87,9 @@ _SYSTEM_ACCOUNTS = account('kube-system', '*')
 _ENDPOINTS_WRITERS = [
     _MANAGER, account('kube-system', 'endpoint-controller'), account('kube-system', 'endpointslicemirroring-controller')
 ]  # fmt: skip
-_EVERYBODY = [group('system:authenticated'), group('system:unauthenticated')]
+_EVERYBODY = [group('system:unauthenticated'), group('system:authenticated')]
 MANDATORY = frozenset({'exempt', 'catch-all'})
-"""Schemas and levels that hold even if somebody deletes them."""
+"""Schemas and levels that apply even while they are deleted."""
 SCHEMAS: tuple[Obj, ...] = (
     _schema('exempt', 'exempt', 1, '', _rule([group('system:masters')], _ALL, paths=_PATHS)),
     _schema('probes', 'exempt', 2, '', {'subjects': list(_EVERYBODY), 'nonResourceRules': [_HEALTH]}),
@@ -98,7 +97,8 @@ SCHEMAS: tuple[Obj, ...] = (
             _rule([_MANAGER, _SCHEDULER, _SYSTEM_ACCOUNTS], _LEASES)),
     _schema('endpoint-controller', 'workload-high', 150, 'ByUser',
             _rule(_ENDPOINTS_WRITERS, _namespaced(_WRITES, '', 'endpoints'))),
-    _schema('workload-leader-election', 'leader-election', 200, 'ByUser', _rule([_SYSTEM_ACCOUNTS], _LEASES)),
+    _schema('workload-leader-election', 'leader-election', 200, 'ByUser',
+            _rule([_SYSTEM_ACCOUNTS], _namespaced(_WRITES, '', 'endpoints', 'configmaps'), _LEASES)),
     _schema('system-node-high', 'node-high', 400, 'ByUser', _rule([group('system:nodes')], *_NODE_RESOURCES)),
     _schema('system-nodes', 'system', 500, 'ByUser', _rule([group('system:nodes')], _ALL, paths=_PATHS)),
     _schema('kube-controller-manager', 'workload-high', 800, 'ByNamespace', _rule([_MANAGER], _ALL, paths=_PATHS)),

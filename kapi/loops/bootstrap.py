@@ -8,21 +8,23 @@ in pkg/registry/{rbac,scheduling,flowcontrol}/rest.
 from __future__ import annotations
 
 import asyncio
-from functools import partial
+from collections.abc import Awaitable
 from typing import NoReturn
 
 import structlog
 
 from kapi.authz import policy
-from kapi.authz.reconcile import mended
-from kapi.errors import InvalidObject
+from kapi.authz.reconcile import complete
+from kapi.errors import ApiError, InvalidObject
 from kapi.flow import defaults as flow_defaults
 from kapi.flow.objects import updated
 from kapi.kinds.core import configmap, namespace, service
 from kapi.kinds.flowcontrol import flowschema, prioritylevelconfiguration
-from kapi.kinds.rbac import clusterrole, clusterrolebinding
+from kapi.kinds.rbac import clusterrole, clusterrolebinding, role, rolebinding
+from kapi.kinds.scheduling import priorityclass
 from kapi.loops.triggers import every
 from kapi.registry.own import OwnWrites
+from kcore.meta.objects import Obj
 from kcore.meta.tokensecrets import SINCE, TRACKING, day
 
 log = structlog.get_logger('kapi.bootstrap')
@@ -34,34 +36,56 @@ CLAIM_TRIES, CLAIM_RETRY_S = 50, 0.1
 """How long another server may hold the claim of the Service's address before it creates the Service."""
 API_PORT = 443
 LABELS = {'component': 'apiserver', 'provider': 'kubernetes'}
-
-
-async def ensure_defaults(own: OwnWrites, service_ip: str) -> None:
-    """Raises StorageUnavailable."""
-    await _restore(own, service_ip)
-    await asyncio.gather(
-        *(own.reconcile(clusterrole.KIND, o, mended) for o in policy.cluster_roles()),
-        *(own.reconcile(clusterrolebinding.KIND, o, mended) for o in policy.cluster_role_bindings()),
+RBAC_KINDS = {m.KIND.resource.kind: m.KIND for m in (clusterrole, clusterrolebinding, role, rolebinding)}
+PRIORITY_CLASSES: tuple[Obj, ...] = tuple(
+    {'metadata': {'name': name}, 'value': priorityclass.SYSTEM_CLASSES[name], 'description': text}
+    for name, text in (
+        ('system-cluster-critical', 'For system pods that the cluster needs on any node.'),
+        ('system-node-critical', 'For system pods that must stay on their node.'),
     )
+)
 
 
-async def keep(own: OwnWrites, service_ip: str) -> NoReturn:
-    await every(RESTORE_S, 'defaults', partial(_restore, own, service_ip))
+class Defaults:
+    def __init__(self, own: OwnWrites, service_ip: str) -> None:
+        self._own = own
+        self._service_ip = service_ip
+        self._policy_is_complete = False
+
+    async def run(self) -> NoReturn:
+        await every(RESTORE_S, 'defaults', self.ensure)
+
+    async def ensure(self) -> None:
+        """Raises StorageUnavailable."""
+        own = self._own
+        for name in NAMESPACES:
+            await own.ensure(namespace.KIND, {'metadata': {'name': name}})
+        await _ensure_service(own, self._service_ip)
+        tracking = {'metadata': {'namespace': 'kube-system', 'name': TRACKING}, 'data': {SINCE: day(own.clock.wall())}}
+        await _attempt(
+            own.ensure(configmap.KIND, tracking), *(own.ensure(priorityclass.KIND, o) for o in PRIORITY_CLASSES)
+        )
+        await ensure_flows(own)
+        if not self._policy_is_complete:
+            writes = (own.reconcile(RBAC_KINDS[o['kind']], o, complete) for o in policy.default_objects())
+            self._policy_is_complete = await _attempt(*writes)
 
 
-async def _restore(own: OwnWrites, service_ip: str) -> None:
-    for name in NAMESPACES:
-        await own.ensure(namespace.KIND, {'metadata': {'name': name}})
-    tracking = {'metadata': {'namespace': 'kube-system', 'name': TRACKING}, 'data': {SINCE: day(own.clock.wall())}}
-    await own.ensure(configmap.KIND, tracking)
-    await ensure_flows(own)
-    await _ensure_service(own, service_ip)
+async def _attempt(*writes: Awaitable[object]) -> bool:
+    """Whether all writes were admitted. A refusal must not stop the start: a webhook's pod needs this server to run."""
+    errors = [e for e in await asyncio.gather(*writes, return_exceptions=True) if isinstance(e, BaseException)]
+    for error in errors:
+        if not isinstance(error, ApiError):
+            raise error
+    if errors:
+        log.warning('default objects were refused and will be written later', count=len(errors), err=str(errors[0]))
+    return not errors
 
 
 async def ensure_flows(own: OwnWrites) -> None:
     """Levels come first, so that no schema refers to a missing one."""
-    await asyncio.gather(*(own.reconcile(prioritylevelconfiguration.KIND, o, updated) for o in flow_defaults.LEVELS))
-    await asyncio.gather(*(own.reconcile(flowschema.KIND, o, updated) for o in flow_defaults.SCHEMAS))
+    await _attempt(*(own.reconcile(prioritylevelconfiguration.KIND, o, updated) for o in flow_defaults.LEVELS))
+    await _attempt(*(own.reconcile(flowschema.KIND, o, updated) for o in flow_defaults.SCHEMAS))
 
 
 async def _ensure_service(own: OwnWrites, ip: str) -> None:

@@ -14,7 +14,7 @@ from typing import Any, Protocol
 import orjson
 
 from kapi.admission.chain import Attributes, Chain, Operation
-from kapi.errors import AlreadyExists, BadRequest, Conflict, InvalidObject, NotFound
+from kapi.errors import AlreadyExists, BadRequest, Conflict, Forbidden, InvalidObject, NotFound
 from kapi.registry import deletion, metadata
 from kapi.registry.catalog import key_prefix
 from kapi.registry.kind import Kind
@@ -290,6 +290,8 @@ class Registry:
         old = stored_obj if kind.conversion is None else await self._decoded(kind, current)
         deletion.check_preconditions(kind, old, options)
         meta = old['metadata']
+        if why := kind.strategy.deletion_refusal(old):
+            raise Forbidden.on(kind.resource, meta['name'], why)
         if not write.admitted:
             attributes = self._attributes('DELETE', kind, meta.get('namespace', ''), write, obj=None, old=old)
             attributes.options = admission_options('DELETE', options)

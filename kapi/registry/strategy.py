@@ -78,6 +78,10 @@ class Strategy:
         """Texts for `Warning:` headers."""
         yield from ()
 
+    def deletion_refusal(self, obj: Obj) -> str:
+        """Why this object may never be deleted; empty if it may."""
+        return ''
+
     def grace_period_s(self, obj: Obj, requested_s: int | None) -> int:
         """Seconds of graceful deletion; 0 deletes at once (every kind but Pod)."""
         return 0

@@ -84,6 +84,7 @@ class ApiServer(Services):
         self.own: OwnWrites = OwnWrites(self.registry, env.clock)
         ports = range(config.node_port_min, config.node_port_max + 1)
         self.addresses = ServiceAddresses(self.cache, env, config.service_cidr, ports)
+        self.defaults = bootstrap.Defaults(self.own, self.addresses.first_ip)
         self.registry.hooks['services'] = self.addresses
         self.registry.ttl_s = {'events': config.event_ttl_s, 'events.events.k8s.io': config.event_ttl_s}
         self.deadlines = Deadlines()
@@ -110,7 +111,7 @@ class ApiServer(Services):
 
     async def bootstrap(self) -> None:
         """Write the default objects; the server is ready afterwards. Raises StorageUnavailable."""
-        await bootstrap.ensure_defaults(self.own, self.addresses.first_ip)
+        await self.defaults.ensure()
         self._bootstrapped = True
 
     async def handle(self, request: web.BaseRequest) -> web.StreamResponse:
@@ -144,7 +145,7 @@ class ApiServer(Services):
             'definitions': Definitions(self.own, self.custom).run,
             'apiservices': ApiServices(self.own, self.catalog, self.custom, self.aggregator, self.transport).run,
             'trust': partial(trust.keep, self.own, self.config, self.env.disk),
-            'defaults': partial(bootstrap.keep, self.own, self.addresses.first_ip),
+            'defaults': self.defaults.run,
             'address repair': AddressRepair(self.own, self.addresses).run,
             'flow schemas': partial(flows.report_dangling, self.own),
             'seats': partial(flows.lend_seats, self.fairness),

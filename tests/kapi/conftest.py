@@ -26,6 +26,7 @@ from kapi.app import tls_context
 from kapi.config import ApiConfig
 from kapi.server.listener import Listener
 from kapi.server.service import ApiServer
+from kapi.storage.base import Storage, Versioned
 from kapi.storage.urls import open_storage
 from kcore import tasks
 from kcore.env import Env
@@ -125,13 +126,35 @@ class Api:
             yield event
 
 
+_DEFAULT_ROLES: list[Versioned] = []
+
+
+async def _with_default_roles(config: ApiConfig, env: Env) -> Storage:
+    """A new store with the roles and bindings that one real start wrote. Copying them saves each test 50 ms."""
+    if not _DEFAULT_ROLES:
+        plain = ApiConfig(
+            listen=config.listen, tls_cert=config.tls_cert, tls_key=config.tls_key, client_ca=config.client_ca
+        )
+        first = ApiServer(plain, Env.real(seed=2), open_storage('memory://', env))  # its seed gives other uids
+        await first.cache.start()
+        follower = tasks.start_detached('cache', first.cache.run())
+        await first.bootstrap()
+        _DEFAULT_ROLES[:] = (await first.cache.storage.list('/registry/rbac.authorization.k8s.io/')).items
+        await tasks.stop(follower)
+        await first.close()
+    storage = open_storage('memory://', env)
+    for item in _DEFAULT_ROLES:
+        await storage.create(item.key, item.value)
+    return storage
+
+
 @contextlib.asynccontextmanager
 async def serving(authority: Authority, storage: Any = None, **settings: Any) -> AsyncIterator[SimpleNamespace]:
     env = Env.real(seed=1)
     cert, key = authority.issue('server', 'kubernetes')
     ca = authority.directory / 'ca.crt'
     config = ApiConfig(listen='127.0.0.1:0', tls_cert=cert, tls_key=key, client_ca=ca, **settings)
-    server = ApiServer(config, env, storage or open_storage('memory://', env))
+    server = ApiServer(config, env, storage or await _with_default_roles(config, env))
     await server.cache.start()
     follower = tasks.start_detached('cache', server.cache.run())
     await server.bootstrap()

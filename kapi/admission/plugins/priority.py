@@ -12,7 +12,6 @@ from kcore.meta.gvk import PODS
 Obj = dict[str, Any]
 
 PREFIX = '/registry/scheduling.k8s.io/priorityclasses/'
-SYSTEM_CLASSES = {'system-cluster-critical': 2_000_000_000, 'system-node-critical': 2_000_001_000}
 
 
 class Priority(Plugin):
@@ -30,9 +29,7 @@ class Priority(Plugin):
         name = spec.get('priorityClassName') or ''
         found = await self._class(name) if name else self._default()
         if found is None and name:
-            if name not in SYSTEM_CLASSES:
-                raise Forbidden.on(PODS, a.name, f'no PriorityClass with name {name} was found')
-            found = {'metadata': {'name': name}, 'value': SYSTEM_CLASSES[name]}
+            raise Forbidden.on(PODS, a.name, f'no PriorityClass with name {name} was found')
         value = found['value'] if found else 0
         if spec.get('priority') is not None and spec['priority'] != value:
             why = (

@@ -6,6 +6,7 @@ Source: pkg/registry/rbac/escalation_check.go.
 
 from __future__ import annotations
 
+from itertools import islice
 from typing import Any
 
 from kapi.admission.chain import Attributes, Operation, Plugin
@@ -13,7 +14,7 @@ from kapi.authn.user import MASTERS
 from kapi.authz.rbac import Rbac, Rule, rule_of, uncovered
 from kapi.authz.union import Attributes as Question
 from kapi.authz.union import Union
-from kapi.errors import Forbidden, NotFound
+from kapi.errors import CAUSES_MAX, Forbidden, NotFound
 from kcore.meta.gvk import Resource
 
 Obj = dict[str, Any]
@@ -62,7 +63,7 @@ class RbacEscalation(Plugin):
         return (await self._authz.decide(question)).verdict == 'allow'
 
     def _check(self, a: Attributes, wanted: list[Rule]) -> None:
-        missing = uncovered(wanted, list(self._rbac.rules_for(a.user, a.namespace)))
+        missing = list(islice(uncovered(wanted, list(self._rbac.rules_for(a.user, a.namespace))), CAUSES_MAX))
         if not missing:
             return
         groups = ' '.join(f'"{g}"' for g in a.user.groups)

@@ -18,6 +18,10 @@ _RESERVED = "priority class names with 'system-' prefix are reserved for system 
 
 
 class PriorityClassStrategy(PlainStrategy):
+    def deletion_refusal(self, obj: Obj) -> str:
+        is_system = obj['metadata']['name'] in SYSTEM_CLASSES
+        return 'this is a system priority class and cannot be deleted' if is_system else ''
+
     def default(self, obj: Obj) -> None:
         put_defaults(obj, preemptionPolicy='PreemptLowerPriority', value=0)
 

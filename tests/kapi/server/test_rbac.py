@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Iterator
 from typing import Any
 
+import orjson
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -237,10 +239,10 @@ async def test_aggregated_roles_and_service_accounts_count() -> None:
 
 def test_nobody_can_hand_out_more_than_they_hold() -> None:
     held = [Rule(('get', 'list'), ('',), ('pods',))]
-    assert not uncovered([Rule(('get',), ('',), ('pods',), ('x',))], held)
-    assert uncovered([Rule(('get', 'delete'), ('',), ('pods',))], held) == [Rule(('delete',), ('',), ('pods',))]
-    assert uncovered([Rule(('*',), ('*',), ('*',))], held)
-    assert not uncovered([Rule(('*',), ('*',), ('*',))], [Rule(('*',), ('*',), ('*',))])
+    assert not list(uncovered([Rule(('get',), ('',), ('pods',), ('x',))], held))
+    assert list(uncovered([Rule(('get', 'delete'), ('',), ('pods',))], held)) == [Rule(('delete',), ('',), ('pods',))]
+    assert list(uncovered([Rule(('*',), ('*',), ('*',))], held))
+    assert not list(uncovered([Rule(('*',), ('*',), ('*',))], [Rule(('*',), ('*',), ('*',))]))
 
 
 async def test_a_role_may_gather_through_another_that_gathers_and_circles_end() -> None:
@@ -259,3 +261,29 @@ async def test_a_role_may_gather_through_another_that_gathers_and_circles_end() 
     ])  # fmt: skip
     assert (await rbac.decide(Attributes(User('u'), 'get', resource='pods', namespace='a'))).verdict == 'allow'
     assert (await rbac.decide(Attributes(User('u'), 'list', resource='pods', namespace='a'))).verdict == 'no opinion'
+
+
+async def test_rules_with_resource_names_cost_time_in_proportion_to_their_number(world: Any) -> None:
+    cache, prefix = world.server.cache, '/registry/rbac.authorization.k8s.io'
+
+    async def cpu_s(count: int) -> float:
+        """Of a user's first request, and of the check that the user may grant the same rules."""
+        meta, user = {'name': str(count)}, User(str(count), ())
+        rules = [
+            {'verbs': ['get'], 'apiGroups': [''], 'resources': ['pods'], 'resourceNames': [f'p{i}']}
+            for i in range(count)
+        ]
+        binding = {'metadata': meta, 'roleRef': {'kind': 'ClusterRole', **meta}, 'subjects': [{'kind': 'User', **meta}]}
+        await cache.create(f'{prefix}/clusterroles/{count}', orjson.dumps({'metadata': meta, 'rules': rules}))
+        await cache.create(f'{prefix}/clusterrolebindings/{count}', orjson.dumps(binding))
+        await cache.fresh()
+        held, times = list(world.server.rbac.rules_for(user, '')), []
+        for namespace in 'abc':  # the best of three excludes a garbage collection
+            began = time.thread_time()
+            question = Attributes(user, 'get', resource='pods', namespace=namespace, name=f'p{count - 1}')
+            assert (await world.server.rbac.decide(question)).verdict == 'allow'
+            assert not any(uncovered(held, held))
+            times.append(time.thread_time() - began)
+        return min(times)
+
+    assert await cpu_s(200) * 400 > await cpu_s(10_000)  # linear is 50, quadratic 2,500

@@ -1,0 +1,136 @@
+"""The default objects, against those that kube-apiserver 1.33.4 created (`scripts/upstream_defaults.py`)."""
+
+from __future__ import annotations
+
+import asyncio
+import gzip
+import json
+from collections.abc import Awaitable, Callable
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from kapi.loops import endpoints, trust
+from kapi.storage.urls import open_storage
+from kcore import tasks
+from kcore.meta.objects import Obj, key_of
+from scripts.upstream_defaults import TARGET, comparable
+
+RBAC = '/apis/rbac.authorization.k8s.io/v1'
+READER = f'{RBAC}/namespaces/kube-system/roles/extension-apiserver-authentication-reader'
+TRUST = f'/api/v1/namespaces/{trust.NAMESPACE}/configmaps/{trust.NAME}'
+CSR = 'system:certificates.k8s.io:certificatesigningrequests'
+ADDED = {
+    ('ClusterRole', 'system:aggregated-metrics-reader'),
+    ('ClusterRole', f'{CSR}:selfnodeserver'),
+    ('ClusterRoleBinding', 'system:node-bootstrapper'),
+    *(('ClusterRoleBinding', f'{CSR}:{role}') for role in ('nodeclient', 'selfnodeclient', 'selfnodeserver')),
+}
+"""Declared in docs/divergences.md."""
+
+
+async def test_the_default_objects_equal_upstreams_rule_by_rule(world: Any, api: Any) -> None:
+    upstream = {(o['kind'], key_of(o)): o for o in json.loads(gzip.decompress(TARGET.read_bytes()))}
+    kinds = {kind for kind, _ in upstream}
+    served: dict[tuple[str, str], Obj] = {}
+    for resource in (k.resource for k in world.server.catalog if k.resource.kind in kinds):
+        served |= {(o['kind'], key_of(o)): comparable(o) for o in (await api.get(resource.path())).json['items']}
+    assert len(kinds) == 7
+    assert served.keys() == upstream.keys() | ADDED
+    for key, obj in upstream.items():
+        assert served[key] == obj
+
+
+async def test_a_second_start_writes_nothing(serve: Any, env: Any) -> None:
+    storage = open_storage('memory://', env)
+    async with serve(storage):
+        before = await storage.current_revision()
+        async with serve(storage):
+            assert await storage.current_revision() == before
+
+
+async def test_the_admin_of_a_namespace_reads_leases_and_uses_the_service_proxy(world: Any, api: Any) -> None:
+    binding = {
+        'metadata': {'name': 'b'},
+        'roleRef': {'kind': 'ClusterRole', 'name': 'admin'},
+        'subjects': [{'kind': 'User', 'name': 'ann'}],
+    }
+    assert (await api.post(f'{RBAC}/namespaces/default/rolebindings', binding)).status == 201
+    await world.server.cache.fresh()
+    ann = await world.user('ann')
+    assert (await ann.get('/apis/coordination.k8s.io/v1/namespaces/default/leases')).status == 200
+    assert (await ann.get('/api/v1/namespaces/default/pods')).status == 200
+    assert (await ann.get('/api/v1/namespaces/default/services/none/proxy/')).status == 404
+
+
+async def test_a_system_priority_class_cannot_be_deleted(api: Any) -> None:
+    reply = await api.delete('/apis/scheduling.k8s.io/v1/priorityclasses/system-node-critical')
+    assert reply.status == 403
+    assert reply.json['message'].endswith('this is a system priority class and cannot be deleted')
+
+
+async def test_a_webhook_that_is_down_delays_new_defaults_but_not_the_start(serve: Any, env: Any) -> None:
+    hooks = '/apis/admissionregistration.k8s.io/v1/validatingwebhookconfigurations'
+    hook = {
+        'name': 'down.example.com',
+        'sideEffects': 'None',
+        'admissionReviewVersions': ['v1'],
+        'clientConfig': {'service': {'namespace': 'default', 'name': 'down'}},
+        'rules': [{'operations': ['CREATE'], 'apiGroups': ['*'], 'apiVersions': ['*'], 'resources': ['roles']}],
+    }
+    storage = open_storage('memory://', env)
+    async with serve(storage) as world:
+        api = await world.user('admin', 'system:masters')
+        assert (await api.delete(READER)).status == 200
+        assert (await api.post(hooks, {'metadata': {'name': 'down'}, 'webhooks': [hook]})).status == 201
+    async with serve(storage) as world:
+        api = await world.user('admin', 'system:masters')
+        await api.delete(f'{hooks}/down')
+        assert (await api.get(READER)).status == 404
+        await world.server.defaults.ensure()
+        assert (await api.get(READER)).status == 200
+
+
+async def change_of(api: Any, path: str, cause: Callable[[], Awaitable[object]]) -> Obj:
+    """The next version of the object at `path` after `cause`."""
+    collection, _, name = path.rpartition('/')
+    async with api.watch(f'{collection}?watch=1&fieldSelector=metadata.name={name}') as event:
+        await event()
+        await cause()
+        while (seen := await event())['type'] == 'DELETED':
+            pass
+    return seen['object']
+
+
+async def test_a_running_server_restores_its_service(world: Any, api: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr('kapi.loops.bootstrap.RESTORE_S', 0.01)
+    path = '/api/v1/namespaces/default/services/kubernetes'
+    loop = tasks.start_detached('defaults', world.server.background()['defaults']())
+    restored = await change_of(api, path, lambda: api.delete(path))
+    await tasks.stop(loop)
+    assert restored['spec']['clusterIP'] == world.server.addresses.first_ip
+
+
+async def test_a_running_server_publishes_a_renewed_ca(
+    world: Any, api: Any, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(trust, 'PUBLISH_S', 0.01)
+    (tmp_path / 'ca').write_text('old')
+    (tmp_path / 'next').write_text('new')
+    config = world.config.model_copy(update={'client_ca': tmp_path / 'ca'})
+    loop = tasks.start_detached('trust', trust.keep(world.server.own, config, world.server.env.disk))
+    published = await change_of(api, TRUST, lambda: asyncio.to_thread((tmp_path / 'next').replace, tmp_path / 'ca'))
+    await tasks.stop(loop)
+    assert published['data']['client-ca-file'] == 'new'
+
+
+async def test_a_server_that_left_is_in_no_endpoint_slice(world: Any, api: Any) -> None:
+    slices, own = '/apis/discovery.k8s.io/v1/namespaces/default/endpointslices', world.server.own
+    async with api.watch(f'{slices}?watch=1&fieldSelector=metadata.name=kubernetes-2') as event:
+        loops = [tasks.start_detached('endpoints', endpoints.keep(own, f'127.0.0.1:{port}')) for port in (1, 2)]
+        await event()
+    for loop in loops:
+        await tasks.stop(loop)
+    await endpoints.leave(own, '127.0.0.1:2')
+    assert [s['ports'][0]['port'] for s in (await api.get(slices)).json['items']] == [1]
