@@ -7,6 +7,7 @@ to the API (`pods.statuses`), events, informers, the kubelet API (`server`). End
 from __future__ import annotations
 
 import asyncio
+import os
 from collections.abc import Awaitable, Callable, Mapping
 from typing import TYPE_CHECKING
 
@@ -55,6 +56,7 @@ log = structlog.get_logger('knode.agent')
 
 async def run(config: NodeConfig, env: Env, ready: Ready) -> None:
     """Serve until cancelled."""
+    os.umask(0o022)  # the modes of what containers see must not depend on the shell that started the agent
     async with Client(kubeconfig.load(config.kubeconfig, env), env, user_agent=f'knode/{config.name}') as client:
         await serve(config, env, client, ready)
 
@@ -97,6 +99,7 @@ class Agent:
         def warn(reason: str, text: str) -> None:
             emit('Warning', reason, text)
 
+        self._warn = warn
         self._drivers = drivers = make_drivers(env, config.cgroup_root)
         self._images = images = open_images(config, env)
         pool = AddressPool()
@@ -198,7 +201,7 @@ class Agent:
         if (path := self._config.pod_manifest_path) is None:
             self._manager.static.set(())
         else:
-            source = StaticSource(self._env, path.absolute(), self._config.name, self._manager.static.set)
+            source = StaticSource(self._env, path.absolute(), self._config.name, self._manager.static.set, self._warn)
             tasks['static pods'] = source.run
         return tasks
 

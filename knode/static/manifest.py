@@ -17,6 +17,7 @@ from typing import Any
 import orjson
 import yaml
 
+from kcore import goyaml
 from kcore.meta.times import format_time
 
 Obj = Mapping[str, Any]
@@ -26,14 +27,17 @@ SEEN = 'kubernetes.io/config.seen'
 SOURCE = 'kubernetes.io/config.source'
 MIRROR = 'kubernetes.io/config.mirror'
 TOLERATION = {'operator': 'Exists', 'effect': 'NoExecute'}
-MANIFEST_BYTES_MAX = 1 << 20
-"""As much as the API would take of one pod, generously."""
+MANIFEST_BYTES_MAX = 10 << 20
+"""The kubelet's `maxConfigLength`."""
+_TYPES = {
+    **dict.fromkeys(('metadata', 'spec', 'metadata.annotations', 'metadata.labels'), dict),
+    **dict.fromkeys(('spec.initContainers', 'spec.tolerations', 'spec.volumes'), list),
+}
 _NAME = re.compile(r'[a-z0-9]([-.a-z0-9]{0,251}[a-z0-9])?')
-_LOADER = getattr(yaml, 'CSafeLoader', yaml.SafeLoader)
 
 
 class ManifestError(ValueError):
-    """A file that describes no pod; the text is for the log."""
+    """A file that describes no pod; the text goes into an event."""
 
 
 def is_static(pod: Obj) -> bool:
@@ -80,19 +84,24 @@ def static_pod(data: bytes, path: str, node: str, now: datetime) -> dict[str, An
 
 def _decode(data: bytes) -> dict[str, Any]:
     if len(data) > MANIFEST_BYTES_MAX:
-        raise ManifestError(f'larger than {MANIFEST_BYTES_MAX} bytes')
+        raise ManifestError(f'the file has {len(data)} bytes; the limit is {MANIFEST_BYTES_MAX}')
     try:
-        given = yaml.load(data, Loader=_LOADER)  # noqa: S506 — a safe loader; JSON is YAML
+        given = goyaml.load(data)
         orjson.dumps(given)
-    except (yaml.YAMLError, TypeError) as e:
+    except (yaml.YAMLError, TypeError, ValueError, RecursionError) as e:
         raise ManifestError(f'neither YAML nor JSON: {e}') from e
     if not isinstance(given, dict):
         raise ManifestError('no object')
+    for field, kind in _TYPES.items():
+        parent, _, name = field.rpartition('.')
+        value = (given.get(parent) or {} if parent else given).get(name)
+        if value is not None and not isinstance(value, kind):
+            raise ManifestError(f'{field}: must be a {"map" if kind is dict else "list"}')
     return given
 
 
 def _check(spec: Obj) -> None:
-    """What the node's own code relies on; nobody has defaulted or validated the manifest."""
+    """What the node's own code relies on; the API server has not validated the manifest."""
     containers = spec.get('containers')
     if not isinstance(containers, list) or not containers:
         raise ManifestError('spec.containers: there has to be one')

@@ -7,7 +7,7 @@ from datetime import UTC, datetime
 
 import pytest
 
-from knode.static.manifest import ManifestError, is_mirror, is_static, mirror_of, static_pod
+from knode.static.manifest import MANIFEST_BYTES_MAX, ManifestError, is_mirror, is_static, mirror_of, static_pod
 from knode.static.source import StaticSource
 
 NOW = datetime(2026, 1, 2, tzinfo=UTC)
@@ -57,6 +57,8 @@ def test_a_mirror_names_the_pod_it_shows_and_belongs_to_the_node():
     ('manifest', 'complaint'),
     [
         (b'[', 'neither YAML nor JSON'),
+        (b'metadata: web', 'metadata: must be a map'),
+        (WEB + b'  tolerations: 1', 'spec.tolerations: must be a list'),
         (b'3', 'no object'),
         (WEB.replace(b'Pod', b'Service'), 'not a Pod of v1'),
         (WEB.replace(b'web,', b'"../up",'), 'no name of a pod'),
@@ -73,7 +75,11 @@ def test_what_describes_no_pod_is_refused(manifest, complaint):
 class Told:
     def __init__(self) -> None:
         self.names: list[str] = []
+        self.events: list[tuple[str, str]] = []
         self._changed = asyncio.Event()
+
+    def warn(self, reason, message) -> None:
+        self.events.append((reason, message))
 
     def __call__(self, pods) -> None:
         self.names = sorted(p['metadata']['name'] for p in pods)
@@ -89,7 +95,7 @@ class Told:
 async def test_the_directory_is_followed(env, tmp_path):
     told = Told()
     async with asyncio.TaskGroup() as group:
-        following = group.create_task(StaticSource(env, tmp_path, 'n', told).run())
+        following = group.create_task(StaticSource(env, tmp_path, 'n', told, told.warn).run())
         assert await told.next() == []
         (tmp_path / '.hidden').write_bytes(WEB)
         (tmp_path / 'web.yaml').write_bytes(WEB)
@@ -105,9 +111,27 @@ async def test_a_file_that_is_being_written_keeps_its_pod(env, tmp_path):
     told = Told()
     (tmp_path / 'web.yaml').write_bytes(WEB)
     async with asyncio.TaskGroup() as group:
-        following = group.create_task(StaticSource(env, tmp_path, 'n', told).run())
+        following = group.create_task(StaticSource(env, tmp_path, 'n', told, told.warn).run())
         assert await told.next() == ['web-n']
         (tmp_path / 'web.yaml').write_bytes(WEB[:40])
         (tmp_path / 'z.yaml').write_bytes(WEB.replace(b'name: web', b'name: z'))
         assert await told.next() == ['web-n', 'z-n']
         following.cancel()
+
+
+async def test_an_ignored_file_is_reported_once_as_an_event(env, tmp_path):
+    told = Told()
+    (tmp_path / 'big.yaml').write_bytes(WEB.ljust(MANIFEST_BYTES_MAX + 1))
+    async with asyncio.TaskGroup() as group:
+        following = group.create_task(StaticSource(env, tmp_path, 'n', told, told.warn).run())
+        assert await told.next() == []
+        (tmp_path / 'web.yaml').write_bytes(WEB)
+        assert await told.next() == ['web-n']
+        following.cancel()
+    message = f'Ignoring {tmp_path}/big.yaml: the file has 10485761 bytes; the limit is 10485760'
+    assert told.events == [('StaticPodIgnored', message)]
+
+
+def test_a_manifest_is_read_as_kubectl_reads_it():
+    pod = static_pod(WEB.replace(b'busybox', b'busybox, args: [12:30:45, =, 2026-01-02]'), '/m/x', 'n', NOW)
+    assert pod['spec']['containers'][0]['args'] == ['12:30:45', '=', '2026-01-02']
