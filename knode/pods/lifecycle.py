@@ -49,6 +49,8 @@ class Lifecycle:
         self._stops: dict[str, float] = {}
         """When a container is killed (wall seconds), by its id."""
         self._ending_at: float | None = None
+        self._by_name: tuple[Obj, dict[str, tuple[Obj, Kind]]] = {}, {}
+        """A pod spec and its containers."""
 
     def hooked(self) -> frozenset[str]:
         """Ids of containers whose postStart hook is under way."""
@@ -121,8 +123,10 @@ class Lifecycle:
 
     def _announced(self, action: Stop) -> tuple[Obj, Kind] | None:
         """The container, after the event that it ends."""
-        kinds = containers_of(self._state.pod['spec'])
-        found = next((ck for ck in kinds if ck[0]['name'] == action.record.name), None)
+        spec = self._state.pod['spec']
+        if self._by_name[0] is not spec:
+            self._by_name = spec, {c['name']: (c, kind) for c, kind in containers_of(spec)}
+        found = self._by_name[1].get(action.record.name)
         self._emit('Normal', 'Killing', action.message, action.record.name, found[1] if found else 'main')
         return found
 

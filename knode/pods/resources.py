@@ -67,10 +67,9 @@ def _positive(given: Mapping[str, str] | None) -> dict[str, int]:
     return {r: v for r, v in found.items() if v > 0}
 
 
-def oom_score(pod: Obj, c: Obj, capacity: Mapping[str, str]) -> int:
+def oom_score(pod: Obj, c: Obj, capacity: Mapping[str, str], qos: str) -> int:
     """The container's oom_score_adj: the more memory it asks for, the later it is killed. capacity: of the node."""
     spec = pod['spec']
-    qos = qos_class(spec)
     if spec.get('priorityClassName') == NODE_CRITICAL or qos == 'Guaranteed':
         return GUARANTEED_SCORE
     if qos == 'BestEffort':

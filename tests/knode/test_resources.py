@@ -49,13 +49,13 @@ def test_qos_class(spec, expected):
     ],
 )
 def test_the_more_memory_a_container_asks_for_the_later_it_is_killed(spec, expected):
-    assert oom_score({'spec': spec}, spec['containers'][0], {'memory': '4Gi'}) == expected
+    assert oom_score({'spec': spec}, spec['containers'][0], {'memory': '4Gi'}, qos_class(spec)) == expected
 
 
 def test_a_sidecar_is_not_killed_before_those_it_serves():
     side = container('s', requests={'memory': '1Mi'}, restartPolicy='Always')
     spec = {'containers': [container(requests={'memory': '2Gi'})], 'initContainers': [side]}
-    assert oom_score({'spec': spec}, side, {'memory': '4Gi'}) == 500
+    assert oom_score({'spec': spec}, side, {'memory': '4Gi'}, qos_class(spec)) == 500
 
 
 def test_what_the_pod_asks_for_stands_instead_of_its_containers():

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 from knode.pods.host import Host
-from knode.pods.resources import limits_of, oom_score, rlimits
+from knode.pods.resources import limits_of, oom_score, qos_class, rlimits
 from knode.pods.state import PodState
 from knode.pods.steps.step import Container, Described
 from knode.runtime.driver import ContainerSpec
@@ -14,12 +14,15 @@ from knode.runtime.driver import ContainerSpec
 class Limits:
     def __init__(self, host: Host) -> None:
         self._host = host
+        self._qos = ''
+        """The pod's QoS class. It never changes, and computing it reads every container."""
 
     async def __call__(self, state: PodState, container: Container, spec: ContainerSpec) -> Described:
         pod, c = state.pod, container.spec
+        self._qos = self._qos or qos_class(pod['spec'])
         spec = replace(
             spec, rlimits=rlimits(c), limits=limits_of(pod, c, self._host.pod_pids),
-            oom_score_adj=oom_score(pod, c, self._host.allocatable),
+            oom_score_adj=oom_score(pod, c, self._host.allocatable, self._qos),
             facts=replace(spec.facts, resources=c.get('resources') or {}),
         )  # fmt: skip
         return spec, ()
