@@ -25,6 +25,7 @@ from kcore.meta.gvk import PODS
 from kctl.verbs.lib.errors import CliError, Refused, Unreachable
 from kctl.verbs.lib.session import Session, Verb, warn, with_session
 from kctl.verbs.lib.targets import named
+from kctl.verbs.logs import default_container, pods_of
 
 if TYPE_CHECKING:
     import aiohttp
@@ -51,10 +52,7 @@ def command(session: Session, args: tuple[str, ...], **options: Any) -> int:
     if len(args) < 2:
         raise CliError('you must specify at least one command for the container')
     pod = _pod(session, args[0])
-    names = [c['name'] for c in pod['spec']['containers']]
-    container = options['container'] or names[0]
-    if not options['container'] and len(names) > 1 and not options['quiet']:
-        warn(f'Defaulted container "{container}" out of: {", ".join(names)}')
+    container = options['container'] or default_container(pod, quiet=options['quiet'])
     meta = pod['metadata']
     params = [('command', a) for a in args[1:]] + [('container', container), ('stdout', 'true')]
     params += [(k, 'true') for k, on in (('stdin', options['stdin']), ('tty', options['tty'])) if on]
@@ -67,8 +65,6 @@ def _pod(session: Session, text: str) -> Obj:
     obj = session.http.get(target.path)
     if target.known.resource == PODS:
         return obj
-    from kctl.verbs.logs import pods_of  # noqa: PLC0415 — only for TYPE/NAME
-
     return pods_of(session, obj, target.label)[0]
 
 

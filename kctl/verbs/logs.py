@@ -30,7 +30,7 @@ SELECTED_TAIL = 10
 @click.option('-f', '--follow', is_flag=True)
 @click.option('-c', '--container', default='')
 @click.option('--all-containers', is_flag=True)
-@click.option('--tail', type=int, default=-1, help='Only this many last lines; -1: all.')
+@click.option('--tail', type=int, help='Only this many last lines; -1: all. Default: all, or 10 with a selector.')
 @click.option('--since', default='', help='Only newer than this, such as 5m.')
 @click.option('--since-time', default='', help='Only after this time (RFC 3339).')
 @click.option('-p', '--previous', is_flag=True, help='Of the previous instance of the container.')
@@ -42,6 +42,8 @@ SELECTED_TAIL = 10
 @click.option('--ignore-errors', is_flag=True)
 def command(session: Session, **options: Any) -> int:
     """Print logs: `logs x`, `logs -f deploy/hello`, `logs -l app=hello --tail=20`."""
+    if options['tail'] is None:
+        options['tail'] = SELECTED_TAIL if options['selector'] else -1
     pods = _pods(session, options)
     sources = [(pod, container) for pod in pods for container in _containers(pod, options, len(pods))]
     if options['follow'] and len(sources) > options['max_log_requests']:
@@ -62,8 +64,6 @@ def _pods(session: Session, options: dict[str, Any]) -> list[Obj]:
     if options['selector']:
         if args:
             raise CliError('only a selector (-l) or a POD name is allowed')
-        if options['tail'] < 0:
-            options['tail'] = SELECTED_TAIL
         pods = session.items(session.catalog.find('pods'), labels=options['selector'])
         if not pods:
             warn(f'No resources found in {session.namespace} namespace.')
@@ -113,20 +113,29 @@ def _preference(pod: Obj) -> tuple[bool, bool, str]:
     return status.get('phase') != 'Running', not ready, status.get('startTime') or '~'
 
 
+def _container_names(pod: Obj) -> list[str]:
+    return [
+        c['name'] for k in ('initContainers', 'containers', 'ephemeralContainers') for c in pod['spec'].get(k) or ()
+    ]
+
+
+def default_container(pod: Obj, *, quiet: bool) -> str:
+    """The container that the pod's annotation names, otherwise the first. Source: kubectl pkg/cmd/util/podcmd."""
+    annotated = (pod['metadata'].get('annotations') or {}).get('kubectl.kubernetes.io/default-container')
+    if annotated in _container_names(pod):
+        return str(annotated)
+    names: list[str] = [c['name'] for c in pod['spec']['containers']]
+    if len(names) > 1 and not quiet:
+        warn(f'Defaulted container "{names[0]}" out of: {", ".join(names)}')
+    return names[0]
+
+
 def _containers(pod: Obj, options: dict[str, Any], pods: int) -> list[str]:
-    spec = pod['spec']
-    names = [c['name'] for c in spec.get('containers') or ()]
     if options['container']:
-        known = names + [c['name'] for kind in ('initContainers', 'ephemeralContainers') for c in spec.get(kind) or ()]
-        if options['container'] not in known:
+        if options['container'] not in _container_names(pod):
             raise CliError(f'container {options["container"]} is not valid for pod {pod["metadata"]["name"]}')
         return [options['container']]
-    if options['all_containers']:
-        return [c['name'] for c in spec.get('initContainers') or ()] + names
-    default = (pod['metadata'].get('annotations') or {}).get('kubectl.kubernetes.io/default-container', names[0])
-    if len(names) > 1 and pods == 1:
-        warn(f'Defaulted container "{default}" out of: {", ".join(names)}')
-    return [default]
+    return _container_names(pod) if options['all_containers'] else [default_container(pod, quiet=pods > 1)]
 
 
 def _copy(session: Session, pod: Obj, container: str, options: dict[str, Any], *, end: bytes = b'') -> None:
@@ -144,13 +153,14 @@ def _copy(session: Session, pod: Obj, container: str, options: dict[str, Any], *
     }
     prefix = f'[pod/{meta["name"]}/{container}] '.encode() if options['prefix'] else b''
     out = sys.stdout.buffer
-    rest = b''
+    rest = bytearray()
     for chunk in session.http.stream(PODS.path(meta['namespace'], meta['name'], 'log'), params):
-        *lines, rest = (rest + chunk).split(b'\n')
-        # One write a line, so that the lines of several pods do not mix.
-        for line in lines:
-            out.write(prefix + line + b'\n')
-        out.flush()
+        lines, newline, unfinished = chunk.rpartition(b'\n')
+        if newline:  # whole lines in one write, so that the lines of several pods do not mix
+            out.write(prefix + rest + lines.replace(newline, newline + prefix) + newline)
+            out.flush()
+            rest.clear()
+        rest += unfinished
     if rest:
         out.write(prefix + rest + end)
         out.flush()

@@ -67,7 +67,7 @@ def parse(text: str, pod: Obj, service: Obj | None = None) -> Forward:
     remote = remote if colon else local
     number = _service_port(service, remote) if service else remote
     port = int(number) if number.isdecimal() else _container_port(pod, number)
-    here = (local or '0') if colon else str(port)
+    here = (local or '0') if colon else text if text.isdecimal() else str(port)
     if not here.isdecimal() or not 0 <= int(here) <= 65535 or not 1 <= port <= 65535:
         raise CliError(f'error parsing port {text!r}')
     return Forward(int(here), port)
@@ -81,7 +81,8 @@ def _service_port(service: Obj, text: str) -> str:
 
 
 def _container_port(pod: Obj, name: str) -> int:
-    ports = [p for c in pod['spec']['containers'] for p in c.get('ports') or ()]
+    containers = [*pod['spec']['containers'], *(pod['spec'].get('initContainers') or ())]
+    ports = [p for c in containers for p in c.get('ports') or ()]
     found = next((p['containerPort'] for p in ports if p.get('name') == name), None)
     if found is None:
         raise CliError(f'Pod {pod["metadata"]["name"]} does not have a named port {name!r}')

@@ -14,8 +14,10 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from kcore.meta import quantity
+from kcore.meta.podresources import in_integers, pod_total
 from kcore.meta.tolerations import tolerated
 from knode.eviction.thresholds import CONDITIONS, RESOURCES, Level, Threshold
+from knode.pods.model import containers_of
 from knode.pods.resources import is_critical, limit, qos_class, requests
 
 Obj = Mapping[str, Any]
@@ -111,7 +113,7 @@ def message(used: Used, threshold: Threshold, levels: Mapping[str, Level]) -> st
     least, available = (_shown(n, resource) for n in (threshold.least.of(level.capacity), level.available))
     text = f'The node was low on resource: {resource}. Threshold quantity: {least}, available: {available}. '
     by_container = {'memory': used.memory, 'ephemeral-storage': used.disk}.get(resource, {})
-    for c in used.pod['spec'].get('containers') or ():
+    for c, _ in containers_of(used.pod['spec']):
         asked = ((c.get('resources') or {}).get('requests') or {}).get(resource, '0')
         amount = by_container.get(c['name'], 0)
         if amount > quantity.value(asked):
@@ -136,7 +138,7 @@ def over_own_limit(used: Used) -> tuple[str, str]:
             return 'emptydirfs.limit', f'Usage of EmptyDir volume "{v["name"]}" exceeds the limit "{size}". '
     containers = [*(spec.get('containers') or ()), *(spec.get('initContainers') or ())]
     limits = {c['name']: limit(c, 'ephemeral-storage') for c in containers}
-    whole = sum(limits[c['name']] for c in spec.get('containers') or ())
+    whole = pod_total(spec, 'limits', in_integers).get('ephemeral-storage', 0)
     if whole and used.total('ephemeral-storage') > whole:
         most = quantity.format(whole, 'BinarySI')
         text = f'Pod ephemeral local storage usage exceeds the total limit of containers {most}. '

@@ -215,3 +215,11 @@ def test_a_pod_goes_when_images_cannot_be_removed_and_how_old_the_figures_were_i
     text = render(node.host.metrics.registry).decode()
     assert 'kubelet_evictions{eviction_signal="nodefs.available"} 1.0' in text
     assert 'kubelet_eviction_stats_age_seconds_sum{eviction_signal="nodefs.available"} 7.' in text
+
+
+@pytest.mark.parametrize(('policy', 'total_mi'), [(None, 5), ('Always', 6)], ids=['init', 'sidecar'])
+def test_the_storage_limit_of_a_pod_includes_its_init_containers(policy, total_mi):
+    main, init = ({'name': n, 'resources': {'limits': {'ephemeral-storage': n}}} for n in ('1Mi', '5Mi'))
+    given = {'spec': {'containers': [main], 'initContainers': [{**init, 'restartPolicy': policy}]}}
+    signals = [over_own_limit(Used(given, volumes={'v': total_mi * MI + more}))[0] for more in (0, 1)]
+    assert signals == ['', 'ephemeralpodfs.limit']

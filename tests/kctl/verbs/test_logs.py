@@ -138,6 +138,13 @@ def test_a_selector_means_ten_lines_of_each_pod(kctl):
     out = kctl('logs', '-l', 'app=x', '--prefix')[1]
     assert '[pod/one/main] one container=main,tailLines=10\n' in out
     assert '[pod/two/a] two container=a,tailLines=10\n' in out
+    assert 'one container=main\n' in kctl('logs', '-l', 'app=x', '--tail=-1')[1]
+
+
+@pytest.mark.parametrize(('annotated', 'chosen'), [('b', 'b'), ('missing', 'a')])
+def test_an_annotation_names_the_default_container(kctl, monkeypatch, annotated, chosen):
+    monkeypatch.setitem(PODS['two']['metadata'], 'annotations', {'kubectl.kubernetes.io/default-container': annotated})
+    assert kctl('logs', 'two')[1].startswith(f'two container={chosen}\n')
 
 
 def test_following_several_logs_has_a_limit(kctl):

@@ -8,6 +8,7 @@ from kctl.verbs.lib.errors import CliError
 from kctl.verbs.port_forward import Forward, parse
 
 POD = {'metadata': {'name': 'p'}, 'spec': {'containers': [{'ports': [{'name': 'http', 'containerPort': 8080}]}]}}
+POD['spec']['initContainers'] = [{'restartPolicy': 'Always', 'ports': [{'name': 'side', 'containerPort': 90}]}]
 SERVICE = {'metadata': {'name': 's'}, 'spec': {'ports': [{'port': 80, 'targetPort': 'http'}, {'name': 'x', 'port': 9}]}}
 
 
@@ -20,6 +21,8 @@ SERVICE = {'metadata': {'name': 's'}, 'spec': {'ports': [{'port': 80, 'targetPor
         ('http', None, 8080, 8080),
         ('1:http', None, 1, 8080),
         ('7:80', SERVICE, 7, 8080),
+        ('80', SERVICE, 80, 8080),
+        ('side', None, 90, 90),
         (':x', SERVICE, 0, 9),
     ],
 )

@@ -332,6 +332,24 @@ def test_describe_shows_fields_and_the_absence_of_events(space):
     assert space('describe', 'sa', 'nosuch').code == 1
 
 
+def test_describe_node_counts_sidecars(space):
+    space(
+        'apply',
+        '-f',
+        '-',
+        stdin="""
+{apiVersion: v1, kind: Node, metadata: {name: counted}}
+---
+{apiVersion: v1, kind: ServiceAccount, metadata: {name: default}}
+---
+{apiVersion: v1, kind: Pod, metadata: {name: p}, spec: {nodeName: counted,
+  containers: [{name: c, image: x, resources: {requests: {cpu: 100m}}}],
+  initContainers: [{name: s, image: x, restartPolicy: Always, resources: {requests: {cpu: 20m}}}]}}
+""",
+    )
+    assert ['cpu', '120m'] in [line.split()[:2] for line in space('describe', 'node', 'counted').out.splitlines()]
+
+
 def test_what_the_server_serves(kctl):
     rows = [line.split() for line in kctl('api-resources').out.splitlines()]
     assert rows[0] == ['NAME', 'SHORTNAMES', 'APIVERSION', 'NAMESPACED', 'KIND']

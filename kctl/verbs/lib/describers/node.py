@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
-from kcore.meta import quantity
 from kcore.meta.gvk import LEASES, PODS
+from kcore.meta.podresources import Side, in_integers, pod_total
 from kctl.verbs.lib.describers import related
 from kctl.verbs.lib.describers.page import Page, when
 from kctl.verbs.lib.errors import Refused
@@ -80,19 +80,17 @@ def _lease(session: Session, name: str, page: Page) -> None:
 def _pods(session: Session, node: Obj, page: Page) -> None:
     fields = f'spec.nodeName={node["metadata"]["name"]},status.phase!=Succeeded,status.phase!=Failed'
     pods = related.listed(session, PODS, None, fieldSelector=fields)
-    room = _amounts((node.get('status') or {}).get('allocatable') or {})
-    totals: dict[str, dict[str, int]] = {'requests': {}, 'limits': {}}
+    room = in_integers((node.get('status') or {}).get('allocatable') or {})
+    totals: dict[Side, dict[str, int]] = {'requests': {}, 'limits': {}}
     page.line(f'Non-terminated Pods:\t({len(pods)} in total)')
     page.line('Namespace\tName\t\tCPU Requests\tCPU Limits\tMemory Requests\tMemory Limits\tAge', 1)
     page.line('---------\t----\t\t------------\t----------\t---------------\t-------------\t---', 1)
     for pod in pods:
-        used = {kind: _sum(pod, kind) for kind in totals}
+        used = {kind: pod_total(pod['spec'], kind, in_integers) for kind in totals}
         for kind, amounts in used.items():
             for name, amount in amounts.items():
                 totals[kind][name] = totals[kind].get(name, 0) + amount
-        cells = [
-            _share(name, used[kind].get(name, 0), room) for name in ('cpu', 'memory') for kind in ('requests', 'limits')
-        ]
+        cells = [_share(name, used[kind].get(name, 0), room) for name in ('cpu', 'memory') for kind in totals]
         meta = pod['metadata']
         age = page.since(meta.get('creationTimestamp'))
         page.line('\t'.join([meta['namespace'], meta['name'], '', *cells, age]), 1)
@@ -101,20 +99,8 @@ def _pods(session: Session, node: Obj, page: Page) -> None:
     page.line('Resource\tRequests\tLimits', 1)
     page.line('--------\t--------\t------', 1)
     for name in COUNTED:
-        requested, limited = (_share(name, totals[kind].get(name, 0), room) for kind in ('requests', 'limits'))
+        requested, limited = (_share(name, totals[kind].get(name, 0), room) for kind in totals)
         page.line(f'{name}\t{requested}\t{limited}', 1)
-
-
-def _amounts(quantities: Obj) -> dict[str, int]:
-    return {k: quantity.milli(v) if k == 'cpu' else quantity.value(v) for k, v in quantities.items()}
-
-
-def _sum(pod: Obj, kind: str) -> dict[str, int]:
-    total: dict[str, int] = {}
-    for c in (pod.get('spec') or {}).get('containers') or ():
-        for name, amount in _amounts((c.get('resources') or {}).get(kind) or {}).items():
-            total[name] = total.get(name, 0) + amount
-    return total
 
 
 def _share(name: str, amount: int, room: dict[str, int]) -> str:
