@@ -11,7 +11,7 @@ from kcore import process
 from kctl.local.components import ENTRIES, Component
 from kctl.local.layout import Layout
 from kctl.local.logs import LogFile
-from kctl.local.processes import close_all_but
+from knode.runtime.shim.host import close_all_but
 
 STOP_SIGNALS = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP)
 """The supervisor ends all in order at any of these."""

@@ -20,9 +20,10 @@ from kctl.local.clusters import SUPERVISOR
 from kctl.local.components import Component
 from kctl.local.layout import ClusterError, Layout
 from kctl.local.lock import exclusive
-from kctl.local.processes import call_oneself, close_all_but, redirect
+from kctl.local.processes import call_oneself, redirect
 from kctl.local.supervisor import Report, Supervisor
 from kctl.local.upkeep import Upkeep
+from knode.runtime.shim.host import close_all_but
 
 KEPT = b'.'
 """What the starter says when the cluster is to go on without it."""

@@ -7,7 +7,6 @@ where there is another holder, this one says so and ends.
 
 from __future__ import annotations
 
-import contextlib
 import os
 import signal
 import socket
@@ -21,6 +20,7 @@ from knode.netns import wire  # noqa: E402
 from knode.netns.holder import Holder  # noqa: E402
 from knode.netns.router import Router  # noqa: E402
 from knode.netns.spaces import CLONE_NEWNET, CLONE_NEWUSER, NO_USER, Spaces, enter, find, new_network  # noqa: E402
+from knode.runtime.shim.host import close_all_but  # noqa: E402
 
 BACKLOG = 64
 
@@ -29,7 +29,7 @@ def main() -> None:
     if os.fork():
         os._exit(0)  # the agent waits for its child, and for nothing else
     given = dict(argument.split('=', 1) for argument in sys.argv[1:])
-    _keep({0, 1, 2, int(given.get('user', 0)), int(given.get('router', 0))})
+    close_all_but(int(given.get('user', 0)), int(given.get('router', 0)))
     agent = socket.socket(fileno=os.dup(0))
     null = os.open(os.devnull, os.O_RDWR)
     for number in (0, 1):
@@ -50,14 +50,6 @@ def main() -> None:
         return
     holder.welcome(agent)
     holder.run()
-
-
-def _keep(descriptors: set[int]) -> None:
-    """Close all others: event loops leave copies of an agent's sockets in its children."""
-    for fd in map(int, os.listdir('/proc/self/fd')):
-        if fd not in descriptors:
-            with contextlib.suppress(OSError):  # that of the list itself
-                os.close(fd)
 
 
 def _namespaces(given: dict[str, str]) -> tuple[Spaces, Router]:

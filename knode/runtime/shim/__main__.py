@@ -26,7 +26,7 @@ sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.dirname(os.path.dirna
 sys.dont_write_bytecode = True
 
 from knode import userns  # noqa: E402 — the path above has to come first
-from knode.runtime.shim import kernel, mounts  # noqa: E402
+from knode.runtime.shim import host, kernel, mounts  # noqa: E402
 from knode.runtime.shim.client import Client, receive  # noqa: E402
 from knode.runtime.shim.core import SOCKET_FILE, Shim  # noqa: E402
 
@@ -36,8 +36,10 @@ SHIM_LOG_FILE = 'shim.log'
 
 
 def main() -> None:
-    if len(sys.argv) > 2:
-        _join(dict(argument.split('=', 1) for argument in sys.argv[2:]))
+    kept = dict(argument.split('=', 1) for argument in sys.argv[2:])
+    host.close_all_but(int(kept.get('user', -1)), int(kept.get('router', -1)))
+    if kept:
+        _join(kept)
     elif len(sys.argv) > 1:
         userns.enter(userns.Ids(sys.argv[1]))
     control = socket.socket(fileno=os.dup(0))

@@ -53,6 +53,13 @@ def monotonic() -> float:
     return time.monotonic()
 
 
+def close_all_but(*kept: int) -> None:
+    """Close all descriptors but 0, 1, 2 and `kept`. Shells and event loops leave some in their children."""
+    for fd in map(int, os.listdir('/proc/self/fd')):
+        if fd > 2 and fd not in kept:
+            os.closerange(fd, fd + 1)  # unlike `close`, it accepts the descriptor that `listdir` has already closed
+
+
 def rfc3339_nano(ns: int) -> str:
     """`2026-01-02T03:04:05.000000006Z`: nine digits always, as container runtimes write them."""
     seconds, rest = divmod(ns, 1_000_000_000)
