@@ -12,7 +12,7 @@ from aiohttp import web
 
 from kapi.config import ApiConfig
 from kapi.loops import endpoints
-from kapi.server.listener import Door, Listener
+from kapi.server.listener import HEAD_BYTES_MAX, Door, Listener
 from kapi.server.service import ApiServer
 from kapi.storage.base import StorageUnavailable
 from kapi.storage.encryption import KEYS_LOOK_S, EncryptedStorage, encrypted
@@ -31,7 +31,7 @@ SHUTDOWN_S = 2.0
 """How long open requests may finish at an orderly stop; watches are cut at once."""
 STORAGE_RETRY_S = 0.2
 HEADER_BYTES_MAX = 64 * 1024
-"""One header line and the request line; beyond is 400."""
+"""One header line; beyond is 400. The request line may be longer: it holds the command of an exec."""
 
 
 def tls_context(config: ApiConfig, env: Env) -> ssl.SSLContext:
@@ -98,7 +98,7 @@ async def _keep_sealed(storage: EncryptedStorage) -> NoReturn:
 async def _serve(server: ApiServer, tls: ssl.SSLContext, ready: Ready) -> NoReturn:
     config = server.config
     low_level = Listener(
-        server.handle, keepalive_timeout=KEEPALIVE_S, max_line_size=HEADER_BYTES_MAX, max_field_size=HEADER_BYTES_MAX,
+        server.handle, keepalive_timeout=KEEPALIVE_S, max_line_size=HEAD_BYTES_MAX, max_field_size=HEADER_BYTES_MAX,
         access_log=None, turns=server.fairness.turns,
     )  # fmt: skip
     runner = web.ServerRunner(low_level, access_log=None, shutdown_timeout=SHUTDOWN_S)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Mapping
 
 import aiohttp
@@ -11,6 +12,8 @@ from kapi.server import audit
 from kapi.server.context import Context
 from kapi.server.websockets import Sink
 
+CLIENT_CHECK_S = 1.0
+"""How often a silent stream checks that its client is still connected."""
 HOP_BY_HOP = frozenset(
     (
         'connection', 'keep-alive', 'proxy-authenticate', 'proxy-authorization', 'te', 'trailer', 'transfer-encoding',
@@ -42,7 +45,7 @@ async def pour(ctx: Context, answer: aiohttp.ClientResponse, sink: Sink) -> None
     audit.started(ctx, sink.status)
     await sink.prepare(ctx.raw)
     try:
-        async for chunk in answer.content.iter_any():
+        while chunk := await _next_chunk(ctx.raw, answer):
             await sink.write(chunk)
         await sink.write_eof()
     except ConnectionResetError:
@@ -50,3 +53,15 @@ async def pour(ctx: Context, answer: aiohttp.ClientResponse, sink: Sink) -> None
     except aiohttp.ClientPayloadError:
         if ctx.raw.transport is not None:  # without the final chunk
             ctx.raw.transport.close()
+
+
+async def _next_chunk(request: web.BaseRequest, answer: aiohttp.ClientResponse) -> bytes:
+    """Empty at the end. Raises ConnectionResetError when the client has left."""
+    while request.transport is not None:
+        try:
+            async with asyncio.timeout(CLIENT_CHECK_S) as check:
+                return await answer.content.readany()
+        except TimeoutError:
+            if not check.expired():
+                raise
+    raise ConnectionResetError

@@ -212,6 +212,28 @@ def test_logs_come_in_every_form(kubectl: Kubectl) -> None:
     follow.communicate()
 
 
+def test_a_follower_that_leaves_a_quiet_log_is_dropped(cluster: LocalCluster, pod: str) -> None:
+    argv = [sys.executable, '-m', 'kctl', '-n', pod, 'logs', '-f', 'p', '-c', 'main']
+    metrics = f'/api/v1/nodes/{cluster.get("pod/p", "-n", pod)["spec"]["nodeName"]}/proxy/metrics'
+
+    def followed() -> bool:
+        return bool(re.search(r'inflight.*containerLogs.* [1-9]', cluster.kubectl('get', '--raw', metrics).stdout))
+
+    with subprocess.Popen(argv, env=cluster.environment, cwd=ROOT, stdout=subprocess.PIPE) as follow:
+        try:
+            assert follow.stdout is not None
+            assert follow.stdout.readline()
+            assert followed()
+        finally:
+            follow.kill()
+    assert not all(followed() for _ in range(300))
+
+
+def test_a_long_command_runs_with_three_descriptors(cluster: LocalCluster, pod: str) -> None:
+    script = 'ls /proc/$$/fd; : ' + 'a' * 100_000
+    assert cluster.kubectl('-n', pod, 'exec', 'p', '--', 'sh', '-c', script).stdout.split() == ['0', '1', '2']
+
+
 async def echoed(port: int, payload: bytes) -> bytes:
     reader, writer = await asyncio.open_connection('127.0.0.1', port)
 
