@@ -38,6 +38,8 @@ from knode.traffic import Traffic
 
 log = structlog.get_logger('knode.server')
 
+SHUTDOWN_S = 0.1
+"""How long open requests may delay the end of the agent. Streams never end by themselves."""
 HEAD_LINE_BYTES_MAX = 1 << 20
 """Of the request line, which holds the command of an exec, and of a header. Source: the kubelet's MaxHeaderBytes."""
 
@@ -89,7 +91,7 @@ class NodeServer:
         runner = web.AppRunner(
             app,
             access_log=None,
-            shutdown_timeout=1.0,
+            shutdown_timeout=SHUTDOWN_S,
             max_line_size=HEAD_LINE_BYTES_MAX,
             max_field_size=HEAD_LINE_BYTES_MAX,
         )

@@ -1,4 +1,4 @@
-"""End the pods of a stopped node: their shims outlive the agent on purpose, so somebody has to say that it is over."""
+"""End the pods of a stopped node. Their shims outlive the agent on purpose."""
 
 from __future__ import annotations
 
@@ -12,6 +12,7 @@ import orjson
 import psutil
 
 from kcore.env import Env
+from kctl.local.processes import survivors
 from knode.pods.checkpoint import FILE, Checkpoint, Checkpoints
 from knode.runtime.remains import end_all
 from knode.runtime.shim import host
@@ -45,7 +46,7 @@ def stop_pods(data: Path, nodes: Iterable[str], env: Env) -> int:
             if host.start_ticks(pod.state['pid']) == pod.state['start_ticks'] != 0:
                 shims.append(psutil.Process(pod.state['pid']))
                 patience_s = max(patience_s, _close(pod, shims[-1]))
-    psutil.wait_procs(shims, timeout=patience_s + MARGIN_S)
+    survivors(shims, patience_s + MARGIN_S)
     end_all([pod.state for pod in pods])
     for node in nodes:
         memory.discard(data / node)

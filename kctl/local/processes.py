@@ -5,7 +5,9 @@ from __future__ import annotations
 import contextlib
 import ctypes
 import os
+import select
 import signal
+from collections.abc import Iterable
 from pathlib import Path
 from typing import Any
 
@@ -17,6 +19,8 @@ from kctl.local.layout import Layout
 from knode.runtime.shim.host import read_file, start_ticks
 
 PR_SET_PDEATHSIG, PR_SET_NAME = 1, 15
+POLL_S = 0.01
+"""Processes are polled: old kernels and some sandboxes have no pidfd."""
 
 
 def identity(pid: int) -> bytes:
@@ -42,12 +46,21 @@ def _is(process: psutil.Process, known: dict[str, Any]) -> bool:
     return abs(process.create_time() - float(known['created'])) < 1.0 and process.status() != psutil.STATUS_ZOMBIE
 
 
-def close_all_but(*kept: int) -> None:
-    """Descriptors of the process that forked this one: a lock or a pipe must not outlive those who know of it."""
-    for name in os.listdir('/proc/self/fd'):
-        if int(name) > 2 and int(name) not in kept:
-            with contextlib.suppress(OSError):  # the one that `listdir` used
-                os.close(int(name))
+def survivors(processes: Iterable[psutil.Process], timeout_s: float) -> list[psutil.Process]:
+    """Wait for the processes to end; returns those that still run after `timeout_s`.
+
+    A zombie has ended. `psutil.wait_procs` would wait for it, and PID 1 of a CI container reaps late or never.
+    """
+    clock = Env.real().clock
+    deadline, left = clock.monotonic() + timeout_s, []
+    for process in processes:
+        with contextlib.suppress(psutil.NoSuchProcess):
+            while process.is_running() and (process.status() != psutil.STATUS_ZOMBIE or process.num_threads() > 1):
+                if clock.monotonic() >= deadline:
+                    left.append(process)
+                    break
+                select.select([], [], [], POLL_S)
+    return left
 
 
 def redirect(log: Path) -> None:

@@ -1,4 +1,4 @@
-"""End processes of a local cluster: politely, with a deadline, then for good."""
+"""End processes of a local cluster: SIGTERM, then SIGKILL after a deadline."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ import psutil
 
 from kcore.env import Env
 from kctl.local.layout import ClusterError, Layout, Role
-from kctl.local.processes import running
+from kctl.local.processes import running, survivors
 
 STOP_GRACE_S: Mapping[Role, float] = {'manager': 10.0, 'node': 20.0, 'api': 10.0, 'store': 10.0}
 """Between SIGTERM and SIGKILL at an orderly stop."""
@@ -32,15 +32,15 @@ def stop(
     more_s:  asked when the time is over: how much longer it may take.
     """
     try:
-        for number in (signal.SIGTERM, signal.SIGCONT):  # a stopped one would hear of nothing
+        for number in (signal.SIGTERM, signal.SIGCONT):  # a stopped process handles no signal
             for process in processes:
                 with contextlib.suppress(psutil.NoSuchProcess):
                     process.send_signal(number)
-        slow = psutil.wait_procs(processes, timeout=timeout_s)[1]
-        for process in psutil.wait_procs(slow, timeout=more_s())[1] if slow else ():
+        slow = survivors(processes, timeout_s)
+        for process in survivors(slow, more_s()) if slow else ():
             say(f'process {process.pid} did not stop in time and is killed')
             with contextlib.suppress(psutil.NoSuchProcess):
                 process.kill()
-                process.wait()
+                survivors([process], timeout_s)
     except psutil.AccessDenied as e:
         raise ClusterError(f'process {e.pid} belongs to another user, who has to stop it.') from None

@@ -63,7 +63,7 @@ def up(
                 asyncio.run(starting.up(layout, reports, env, progress))
         elif with_parent or layout != Layout.load(layout.data, env):
             first = hints.cluster(layout, 'down')
-            raise ClusterError(f'the cluster in {layout.data} already runs, and not as you ask; `{first}` first.')
+            raise ClusterError(f'the cluster in {layout.data} already runs with other settings; run `{first}` first.')
     if example:
         try:
             asyncio.run(run_example(example, layout, env, progress))
@@ -133,8 +133,8 @@ def status(data_dir: Path) -> None:
 
 @command.command()
 @DATA_DIR
-@click.option('--authorities', is_flag=True, help='Exchange the authorities too; the old ones stay believed.')
-@click.option('--forget-old', is_flag=True, help='Stop to believe earlier authorities and token keys.')
+@click.option('--authorities', is_flag=True, help='Exchange the authorities too; the old ones stay trusted.')
+@click.option('--forget-old', is_flag=True, help='Stop trusting earlier authorities and token keys.')
 @one_line_errors
 def rotate(data_dir: Path, *, authorities: bool, forget_old: bool) -> None:
     """Give every component new keys and certificates; a running cluster takes them over without a restart."""

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import shutil
 import sys
 from pathlib import Path
 
@@ -71,7 +70,7 @@ def down(data_dir: Path, *, all_: bool) -> None:
 @one_line_errors
 def delete(data_dir: Path, *, yes: bool) -> None:
     """Stop the cluster and delete its data directory."""
-    from kctl.local import merging  # noqa: PLC0415 — `kctl version` must not pay for it
+    from kctl.local import merging, removal  # noqa: PLC0415 — `kctl version` must not pay for it
     from kctl.local.down import down as stop  # noqa: PLC0415
 
     env = Env.real()
@@ -79,8 +78,10 @@ def delete(data_dir: Path, *, yes: bool) -> None:
     if layout is None:
         raise ClusterError(f'there is no cluster in {data_dir}{elsewhere(env)}.')
     if not yes:
-        click.confirm(f'Delete the cluster {layout.context} with all that is in {layout.data}?', abort=True, err=True)
+        click.confirm(f'Delete the cluster {layout.context} and its data in {layout.data}?', abort=True, err=True)
     stop(layout, env, _say)
     merging.remove(layout, env)
-    shutil.rmtree(layout.data)
-    _say(f'{layout.data} is deleted')
+    if kept := removal.remove(layout.data):
+        _say(f'The cluster is deleted. {layout.data} has other files, so these stay: {", ".join(kept)}')
+    else:
+        _say(f'{layout.data} is deleted')

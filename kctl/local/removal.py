@@ -1,0 +1,47 @@
+"""Delete the data of a stopped cluster, and nothing else: `--data-dir` may name a directory with other files."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable
+from pathlib import Path
+
+from kctl.local.layout import ClusterError
+from knode import userns
+from knode.images.layers import tree
+
+LAYOUT_FILE = 'cluster.json'
+OWN = re.compile(r'\.lock|\.?(cluster\.json|kubeconfig)(\.[\w.]*tmp)?|pki|(store|node)-\d+(\.\w+)*')
+COMMON = frozenset({'images', 'logs', 'run'})
+"""Folders of a cluster whose names other programs use, too. They stay in a directory that has other files."""
+
+
+def remove(data: Path) -> list[str]:
+    """Returns the names that stay in the directory; empty: it is deleted. Raises ClusterError.
+
+    The process may end up in a user namespace of its own.
+    """
+    names = {path.name for path in data.iterdir()}
+    others = {name for name in names if not OWN.fullmatch(name)}
+    kept = others if others - COMMON else set()
+    # The layout goes last, so that the command can be repeated after a failure.
+    paths = [data / name for name in sorted(names - kept, key=LAYOUT_FILE.__eq__)]
+    try:
+        try:
+            _remove_all(paths)
+        except PermissionError:  # images and volumes have read-only folders, and files of subordinate user ids
+            if (ids := userns.available()) is None:
+                raise
+            userns.enter(ids)
+            _remove_all(paths)
+        if not kept:
+            data.rmdir()
+    except OSError as e:
+        raise ClusterError(f'cannot delete {e.filename or data}: {e.strerror}.') from e
+    return sorted(kept)
+
+
+def _remove_all(paths: Iterable[Path]) -> None:
+    for path in paths:
+        tree.remove(str(path))
+        path.unlink(missing_ok=True)
