@@ -106,7 +106,8 @@ async def _serve(server: ApiServer, tls: ssl.SSLContext, ready: Ready) -> NoRetu
     host, port = split_address(config.listen)
     door = Door(low_level, tls, server.fairness.turns)
     try:
-        address = config.advertise or f'{host}:{await door.open(host, port)}'
+        port = await door.open(server.env.net, host, port)
+        address = config.advertise or f'{host}:{port}'
         async with asyncio.TaskGroup() as group:
             tasks.start_essential(group, 'door', door.run())
             log.info('serving', address=address, rv=server.cache.revision)

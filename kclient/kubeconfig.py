@@ -6,7 +6,6 @@ Source of the format: client-go tools/clientcmd/api/v1/types.go.
 from __future__ import annotations
 
 import ssl
-import tempfile
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
@@ -76,16 +75,11 @@ class ClientConfig:
         """None when no server speaks TLS. Raises ConfigError on unusable PEM."""
         if not any(s.startswith('https:') for s in self.servers):
             return None
+        pair = (self.client_cert, self.client_key) if self.client_cert and self.client_key else None
         try:
-            context = foreign_client(self.ca_data.decode('ascii') if self.ca_data else None)
-            if self.insecure:
-                context.check_hostname = False
-                context.verify_mode = ssl.CERT_NONE
-            if self.client_cert and self.client_key:
-                _load_chain(context, self.client_cert, self.client_key)
+            return foreign_client(self.ca_data.decode() if self.ca_data else None, pair=pair, insecure=self.insecure)
         except (ssl.SSLError, UnicodeDecodeError, ValueError) as e:
             raise ConfigError(f'kubeconfig: certificate or key cannot be read: {e}') from e
-        return context
 
 
 def load(path: Path | Sequence[Path], env: Env, context: str | None = None) -> ClientConfig:
@@ -144,11 +138,3 @@ def _acting_as(user: Entry) -> tuple[tuple[str, str], ...]:
         *extra,
     ]
     return tuple((name, value) for name, value in headers if value)
-
-
-def _load_chain(context: ssl.SSLContext, cert: bytes, key: bytes) -> None:
-    """OpenSSL's Python binding reads chains from files only: a private one that lives for this call."""
-    with tempfile.NamedTemporaryFile(prefix='kubeling-', suffix='.pem') as file:  # mode 0600
-        file.write(cert + b'\n' + key)
-        file.flush()
-        context.load_cert_chain(file.name)

@@ -20,6 +20,7 @@ from multidict import CIMultiDict
 from kclient.errors import ConfigError, Timeout, Unavailable, failure
 from kclient.kubeconfig import ClientConfig
 from kclient.proxies import proxy_for
+from kcore import http
 from kcore.env import Env
 
 log = structlog.get_logger('kclient.transport')
@@ -72,9 +73,9 @@ class Answer:
 Observer = Callable[[Answer], None]
 
 
-def open_connector(_env: Env) -> aiohttp.BaseConnector:
-    """The connections of one client. Real ones, whatever the world; a test in virtual time puts its own here."""
-    return aiohttp.TCPConnector(limit=CONNECTIONS_MAX, keepalive_timeout=IDLE_S)
+def open_connector(env: Env) -> aiohttp.BaseConnector:
+    """A connection pool with the limits of a client, for programs that make their own aiohttp session."""
+    return env.net.connector(CONNECTIONS_MAX, IDLE_S)
 
 
 class HttpTransport:
@@ -104,12 +105,7 @@ class HttpTransport:
             raise Unavailable(failure(503, 'ServiceUnavailable', 'the client is closed'))
         if self._session is None:  # made late: needs a running loop, and must not be shared over a fork
             self._tls = self.config.ssl_context()
-            self._session = aiohttp.ClientSession(
-                connector=open_connector(self._env),
-                headers=self._headers,
-                auto_decompress=True,
-                cookie_jar=aiohttp.DummyCookieJar(),
-            )
+            self._session = http.session(self._env, connections=CONNECTIONS_MAX, idle_s=IDLE_S, headers=self._headers)
         return self._session
 
     async def _refresh(self) -> None:

@@ -8,14 +8,15 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Mapping
+from contextlib import AsyncExitStack
 from typing import TYPE_CHECKING
 
 import orjson
 from aiohttp import web
 
-from kcore.config import split_address
 from kcore.env import Env
 from kcore.metrics import CONTENT_TYPE, render
+from kcore.serving import serving
 from kcore.tasks import start_essential
 
 if TYPE_CHECKING:
@@ -64,19 +65,12 @@ async def serve_health(group: asyncio.TaskGroup, address: str, env: Env, manager
     app.router.add_get('/readyz', healthz)
     app.router.add_get('/metrics', metrics)
     app.router.add_get('/debug/queues', queues)
-    runner = web.AppRunner(app, access_log=None, handle_signals=False)
-    await runner.setup()
-    if runner.server is None:
-        raise AssertionError('a runner that is set up has a server')
-    host, port = split_address(address)
-    server = await env.net.listen(runner.server, host, port)
+    server = AsyncExitStack()
+    bound = await server.enter_async_context(serving(env.net, app, address))
 
     async def hold() -> None:
-        try:
+        async with server:
             await asyncio.Event().wait()
-        finally:
-            server.close()
-            await runner.cleanup()
 
     start_essential(group, 'health', hold())
-    return server.address
+    return bound

@@ -16,8 +16,6 @@ import errno
 import os
 import random
 import signal
-import socket
-import ssl
 import subprocess
 import threading
 import time
@@ -28,8 +26,13 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import IO, Any, Protocol, TypeVar
 
+from kcore.net import Network as Network  # noqa: PLC0414 — these are public here, too
+from kcore.net import ProtocolFactory as ProtocolFactory  # noqa: PLC0414
+from kcore.net import RealNetwork as RealNetwork  # noqa: PLC0414
+from kcore.net import RealServer as RealServer  # noqa: PLC0414
+from kcore.net import Server as Server  # noqa: PLC0414
+
 T = TypeVar('T')
-ProtocolFactory = Callable[[], asyncio.Protocol]
 FileOrFd = int | IO[bytes] | None
 
 
@@ -115,28 +118,6 @@ DISK_FULL = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG)
 def is_full(error: OSError) -> bool:
     """Whether it says that there is no room, which is no fault of the disk's."""
     return error.errno in DISK_FULL
-
-
-class Server(Protocol):
-    """A listening socket."""
-
-    @property
-    def address(self) -> tuple[str, int]: ...
-
-    def close(self) -> None: ...
-
-
-class Network(Protocol):
-    """TCP as asyncio protocols: no streams, so that a busy connection costs one callback a segment."""
-
-    async def listen(
-        self, factory: ProtocolFactory, host: str, port: int, *, tls: ssl.SSLContext | None = None
-    ) -> Server:
-        """Raises OSError (EADDRINUSE) with the address in the text."""
-
-    async def connect(
-        self, factory: ProtocolFactory, host: str, port: int, *, tls: ssl.SSLContext | None = None
-    ) -> tuple[asyncio.Transport, asyncio.Protocol]: ...
 
 
 class Process(Protocol):
@@ -409,40 +390,6 @@ def _sync_directory(path: Path) -> None:
         os.fsync(fd)
     finally:
         os.close(fd)
-
-
-class RealServer:
-    def __init__(self, server: asyncio.Server) -> None:
-        self._server = server
-        self._address: tuple[str, int] = server.sockets[0].getsockname()[:2]
-
-    @property
-    def address(self) -> tuple[str, int]:
-        return self._address
-
-    def close(self) -> None:
-        self._server.close()
-
-
-class RealNetwork:
-    async def listen(
-        self, factory: ProtocolFactory, host: str, port: int, *, tls: ssl.SSLContext | None = None
-    ) -> RealServer:
-        loop = asyncio.get_running_loop()
-        server = await loop.create_server(factory, host, port, ssl=tls, reuse_address=True, backlog=1024)
-        return RealServer(server)
-
-    async def connect(
-        self, factory: ProtocolFactory, host: str, port: int, *, tls: ssl.SSLContext | None = None
-    ) -> tuple[asyncio.Transport, asyncio.Protocol]:
-        loop = asyncio.get_running_loop()
-        name = host if tls is not None else None
-        transport, protocol = await loop.create_connection(factory, host, port, ssl=tls, server_hostname=name)
-        raw = transport.get_extra_info('socket')
-        if raw is not None:
-            with contextlib.suppress(OSError):
-                raw.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        return transport, protocol
 
 
 class RealProcess:

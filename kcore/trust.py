@@ -1,18 +1,81 @@
-"""TLS to servers that others have set up: what Go believes is believed here, whatever the version of Python."""
+"""TLS to servers that others have set up: certificates that Go accepts are accepted, on every version of Python.
+
+Source: Go crypto/x509 (verify.go); python/cpython#107361.
+"""
 
 from __future__ import annotations
 
 import ssl
+import tempfile
+from datetime import datetime
+
+_DEPTH_ZERO_SELF_SIGNED = 18
+"""OpenSSL's verification result."""
 
 
-def foreign_client(cadata: str | None = None, cafile: str | None = None) -> ssl.SSLContext:
-    """A client's context; without an authority the system's are believed. Raises ssl.SSLError, OSError.
+def foreign_client(
+    cadata: str | None = None,
+    cafile: str | None = None,
+    *,
+    pair: tuple[bytes, bytes] | None = None,
+    insecure: bool = False,
+) -> ssl.SSLContext:
+    """A client's context; without an authority it trusts the system's. Raises ssl.SSLError, OSError.
 
-    From 3.13 on Python's default also refuses authorities without a key usage or key identifiers, as a plain
-    `openssl req -x509` makes them; before, it refused an intermediate authority in the place of a root.
-    Source: python/cpython#107361; Go's crypto/x509 asks for neither.
+    From 3.13 on, Python's default refuses authorities without a key usage or key identifiers, such as those from a
+    plain `openssl req -x509`. Before 3.13 it refuses an intermediate authority in place of a root. Go accepts both.
+
+    pair:      the client's certificate and key as PEM.
+    insecure:  do not verify the server.
     """
-    context = ssl.create_default_context(cadata=cadata, cafile=cafile)
-    context.verify_flags &= ~ssl.VERIFY_X509_STRICT
-    context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.verify_flags = ssl.VERIFY_X509_TRUSTED_FIRST | ssl.VERIFY_X509_PARTIAL_CHAIN
+    context.sslobject_class = _Connection
+    if insecure:
+        context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    elif cadata or cafile:
+        # Comments between certificates may be any text, but Python takes only ASCII.
+        context.load_verify_locations(cafile, cadata=cadata.encode('ascii', 'ignore').decode() if cadata else None)
+    else:
+        context.load_default_certs()
+    if pair is not None:
+        with tempfile.NamedTemporaryFile(prefix='kubeling-', suffix='.pem') as file:  # mode 0600; ssl needs a file
+            file.write(b'\n'.join(pair))
+            file.flush()
+            context.load_cert_chain(file.name)
     return context
+
+
+class SelfIssued(ssl.SSLCertVerificationError):
+    """The server's certificate has the same subject as its issuer (often none) and no key identifiers.
+
+    OpenSSL calls it self-signed without looking at the signature. Go checks the signature.
+    """
+
+    context: ssl.SSLContext
+    pem: str
+
+    def trust_if_signed(self, now: datetime) -> bool:
+        """Add the certificate to the context's trusted ones if a valid authority of the context signed it.
+
+        OpenSSL still checks its host names, dates and purpose at every handshake.
+        """
+        from kcore.issuers import signed_leaf  # noqa: PLC0415 — cryptography is slow to import and rarely needed
+
+        signed = any(signed_leaf(self.pem, ca, now) for ca in self.context.get_ca_certs(binary_form=True))
+        if signed:
+            self.context.load_verify_locations(cadata=self.pem)
+        return signed
+
+
+class _Connection(ssl.SSLObject):
+    def do_handshake(self) -> None:
+        try:
+            super().do_handshake()
+        except ssl.SSLCertVerificationError as e:
+            chain = self._sslobj.get_unverified_chain()  # type: ignore[attr-defined]  # public only from 3.13 on
+            if e.verify_code != _DEPTH_ZERO_SELF_SIGNED or not chain:
+                raise
+            refusal = SelfIssued(*e.args)
+            vars(refusal).update(vars(e), context=self.context, pem=chain[0].public_bytes())
+            raise refusal from None

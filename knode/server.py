@@ -18,9 +18,9 @@ import structlog
 from aiohttp import web
 from multidict import CIMultiDict
 
-from kcore.config import split_address
 from kcore.env import Env
 from kcore.meta.times import parse_time
+from kcore.serving import serving
 from kcore.tls import Identity
 from knode.access import Access
 from knode.config import NodeConfig
@@ -50,7 +50,7 @@ class NodeServer:
     def __init__(self, config: NodeConfig, env: Env, workers: Workers, stats: StatsHandlers, access: Access) -> None:
         self._config, self._env, self._workers, self._stats, self._access = config, env, workers, stats, access
         self._traffic = Traffic(env.clock, stats.registry)
-        self._runners: list[web.AppRunner] = []
+        self._servers = contextlib.AsyncExitStack()
         self.port = 0
 
     async def start(self) -> None:
@@ -88,18 +88,10 @@ class NodeServer:
             app.router.add_get(path, self._healthz)
 
     async def _listen(self, app: web.Application, address: str, tls: ssl.SSLContext | None) -> int:
-        runner = web.AppRunner(
-            app,
-            access_log=None,
-            shutdown_timeout=SHUTDOWN_S,
-            max_line_size=HEAD_LINE_BYTES_MAX,
-            max_field_size=HEAD_LINE_BYTES_MAX,
-        )
-        await runner.setup()
-        self._runners.append(runner)
-        host, port = split_address(address)
-        await web.TCPSite(runner, host, port, ssl_context=tls).start()
-        return int(runner.addresses[0][1])
+        limits = {'max_line_size': HEAD_LINE_BYTES_MAX, 'max_field_size': HEAD_LINE_BYTES_MAX}
+        server = serving(self._env.net, app, address, tls, shutdown_timeout=SHUTDOWN_S, **limits)
+        _, port = await self._servers.enter_async_context(server)
+        return port
 
     def _tls(self) -> ssl.SSLContext | None:
         c = self._config
@@ -110,8 +102,7 @@ class NodeServer:
         return Identity(self._env, (c.tls_cert, c.tls_key), (c.client_ca,), client_certificates=wanted).server()
 
     async def close(self) -> None:
-        for runner in self._runners:
-            await runner.cleanup()
+        await self._servers.aclose()
 
     @web.middleware
     async def _guard(self, request: web.Request, handler: Handler) -> web.StreamResponse:

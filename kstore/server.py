@@ -44,7 +44,7 @@ async def _serve(config: StoreConfig, env: Env, ready: Ready) -> None:
                 if config.http is not None:
                     from kstore.member.http import serve  # noqa: PLC0415 — the HTTP stack is not loaded for nothing
 
-                    start_essential(group, 'http', serve(member, config.http))
+                    start_essential(group, 'http', serve(member, env.net, config.http))
                 log.info('store member serving', member=config.id, listen=config.listen, rv=member.store.revision)
                 await member.leader_known.wait()
                 ready()

@@ -8,7 +8,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import Any
 
-from kapi.aggregation.endpoints import Backend, Transport
+from kapi.backends import Backend, Transport
 from kapi.storage.cache import Cache
 from kcore.meta.objects import condition_is
 

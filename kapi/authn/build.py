@@ -12,7 +12,7 @@ import structlog
 from kapi.authn import keys
 from kapi.authn.bearer import Bearer, TokenAuthenticator
 from kapi.authn.oidc import Oidc, OidcSettings
-from kapi.authn.remote import BadRemote, Remote, from_kubeconfig
+from kapi.authn.remote import BadRemote, Credentials, Remote, from_kubeconfig
 from kapi.authn.service_account import ServiceAccountTokens
 from kapi.authn.static import BootstrapTokens, StaticTokens
 from kapi.authn.tokens import Tokens
@@ -21,6 +21,7 @@ from kapi.authn.webhook import WebhookTokens
 from kapi.authn.x509 import ClientCertificate, FrontProxy, Peers
 from kapi.storage.cache import Cache
 from kcore.env import Env
+from kcore.trust import foreign_client
 
 if TYPE_CHECKING:
     from kapi.config import ApiConfig
@@ -57,10 +58,10 @@ def build(
     known += [ServiceAccountTokens(tokens, cache, env, note_use), BootstrapTokens(cache, env)]
     if config.oidc_issuer_url:
         try:
-            tls = ssl.create_default_context(cafile=_text(config.oidc_ca_file))
+            tls = foreign_client(cafile=_text(config.oidc_ca_file))
         except (OSError, ssl.SSLError) as e:
             raise BadRemote(f'--oidc-ca-file {config.oidc_ca_file}: no authority in PEM form ({e})') from None
-        remote = Remote(config.oidc_issuer_url, tls)
+        remote = Remote(config.oidc_issuer_url, lambda: Credentials(tls), env)
         remotes.append(remote)
         known.append(Oidc(_oidc(config), remote, env))
     if config.authentication_token_webhook_config_file is not None:
@@ -81,7 +82,7 @@ def _oidc(config: ApiConfig) -> OidcSettings:
         prefix = f'{config.oidc_issuer_url}#'  # nobody else's user by accident
     claims = (c.partition('=') for c in config.oidc_required_claim)
     return OidcSettings(
-        config.oidc_issuer_url.rstrip('/'), config.oidc_client_id, config.oidc_username_claim,
+        config.oidc_issuer_url, config.oidc_client_id, config.oidc_username_claim,
         '' if prefix == '-' else prefix, config.oidc_groups_claim, config.oidc_groups_prefix,
         tuple((name, value) for name, _, value in claims), config.oidc_signing_algs,
     )  # fmt: skip

@@ -1,14 +1,17 @@
 """OpenID Connect: ID tokens of an identity provider, verified with the keys that it publishes.
 
-The provider's documents are fetched at the first token and again when a token names an unknown key, at most every
+The provider's documents are fetched at the first token and again when no known key fits a token, at most every
 REFRESH_S. Source: apiserver plugin/pkg/authenticator/token/oidc/oidc.go.
 """
 
 from __future__ import annotations
 
 import asyncio
+import contextlib
+import json
 from collections.abc import Sequence
 from dataclasses import dataclass
+from functools import lru_cache
 from typing import Any
 
 import jwt
@@ -23,6 +26,8 @@ from kcore.env import Env
 Obj = dict[str, Any]
 log = structlog.get_logger('kapi.authn.oidc')
 REFRESH_S = 10.0
+ISSUERS_MAX = 16
+"""Issuers of distributed claims whose keys are kept."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,32 +49,46 @@ class Oidc:
         self._settings = settings
         self._remote = remote
         self._env = env
-        self._keys: dict[str, jwt.PyJWK] = {}
-        self._fetched: float | None = None
-        self._lock = asyncio.Lock()
+        self._issuer = _Issuer(settings.issuer, remote, env)
+        self._claim_issuer = lru_cache(ISSUERS_MAX)(lambda url: _Issuer(url, remote, env))
 
     async def identify(self, token: str, audiences: Sequence[str]) -> Identified | None:
-        if len(token) > TOKEN_BYTES_MAX or token.count('.') != 2:
+        if len(token) > TOKEN_BYTES_MAX or _issuer_of(token) not in self._issuer.names:
             return None
-        try:
-            head = jwt.get_unverified_header(token)
-            claims = jwt.decode(token, options={'verify_signature': False})
-        except jwt.PyJWTError:
-            return None
-        if claims.get('iss') != self._settings.issuer:
-            return None
-        return Identified(self._user(await self._verify(token, head)), tuple(audiences))
+        claims = await self._verify(token, self._issuer)
+        for claim, value in self._settings.required_claims:
+            if claims.get(claim) != value:
+                raise BadToken(f'oidc: required claim {claim} is missing or has another value')
+        groups = self._settings.groups_claim
+        if groups and groups not in claims and '_claim_names' in claims:
+            claims[groups] = await self._distributed(claims, groups)
+        return Identified(self._user(claims), tuple(audiences))
 
-    async def _verify(self, token: str, head: Obj) -> Obj:
-        key = await self._key(str(head.get('kid') or ''))
-        algorithm = head.get('alg')
-        if algorithm not in self._settings.algorithms or (key.algorithm_name and key.algorithm_name != algorithm):
-            raise BadToken(f'oidc: algorithm {algorithm} is not accepted')
-        off = {'verify_exp': False, 'verify_nbf': False, 'verify_iat': False, 'verify_aud': False}
+    async def _distributed(self, claims: Obj, name: str) -> Any:
+        """The value of a claim for which a verified token gives a URL; None when it gives none."""
         try:
-            claims: Obj = jwt.decode(token, key.key, algorithms=[head['alg']], options=off)  # type: ignore[arg-type]
-        except jwt.PyJWTError as e:
-            raise BadToken(f'oidc: {type(e).__name__}') from None
+            label = claims['_claim_names'].get(name)
+            source = claims['_claim_sources'][label] if label is not None else {}
+            url, access = source.get('endpoint'), source.get('access_token') or ''
+        except (AttributeError, KeyError, TypeError):
+            raise BadToken(f'oidc: the source of claim {name} is missing or malformed') from None
+        if not url:
+            return None
+        try:
+            token = (await self._remote.fetch('GET', str(url), token=access)).decode(errors='replace').strip()
+        except RemoteError as e:
+            raise BadToken(f'oidc: distributed claim {name}: {e}') from e
+        issuer = _issuer_of(token)
+        found = await self._verify(token, self._claim_issuer(issuer)) if issuer else {}
+        if name not in found:
+            raise BadToken(f'oidc: {url} returned no token with claim {name}')
+        return found[name]
+
+    async def _verify(self, token: str, issuer: _Issuer) -> Obj:
+        head = jwt.get_unverified_header(token)
+        if head.get('alg') not in self._settings.algorithms:
+            raise BadToken(f'oidc: algorithm {head.get("alg")} is not accepted')
+        claims = await issuer.signed_claims(token, head)
         now = self._env.clock.wall().timestamp()
         if not isinstance(claims.get('exp'), int | float) or claims['exp'] <= now:
             raise BadToken('oidc: token is expired')
@@ -78,9 +97,6 @@ class Oidc:
         audience = claims.get('aud')
         if self._settings.client_id not in ([audience] if isinstance(audience, str) else audience or ()):
             raise BadToken('oidc: expected another audience')
-        for claim, value in self._settings.required_claims:
-            if claims.get(claim) != value:
-                raise BadToken(f'oidc: required claim {claim} is missing or has another value')
         return claims
 
     def _user(self, claims: Obj) -> User:
@@ -94,33 +110,62 @@ class Oidc:
         listed = [groups] if isinstance(groups, str) else groups or []
         prefixed = tuple(f'{settings.groups_prefix}{g}' for g in listed if isinstance(g, str))
         if not settings.groups_prefix:
-            # Nobody outside may name our own groups.
+            # A provider must not grant system groups.
             prefixed = tuple(g for g in prefixed if not g.startswith('system:'))
         user = f'{settings.username_prefix}{name}'
         if user.startswith('system:'):
             raise BadToken('oidc: the user name belongs to the system')
         return User(user, (*prefixed, AUTHENTICATED))
 
-    async def _key(self, kid: str) -> jwt.PyJWK:
+
+def _issuer_of(token: str) -> str:
+    """Not verified; empty for text that is no JWT."""
+    try:
+        jwt.get_unverified_header(token)
+        issuer = jwt.decode(token, options={'verify_signature': False}).get('iss')
+    except jwt.PyJWTError:
+        return ''
+    return issuer if isinstance(issuer, str) else ''
+
+
+class _Issuer:
+    """The published keys of one issuer."""
+
+    def __init__(self, url: str, remote: Remote, env: Env) -> None:
+        self._base = url.rstrip('/')
+        self.names = (url, self._base)
+        self._remote, self._clock = remote, env.clock
+        self._keys: list[jwt.PyJWK] = []
+        self._fetched: float | None = None
+        self._lock = asyncio.Lock()
+
+    async def signed_claims(self, token: str, head: Obj) -> Obj:
+        """Checks only the signature. Raises BadToken."""
+        if (claims := self._decode(token, head)) is not None:
+            return claims
         async with self._lock:
-            now = self._env.clock.monotonic()
-            if kid not in self._keys and (self._fetched is None or now - self._fetched >= REFRESH_S):
+            now = self._clock.monotonic()
+            if self._fetched is None or now - self._fetched >= REFRESH_S:
                 self._fetched = now
                 await self._fetch()
-        found = self._keys.get(kid)
-        if found is None:
+        if (claims := self._decode(token, head)) is None:
             raise BadToken('oidc: the token was signed with an unknown key')
-        return found
+        return claims
+
+    def _decode(self, token: str, head: Obj) -> Obj | None:
+        """Tries every key when the token names none."""
+        for key in self._keys:
+            if not head.get('kid') or head['kid'] == key.key_id:
+                with contextlib.suppress(jwt.PyJWTError, TypeError):  # TypeError: a key for another algorithm
+                    return dict(json.loads(jwt.PyJWS().decode(token, key.key, [head['alg']])))
+        return None
 
     async def _fetch(self) -> None:
         try:
-            about = await self._remote.call('GET', f'{self._settings.issuer}/.well-known/openid-configuration')
-            if about.get('issuer') != self._settings.issuer:
+            about = await self._remote.call('GET', f'{self._base}/.well-known/openid-configuration')
+            if about.get('issuer') not in self.names:
                 raise RemoteError(f'the provider calls itself {about.get("issuer")}')
-            self._keys = {
-                str(k.key_id or ''): k
-                for k in jwt.PyJWKSet.from_dict(await self._remote.call('GET', str(about['jwks_uri']))).keys
-            }
+            self._keys = jwt.PyJWKSet.from_dict(await self._remote.call('GET', str(about['jwks_uri']))).keys
         except (RemoteError, jwt.PyJWTError, KeyError) as e:
             log.warning('keys of the identity provider were not fetched', err=str(e))
             raise BadToken('oidc: the identity provider did not answer') from e

@@ -1,24 +1,31 @@
-"""HTTPS calls to services that judge for us (token and access webhooks, OIDC): a kubeconfig file names each.
+"""HTTPS calls to token webhooks, access webhooks and OIDC providers.
 
-One connection pool a service, opened at first use; every call has a deadline.
+Each service has one connection pool, and every call has a deadline. Source: apiserver pkg/util/webhook.
 """
 
 from __future__ import annotations
 
+import asyncio
 import base64
 import ssl
+from collections.abc import Callable
 from dataclasses import dataclass
+from functools import lru_cache
 from pathlib import Path
 from typing import Any
 
 import aiohttp
 import orjson
+import structlog
 import yaml
 
+from kcore import http
 from kcore.env import Env
 from kcore.tasks import BadSetting
+from kcore.trust import foreign_client
 
 Obj = dict[str, Any]
+log = structlog.get_logger('kapi.authn')
 TIMEOUT_S = 10.0
 ANSWER_BYTES_MAX = 1024 * 1024
 """A longer answer is an error."""
@@ -33,45 +40,63 @@ class BadRemote(BadSetting):
     """A configuration file that cannot be used; the text names it."""
 
 
-@dataclass(slots=True)
-class Remote:
-    """One service."""
-
-    url: str
+@dataclass(frozen=True, slots=True)
+class Credentials:
     tls: ssl.SSLContext
-    token: str = ''
-    _session: aiohttp.ClientSession | None = None
+    authorization: str = ''
+    server_name: str | None = None
+
+
+class Remote:
+    """One service. `credentials` is called for each request, so that files can rotate."""
+
+    def __init__(self, url: str, credentials: Callable[[], Credentials], env: Env) -> None:
+        self.url = url
+        self._read_credentials = credentials
+        self._credentials = credentials()
+        self._pool = http.Pool(env, CONNECTIONS_MAX)
 
     async def post(self, body: Obj) -> Obj:
         return await self.call('POST', self.url, body)
 
     async def call(self, method: str, url: str, body: Obj | None = None) -> Obj:
-        """Raises RemoteError."""
-        if self._session is None:
-            connector = aiohttp.TCPConnector(ssl=self.tls, limit=CONNECTIONS_MAX)
-            headers = {'Authorization': f'Bearer {self.token}'} if self.token else {}
-            timeout = aiohttp.ClientTimeout(total=TIMEOUT_S)
-            self._session = aiohttp.ClientSession(connector=connector, timeout=timeout, headers=headers)
-        data = orjson.dumps(body) if body is not None else None
-        headers = {'Content-Type': 'application/json'} if data is not None else {}
+        """The answer as a JSON object. Raises RemoteError."""
         try:
-            async with self._session.request(method, url, data=data, headers=headers, allow_redirects=False) as reply:
-                answer = await reply.content.read(ANSWER_BYTES_MAX + 1)
-                if reply.status not in {200, 201} or len(answer) > ANSWER_BYTES_MAX:
-                    raise RemoteError(f'{url} answered {reply.status} with {len(answer)} bytes')
-        except (aiohttp.ClientError, TimeoutError, OSError) as e:
-            raise RemoteError(f'{url}: {type(e).__name__}: {e}') from e
-        try:
-            found = orjson.loads(answer)
+            found = orjson.loads(await self.fetch(method, url, body))
         except ValueError:
             raise RemoteError(f'{url} answered something that is not JSON') from None
         if not isinstance(found, dict):
             raise RemoteError(f'{url} answered something that is not an object')
         return found
 
+    async def fetch(self, method: str, url: str, body: Obj | None = None, token: str = '') -> bytes:
+        """token: a bearer token for this request alone. Raises RemoteError."""
+        credentials = self._current()
+        data = orjson.dumps(body) if body is not None else None
+        headers = {'Content-Type': 'application/json'} if data is not None else {}
+        if authorization := f'Bearer {token}' if token else credentials.authorization:
+            headers['Authorization'] = authorization
+        request = self._pool.request(
+            method, url, data=data, headers=headers, ssl=credentials.tls, server_hostname=credentials.server_name,
+            allow_redirects=method == 'GET',
+        )  # fmt: skip
+        try:
+            async with asyncio.timeout(TIMEOUT_S), request as reply:
+                if not 200 <= reply.status < 300:
+                    raise RemoteError(f'{url} answered {reply.status}')
+                return await http.read_all(reply, ANSWER_BYTES_MAX)
+        except (aiohttp.ClientError, OSError) as e:
+            raise RemoteError(f'{url}: {http.failure_text(e)}') from e
+
+    def _current(self) -> Credentials:
+        try:
+            self._credentials = self._read_credentials()
+        except (OSError, ValueError) as e:  # for example between the replacement of a certificate and of its key
+            log.warning('credentials were not read anew', url=self.url, err=str(e))
+        return self._credentials
+
     async def close(self) -> None:
-        if self._session is not None:
-            await self._session.close()
+        await self._pool.close()
 
 
 def from_kubeconfig(path: Path, env: Env) -> Remote:
@@ -82,19 +107,31 @@ def from_kubeconfig(path: Path, env: Env) -> Remote:
         context = contexts[document['current-context']]
         cluster = {c['name']: c['cluster'] for c in document['clusters']}[context['cluster']]
         user = {u['name']: u['user'] or {} for u in document.get('users') or ()}.get(context.get('user'), {})
-        return Remote(cluster['server'], _tls(path, cluster, user), str(user.get('token') or ''))
-    except (OSError, KeyError, TypeError, ValueError, yaml.YAMLError, ssl.SSLError) as e:
+        if 'exec' in user or 'auth-provider' in user:
+            log.warning('credential plugins of webhooks are not supported', file=str(path))
+        settings = {**user, **cluster}
+        return Remote(cluster['server'], lambda: _credentials(settings, path.parent, env), env)
+    except (OSError, KeyError, TypeError, ValueError, yaml.YAMLError) as e:
         raise BadRemote(f'{path}: no kubeconfig that can be used ({type(e).__name__}: {e})') from None
 
 
-def _tls(path: Path, cluster: Obj, user: Obj) -> ssl.SSLContext:
-    def beside(name: str) -> str:
-        return str(path.parent / name)
+_context = lru_cache(8)(foreign_client)
+"""Unchanged files give the same context, so that pooled connections are used again."""
 
-    data = cluster.get('certificate-authority-data')
-    text = base64.b64decode(data).decode() if data else None
-    file = cluster.get('certificate-authority')
-    context = ssl.create_default_context(cadata=text, cafile=beside(file) if file else None)
-    if user.get('client-certificate'):
-        context.load_cert_chain(beside(user['client-certificate']), beside(user['client-key']))
-    return context
+
+def _credentials(settings: Obj, directory: Path, env: Env) -> Credentials:
+    def content(field: str) -> bytes:
+        if inline := settings.get(f'{field}-data'):
+            return base64.b64decode(inline)
+        return env.disk.read(directory / settings[field]) if settings.get(field) else b''
+
+    pair = content('client-certificate'), content('client-key')
+    insecure = bool(settings.get('insecure-skip-tls-verify'))
+    tls = _context(content('certificate-authority').decode(), pair=pair if pair[0] else None, insecure=insecure)
+    authorization = ''
+    if token := content('tokenFile').decode().strip() or settings.get('token'):
+        authorization = f'Bearer {token}'
+    elif settings.get('username'):
+        login = f'{settings["username"]}:{settings.get("password") or ""}'
+        authorization = f'Basic {base64.b64encode(login.encode()).decode()}'
+    return Credentials(tls, authorization, settings.get('tls-server-name') or None)

@@ -14,7 +14,7 @@ from typing import Any
 
 import structlog
 
-from kapi.aggregation.endpoints import Transport
+from kapi.backends import Transport
 from kapi.crd.conversion import Converter, Renaming
 from kapi.crd.definition import Version, build
 from kapi.crd.rules import RuleError

@@ -12,15 +12,14 @@ from typing import Any
 import aiohttp
 import orjson
 
-from kapi.admission.webhooks.client import shown_url
-from kapi.aggregation.endpoints import Backend, EndpointUnknown, Transport
+from kapi.backends import SUCCESS, Backend, EndpointUnknown, Transport
 from kapi.crd.conversion import check_converted
-from kapi.dialed import said
 from kapi.errors import InternalError
+from kcore.http import failure_text, read_all
 
 Obj = dict[str, Any]
 
-TIMEOUT_S = 30.0
+TIMEOUT_S = 30
 """Upstream's deadline of one conversion."""
 RESPONSE_BYTES_MAX = 64 * 1024 * 1024
 """A larger answer is an error; a list of objects may be large."""
@@ -33,8 +32,7 @@ class Webhook:
     def __init__(self, crd: Obj, transport: Transport, new_uid: Callable[[], str]) -> None:
         self._name = crd['metadata']['name']
         webhook = crd['spec']['conversion']['webhook']
-        self._shown = shown_url(webhook['clientConfig'], int(TIMEOUT_S))
-        self._backend = Backend.of_client_config(webhook['clientConfig'])
+        self._backend = Backend.of_webhook(webhook['clientConfig'], TIMEOUT_S)
         self._version = next((v for v in webhook.get('conversionReviewVersions') or () if v in REVIEW_VERSIONS), 'v1')
         self._transport = transport
         self._new_uid = new_uid
@@ -66,14 +64,14 @@ class Webhook:
                     self._backend, 'POST', self._backend.path, data=orjson.dumps(review),
                     headers={'Content-Type': 'application/json', 'Accept': 'application/json'},
                 ) as reply:  # fmt: skip
-                    body = await reply.content.read(RESPONSE_BYTES_MAX)
-                    if reply.status != 200:
+                    body = await read_all(reply, RESPONSE_BYTES_MAX)
+                    if reply.status not in SUCCESS:
                         raise InternalError(self._failed(what, f'the server answered {reply.status}'))
             return orjson.loads(body)
         except TimeoutError as e:
-            raise InternalError(self._failed(what, f'Post "{self._shown}": context deadline exceeded')) from e
+            raise InternalError(self._failed(what, f'Post "{self._backend.shown}": context deadline exceeded')) from e
         except (aiohttp.ClientError, EndpointUnknown, OSError) as e:
-            raise InternalError(self._failed(what, f'Post "{self._shown}": {said(e)}')) from e
+            raise InternalError(self._failed(what, f'Post "{self._backend.shown}": {failure_text(e)}')) from e
         except orjson.JSONDecodeError as e:
             raise InternalError(self._failed(what, f'the answer is not JSON: {e}')) from e
 

@@ -16,15 +16,15 @@ import orjson
 import structlog
 
 from kapi.aggregation.aggregator import PREFIX, Aggregator, Remote
-from kapi.aggregation.endpoints import EndpointUnknown, Transport
+from kapi.backends import EndpointUnknown, Transport
 from kapi.crd.registrar import Registrar
-from kapi.dialed import said
 from kapi.errors import ApiError
 from kapi.kinds.apiregistration.apiservice import KIND
 from kapi.loops.triggers import Changes
 from kapi.registry.catalog import Catalog
 from kapi.registry.own import OwnWrites
 from kapi.storage.base import StorageError
+from kcore.http import failure_text, read_all
 from kcore.meta.objects import Obj, condition_is, get_condition, set_condition
 
 log = structlog.get_logger('kapi.aggregation')
@@ -142,7 +142,7 @@ class ApiServices:
         except TimeoutError:
             return Health('False', 'FailedDiscoveryCheck', _failed(url, 'context deadline exceeded'))
         except (aiohttp.ClientError, ssl.SSLError, OSError) as e:
-            return Health('False', 'FailedDiscoveryCheck', _failed(url, said(e)))
+            return Health('False', 'FailedDiscoveryCheck', _failed(url, failure_text(e)))
         if not 200 <= status < 300:
             return Health(
                 'False',
@@ -157,7 +157,7 @@ class ApiServices:
             asyncio.timeout(PROBE_TIMEOUT_S),
             self._transport.request(remote.backend, 'GET', path, headers=headers) as reply,
         ):
-            body = await reply.content.read(PROBE_BYTES_MAX)
+            body = await read_all(reply, PROBE_BYTES_MAX)
             try:
                 return reply.status, orjson.loads(body)
             except orjson.JSONDecodeError:

@@ -12,17 +12,17 @@ from yarl import URL
 from kapi.config import ApiConfig
 from kapi.errors import InternalError
 from kapi.usage.figures import Unreachable
+from kcore import http
 from kcore.env import Env
 from kcore.tls import Identity
 
 Obj = dict[str, Any]
 
 KUBELET_PORT = 10250
-CONNECT_TIMEOUT_S = 5.0
 CONNECTIONS_MAX = 256
 """Concurrent streams to all node agents; further ones wait for a free connection."""
 SUMMARY_BYTES_MAX = 16 * 1024 * 1024
-"""A node agent's larger summary is taken for nonsense."""
+"""A larger summary counts as no answer."""
 
 
 class Kubelets:
@@ -34,7 +34,7 @@ class Kubelets:
         if config.kubelet_client_cert is not None and config.kubelet_client_key is not None:
             pair = config.kubelet_client_cert, config.kubelet_client_key
         self._identity = Identity(env, pair, (config.kubelet_ca or config.client_ca,))
-        self._session: aiohttp.ClientSession | None = None
+        self._pool = http.Pool(env, CONNECTIONS_MAX)
 
     @property
     def tls(self) -> ssl.SSLContext:
@@ -43,21 +43,14 @@ class Kubelets:
 
     def request(self, method: str, url: str | URL, **options: Any) -> Any:
         """An aiohttp request context, with the certificates as they are now."""
-        return self._open().request(method, url, **{'ssl': self._identity.client(), **options})
-
-    def _open(self) -> aiohttp.ClientSession:
-        if self._session is None:
-            timeout = aiohttp.ClientTimeout(total=None, sock_connect=CONNECT_TIMEOUT_S)
-            connector = aiohttp.TCPConnector(limit=CONNECTIONS_MAX)
-            self._session = aiohttp.ClientSession(connector=connector, timeout=timeout)
-        return self._session
+        return self._pool.request(method, url, **{'ssl': self._identity.client(), **options})
 
     async def summary(self, node: Obj) -> Obj:
         """What a node and its pods use. Raises Unreachable."""
         try:
             url = f'{url_of(node)}/stats/summary'
             async with self.request('GET', url, params={'only_cpu_and_memory': 'true'}) as answer:
-                body = await answer.content.read(SUMMARY_BYTES_MAX)
+                body = await http.read_all(answer, SUMMARY_BYTES_MAX)
                 answer.raise_for_status()
             found: Obj = orjson.loads(body)
         except (InternalError, aiohttp.ClientError, orjson.JSONDecodeError) as e:
@@ -65,8 +58,7 @@ class Kubelets:
         return found
 
     async def close(self) -> None:
-        if self._session is not None:
-            await self._session.close()
+        await self._pool.close()
 
 
 def url_of(node: Obj) -> str:

@@ -1,18 +1,16 @@
-"""The HTTP server's door: so many connections, and each must come to the point in time.
+"""The API server's connections: limits on their number and on the time and size of a request's head.
 
-A client that sends a request's head a byte a minute (slow loris), its first one or a later one, costs a socket for a
-while and then nothing. Bodies are bounded by the request's deadline, heads by their size, silence by keep-alive.
-A handshake costs as much as several requests, and reading a request a third of serving it: new connections, and bytes
-of those who ask for much, stand in line for their turn (`kapi/flow/turns.py`).
+A client that sends a head slowly holds a socket for REQUEST_S at most. The request's deadline bounds its body, and
+keep-alive bounds idle time. A handshake costs as much as several requests, and parsing a request costs a third of
+serving it. So new connections, and the bytes of busy flows, wait for their turn (`kapi/flow/turns.py`).
 """
 
 from __future__ import annotations
 
 import asyncio
 import errno
-import socket
 import ssl
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, NoReturn
 
 import structlog
@@ -21,6 +19,7 @@ from aiohttp.web_protocol import RequestHandler
 
 from kapi.flow.turns import Reads, Turns
 from kcore import tasks
+from kcore.net import Acceptor, Incoming, Network
 
 log = structlog.get_logger('kapi.listener')
 
@@ -35,11 +34,10 @@ HANDSHAKES, HANDSHAKE_S = 16, 0.1
 HELD_BYTES_MAX = 64 * 1024
 """Bytes of a request that wait to be read; beyond it the client must wait with the rest."""
 ACCEPT_RETRY_S = 0.2
-BACKLOG = 1_024
 _LEFT = frozenset({errno.ECONNABORTED, errno.EPROTO, errno.ECONNRESET})
 """The client left before it was let in. Anything else is our trouble: descriptors, memory."""
 CLIENT_LEFT = 499
-"""nginx's status for what nobody reads any more; raised on, it would be a traceback for each client that leaves."""
+"""nginx's status for a client that has left; an exception would log a traceback each time."""
 SWEEPS = 6
 """How often in `REQUEST_S` connections are looked at."""
 
@@ -59,7 +57,7 @@ class Connection(RequestHandler):
         self._reads = reads
         self._held = b''
         self.flow = ''
-        """The flow of the last request; empty while nobody knows, and for those who need not wait."""
+        """The flow of the last request; empty before the first one and for exempt flows."""
         self.busy = False
         self.head_since: float | None = loop.time()
         self.head_bytes = 0
@@ -94,9 +92,9 @@ class Connection(RequestHandler):
     def _parse(self, data: bytes) -> None:
         super().data_received(data)
         if self._messages:
-            self.spoke()  # bytes that follow a whole head belong to a body, or to the next request
+            self.head_ended()  # bytes that follow a whole head belong to a body, or to the next request
 
-    def spoke(self) -> None:
+    def head_ended(self) -> None:
         self.head_since, self.head_bytes = None, 0
 
     def abort(self, why: str) -> None:
@@ -118,7 +116,7 @@ class Listener(web.Server):
         **options: Any,
     ) -> None:
         # Upstream takes no compressed bodies either; unpacking one would cost the loop what its sender likes.
-        super().__init__(self._heard, auto_decompress=False, **options)
+        super().__init__(self._handle, auto_decompress=False, **options)
         self._serve = handler
         self._reads = turns.reads if turns is not None else None
         self._connections_max, self._request_s = connections_max, request_s
@@ -158,11 +156,11 @@ class Listener(web.Server):
             self._sweeping.cancel()
         await super().shutdown(timeout)
 
-    async def _heard(self, request: web.BaseRequest) -> web.StreamResponse:
+    async def _handle(self, request: web.BaseRequest) -> web.StreamResponse:
         connection = request.protocol
         assert isinstance(connection, Connection)
         connection.busy = True
-        connection.spoke()
+        connection.head_ended()
         try:
             return await self._serve(request)
         except ConnectionResetError:
@@ -177,58 +175,48 @@ class Door:
 
     def __init__(self, listener: Listener, tls: ssl.SSLContext, turns: Turns) -> None:
         self._listener, self._tls, self._turns = listener, tls, turns
-        self._sockets: list[socket.socket] = []
-        self._shaking = 0
-        self._arrived: set[socket.socket] = set()
-        """Accepted, and nobody else's to close yet."""
+        self._acceptors: Sequence[Acceptor] = ()
+        self._handshakes = 0
+        self._arrived: set[Incoming] = set()
+        """Accepted, but not yet owned by a transport."""
         self._room = asyncio.Semaphore(HANDSHAKES)
 
-    async def open(self, host: str, port: int) -> int:
+    async def open(self, net: Network, host: str, port: int) -> int:
         """Bind to all addresses of `host`; the port. Raises OSError."""
-        found = await asyncio.get_running_loop().getaddrinfo(
-            host or None, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE
-        )
-        for family, kind, protocol, _, address in dict.fromkeys(found):
-            opened = socket.socket(family, kind, protocol)
-            self._sockets.append(opened)
-            opened.setblocking(False)
-            opened.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-            if family == socket.AF_INET6:
-                opened.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
-            opened.bind(address)
-            opened.listen(BACKLOG)
-        return int(self._sockets[0].getsockname()[1])
+        self._acceptors = await net.bind(host, port)
+        return self._acceptors[0].address[1]
 
     async def run(self) -> None:
         """Let connections in, for ever."""
         try:
             async with asyncio.TaskGroup() as group:
-                for opened in self._sockets:
+                for opened in self._acceptors:
                     tasks.start(group, 'accept', self._accept(group, opened))
         finally:
-            for opened in (*self._sockets, *self._arrived):
+            for opened in self._acceptors:
                 opened.close()
+            for connection in self._arrived:
+                connection.close()
 
-    async def _accept(self, group: asyncio.TaskGroup, opened: socket.socket) -> NoReturn:
-        loop = asyncio.get_running_loop()
+    async def _accept(self, group: asyncio.TaskGroup, opened: Acceptor) -> NoReturn:
         while True:
             try:
-                connection, _ = await loop.sock_accept(opened)
+                connection = await opened.accept()
             except OSError as e:
                 if e.errno not in _LEFT:
                     log.warning('no connection can be accepted', err=str(e))
                     await asyncio.sleep(ACCEPT_RETRY_S)
                 continue
-            if self._listener.full(self._shaking):
+            if self._listener.full(self._handshakes):
                 connection.close()
                 continue
             self._arrived.add(connection)
             await self._room.acquire()
             await self._turns.arrivals.turn()
-            self._shaking += 1
-            tasks.start(group, 'handshake', self._shake_hands(connection))
+            self._handshakes += 1
+            tasks.start(group, 'handshake', self._handshake(connection))
 
-    async def _shake_hands(self, connection: socket.socket) -> None:
+    async def _handshake(self, connection: Incoming) -> None:
         """The transport that is made here closes the socket, also when the handshake fails."""
         loop = asyncio.get_running_loop()
         counts = True
@@ -242,14 +230,12 @@ class Door:
         slow = loop.call_later(HANDSHAKE_S, count_no_more)
         self._arrived.discard(connection)
         try:
-            await loop.connect_accepted_socket(
-                self._listener, connection, ssl=self._tls, ssl_handshake_timeout=REQUEST_S
-            )
+            await connection.serve(self._listener, self._tls, REQUEST_S)
         except OSError as e:  # also TLS and time-outs: the client's affair
             log.debug('a connection was not made', err=str(e))
         except Exception as e:  # one connection must not end all others
             log.error('a handshake crashed', exc_info=e)
         finally:
-            self._shaking -= 1
+            self._handshakes -= 1
             slow.cancel()
             count_no_more()

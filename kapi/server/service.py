@@ -13,7 +13,6 @@ from kapi.admission import plugins
 from kapi.admission.switches import Switches
 from kapi.admission.webhooks.client import WebhookClient
 from kapi.aggregation.aggregator import Aggregator
-from kapi.aggregation.endpoints import Resolver, Transport
 from kapi.audit.audit import Rotation, audit_log
 from kapi.authn.build import build as authentication
 from kapi.authn.remote import from_kubeconfig
@@ -23,6 +22,7 @@ from kapi.authz.node import NodeAuthorizer
 from kapi.authz.rbac import Rbac
 from kapi.authz.union import Union as Authorizers
 from kapi.authz.webhook import WebhookAuthorizer
+from kapi.backends import Transport
 from kapi.config import ApiConfig
 from kapi.crd.registrar import Registrar
 from kapi.errors import BadRequest
@@ -100,7 +100,7 @@ class ApiServer(Services):
         self.streams = 0
         self.kubelets = Kubelets(config, env)
         self.figures = Figures(self.kubelets.summary, env.clock)
-        self.transport = Transport(Resolver(self.cache, env.rng), env.disk, config.proxy_client_pair)
+        self.transport = Transport(self.cache, env, config.proxy_client_pair)
         self.custom = Registrar(self.cache, self.catalog, self.schemas, self.transport, env.new_uid)
         self.aggregator = Aggregator(self.cache, self.transport)
         self.discovery = Discovery(self.catalog, self.aggregator, subresources_of)

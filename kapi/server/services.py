@@ -6,13 +6,13 @@ from collections.abc import Awaitable, Callable, Mapping
 
 from kapi.admission.chain import Chain
 from kapi.aggregation.aggregator import Aggregator
-from kapi.aggregation.endpoints import Transport
 from kapi.audit.audit import AuditLog
 from kapi.authn.build import Authentication
 from kapi.authn.tokens import Tokens
 from kapi.authn.union import Union as Authenticators
 from kapi.authz.rbac import Rbac
 from kapi.authz.union import Union as Authorizers
+from kapi.backends import Transport
 from kapi.config import ApiConfig
 from kapi.crd.registrar import Registrar
 from kapi.flow.deadlines import Deadlines

@@ -14,9 +14,12 @@ import random
 import ssl
 from collections import deque
 from contextvars import Context, copy_context
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
-from kcore.env import ProtocolFactory
+from kcore.net import Incoming, ProtocolFactory
+
+if TYPE_CHECKING:
+    from aiohttp import BaseConnector
 
 WRITE_HIGH_BYTES = 64 << 10
 """Bytes under way at which a sender is asked to pause."""
@@ -237,6 +240,46 @@ class SimServer:
         self._switch.unlisten(self._address)
 
 
+class _SimIncoming(asyncio.Protocol):
+    """Holds a connection unread until it is served."""
+
+    def __init__(self, backlog: asyncio.Queue[Incoming]) -> None:
+        self._backlog = backlog
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        assert isinstance(transport, SimTransport)
+        self._transport = transport
+        transport.pause_reading()
+        self._backlog.put_nowait(self)
+
+    async def serve(self, factory: ProtocolFactory, tls: ssl.SSLContext, handshake_s: float) -> None:
+        if self._transport.is_closing():
+            raise ConnectionResetError(errno.ECONNRESET, os.strerror(errno.ECONNRESET))
+        protocol = factory()
+        self._transport.set_protocol(protocol)
+        protocol.connection_made(self._transport)
+        self._transport.resume_reading()
+
+    def close(self) -> None:
+        self._transport.abort()
+
+
+class SimAcceptor(SimServer):
+    """A listener whose connections wait until they are accepted."""
+
+    def __init__(self, switch: Switch, host: str, port: int) -> None:
+        self._backlog: asyncio.Queue[Incoming] = asyncio.Queue()
+        super().__init__(switch, switch.listen(host, port, lambda: _SimIncoming(self._backlog)))
+
+    async def accept(self) -> Incoming:
+        return await self._backlog.get()
+
+    def close(self) -> None:
+        super().close()
+        while not self._backlog.empty():
+            self._backlog.get_nowait().close()
+
+
 class SimNetwork:
     """`kcore.env.Network` of one host. TLS is taken as given: the bytes are not encrypted."""
 
@@ -256,3 +299,11 @@ class SimNetwork:
         protocol = transport.protocol
         assert isinstance(protocol, asyncio.Protocol)
         return transport, protocol
+
+    async def bind(self, host: str, port: int) -> list[SimAcceptor]:
+        return [SimAcceptor(self._switch, host, port)]
+
+    def connector(self, connections: int, idle_s: float) -> BaseConnector:
+        from kcore.sim.http import SimConnector  # noqa: PLC0415 — simulations of the store need no aiohttp
+
+        return SimConnector(self, connections, idle_s)

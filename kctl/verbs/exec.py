@@ -72,9 +72,11 @@ async def _run(session: Session, path: str, params: list[tuple[str, str]], optio
     import aiohttp  # noqa: PLC0415 — half a second that no other verb should pay
 
     from kclient.proxies import proxy_for  # noqa: PLC0415
+    from kcore import http  # noqa: PLC0415
+    from kcore.env import Env  # noqa: PLC0415
 
     config = session.config
-    async with aiohttp.ClientSession(headers=session.http.headers) as web:
+    async with http.session(Env.real(), headers=session.http.headers) as web:
         try:
             connection = web.ws_connect(
                 config.servers[0] + path, params=params, protocols=PROTOCOLS, ssl=config.ssl_context() or True,

@@ -9,6 +9,7 @@ import asyncio
 import json
 from typing import Literal
 
+from kcore.env import Env
 from knode.errors import NodeError, ShimError
 from knode.pods.execute import capture
 from knode.pods.model import Obj
@@ -23,7 +24,9 @@ class HookFailed(NodeError):
     """The text is that of the container's state. It holds what the hook printed, which events must not repeat."""
 
 
-async def run_hook(state: PodState, container: Obj, record: Record, which: Literal['postStart', 'preStop']) -> None:
+async def run_hook(
+    env: Env, state: PodState, container: Obj, record: Record, which: Literal['postStart', 'preStop']
+) -> None:
     """Raises HookFailed."""
     hook = (container.get('lifecycle') or {}).get(which) or {}
     meta = state.pod['metadata']
@@ -34,7 +37,7 @@ async def run_hook(state: PodState, container: Obj, record: Record, which: Liter
         elif 'httpGet' in hook:
             get = hook['httpGet']
             port = port_number(container, get['port'])
-            ok, text = await http_get(get, get.get('host') or state.address, port, HTTP_HOOK_TIMEOUT_S)
+            ok, text = await http_get(env, get, get.get('host') or state.address, port, HTTP_HOOK_TIMEOUT_S)
             if not ok:
                 raise HookFailed(f'HTTP lifecycle hook ({get.get("path") or ""}) {where} - error: {text}')
         elif 'sleep' in hook:

@@ -11,8 +11,11 @@ from collections.abc import Mapping
 from typing import Any
 
 import aiohttp
+from multidict import CIMultiDict
 from yarl import URL
 
+from kcore import http
+from kcore.env import Env
 from knode.errors import os_text
 
 Obj = Mapping[str, Any]
@@ -22,6 +25,9 @@ Outcome = tuple[bool, str]
 BODY_BYTES_MAX = 10 * 1024
 REDIRECTS = frozenset({301, 302, 303, 307, 308})
 REDIRECTS_MAX = 10
+_DEFAULT_HEADERS = {'User-Agent': 'kube-probe/1.33', 'Accept': '*/*'}
+_NO_TIMEOUT = aiohttp.ClientTimeout()
+"""The probe's own deadline covers connecting, too."""
 
 
 def port_number(container: Obj, port: int | str) -> int:
@@ -38,31 +44,26 @@ def port_number(container: Obj, port: int | str) -> int:
     return number
 
 
-async def tcp_connect(host: str, port: int, timeout_s: float) -> Outcome:
+async def tcp_connect(env: Env, host: str, port: int, timeout_s: float) -> Outcome:
     try:
         async with asyncio.timeout(timeout_s):
-            _, writer = await asyncio.open_connection(host, port)
+            transport, _ = await env.net.connect(asyncio.Protocol, host, port)
     except TimeoutError:
         return False, f'dial tcp {host}:{port}: i/o timeout'
     except OSError as e:
         return False, f'dial tcp {host}:{port}: {_os_text(e)}'
-    writer.transport.abort()
+    transport.abort()
     return True, ''
 
 
-async def http_get(get: Obj, host: str, port: int, timeout_s: float) -> Outcome:
+async def http_get(env: Env, get: Obj, host: str, port: int, timeout_s: float) -> Outcome:
     """Passes on 200 to 399. TLS is not verified, as probes never do; a redirect to another host passes unfollowed."""
     scheme = (get.get('scheme') or 'HTTP').lower()
     path = get.get('path') or '/'
     url = f'{scheme}://{host}:{port}{path if path.startswith("/") else "/" + path}'
-    headers = {'User-Agent': 'kube-probe/1.33', 'Accept': '*/*'}
-    headers |= {h['name']: h['value'] for h in get.get('httpHeaders') or ()}
     try:
-        async with (
-            aiohttp.ClientSession(connector=aiohttp.TCPConnector(force_close=True)) as session,
-            asyncio.timeout(timeout_s),
-        ):
-            status, body = await _follow(session, URL(url, encoded=True), headers)
+        async with http.session(env, idle_s=0, **http.VERBATIM) as session, asyncio.timeout(timeout_s):
+            status, body = await _follow(session, URL(url, encoded=True), _headers(get))
         if 300 <= status < 400:
             return True, f'Probe terminated redirects, Response body: {body}'
         return (True, '') if 200 <= status < 300 else (False, f'HTTP probe failed with statuscode: {status}')
@@ -74,12 +75,21 @@ async def http_get(get: Obj, host: str, port: int, timeout_s: float) -> Outcome:
         return False, f'Get "{url}": {e or "EOF"}'
 
 
+def _headers(get: Obj) -> CIMultiDict[str]:
+    """Repeated names are all sent. An empty value removes a default header."""
+    headers = CIMultiDict((h['name'].title(), h.get('value') or '') for h in get.get('httpHeaders') or ())
+    for name, value in _DEFAULT_HEADERS.items():
+        if not headers.setdefault(name, value):
+            del headers[name]
+    return headers
+
+
 async def _follow(session: aiohttp.ClientSession, url: URL, headers: Mapping[str, str]) -> tuple[int, str]:
     """The last status and body on the way; never asks another host than the first."""
     host = url.host
     for _ in range(REDIRECTS_MAX):
-        async with session.get(url, headers=headers, ssl=False, allow_redirects=False) as response:
-            body = (await response.content.read(BODY_BYTES_MAX)).decode(errors='replace')
+        async with session.get(url, headers=headers, ssl=False, timeout=_NO_TIMEOUT, allow_redirects=False) as response:
+            body = (await http.read_prefix(response, BODY_BYTES_MAX)).decode(errors='replace')
             target = response.headers.get('Location', '')
             if response.status not in REDIRECTS or not target:
                 return response.status, body

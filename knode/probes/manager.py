@@ -160,10 +160,14 @@ class Prober:
                 return await self._exec(probe['exec'].get('command') or [], r, timeout_s)
             if 'httpGet' in probe:
                 get = probe['httpGet']
-                return await http_get(get, get.get('host') or address, port_number(c, get['port']), timeout_s)
+                return await http_get(
+                    self._host.env, get, get.get('host') or address, port_number(c, get['port']), timeout_s
+                )
             if 'tcpSocket' in probe:
                 tcp = probe['tcpSocket']
-                return await tcp_connect(tcp.get('host') or address, port_number(c, tcp['port']), timeout_s)
+                return await tcp_connect(
+                    self._host.env, tcp.get('host') or address, port_number(c, tcp['port']), timeout_s
+                )
             if 'grpc' in probe:
                 return await grpc_health(
                     address, int(probe['grpc']['port']), probe['grpc'].get('service') or '', timeout_s

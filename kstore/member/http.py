@@ -7,15 +7,16 @@ the member: 200 when it knows a leader. Metric names are etcd's where the meanin
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 from typing import Any
 
 from aiohttp import web
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, HistogramMetricFamily, Metric
 
 from kcore.buckets import Buckets
-from kcore.config import split_address
 from kcore.metrics import CONTENT_TYPE, CollectorRegistry, render
+from kcore.net import Network
+from kcore.serving import serving
 from kstore import __version__
 from kstore.errors import StoreError
 from kstore.member.member import Member
@@ -169,19 +170,12 @@ def _answer(reason: str) -> web.Response:
     return web.json_response({'health': 'true', 'reason': ''})
 
 
-async def serve(member: Member, address: str, opened: Callable[[tuple[str, int]], None] = lambda _: None) -> None:
-    """Serve until cancelled. Raises OSError when the address is taken; `opened` gets the address listened on."""
+async def serve(member: Member, net: Network, address: str) -> None:
+    """Serve until cancelled. Raises OSError when the address is taken."""
     probes = Probes(member)
     app = web.Application()
     app.add_routes(
         [web.get('/health', probes.health), web.get('/ready', probes.ready), web.get('/metrics', probes.metrics)]
     )
-    runner = web.AppRunner(app, access_log=None)
-    await runner.setup()
-    try:
-        host, port = split_address(address)
-        await web.TCPSite(runner, host, port).start()
-        opened(runner.addresses[0][:2])
+    async with serving(net, app, address):
         await asyncio.Event().wait()
-    finally:
-        await runner.cleanup()

@@ -14,9 +14,7 @@ from functools import partial
 from pathlib import Path
 from typing import Self
 
-import aiohttp
 from aiohttp import web
-from aiohttp.client_proto import ResponseHandler
 
 from kapi.config import ApiConfig
 from kapi.server.service import ApiServer
@@ -39,22 +37,6 @@ TOKEN = 'virtual'
 BEAT_S = 10.0
 CHECK_S = 1.0
 """How often `until` looks."""
-
-
-class SimConnector(aiohttp.BaseConnector):
-    """aiohttp's connections over `Env.net`."""
-
-    def __init__(self, env: Env) -> None:
-        super().__init__(limit=0, keepalive_timeout=1e9)  # else it looks for idle ones every 15 s of virtual time
-        self._net = env.net
-        self._protocol = lambda: ResponseHandler(loop=asyncio.get_running_loop())
-
-    async def _create_connection(self, req, traces, timeout):
-        try:
-            _, protocol = await self._net.connect(self._protocol, req.url.host, req.url.port)
-        except OSError as e:
-            raise aiohttp.ClientConnectorError(req.connection_key, e) from e
-        return protocol
 
 
 class Plane:
@@ -166,7 +148,6 @@ class _Over(Exception):
 
 def run_virtually(scenario: Callable[[Plane], Awaitable[None]], pki: Path, monkeypatch, seed: int = 1) -> None:
     """Run `scenario` to its end."""
-    monkeypatch.setattr('kclient.transport.open_connector', SimConnector)
     world = World(seed)
 
     async def main() -> None:

@@ -9,6 +9,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from kcore.env import Env
 from kcore.sim import World
 from knode.errors import ShimError
 from knode.pods.model import View
@@ -17,6 +18,8 @@ from knode.probes.grpc import grpc_health
 from knode.probes.manager import Prober
 from knode.probes.metrics import ProbeMetrics
 from knode.runtime.driver import NS
+from tests.wire import awkward_json
+from tests.wire import server as web_server
 
 
 class Subject:
@@ -214,7 +217,7 @@ async def test_a_probe_that_is_sent_to_another_host_passes_with_a_warning(answer
 
     async with await asyncio.start_server(serve, '127.0.0.1', 0) as server:
         port = server.sockets[0].getsockname()[1]
-        assert await http_get({'path': '/'}, '127.0.0.1', port, 5.0) == outcome
+        assert await http_get(Env.real(), {'path': '/'}, '127.0.0.1', port, 5.0) == outcome
 
 
 SETTINGS = b'\0\0\0\4\0\0\0\0\0'
@@ -273,3 +276,17 @@ def test_a_warning_of_a_probe_is_told_and_the_container_is_ready(subject, monkey
     monkeypatch.setattr('knode.probes.manager.http_get', redirected)
     s.run(script)
     assert told == [('Warning', 'ProbeWarning', 'Readiness probe warning: Probe terminated redirects')]
+
+
+async def test_a_probe_sends_repeated_headers_and_takes_a_long_one():
+    sent = []
+
+    async def handle(request):
+        sent.extend(request.headers.items())
+        return await awkward_json(request, {})
+
+    given = [('X-A', '1'), ('x-a', '2'), ('user-agent', 'mine'), ('Accept', ''), ('Host', 'shop')]
+    get = {'httpHeaders': [{'name': name, 'value': value} for name, value in given]}
+    async with web_server(handle) as port:
+        assert await http_get(Env.real(), get, '127.0.0.1', port, 5.0) == (True, '')
+    assert sent == [('Host', 'shop'), ('X-A', '1'), ('X-A', '2'), ('User-Agent', 'mine'), ('Connection', 'close')]

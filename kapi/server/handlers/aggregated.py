@@ -14,11 +14,12 @@ from aiohttp import web
 from multidict import CIMultiDict
 
 from kapi.aggregation.aggregator import Remote
-from kapi.aggregation.endpoints import EndpointUnknown
 from kapi.authn.user import User
+from kapi.backends import EndpointUnknown
 from kapi.errors import Unavailable
 from kapi.server.context import Context
 from kapi.server.relay import HOP_BY_HOP, pass_back
+from kcore.http import VERBATIM
 
 log = structlog.get_logger('kapi.aggregation')
 
@@ -52,7 +53,7 @@ async def proxy(ctx: Context, remote: Remote) -> web.StreamResponse:
         headers['Content-Length'] = str(raw.content_length)
     try:
         async with ctx.server.transport.request(
-            remote.backend, raw.method, raw.raw_path, headers=headers, data=body
+            remote.backend, raw.method, raw.raw_path, headers=headers, data=body, **VERBATIM
         ) as answer:
             return await pass_back(ctx, answer, {'Audit-Id': ctx.audit_id})
     except (EndpointUnknown, ssl.SSLError, aiohttp.ClientConnectionError, OSError) as e:

@@ -15,6 +15,7 @@ from kapi.server.context import Context, Reply
 from kapi.server.kubelet import url_of
 from kapi.server.relay import pour
 from kapi.server.websockets import Chunks, Messages, Sink
+from kcore import http
 
 Obj = dict[str, Any]
 
@@ -95,7 +96,7 @@ async def log(ctx: Context, kind: Kind) -> Reply | web.StreamResponse:
 
 
 async def _refuse(upstream: aiohttp.ClientResponse) -> None:
-    message = (await upstream.content.read(ERROR_TEXT_BYTES_MAX)).decode(errors='replace').strip()
+    message = (await http.read_prefix(upstream, ERROR_TEXT_BYTES_MAX)).decode(errors='replace').strip()
     if upstream.status == 404:
         raise NotFound(message, details={})
     if upstream.status == 400:

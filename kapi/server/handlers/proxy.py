@@ -17,7 +17,6 @@ from aiohttp import web
 from multidict import CIMultiDict
 from yarl import URL
 
-from kapi.dialed import said
 from kapi.errors import BadRequest, InternalError, Unavailable
 from kapi.registry.kind import Kind
 from kapi.server import tunnel
@@ -25,6 +24,8 @@ from kapi.server.context import Context
 from kapi.server.kubelet import url_of
 from kapi.server.relay import HOP_BY_HOP, pass_back
 from kapi.server.websockets import offered
+from kcore.http import VERBATIM, failure_text
+from kcore.trust import foreign_client
 
 Obj = dict[str, Any]
 
@@ -120,11 +121,11 @@ async def proxy(ctx: Context, kind: Kind) -> web.StreamResponse:
     body = raw.content if raw.can_read_body else None
     try:
         async with ctx.server.kubelets.request(
-            raw.method, url, headers=headers, data=body, allow_redirects=False, auto_decompress=False, **check
+            raw.method, url, headers=headers, data=body, **VERBATIM, **check
         ) as answer:
             return await pass_back(ctx, answer)
     except aiohttp.ClientConnectionError as e:
-        raise Unavailable(f'error trying to reach service: {said(e)}') from e
+        raise Unavailable(f'error trying to reach service: {failure_text(e)}') from e
     except aiohttp.ClientError as e:
         raise InternalError(f'the proxied server answered nonsense: {e}') from e
 
@@ -138,14 +139,8 @@ async def _upgraded(
     sent += [('Connection', 'Upgrade'), ('Upgrade', raw['Upgrade'])]
     if protocols := offered(ctx.raw):
         sent.append(('Sec-WebSocket-Protocol', ', '.join(protocols)))
-    address = tunnel.address_of(url, tls or _unjudged())
+    address = tunnel.address_of(url, tls or foreign_client(insecure=True))
     try:
         return await tunnel.through(ctx, address, url.raw_path_qs, sent)
     except tunnel.Unreached as e:
         raise Unavailable(f'error trying to reach service: {e}') from e
-
-
-def _unjudged() -> ssl.SSLContext:
-    context = ssl.create_default_context()
-    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
-    return context

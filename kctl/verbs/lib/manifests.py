@@ -86,8 +86,10 @@ def _fetched(url: str) -> bytes:
     """Raises CliError."""
     from urllib.request import urlopen  # noqa: PLC0415 — few manifests come from afar
 
+    from kcore.trust import foreign_client  # noqa: PLC0415
+
     try:
-        with urlopen(url, timeout=FETCH_S) as answer:  # noqa: S310 — http or https, as the caller has seen
+        with urlopen(url, timeout=FETCH_S, context=foreign_client()) as answer:  # noqa: S310 — http or https, as the caller has seen
             found: bytes = answer.read(MANIFEST_BYTES_MAX + 1)
             return found
     except (OSError, HTTPException) as e:

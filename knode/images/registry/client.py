@@ -15,6 +15,7 @@ import structlog
 from yarl import URL
 
 from kcore.env import Env
+from kcore.http import read_prefix
 from knode.errors import RegistryRefused, RegistryUnreachable
 from knode.images.registry.hosts import Endpoint, Hosts, proxy_of
 from knode.images.registry.keyring import Login
@@ -162,10 +163,7 @@ async def _refusal(answer: aiohttp.ClientResponse, url: URL, doing: str = '') ->
 async def _start_of(answer: aiohttp.ClientResponse) -> bytes:
     """The whole of a short answer; the connection is free again."""
     try:
-        found = b''
-        while len(found) < ANSWER_BYTES_MAX and (piece := await answer.content.read(ANSWER_BYTES_MAX)):
-            found += piece
-        return found
+        return await read_prefix(answer, ANSWER_BYTES_MAX)
     except (aiohttp.ClientError, TimeoutError):
         return b''
     finally:

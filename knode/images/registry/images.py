@@ -6,10 +6,10 @@ import os
 from dataclasses import dataclass
 from pathlib import Path
 
-import aiohttp
 import structlog
 
 from kcore.env import Env
+from kcore.http import session
 from knode import userns
 from knode.errors import ImageError
 from knode.images.catalogue import Image, ListedImage
@@ -64,9 +64,7 @@ class RegistryImages:
             self.refusal = f'the kernel stacks no layers in {self._place.root}: {e}'
             return
         self._records.load()
-        http = aiohttp.ClientSession(
-            auto_decompress=False, cookie_jar=aiohttp.DummyCookieJar(), read_bufsize=READ_BYTES
-        )
+        http = session(self._env, auto_decompress=False, read_bufsize=READ_BYTES)
         web = Web(self._env, self._place.hosts, http)
         self._puller = Puller(web, store, self._records, self._place.architecture)
         self.refusal = ''

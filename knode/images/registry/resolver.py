@@ -7,14 +7,13 @@ from dataclasses import dataclass
 
 import aiohttp
 
+from kcore.http import TooLarge, read_all
 from knode.errors import ImageError, RegistryRefused, RegistryUnreachable
 from knode.images.registry import manifests
 from knode.images.registry.client import Repository, Web
 from knode.images.registry.keyring import Keyring, Login
 from knode.images.registry.manifests import Descriptor, ImageConfig, Manifest
 from knode.images.registry.reference import Reference
-
-READ_BYTES = 1 << 16
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,12 +76,10 @@ async def _document(repository: Repository, target: str) -> tuple[manifests.Obj,
 async def _read(repository: Repository, path: str, blob: Descriptor | None = None) -> bytes:
     """A small document. blob: what it must be. Raises ImageError."""
     answer = await repository.get(path, {'Accept': manifests.ACCEPTED})
-    text = b''
     try:
-        while piece := await answer.content.read(READ_BYTES):
-            text += piece
-            if len(text) > manifests.MANIFEST_BYTES_MAX:
-                raise ImageError(f'{path} is larger than {manifests.MANIFEST_BYTES_MAX} bytes')
+        text = await read_all(answer, manifests.MANIFEST_BYTES_MAX)
+    except TooLarge:
+        raise ImageError(f'{path} is larger than {manifests.MANIFEST_BYTES_MAX} bytes') from None
     except (aiohttp.ClientError, TimeoutError) as e:
         raise RegistryUnreachable(f'{path}: {e or type(e).__name__}') from e
     finally:

@@ -17,6 +17,7 @@ from kapi.loops.apiservices import ApiServices
 from kapi.loops.trust import publish
 from kapi.server.handlers.aggregated import forwarded_headers
 from kcore import tasks
+from tests.wire import awkward_json
 
 SERVICES = '/apis/apiregistration.k8s.io/v1/apiservices'
 FLUNDERS = '/apis/wardle.example.com/v1alpha1/namespaces/default/flunders'
@@ -34,7 +35,7 @@ async def sample(authority: Any) -> AsyncIterator[SimpleNamespace]:
         {'name': 'flunders', 'singularName': 'flunder', 'namespaced': True, 'kind': 'Flunder', 'verbs': ['list']}
     ]
 
-    async def answer(request: web.BaseRequest) -> web.Response:
+    async def answer(request: web.BaseRequest) -> web.StreamResponse:
         if not state.up:
             return web.Response(status=500)
         if request.path == '/apis/wardle.example.com/v1alpha1':
@@ -49,6 +50,8 @@ async def sample(authority: Any) -> AsyncIterator[SimpleNamespace]:
                      'query': request.query_string}  # fmt: skip
         else:
             return web.Response(status=404)
+        if request.headers['X-Remote-User'] == 'system:kube-aggregator':
+            return await awkward_json(request, found)
         return web.Response(body=orjson.dumps(found), content_type='application/json')
 
     tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
@@ -177,3 +180,9 @@ def test_only_the_proxy_says_who_the_caller_is() -> None:
         ('X-Remote-Group', 'ops'), ('X-Remote-Extra-example.com%2Fscope', 'a'),
         ('X-Remote-Extra-example.com%2Fscope', 'b'),
     ]  # fmt: skip
+
+
+async def test_the_proxy_asks_for_no_compression_that_its_client_did_not_ask_for(aggregated: Any, sample: Any) -> None:
+    await available(aggregated, 'True')
+    await aggregated.get(FLUNDERS, skip_auto_headers=['Accept-Encoding'])
+    assert 'Accept-Encoding' not in sample.heard[-1]

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import base64
 import contextlib
 import ssl
 import time
@@ -18,10 +19,12 @@ from aiohttp import web
 from cryptography.hazmat.primitives.asymmetric import ec
 
 from kapi.authn.keys import verifier
+from kapi.authn.remote import from_kubeconfig
 from kapi.config import ApiConfig
 from kcore.env import Env
 from kctl.local.pki import Authority, Leaf
 from tests.hush import MARK
+from tests.wire import awkward_json, server
 
 Obj = dict[str, Any]
 REVIEW = '/apis/authentication.k8s.io/v1/selfsubjectreviews'
@@ -42,27 +45,22 @@ async def who(client: Any, **headers: str) -> Obj | int:
 async def service(authority: Any, routes: dict[str, Callable[[Obj], Any]]) -> AsyncIterator[str]:
     """An HTTPS service of somebody else: path → answer by body. Its base URL."""
 
-    async def handle(request: web.Request) -> web.Response:
-        return web.json_response(routes[request.path](await request.json() if request.can_read_body else {}))
+    async def handle(request: web.Request) -> web.StreamResponse:
+        found = routes[request.path](await request.json() if request.can_read_body else {})
+        return web.Response(text=found) if isinstance(found, str) else await awkward_json(request, found)
 
-    app = web.Application()
-    app.router.add_route('*', '/{path:.*}', handle)
-    runner = web.AppRunner(app, shutdown_timeout=0.1)
-    await runner.setup()
     tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     tls.load_cert_chain(*authority.issue('server', 'kubernetes'))
-    await web.TCPSite(runner, '127.0.0.1', 0, ssl_context=tls).start()
-    try:
-        yield f'https://127.0.0.1:{runner.addresses[0][1]}'
-    finally:
-        await runner.cleanup()
+    async with server(handle, tls) as port:
+        yield f'https://127.0.0.1:{port}'
 
 
-def kubeconfig(path: Path, url: str, authority: Any) -> Path:
+def kubeconfig(path: Path, url: str, authority: Any, user: Obj | None = None) -> Path:
     cluster = {'server': url, 'certificate-authority': str(authority.directory / 'ca.crt')}
     path.write_text(yaml.safe_dump({
         'current-context': 'c', 'clusters': [{'name': 'c', 'cluster': cluster}],
-        'contexts': [{'name': 'c', 'context': {'cluster': 'c', 'user': 'u'}}], 'users': [{'name': 'u', 'user': {}}],
+        'contexts': [{'name': 'c', 'context': {'cluster': 'c', 'user': 'u'}}],
+        'users': [{'name': 'u', 'user': user or {}}],
     }))  # fmt: skip
     return path
 
@@ -76,7 +74,10 @@ class Provider:
 
     def routes(self) -> dict[str, Callable[[Obj], Any]]:
         return {
-            '/.well-known/openid-configuration': lambda _: {'issuer': self.url, 'jwks_uri': f'{self.url}/keys'},
+            '/.well-known/openid-configuration': lambda _: {
+                'issuer': self.url,
+                'jwks_uri': f'{self.url.rstrip("/")}/keys',
+            },
             '/keys': lambda _: {'keys': [verifier(self.key.public_key()).jwk()]},
         }
 
@@ -351,3 +352,47 @@ async def test_every_part_of_another_identity_needs_its_own_permission(world: Si
         assert await act(**beyond) == 403, beyond
     for headless in ({'Group': 'dev'}, {'Uid': 'u-1'}, {'Extra_Scope': 'read'}):
         assert await act(**headless) == 400, headless
+
+
+async def test_tokens_without_key_id_and_distributed_groups_of_an_issuer_with_a_slash(serve: Any, authority: Any):
+    provider, stranger = Provider(), ec.generate_private_key(ec.SECP256R1())
+    sources = {
+        '/good': lambda _: provider.token(groups=['far']),
+        '/forged': lambda _: provider.token(stranger),
+        '/empty': lambda _: provider.token(groups=None),
+        '/text': lambda _: 'no token',
+    }
+    async with service(authority, provider.routes() | sources) as url:
+        provider.url = f'{url}/'
+        settings = {
+            'oidc_issuer_url': provider.url, 'oidc_client_id': 'kubeling', 'oidc_groups_claim': 'groups',
+            'oidc_ca_file': authority.directory / 'ca.crt', 'oidc_signing_algs': ('ES256',),
+        }  # fmt: skip
+        async with serve(**settings) as world:
+            client = await world.user()
+            claims = jwt.decode(provider.token(), options={'verify_signature': False})
+            assert 'dev' in (await who(client, **bearer(jwt.encode(claims, provider.key, 'ES256'))))['groups']
+            assert await who(client, **bearer(jwt.encode(claims, stranger, 'ES256'))) == 401
+            for path in sources:
+                pointer = {'_claim_names': {'groups': 's'}, '_claim_sources': {'s': {'endpoint': url + path}}}
+                found = await who(client, **bearer(provider.token(groups=None, **pointer)))
+                assert 'far' in found['groups'] if path == '/good' else found == 401
+
+
+async def test_a_webhook_gets_the_inline_certificate_and_the_current_token_file(authority: Any, tmp_path: Path):
+    async def echo(request: web.Request) -> web.Response:
+        subject = request.get_extra_info('peercert')['subject']
+        return web.json_response({'name': subject[0][0][1], 'token': request.headers['Authorization']})
+
+    tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    tls.load_cert_chain(*authority.issue('server', 'kubernetes'))
+    tls.load_verify_locations(authority.directory / 'ca.crt')
+    tls.verify_mode = ssl.CERT_REQUIRED
+    cert, key = (base64.b64encode(file.read_bytes()).decode() for file in authority.issue('caller', 'caller'))
+    user = {'client-certificate-data': cert, 'client-key-data': key, 'tokenFile': 'token'}
+    (tmp_path / 'token').write_text('old')
+    async with server(echo, tls) as port:
+        remote = from_kubeconfig(kubeconfig(tmp_path / 'k', f'https://127.0.0.1:{port}', authority, user), Env.real())
+        (tmp_path / 'token').write_text('new\n')
+        assert await remote.post({}) == {'name': 'caller', 'token': 'Bearer new'}
+        await remote.close()

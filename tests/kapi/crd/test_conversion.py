@@ -14,6 +14,7 @@ import pytest
 from aiohttp import web
 
 from kapi.storage.urls import open_storage
+from tests.wire import awkward_json
 
 CRDS = '/apis/apiextensions.k8s.io/v1/customresourcedefinitions'
 conformance = pytest.mark.conformance
@@ -40,7 +41,7 @@ async def webhook(authority: Any) -> AsyncIterator[SimpleNamespace]:
     asked: list[int] = []
     state = SimpleNamespace(asked=asked, broken=False)
 
-    async def answer(request: web.BaseRequest) -> web.Response:
+    async def answer(request: web.BaseRequest) -> web.StreamResponse:
         review = orjson.loads(await request.read())['request']
         asked.append(len(review['objects']))
         done = [convert(o, review['desiredAPIVersion']) for o in review['objects']]
@@ -49,7 +50,7 @@ async def webhook(authority: Any) -> AsyncIterator[SimpleNamespace]:
                 obj['metadata'] = {**obj['metadata'], 'name': 'other'}
         response = {'uid': review['uid'], 'result': {'status': 'Success'}, 'convertedObjects': done}
         body = {'apiVersion': 'apiextensions.k8s.io/v1', 'kind': 'ConversionReview', 'response': response}
-        return web.Response(body=orjson.dumps(body), content_type='application/json')
+        return await awkward_json(request, body)
 
     tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     tls.load_cert_chain(*authority.issue('server', 'kubernetes'))

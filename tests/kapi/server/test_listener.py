@@ -15,6 +15,7 @@ from aiohttp import web
 from kapi.flow.turns import READS_OF_FLOW, Turns
 from kapi.server.listener import HANDSHAKES, HELD_BYTES_MAX, Door, Listener
 from kcore import tasks
+from kcore.net import RealNetwork
 
 
 @contextlib.asynccontextmanager
@@ -239,7 +240,7 @@ async def door(authority: Any, turns: Turns) -> AsyncIterator[tuple[int, ssl.SSL
     tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     tls.load_cert_chain(*authority.issue('door', 'localhost'))
     opened = Door(listener, tls, turns)
-    port = await opened.open('127.0.0.1', 0)
+    port = await opened.open(RealNetwork(), '127.0.0.1', 0)
     running = tasks.start_detached('door', opened.run())
     client = ssl.create_default_context(cafile=str(authority.directory / 'ca.crt'))
     client.check_hostname = False

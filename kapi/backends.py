@@ -7,27 +7,28 @@ needs no virtual address; the certificate is checked against the Service's name.
 from __future__ import annotations
 
 import base64
-import binascii
 import random
 import ssl
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
+from functools import lru_cache
 from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
-import aiohttp
-
 from kapi.storage.cache import Cache
-from kcore.env import Disk
+from kcore import http
+from kcore.env import Env
+from kcore.trust import foreign_client
 
 Obj = dict[str, Any]
 
-CONNECT_TIMEOUT_S = 5.0
 CONNECTIONS_MAX = 256
 """Concurrent requests to all such servers; further ones wait for a free connection."""
 TLS_CONTEXTS_MAX = 256
-"""TLS settings kept by CA bundle; one more drops them all."""
+"""TLS settings kept by CA bundle; the least recently used goes first."""
+SUCCESS = range(200, 207)
+"""Status codes of a webhook that count as an answer. Source: client-go rest/request.go."""
 _SERVICES = '/registry/services/'
 _ENDPOINTS = '/registry/endpoints/'
 _SLICES = '/registry/discovery.k8s.io/endpointslices/'
@@ -51,24 +52,32 @@ class Backend:
     """PEM, base64."""
     insecure: bool = False
     """Do not check the certificate."""
+    anonymous: bool = False
+    """Do not show the front proxy's certificate, which is for aggregated servers."""
 
     @property
     def host(self) -> str:
         """The name that the certificate must have."""
         return f'{self.service}.{self.namespace}.svc'
 
+    @property
+    def shown(self) -> str:
+        """The URL for error messages."""
+        return (self.url or f'https://{self.host}:{self.port}') + self.path
+
     @staticmethod
-    def of_client_config(config: Mapping[str, Any]) -> Backend:
-        """A webhook's clientConfig."""
-        bundle = config.get('caBundle') or ''
+    def of_webhook(config: Mapping[str, Any], timeout_s: int) -> Backend:
+        """From a clientConfig. The query tells the webhook its deadline."""
+        bundle, timeout = config.get('caBundle') or '', f'timeout={timeout_s}s'
         if config.get('url'):
             parts = urlsplit(config['url'])
-            path = (parts.path or '/') + (f'?{parts.query}' if parts.query else '')
-            return Backend(url=f'{parts.scheme}://{parts.netloc}', path=path, ca_bundle=bundle)
+            path = f'{parts.path}?{parts.query}{"&" if parts.query else ""}{timeout}'
+            return Backend(url=f'{parts.scheme}://{parts.netloc}', path=path, ca_bundle=bundle, anonymous=True)
         service = config.get('service') or {}
         return Backend(
             namespace=service.get('namespace') or '', service=service.get('name') or '',
-            port=service.get('port') or 443, path=service.get('path') or '/', ca_bundle=bundle,
+            port=service.get('port') or 443, path=f'/{(service.get("path") or "").lstrip("/")}?{timeout}',
+            ca_bundle=bundle, anonymous=True,
         )  # fmt: skip
 
 
@@ -118,13 +127,13 @@ class Resolver:
 class Transport:
     """Requests to such servers; one pool, opened at the first use."""
 
-    def __init__(self, resolver: Resolver, disk: Disk, client_cert: tuple[str, str] | None = None) -> None:
-        self._resolver = resolver
-        self._disk = disk
+    def __init__(self, cache: Cache, env: Env, client_cert: tuple[str, str] | None = None) -> None:
+        """client_cert: the files (certificate, key) that identify this server to aggregated servers."""
+        self._resolver = Resolver(cache, env.rng)
+        self._disk = env.disk
         self._client_cert = client_cert
-        """Files (certificate, key) by which we are known to aggregated servers."""
-        self._session: aiohttp.ClientSession | None = None
-        self._contexts: dict[tuple[str, bool, bytes], ssl.SSLContext] = {}
+        self._pool = http.Pool(env, CONNECTIONS_MAX)
+        self._context = lru_cache(TLS_CONTEXTS_MAX)(_context)
 
     def url(self, backend: Backend, path: str) -> str:
         """Raises EndpointUnknown."""
@@ -135,46 +144,24 @@ class Transport:
 
     def request(self, backend: Backend, method: str, path: str, **options: Any) -> Any:
         """An aiohttp request context. Raises EndpointUnknown; ssl.SSLError for a bad CA bundle."""
-        if self._session is None:
-            timeout = aiohttp.ClientTimeout(total=None, sock_connect=CONNECT_TIMEOUT_S)
-            connector = aiohttp.TCPConnector(limit=CONNECTIONS_MAX)
-            self._session = aiohttp.ClientSession(connector=connector, timeout=timeout, auto_decompress=False)
         if not backend.url:
             options['server_hostname'] = backend.host
             options.setdefault('headers', {})['Host'] = backend.host
-        url = self.url(backend, path)
-        return self._session.request(method, url, ssl=self._tls(backend), allow_redirects=False, **options)
+        return self._pool.request(method, self.url(backend, path), ssl=self._tls(backend), **options)
 
     def _tls(self, backend: Backend) -> ssl.SSLContext:
-        key = (backend.ca_bundle, backend.insecure, self._certificate())
-        found = self._contexts.get(key)
-        if found is None:
-            if len(self._contexts) >= TLS_CONTEXTS_MAX:
-                self._contexts.clear()
-            found = self._contexts[key] = self._make_tls(backend)
-        return found
-
-    def _certificate(self) -> bytes:
-        """Ours as it is now; it rotates."""
-        return self._disk.read(Path(self._client_cert[0])) if self._client_cert is not None else b''
-
-    def _make_tls(self, backend: Backend) -> ssl.SSLContext:
-        if backend.insecure:
-            context = ssl.create_default_context()
-            context.check_hostname = False
-            context.verify_mode = ssl.CERT_NONE
-        elif backend.ca_bundle:
-            try:
-                pem = base64.b64decode(backend.ca_bundle, validate=True).decode()
-            except (binascii.Error, UnicodeDecodeError) as e:
-                raise ssl.SSLError(f'the CA bundle cannot be read: {e}') from None
-            context = ssl.create_default_context(cadata=pem)
-        else:
-            context = ssl.create_default_context()
-        if self._client_cert is not None:
-            context.load_cert_chain(*self._client_cert)
-        return context
+        pair = None
+        if self._client_cert is not None and not backend.anonymous:
+            certificate, key = (self._disk.read(Path(file)) for file in self._client_cert)  # they rotate
+            pair = certificate, key
+        return self._context(backend.ca_bundle, backend.insecure, pair)
 
     async def close(self) -> None:
-        if self._session is not None:
-            await self._session.close()
+        await self._pool.close()
+
+
+def _context(ca_bundle: str, insecure: bool, pair: tuple[bytes, bytes] | None) -> ssl.SSLContext:
+    try:
+        return foreign_client(base64.b64decode(ca_bundle).decode(), pair=pair, insecure=insecure)
+    except ValueError as e:
+        raise ssl.SSLError(f'the CA bundle cannot be read: {e}') from None

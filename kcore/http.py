@@ -1,0 +1,157 @@
+"""Outgoing HTTP for every component: connections from `Env.net`, Go's limits, answers read whole.
+
+aiohttp's defaults differ from those of Go's net/http. It refuses a header over 8,190 bytes, it keeps cookies, and
+`content.read(n)` returns only what has arrived. A test keeps those calls out of all other modules.
+Source: Go net/http, Transport.MaxResponseHeaderBytes.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import ssl
+from collections.abc import Mapping
+from functools import cache, partial
+from typing import TYPE_CHECKING, Any
+
+import aiohttp
+from aiohttp.client_proto import ResponseHandler
+
+from kcore import trust
+from kcore.env import Clock, Env
+from kcore.tls import trouble
+
+if TYPE_CHECKING:
+    from aiohttp.client import _RequestContextManager as Request
+    from yarl import URL
+
+HEAD_BYTES_MAX = 10 << 20
+"""Status line and headers of one answer together."""
+HEADERS_MAX = 10_000
+CONNECT_TIMEOUT_S = 5.0
+VERBATIM: Mapping[str, Any] = {
+    'auto_decompress': False,
+    'skip_auto_headers': ('Accept', 'Accept-Encoding', 'Content-Type', 'User-Agent'),
+}
+"""Options of a request that sends only the given headers and leaves the answer's body as it is."""
+
+
+class TooLarge(aiohttp.ClientPayloadError):
+    """An answer is over a limit; the text names the number."""
+
+
+def session(env: Env, *, connections: int = 100, idle_s: float = 15.0, **options: Any) -> aiohttp.ClientSession:
+    """A new session, which the caller closes. Only connecting has a deadline. Needs a running loop.
+
+    connections:  open at once; further requests wait.
+    idle_s:       how long an unused connection is kept; 0 closes each after one request.
+    """
+    connector = env.net.connector(connections, idle_s)
+    # aiohttp limits each header but not their sum, and has no public way to choose the protocol.
+    connector._factory = partial(_BoundedHead, loop=asyncio.get_running_loop())  # type: ignore[assignment]
+    return aiohttp.ClientSession(
+        connector=connector,
+        timeout=aiohttp.ClientTimeout(total=None, sock_connect=CONNECT_TIMEOUT_S),
+        cookie_jar=aiohttp.DummyCookieJar(),
+        max_line_size=HEAD_BYTES_MAX,
+        max_field_size=HEAD_BYTES_MAX,
+        max_headers=HEADERS_MAX,
+        request_class=_Request,
+        middlewares=(partial(_verify_as_go, env.clock),),
+        **options,
+    )
+
+
+class Pool:
+    """A session that opens with its first request, for owners that are built outside a running loop."""
+
+    def __init__(self, env: Env, connections: int) -> None:
+        self._open = partial(session, env, connections=connections)
+        self._session: aiohttp.ClientSession | None = None
+
+    def request(self, method: str, url: str | URL, *, allow_redirects: bool = False, **options: Any) -> Request:
+        if self._session is None:
+            self._session = self._open()
+        return self._session.request(method, url, allow_redirects=allow_redirects, **options)
+
+    async def close(self) -> None:
+        if self._session is not None:
+            await self._session.close()
+
+
+async def read_all(answer: aiohttp.ClientResponse, limit: int) -> bytes:
+    """The whole body. The limit counts decompressed bytes. Raises TooLarge and other ClientErrors."""
+    body = await read_prefix(answer, limit + 1)
+    if len(body) > limit:
+        raise TooLarge(f'the answer exceeds {limit} bytes')
+    return body
+
+
+async def read_prefix(answer: aiohttp.ClientResponse, size: int) -> bytes:
+    """The first `size` bytes of the body, or all of a shorter one. Raises ClientError."""
+    try:
+        return await answer.content.readexactly(size)
+    except asyncio.IncompleteReadError as e:  # the regular end; a broken connection is a ClientPayloadError
+        return e.partial
+
+
+def failure_text(e: BaseException) -> str:
+    """Why a request failed, in Go's form: `dial tcp 10.0.0.1:443: connect: connection refused`."""
+    if isinstance(e, aiohttp.ClientConnectorCertificateError):
+        return f'tls: failed to verify certificate: {trouble(e.certificate_error) or e.certificate_error}'
+    if isinstance(e, aiohttp.ClientConnectorDNSError):
+        return f'dial tcp: lookup {e.host}: no such host'
+    if not isinstance(e, aiohttp.ClientConnectorError):
+        return str(e) or type(e).__name__
+    cause = e.os_error
+    why = trouble(cause) or (os.strerror(cause.errno).lower() if cause.errno else str(cause))
+    return f'dial tcp {e.host}:{e.port}: connect: {why}'
+
+
+_system_authorities = cache(trust.foreign_client)
+
+
+class _Request(aiohttp.ClientRequest):
+    @property
+    def ssl(self) -> ssl.SSLContext | bool | aiohttp.Fingerprint:
+        """Replaces aiohttp's default context, which is stricter than Go from Python 3.13 on."""
+        given = super().ssl
+        return _system_authorities() if given is True and self.is_ssl() else given
+
+
+class _BoundedHead(ResponseHandler):
+    """Ends the connection when the head of an answer grows past HEAD_BYTES_MAX."""
+
+    _head_bytes: int | None = None
+    """None while no head is expected."""
+
+    def set_response_params(self, **options: Any) -> None:
+        self._head_bytes = 0
+        super().set_response_params(**options)
+
+    def feed_data(self, data: Any, size: int = 0) -> None:
+        message, _ = data
+        if message.code >= 200 or message.code == 101:
+            self._head_bytes = None
+        super().feed_data(data, size)
+
+    def data_received(self, data: bytes) -> None:
+        super().data_received(data)
+        if self._head_bytes is not None:
+            self._head_bytes += len(data)
+            if self._head_bytes > HEAD_BYTES_MAX and self.transport is not None:
+                self.set_exception(TooLarge(f'the headers of the answer exceed {HEAD_BYTES_MAX} bytes'))
+                self.transport.abort()
+
+
+async def _verify_as_go(
+    clock: Clock, request: aiohttp.ClientRequest, send: aiohttp.ClientHandlerType
+) -> aiohttp.ClientResponse:
+    """Connects again when OpenSSL mistook a valid certificate for a self-signed one. Nothing was sent by then."""
+    try:
+        return await send(request)
+    except aiohttp.ClientConnectorCertificateError as e:
+        refusal = e.certificate_error
+        if not (isinstance(refusal, trust.SelfIssued) and refusal.trust_if_signed(clock.wall())):
+            raise
+    return await send(request)

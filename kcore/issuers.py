@@ -1,0 +1,40 @@
+"""Checks one link of a certificate chain, for the case in which OpenSSL does not (see `kcore.trust.SelfIssued`)."""
+
+from __future__ import annotations
+
+from datetime import datetime
+from typing import TypeVar
+
+from cryptography import x509
+from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
+from cryptography.x509.oid import ExtendedKeyUsageOID
+
+E = TypeVar('E', bound=x509.ExtensionType)
+
+
+def signed_leaf(leaf_pem: str, authority_der: bytes, now: datetime) -> bool:
+    """Whether the authority is valid for all servers and signed this certificate, which cannot sign others."""
+    try:
+        leaf = x509.load_pem_x509_certificate(leaf_pem.encode())
+        authority = x509.load_der_x509_certificate(authority_der)
+        leaf.verify_directly_issued_by(authority)
+        purposes = _extension(authority, x509.ExtendedKeyUsage)
+        return (
+            authority.not_valid_before_utc <= now <= authority.not_valid_after_utc
+            and (purposes is None or ExtendedKeyUsageOID.SERVER_AUTH in purposes)
+            and _extension(authority, x509.NameConstraints) is None
+            and not _may_sign(leaf)
+        )
+    except (ValueError, TypeError, InvalidSignature, UnsupportedAlgorithm, x509.DuplicateExtension):
+        return False
+
+
+def _may_sign(certificate: x509.Certificate) -> bool:
+    if (constraints := _extension(certificate, x509.BasicConstraints)) is not None:
+        return constraints.ca
+    usage = _extension(certificate, x509.KeyUsage)
+    return certificate.version is x509.Version.v1 or (usage is not None and usage.key_cert_sign)
+
+
+def _extension(certificate: x509.Certificate, kind: type[E]) -> E | None:
+    return next((e.value for e in certificate.extensions if isinstance(e.value, kind)), None)

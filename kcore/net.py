@@ -1,0 +1,141 @@
+"""The network of an `Env`: listeners for servers, connections for clients. `kcore.sim.net` is the simulated one."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import socket
+import ssl
+from collections.abc import Callable, Sequence
+from typing import TYPE_CHECKING, Protocol
+
+if TYPE_CHECKING:
+    from aiohttp import BaseConnector
+
+ProtocolFactory = Callable[[], asyncio.Protocol]
+BACKLOG = 1_024
+
+
+class Server(Protocol):
+    """A listening socket."""
+
+    @property
+    def address(self) -> tuple[str, int]: ...
+
+    def close(self) -> None: ...
+
+
+class Incoming(Protocol):
+    """An accepted connection from which nothing has been read. Call either `serve` or `close`."""
+
+    async def serve(self, factory: ProtocolFactory, tls: ssl.SSLContext, handshake_s: float) -> None:
+        """Do the handshake and hand the connection to a protocol. Raises OSError after closing it."""
+
+    def close(self) -> None: ...
+
+
+class Acceptor(Server, Protocol):
+    """A listening socket whose owner decides when to take the next connection."""
+
+    async def accept(self) -> Incoming:
+        """Raises OSError."""
+
+
+class Network(Protocol):
+    """TCP as asyncio protocols: no streams, so that a busy connection costs one callback a segment."""
+
+    async def listen(
+        self, factory: ProtocolFactory, host: str, port: int, *, tls: ssl.SSLContext | None = None
+    ) -> Server:
+        """Raises OSError (EADDRINUSE) with the address in the text."""
+
+    async def connect(
+        self, factory: ProtocolFactory, host: str, port: int, *, tls: ssl.SSLContext | None = None
+    ) -> tuple[asyncio.Transport, asyncio.Protocol]: ...
+
+    async def bind(self, host: str, port: int) -> Sequence[Acceptor]:
+        """One acceptor for each address of the host. Raises OSError."""
+
+    def connector(self, connections: int, idle_s: float) -> BaseConnector:
+        """The connection pool of one HTTP client; see `kcore.http.session`."""
+
+
+class RealServer:
+    def __init__(self, server: asyncio.Server) -> None:
+        self._server = server
+        self._address: tuple[str, int] = server.sockets[0].getsockname()[:2]
+
+    @property
+    def address(self) -> tuple[str, int]:
+        return self._address
+
+    def close(self) -> None:
+        self._server.close()
+
+
+class _RealIncoming:
+    def __init__(self, sock: socket.socket) -> None:
+        self._socket = sock
+
+    async def serve(self, factory: ProtocolFactory, tls: ssl.SSLContext, handshake_s: float) -> None:
+        loop = asyncio.get_running_loop()
+        await loop.connect_accepted_socket(factory, self._socket, ssl=tls, ssl_handshake_timeout=handshake_s)
+
+    def close(self) -> None:
+        self._socket.close()
+
+
+class _RealAcceptor:
+    def __init__(self, sock: socket.socket) -> None:
+        self._socket = sock
+        self.address: tuple[str, int] = sock.getsockname()[:2]
+
+    async def accept(self) -> Incoming:
+        connection, _ = await asyncio.get_running_loop().sock_accept(self._socket)
+        return _RealIncoming(connection)
+
+    def close(self) -> None:
+        self._socket.close()
+
+
+class RealNetwork:
+    async def listen(
+        self, factory: ProtocolFactory, host: str, port: int, *, tls: ssl.SSLContext | None = None
+    ) -> RealServer:
+        loop = asyncio.get_running_loop()
+        server = await loop.create_server(factory, host, port, ssl=tls, reuse_address=True, backlog=BACKLOG)
+        return RealServer(server)
+
+    async def connect(
+        self, factory: ProtocolFactory, host: str, port: int, *, tls: ssl.SSLContext | None = None
+    ) -> tuple[asyncio.Transport, asyncio.Protocol]:
+        loop = asyncio.get_running_loop()
+        name = host if tls is not None else None
+        transport, protocol = await loop.create_connection(factory, host, port, ssl=tls, server_hostname=name)
+        raw = transport.get_extra_info('socket')
+        if raw is not None:
+            with contextlib.suppress(OSError):
+                raw.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        return transport, protocol
+
+    async def bind(self, host: str, port: int) -> Sequence[Acceptor]:
+        loop = asyncio.get_running_loop()
+        found = await loop.getaddrinfo(host or None, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)
+        acceptors = []
+        with contextlib.ExitStack() as on_error:
+            for family, kind, protocol, _, address in dict.fromkeys(found):
+                sock = on_error.enter_context(socket.socket(family, kind, protocol))
+                sock.setblocking(False)
+                sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+                if family == socket.AF_INET6:
+                    sock.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
+                sock.bind(address)
+                sock.listen(BACKLOG)
+                acceptors.append(_RealAcceptor(sock))
+            on_error.pop_all()
+        return acceptors
+
+    def connector(self, connections: int, idle_s: float) -> BaseConnector:
+        from aiohttp import TCPConnector  # noqa: PLC0415 — slow to import, and most commands of kctl do without
+
+        return TCPConnector(limit=connections, force_close=not idle_s, keepalive_timeout=idle_s or None)

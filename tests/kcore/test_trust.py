@@ -1,0 +1,86 @@
+"""Certificates that Go accepts are accepted, and no others."""
+
+from __future__ import annotations
+
+import ssl
+from datetime import UTC, datetime, timedelta
+
+import aiohttp
+import pytest
+from aiohttp import web
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes
+from cryptography.hazmat.primitives.asymmetric import ec
+from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
+
+from kcore import http
+from kcore.env import Env
+from kcore.trust import foreign_client
+from tests.wire import server
+
+CA_KEY, KEY, OTHER_KEY = (ec.generate_private_key(ec.SECP256R1()) for _ in range(3))
+IS_CA = x509.BasicConstraints(ca=True, path_length=None)
+HOST = x509.SubjectAlternativeName([x509.DNSName('hook.test')])
+CLIENTS_ONLY = x509.ExtendedKeyUsage([x509.ExtendedKeyUsageOID.CLIENT_AUTH])
+
+
+def certificate(key, *, extensions, subject='', issuer='', signer=CA_KEY, days=1) -> bytes:
+    """Without key identifiers and key usage."""
+    now, name = datetime.now(UTC), x509.Name.from_rfc4514_string
+    built = x509.CertificateBuilder(
+        name(issuer), name(subject), key.public_key(), 1, now - timedelta(days=9), now + timedelta(days=days)
+    )
+    for extension in extensions:
+        built = built.add_extension(extension, critical=False)
+    return built.sign(signer, hashes.SHA256()).public_bytes(Encoding.PEM)
+
+
+async def call(tmp_path, authority, leaf) -> list[bytes]:
+    """What the server received of two requests on two connections."""
+    received = []
+
+    async def handle(request):
+        received.append(await request.read())
+        return web.Response()
+
+    key = KEY.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
+    (tmp_path / 'server.key').write_bytes(certificate(KEY, **{'extensions': [HOST], **leaf}) + key)
+    tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    tls.load_cert_chain(tmp_path / 'server.key')
+    trusting = foreign_client('# Autorité\n' + certificate(CA_KEY, **{'extensions': [IS_CA], **authority}).decode())
+    async with server(handle, tls) as port, http.session(Env.real(), idle_s=0) as session:
+        for body in (b'one', b'two'):
+            async with session.post(f'https://127.0.0.1:{port}', data=body, ssl=trusting, server_hostname='hook.test'):
+                pass
+    return received
+
+
+ACCEPTED = {
+    'plain openssl': ({'subject': 'CN=ca', 'issuer': 'CN=ca'}, {'subject': 'CN=hook', 'issuer': 'CN=ca'}),
+    'intermediate as root': ({'subject': 'CN=ca', 'issuer': 'CN=up'}, {'subject': 'CN=hook', 'issuer': 'CN=ca'}),
+    'no subjects': ({}, {}),
+    'no subjects, but the authority names an issuer': ({'issuer': 'CN=Ephemeral CA'}, {}),
+    'one subject for both': ({'subject': 'CN=x', 'issuer': 'CN=x'}, {'subject': 'CN=x', 'issuer': 'CN=x'}),
+}
+REFUSED = {
+    'other signer': ({}, {'signer': OTHER_KEY}),
+    'self-signed': ({}, {'signer': KEY}),
+    'expired': ({}, {'days': -1}),
+    'other host': ({}, {'extensions': [x509.SubjectAlternativeName([x509.DNSName('other.test')])]}),
+    'for clients': ({}, {'extensions': [HOST, CLIENTS_ONLY]}),
+    'expired authority': ({'days': -1}, {}),
+    'authority for clients': ({'extensions': [IS_CA, CLIENTS_ONLY]}, {}),
+    'authority for other names': ({'extensions': [IS_CA, x509.NameConstraints([x509.DNSName('x.test')], None)]}, {}),
+    'no authority': ({'extensions': [HOST]}, {}),
+}
+
+
+@pytest.mark.parametrize('case', ACCEPTED)
+async def test_accepted(tmp_path, case):
+    assert await call(tmp_path, *ACCEPTED[case]) == [b'one', b'two']
+
+
+@pytest.mark.parametrize('case', REFUSED)
+async def test_a_certificate_without_a_subject_is_still_verified(tmp_path, case):
+    with pytest.raises(aiohttp.ClientConnectorCertificateError):
+        await call(tmp_path, *REFUSED[case])
