@@ -1,4 +1,4 @@
-"""Run every kubectl verb, Python clients' everyday calls and kopf's examples; write `docs/compatibility.md`.
+"""Run every kubectl verb, Python clients, kopf's examples and other programs; write `docs/compatibility.md`.
 
 `python scripts/compatibility.py [--kubeconfig F] [--versions 1.27,1.33] [--only WORD] [--write]`. Without a kubeconfig
 a cluster is started and stopped again. Each check is a small shell script; `$K` is the kubectl under test, working in
@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import argparse
 import concurrent.futures
+import contextlib
 import os
 import shutil
 import socket
@@ -21,11 +22,12 @@ from pathlib import Path
 
 import compatibility_kopf as kopf
 from compatibility_checks import CLIENTS, KNOWN_MISSING, SETUP, VERBS
+from compatibility_programs import FOLDER, PROGRAMS, Program
 from compatibility_streams import STREAM_CLIENTS, STREAM_VERBS
 from localcluster import cluster
 
 VERSIONS = ('1.27', '1.28', '1.29', '1.30', '1.31', '1.32', '1.33')
-TIMEOUT_S = 120
+TIMEOUT_S = 240
 WORKERS = 4
 REPORT = Path(__file__).resolve().parent.parent / 'docs' / 'compatibility.md'
 
@@ -40,8 +42,8 @@ class Outcome:
     said: str
 
 
-Found = tuple[list[Outcome], list[Outcome], list[Outcome]]
-"""Of kubectl's verbs, of the clients' calls, of kopf's examples."""
+Found = tuple[list[Outcome], list[Outcome], list[Outcome], list[Outcome]]
+"""Of kubectl's verbs, of the clients' calls, of kopf's examples, of other programs."""
 
 
 def binary(version: str) -> str | None:
@@ -65,23 +67,45 @@ def shell(script: str, env: dict[str, str]) -> tuple[bool, str]:
     return done.returncode == 0, ' '.join((done.stderr or done.stdout).split())[-300:]
 
 
-def run_kubectl(version: str, kubeconfig: str, only: str) -> list[Outcome]:
-    """All verbs with one kubectl, in a namespace that is deleted afterwards."""
-    program = binary(version)
-    assert program is not None
-    namespace = f'compat-{version.replace(".", "-")}'
+def newest_kubectl() -> str:
+    return next((p for p in map(binary, reversed(VERSIONS)) if p), 'kubectl')
+
+
+@contextlib.contextmanager
+def check_environment(namespace: str, kubeconfig: str, kubectl: str, **more: str) -> Iterator[dict[str, str]]:
+    """The environment of a check, with an empty home directory. The namespace is deleted afterwards."""
     with tempfile.TemporaryDirectory() as home:
-        env = {**os.environ, 'KUBECONFIG': kubeconfig, 'HOME': home, 'NS': namespace, 'KUBECTL': program,
-               'K': f'{program} -n {namespace}', 'MINOR': version.partition('.')[2], 'EDITOR': 'true'}  # fmt: skip
+        env = {**os.environ, 'KUBECONFIG': kubeconfig, 'HOME': home, 'NS': namespace, 'KUBECTL': kubectl,
+               'K': f'{kubectl} -n {namespace}', 'PYTHON': sys.executable, **more}  # fmt: skip
+        yield env
+        shell('$KUBECTL delete namespace $NS --wait=false', env)
+
+
+def run_kubectl(version: str, kubeconfig: str, only: str) -> list[Outcome]:
+    """All verbs with one kubectl."""
+    program, minor = binary(version), version.partition('.')[2]
+    assert program is not None
+    with check_environment(f'compat-1-{minor}', kubeconfig, program, MINOR=minor, EDITOR='true') as env:
         ok, said = shell(SETUP, env)
         if not ok:
             return [Outcome('setup', version, passed=False, said=said)]
-        found = []
-        for name, script in (VERBS | STREAM_VERBS).items():
-            if only in name:
-                found.append(Outcome(name, version, *shell(f'cd {home}\n{script}', env)))
-        shell('$KUBECTL delete namespace $NS --wait=false', env)
-        return found
+        checks = (VERBS | STREAM_VERBS).items()
+        return [Outcome(name, version, *shell(f'cd\n{script}', env)) for name, script in checks if only in name]
+
+
+def run_program(program: Program, kubeconfig: str) -> Outcome:
+    with tempfile.TemporaryDirectory() as libraries:
+        Path(libraries).chmod(0o755)  # pods with runAsUser read it
+        paths = {'LIBRARIES': libraries, 'PROGRAMS': str(FOLDER), 'PYTHON': sys.executable}
+        ok, said = shell(f'cd "$LIBRARIES"\n{program.install}', {**os.environ, **paths})
+        if not ok:
+            return Outcome(program.covers, program.name, None, said)
+        with check_environment(
+            f'compat-{program.name.lower().split()[0]}', kubeconfig, newest_kubectl(), **paths
+        ) as env:
+            ok, said = shell(f'cd\n{kopf.NAMESPACE}\nsource "$PROGRAMS/{program.script}"', env)
+            version = Path(env['HOME'], 'version').read_text() if ok else ''
+    return Outcome(program.covers, f'{program.name} {version}'.strip(), ok, said)
 
 
 def run_client(name: str, kubeconfig: str) -> list[Outcome]:
@@ -91,20 +115,14 @@ def run_client(name: str, kubeconfig: str) -> list[Outcome]:
 
 
 def run_example(name: str, script: str, kubeconfig: str, where: tuple[Path, Path]) -> Outcome:
-    """One of kopf's examples, in a namespace that is deleted afterwards."""
-    program = next(p for p in map(binary, reversed(VERSIONS)) if p)
+    """One of kopf's examples."""
     namespace = f'compat-kopf-{name.partition("-")[0]}'
     examples, libraries = where
     with socket.socket() as probe:
         probe.bind(('127.0.0.1', 0))
-        port = probe.getsockname()[1]
-    with tempfile.TemporaryDirectory() as home:
-        env = {**os.environ, 'KUBECONFIG': kubeconfig, 'HOME': home, 'NS': namespace, 'KUBECTL': program,
-               'K': f'{program} -n {namespace}', 'PYTHON': sys.executable, 'PORT': str(port),
-               'EXAMPLES': str(examples), 'LIBRARIES': str(libraries)}  # fmt: skip
-        found = Outcome(name, 'kopf', *shell(f'cd {home}\n{kopf.NAMESPACE}\n{kopf.PRELUDE}\n{script}', env))
-        shell('$KUBECTL delete namespace $NS --wait=false', env)
-        return found
+        more = {'PORT': str(probe.getsockname()[1]), 'EXAMPLES': str(examples), 'LIBRARIES': str(libraries)}
+    with check_environment(namespace, kubeconfig, newest_kubectl(), **more) as env:
+        return Outcome(name, 'kopf', *shell(f'cd\n{kopf.NAMESPACE}\n{kopf.PRELUDE}\n{script}', env))
 
 
 def run_examples(kubeconfig: str, only: str) -> list[Outcome]:
@@ -115,8 +133,7 @@ def run_examples(kubeconfig: str, only: str) -> list[Outcome]:
     with kopf.fetched() as (examples, libraries, why):
         if examples is None:
             return [Outcome(name, 'kopf', None, why) for name in (*together, *alone)]
-        program = next(p for p in map(binary, reversed(VERSIONS)) if p)
-        env = {**os.environ, 'KUBECONFIG': kubeconfig, 'KUBECTL': program, 'EXAMPLES': str(examples)}
+        env = {**os.environ, 'KUBECONFIG': kubeconfig, 'KUBECTL': newest_kubectl(), 'EXAMPLES': str(examples)}
         ok, said = shell(kopf.SETUP, env)
         if not ok:
             return [Outcome('setup', 'kopf', passed=False, said=said)]
@@ -135,7 +152,7 @@ def table(outcomes: Sequence[Outcome], subjects: Sequence[str]) -> Iterator[str]
     yield '|---' * (len(subjects) + 1) + '|'
     cells = {(o.check, o.subject): o for o in outcomes}
     for check in dict.fromkeys(o.check for o in outcomes):
-        marks = ('✓' if cells[check, s].passed else '✗' if (check, s) in cells else '–' for s in subjects)
+        marks = (mark(cells[check, s]) if (check, s) in cells else '–' for s in subjects)
         yield f'| {check} | ' + ' | '.join(marks) + ' |'
 
 
@@ -144,7 +161,7 @@ def mark(outcome: Outcome) -> str:
 
 
 def report(found: Found, versions: Sequence[str]) -> str:
-    verbs, clients, examples = found
+    verbs, clients, examples, programs = found
     lines = [
         '# Compatibility', '',
         'Generated by `python scripts/compatibility.py --write` against a running cluster; never edited by hand.', '',
@@ -156,7 +173,9 @@ def report(found: Found, versions: Sequence[str]) -> str:
               'Run from its source distribution with `kopf run`, judged by what their handlers did: log lines, status,',
               'events, children, refusals.', '', '| example | |', '|---|---|']  # fmt: skip
     lines += [f'| {o.check} | {mark(o)} |' for o in examples]
-    failed = [o for o in (*verbs, *clients, *examples) if o.passed is False]
+    lines += ['', '## Other programs', '', 'Unmodified; the checks are in `scripts/programs/`.', '']
+    lines += ['| program | check | |', '|---|---|---|', *(f'| {o.subject} | {o.check} | {mark(o)} |' for o in programs)]
+    failed = [o for o in (*verbs, *clients, *examples, *programs) if o.passed is False]
     if failed:
         lines += ['', '## What fails, and why', '']
         for check in dict.fromkeys(o.check for o in failed):
@@ -185,15 +204,16 @@ def check(kubeconfig: str, given: argparse.Namespace) -> int:
         names = [] if given.only else list(CLIENTS)
         clients = [o for found in pool.map(lambda n: run_client(n, kubeconfig), names) for o in found]
     examples = run_examples(kubeconfig, given.only)
-    outcomes = (*verbs, *clients, *examples)
+    programs = [run_program(program, kubeconfig) for program in PROGRAMS if given.only in program.name]
+    outcomes = (*verbs, *clients, *examples, *programs)
     for outcome in outcomes:
         if not outcome.passed:
             how = 'FAIL' if outcome.passed is False else 'SKIP'
             print(f'{how} {outcome.subject} {outcome.check}: {outcome.said}')
     print(f'{sum(o.passed is True for o in outcomes)} of {len(outcomes)} passed')
     if given.write:
-        REPORT.write_text(report((verbs, clients, examples), versions))
-    return 0
+        REPORT.write_text(report((verbs, clients, examples, programs), versions))
+    return int(any(o.passed is False and o.check not in KNOWN_MISSING for o in outcomes))
 
 
 if __name__ == '__main__':

@@ -138,6 +138,7 @@ rc=0; $K exec p -- sh -c 'exit 3' || rc=$?; test $rc = 3; $K exec deploy/web -- 
     'attach': """$K run at --image=busybox --restart=Never -i --attach=false --command -- sh -c 'read x; echo got $x; sleep 1'
 $K wait --for=condition=Ready pod/at --timeout=60s; echo word | $K attach -i at | grep 'got word'
 (timeout 3 $K attach p || true) >/dev/null 2>err; ! grep -i error err; $K delete pod at --now --wait=false""",
+    'run -i (input ends)': 'echo hi | $K run counts --rm -i --restart=Never --image=busybox --command -- wc -c | grep -x 3',
     'cp': 'echo content >a; $K cp a p:/tmp/$NS-copied; $K cp p:/tmp/$NS-copied b; grep content b',
     'port-forward': _HTTP
     + """$K port-forward pod/http :8099 >pf 2>&1 & PF=$!; trap 'kill $PF || true; $K delete pod http --now --wait=false' EXIT
