@@ -10,6 +10,7 @@ from pathlib import Path
 import psutil
 import pytest
 
+from scripts.localcluster import OFFLINE
 from tests.e2e.conftest import ROOT
 
 pytestmark = pytest.mark.e2e
@@ -29,7 +30,7 @@ def test_killed(kubeling):
 @pytest.mark.parametrize('kill', ['', 'yes'])
 def test_a_test_gets_a_cluster_that_does_not_outlive_it(tmp_path: Path, kill: str) -> None:
     (tmp_path / 'test_theirs.py').write_text(THEIRS)
-    environment = {**os.environ, 'KILL': kill, 'PYTHONPATH': str(ROOT), 'TMPDIR': str(tmp_path)}
+    environment = {**os.environ, **OFFLINE, 'KILL': kill, 'PYTHONPATH': str(ROOT), 'TMPDIR': str(tmp_path)}
     argv = [
         sys.executable,
         '-m',
