@@ -176,7 +176,7 @@ class StoreClient(Calls):
         return int(before), int(after)
 
     async def snapshot(self) -> AsyncIterator[bytes]:
-        """A consistent copy of the whole state, in chunks: see `kstore.ops.backup`. Raises BadRequest when cut off."""
+        """A consistent copy of the whole state, in chunks: see `kstore.ops.backup`. Raises BadRequest, Refused."""
         chunk = 0
         while data := await self._call(Op.SNAPSHOT, chunk):
             yield data

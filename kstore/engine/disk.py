@@ -1,13 +1,14 @@
-"""The backend on disk: LMDB, one batch per transaction, the applied index inside it.
+"""The backend on disk: LMDB, with one transaction per batch. Each batch includes the applied index.
 
-LMDB commits copy-on-write and sync twice (pages, then the root), so that a power cut leaves the last or the one
-before last batch whole: no `NOSYNC`, no `WRITEMAP`; and no `NOMEMINIT`, which brings to disk, in unused parts of pages,
-whatever this process's memory held there before. A commit takes milliseconds, so it runs on a thread of its own; the
-records themselves are put from the event loop's thread, a slice at a time, because a thread that puts would fight for
-the interpreter lock at every record. LMDB wants one thread to begin and commit, and gets it: only the puts in between
-come from here, and never while the other thread holds the transaction.
+LMDB commits copy-on-write and syncs twice (pages, then the root), so a power cut leaves the last batch or the one
+before it intact. That rules out `NOSYNC` and `WRITEMAP`. `NOMEMINIT` is off because it leaks process memory to disk.
 
-The map grows before it is full: a flush first makes sure that the file would not pass half of it.
+A commit takes milliseconds and runs on its own thread, which also begins the transaction, as LMDB requires. The event
+loop puts the records in between, in slices: a thread would compete for the interpreter lock at every record.
+
+The memory map is doubled before the file reaches half of it. An open view (a snapshot or a backup) prevents that, and
+also keeps freed pages from being reused (lmdb.h: "Caveats", `mdb_env_set_mapsize`). When writes fill the map meanwhile,
+the views are revoked and the map is doubled. The reader gets an error, and its next attempt has more room.
 """
 
 from __future__ import annotations
@@ -15,12 +16,15 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import errno
+import mmap
 import os
 import resource
 import shutil
+from collections.abc import Awaitable, Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
+from weakref import WeakSet
 
 import lmdb
 import structlog
@@ -39,13 +43,15 @@ SLICES = 16
 """Turns that a flush is spread over at most, so that it keeps up with turns that bring more than a small slice each."""
 ROOM_BYTES = 1 << 20
 """What a flush may need beside its own pages; with less a failed write is taken for a full disk."""
-VIEWS_MAX = 16
-"""Fixed views (snapshots under way) at a time."""
+READERS_MAX = 1024
+"""Slots for read transactions. A member needs one per peer and backup, so this is never reached."""
 _APPLIED = b'\xffapplied'
+
+Change = Callable[[lmdb.Transaction], Awaitable[None]]
 
 
 class LmdbBackend:
-    """One LMDB environment in `directory`; see the module's text."""
+    """One LMDB environment in `directory`."""
 
     def __init__(self, directory: Path) -> None:
         directory.mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -53,7 +59,7 @@ class LmdbBackend:
         self._map_bytes = MAP_BYTES_MIN
         self._open()
         self._thread = ThreadPoolExecutor(max_workers=1, thread_name_prefix='state')
-        self._views = 0
+        self._views: WeakSet[LmdbView] = WeakSet()
         self._last: lmdb.Transaction | None = None
         self._applied = self._read_applied()
 
@@ -67,7 +73,7 @@ class LmdbBackend:
                 str(directory),
                 map_size=self._map_bytes,
                 max_dbs=len(Table),
-                max_readers=VIEWS_MAX + 4,
+                max_readers=READERS_MAX,
                 metasync=True,
                 sync=True,
                 readahead=False,
@@ -121,28 +127,57 @@ class LmdbBackend:
         return _scan(self._read, self._tables[table], start, end)
 
     def view(self) -> LmdbView:
-        self._views += 1
-        return LmdbView(self, self._env.begin(), self._tables)
+        view = LmdbView(self, self._env.begin(), self._tables)
+        self._views.add(view)
+        return view
 
-    def view_closed(self) -> None:
-        self._views -= 1
+    def view_closed(self, view: LmdbView) -> None:
+        self._views.discard(view)
 
     async def write(self, layer: Layer, applied: int) -> None:
-        self._reserve(layer)
+        async def change(txn: lmdb.Transaction) -> None:
+            await self._fill(txn, layer)
+            txn.put(_APPLIED, applied.to_bytes(8, 'big'), db=self._tables[Table.META])
+
+        await self._transact(change, 4 * layer.bytes + 4096 * layer.records)
+        self._applied = applied
+
+    async def clear(self) -> None:
+        async def change(txn: lmdb.Transaction) -> None:
+            for db in self._tables:
+                txn.drop(db, delete=False)
+
+        await self._transact(change, 0)
+        self._applied = 0
+
+    async def _transact(self, change: Change, growth: int) -> None:
+        """Commit `change`, growing the map as needed. growth: estimated bytes of new pages. Raises OSError."""
+        while not self._views and 2 * (self.size_bytes + growth) > self._map_bytes and self._can_double_map():
+            self._double_map()
+        while True:
+            try:
+                return await self._commit(change)
+            except lmdb.MapFullError as e:
+                full = f"the state's memory map of {self._map_bytes >> 20} MiB"
+                for view in tuple(self._views):
+                    view.revoke(f'it was read so slowly that writes filled {full}')
+                if not self._can_double_map():
+                    raise OSError(errno.ENOSPC, f'no address space to double {full}: see `ulimit -v`') from e
+                self._double_map()
+            except lmdb.Error as e:
+                raise _os_error(e, full=self._no_room(growth)) from e
+
+    async def _commit(self, change: Change) -> None:
         loop = asyncio.get_running_loop()
         txn = await loop.run_in_executor(self._thread, self._begin)
         try:
-            await self._fill(txn, layer)
-            txn.put(_APPLIED, applied.to_bytes(8, 'big'), db=self._tables[Table.META])
+            await change(txn)
             await loop.run_in_executor(self._thread, txn.commit)
-        except BaseException as e:
+        except BaseException:
             with contextlib.suppress(lmdb.Error):
                 await loop.run_in_executor(self._thread, txn.abort)
-            if isinstance(e, lmdb.Error):
-                raise _os_error(e, full=self._no_room(layer)) from e
             raise
         self._renew()
-        self._applied = applied
 
     async def _fill(self, txn: lmdb.Transaction, layer: Layer) -> None:
         budget = slice_records = max(SLICE_RECORDS, -(-layer.records // SLICES))
@@ -159,18 +194,6 @@ class LmdbBackend:
                 if budget == 0:
                     budget = slice_records
                     await asyncio.sleep(0)
-
-    async def clear(self) -> None:
-        loop = asyncio.get_running_loop()
-        txn = await loop.run_in_executor(self._thread, self._begin)
-        try:
-            for db in self._tables:
-                txn.drop(db, delete=False)
-            await loop.run_in_executor(self._thread, txn.commit)
-        except lmdb.Error as e:
-            raise _os_error(e) from e
-        self._renew()
-        self._applied = 0
 
     async def compact(self) -> None:
         """Copy what is in use to a new file and take that one. Raises OSError, also while a view is open."""
@@ -211,7 +234,7 @@ class LmdbBackend:
         self._env.close()
 
     def _begin(self) -> lmdb.Transaction:
-        if self._last is not None:  # whoever began it may have been cancelled before he had it
+        if self._last is not None:  # its caller may have been cancelled before receiving it
             self._last.abort()  # nothing happens to one that has ended
         self._last = None
         self._last = self._env.begin(write=True)
@@ -225,20 +248,23 @@ class LmdbBackend:
         raw = self._read.get(_APPLIED, db=self._tables[Table.META])
         return int.from_bytes(raw, 'big') if raw else 0
 
-    def _no_room(self, layer: Layer) -> bool:
-        """Whether the disk, or the limit on a file's size, may have no room for `layer` and the pages it copies."""
-        wanted = 4 * layer.bytes + 4096 * layer.records + ROOM_BYTES
+    def _no_room(self, growth: int) -> bool:
+        """Whether the disk, or the limit on a file's size, may have no room for `growth` more bytes."""
+        wanted = growth + ROOM_BYTES
         disk, limit = os.statvfs(self._directory), resource.getrlimit(resource.RLIMIT_FSIZE)[0]
         size = (self._directory / 'data.mdb').stat().st_size
         return disk.f_bavail * disk.f_frsize < wanted or (limit != resource.RLIM_INFINITY and size + wanted > limit)
 
-    def _reserve(self, layer: Layer) -> None:
-        """Double the map while the file and four times this batch (copies of its pages) would pass half of it."""
-        wanted = self.size_bytes + 4 * layer.bytes + 4096 * layer.records
-        if wanted * 2 <= self._map_bytes or self._views:
-            return
-        while wanted * 2 > self._map_bytes:
-            self._map_bytes *= 2
+    def _can_double_map(self) -> bool:
+        """Probe for address space. LMDB unmaps first, so a failed resize would leave the environment unusable."""
+        try:
+            mmap.mmap(-1, self._map_bytes, flags=mmap.MAP_PRIVATE, prot=mmap.PROT_READ).close()
+        except OSError:
+            return False
+        return True
+
+    def _double_map(self) -> None:
+        self._map_bytes *= 2
         self._read.abort()
         self._env.set_mapsize(self._map_bytes)
         self._read = self._env.begin()
@@ -270,15 +296,31 @@ class LmdbView:
         self._txn = txn
         self._tables = tables
         self._open = True
+        self._revoked = ''
 
     def scan(self, table: Table, start: bytes, end: bytes | None) -> Records:
-        return _scan(self._txn, self._tables[table], start, end)
+        try:
+            yield from _scan(self._txn, self._tables[table], start, end)
+        except lmdb.Error as e:
+            self._check()
+            raise OSError(errno.EIO, f'state was not read: {e}') from e
+        self._check()  # a scan that was cut short must never look complete
+
+    def _check(self) -> None:
+        if self._revoked:
+            raise OSError(errno.ESTALE, f'the snapshot was abandoned because {self._revoked}; try again')
+
+    def revoke(self, reason: str) -> None:
+        """Close the view under its reader, whose scans raise OSError from now on."""
+        log.warning('snapshot abandoned', err=reason)
+        self._revoked = reason
+        self.close()
 
     def close(self) -> None:
         if self._open:
             self._open = False
             self._txn.abort()
-            self._backend.view_closed()
+            self._backend.view_closed(self)
 
     def __del__(self) -> None:
         self.close()  # an iterator over it that was never started cannot do so

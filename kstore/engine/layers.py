@@ -47,7 +47,7 @@ Records = Iterator[tuple[bytes, bytes]]
 
 
 class View(Protocol):
-    """A fixed state of all tables; close it, it holds pages."""
+    """A fixed state of all tables; close it, it holds pages. Scans raise OSError once the backend has revoked it."""
 
     def scan(self, table: Table, start: bytes, end: bytes | None) -> Records: ...
 

@@ -6,10 +6,10 @@ from collections.abc import AsyncGenerator
 from typing import Any, cast
 
 from kcore.tasks import start_detached
-from kstore.errors import BadRequest, Overloaded
+from kstore.errors import BadRequest, Overloaded, Refused
 from kstore.member.connection import Connection
 from kstore.state.fsm import StoreFsm
-from kstore.wire import pack, success
+from kstore.wire import failure, pack, success
 
 BACKUPS_MAX = 4
 """Backups under way at one member; one more is refused."""
@@ -40,10 +40,14 @@ class Backups:
         start_detached('backup', self._pull(connection, number, backup))
 
     async def _pull(self, connection: Connection, number: int, backup: _Backup) -> None:
-        data = await anext(backup.chunks, b'')
+        try:
+            data = await anext(backup.chunks, b'')
+            result = success(pack(data))
+        except OSError as e:
+            data, result = b'', failure(Refused(f'backup failed: {e.strerror}'))
         backup.busy = False
         if self._backups.get(connection) is backup:
-            connection.answer(number, success(pack(data)))
+            connection.answer(number, result)
             if not data:
                 del self._backups[connection]
         else:

@@ -56,6 +56,9 @@ async def save(chunks: AsyncIterator[bytes], path: Path, env: Env) -> int:
             file.append(chunk)
         await env.disk.offload(file.sync)
         size = file.size
+    except BaseException:
+        env.disk.remove(part)
+        raise
     finally:
         file.close()
     env.disk.rename(part, path)
