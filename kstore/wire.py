@@ -34,6 +34,13 @@ HELLO_BYTES_MAX = 4 * 1024
 ITEMS_MAX = 1 << 17
 """Longest array or map in a frame."""
 
+_OTHER_PROTOCOLS = {
+    (b'PRI ',): "gRPC (HTTP/2): this store does not speak etcd's protocol; use `python -m kstore` instead of etcdctl",
+    (b'GET ', b'PUT ', b'POST', b'HEAD', b'DELE'): 'HTTP: /health and /metrics are served at the address of --http',
+    (b'\x16\x03',): 'TLS: this member was started without --tls-cert',
+}
+"""The first bytes of protocols that are sent to a store's port by mistake."""
+
 _LENGTH = struct.Struct('>I')
 _pack_length = _LENGTH.pack
 _packer = msgpack.Packer(use_bin_type=True, autoreset=True)
@@ -159,7 +166,7 @@ class FrameReader:
         while end - position >= 4:
             (length,) = _LENGTH.unpack_from(source, position)
             if length > self._limit:
-                raise ProtocolError(f'frame of {length} bytes is over the limit of {self._limit}')
+                raise ProtocolError(self._explain(length))
             stop = position + 4 + length
             if stop > end:
                 break
@@ -170,6 +177,13 @@ class FrameReader:
         elif position < end:
             buffer += data[position:]
         return payloads
+
+    def _explain(self, length: int) -> str:
+        if self._limit == HELLO_BYTES_MAX:
+            for start, reason in _OTHER_PROTOCOLS.items():
+                if _pack_length(length).startswith(start):
+                    return reason
+        return f'frame of {length} bytes is over the limit of {self._limit}'
 
 
 def reply(request: int, result: bytes) -> bytes:
