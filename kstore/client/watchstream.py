@@ -186,7 +186,7 @@ class WatchStream:
 
 
 def _size(batch: WatchBatch) -> int:
-    return sum([len(e.kv.value) for e in batch.events])
+    return sum([len(e.kv.value) + (len(e.prev.value) if e.prev else 0) for e in batch.events])
 
 
 class WatchTable:

@@ -1,14 +1,14 @@
-"""The server's end of one connection: frames in, frames out, one write a turn of the event loop (see `Outbox`).
+"""The server's end of one connection: frames in, frames out, batched per event-loop iteration (see `Outbox`).
 
-Bytes that are no frame of the protocol close this connection, with a logged reason, and nothing else. A client that
-does not read is not read from either, so its own requests bound what is buffered for it; events are not buffered for it
-at all (see kstore.member.watching).
+Invalid bytes close the connection, and the reason is logged. While a client does not read, its requests are not read,
+its range reads wait, and its watches fall back to history (see kstore.member.watching). That bounds its buffer.
 """
 
 from __future__ import annotations
 
 import asyncio
 import ssl
+from collections import deque
 from collections.abc import Callable
 from typing import Any, Protocol, cast
 
@@ -100,6 +100,8 @@ class Connection(asyncio.Protocol):
         self._reader = FrameReader(HELLO_BYTES_MAX)
         self._loop = asyncio.get_running_loop()
         self._out: list[bytes] = []
+        self._out_bytes = 0
+        self._deferred: deque[tuple[int, Callable[[], bytes]]] = deque()
         self._transport: asyncio.Transport | None = None
         self._receive: Callable[[bytes], None] = self._on_hello
         self._timer: asyncio.TimerHandle | None = None
@@ -139,6 +141,8 @@ class Connection(asyncio.Protocol):
         if paused and self._transport is not None and not self._transport.is_closing():
             if not self.peer:
                 self._transport.resume_reading()
+            if self._deferred:
+                self._loop.call_soon(self._answer_deferred)
             self.watches.resume()
 
     def connection_lost(self, exc: Exception | None) -> None:
@@ -146,6 +150,7 @@ class Connection(asyncio.Protocol):
             log.warning('connection refused', client=self.name, err=str(exc))
         self._transport = None
         self._out.clear()
+        self._deferred.clear()
         if self._timer is not None:
             self._timer.cancel()
         self.watches.close()
@@ -159,14 +164,27 @@ class Connection(asyncio.Protocol):
         return not self._paused and self._transport is not None
 
     def send(self, data: bytes) -> None:
-        """Queue a whole frame; everything queued in one turn of the loop leaves in one write."""
+        """Queue a whole frame; up to WRITE_BUFFER_BYTES from one loop iteration leave in one write."""
         out = self._out
         if not out:
             self._handler.outbox.add(self)
         out.append(data)
+        self._out_bytes += len(data)
+        if self._out_bytes > WRITE_BUFFER_BYTES:
+            self.flush()
 
     def answer(self, request: int, result: bytes) -> None:
         self.send(reply(request, result))
+
+    def answer_when_writable(self, request: int, result: Callable[[], bytes]) -> None:
+        """For results that may be large: compute them only while the client keeps reading."""
+        self._deferred.append((request, result))
+        self._answer_deferred()
+
+    def _answer_deferred(self) -> None:
+        while self._deferred and self.writable:
+            request, result = self._deferred.popleft()
+            self.answer(request, result())
 
     def call_soon_pump(self) -> None:
         self._loop.call_soon(self._pump)
@@ -182,7 +200,7 @@ class Connection(asyncio.Protocol):
 
     def flush(self) -> None:
         """Write what is queued."""
-        out, self._out = self._out, []
+        out, self._out, self._out_bytes = self._out, [], 0
         if self._transport is not None and out:
             self._transport.write(out[0] if len(out) == 1 else b''.join(out))
             if self._stuck and not self._paused and self._transport.get_write_buffer_size() > WRITE_BUFFER_BYTES:

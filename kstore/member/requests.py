@@ -59,14 +59,17 @@ class Requests:
 
     def _range(self, connection: Connection, number: int, *raw: Any) -> None:
         query = txn.parse_range(raw)
-        if query.flags & RangeFlag.SERIALIZABLE:
-            connection.answer(number, self._read(query))
-            return
 
         def ready(error: StoreError | None) -> None:
-            connection.answer(number, self._read(query) if error is None else failure(error))
+            if error is None:
+                connection.answer_when_writable(number, partial(self._read, query))
+            else:
+                connection.answer(number, failure(error))
 
-        self.barrier.read(ready)
+        if query.flags & RangeFlag.SERIALIZABLE:
+            ready(None)
+        else:
+            self.barrier.read(ready)
 
     def _read(self, query: RangeQuery) -> bytes:
         try:

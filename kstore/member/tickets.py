@@ -19,6 +19,8 @@ INFLIGHT_MAX = 20_000
 """Requests in flight at one member; one more is refused as Overloaded."""
 ORDINARY_INFLIGHT_MAX = 18_000
 """The same for writes. The difference is reserved for lease renewals and operators."""
+INFLIGHT_BYTES_MAX = 128 * 1024 * 1024
+"""Bytes of commands in flight at one member; a write beyond that is refused as Overloaded."""
 
 Respond = Callable[[bytes], None]
 """Takes a packed result, once."""
@@ -35,6 +37,8 @@ class Ticket:
     deadline: float
     guard: bytes | None = None
     """Key of a compare-and-swap: see kstore.member.contention."""
+    size: int = 0
+    """Bytes that count against INFLIGHT_BYTES_MAX."""
     uncertain: bool = False
     """An earlier attempt by this member may have been applied."""
 
@@ -60,19 +64,23 @@ class Tickets:
         self._now = clock.monotonic
         self._timeout_s = timeout_s
         self._wake = wake
-        self.inflight = 0
+        self.inflight = self._bytes = 0
         self.waiting: list[Ticket] = []
 
     def open(self, op: int, body: Any, respond: Respond, guard: bytes | None = None) -> Ticket:
         """Admit a request. Raises Overloaded."""
-        most = ORDINARY_INFLIGHT_MAX if op == Op.WRITE else INFLIGHT_MAX
+        most, size = (ORDINARY_INFLIGHT_MAX, len(body)) if op == Op.WRITE else (INFLIGHT_MAX, 0)
         if self.inflight >= most:
             raise Overloaded(f'more than {most} requests under way')
+        if self._bytes + size > INFLIGHT_BYTES_MAX:
+            raise Overloaded(f'more than {INFLIGHT_BYTES_MAX} bytes of writes under way')
         self.inflight += 1
-        return Ticket(op, body, respond, self._now() + self._timeout_s, guard)
+        self._bytes += size
+        return Ticket(op, body, respond, self._now() + self._timeout_s, guard, size)
 
     def finish(self, ticket: Ticket, result: bytes) -> None:
         self.inflight -= 1
+        self._bytes -= ticket.size
         ticket.respond(result)
 
     def fail(self, ticket: Ticket, error: StoreError) -> None:

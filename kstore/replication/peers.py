@@ -23,7 +23,9 @@ from kstore.wire import HELLO_BYTES_MAX, FrameReader, Hello, Peer, Role, frame, 
 log = structlog.get_logger('kstore.peers')
 
 PEER_BUFFER_BYTES_MAX = 32 * 1024 * 1024
-"""Unsent bytes to one peer at which Raft messages are dropped; Raft sends them again."""
+"""Unsent bytes to one peer at which the link accepts no more. Raft and clients send again."""
+GATHER_BYTES = 4 * 1024 * 1024
+"""Forwarded commands and answers at which a frame is sent early, so that it stays below `wire.FRAME_BYTES_MAX`."""
 DIAL_TIMEOUT_S = 2.0
 REDIAL_S_MAX = 0.5
 """Longest pause between two attempts to reach a peer."""
@@ -48,6 +50,7 @@ class PeerLink(asyncio.Protocol):
         self._forwards: list[Any] = []
         self._answers: list[Any] = []
         self._scheduled = False
+        self._gathered_bytes = 0
         self.sent_bytes = 0
         self._timer: asyncio.TimerHandle | None = None
         """Flushes news that found no company."""
@@ -90,12 +93,16 @@ class PeerLink(asyncio.Protocol):
     def up(self) -> bool:
         return self._transport is not None and self.ready.done()
 
+    @property
+    def full(self) -> bool:
+        return self._transport is None or self._transport.get_write_buffer_size() > PEER_BUFFER_BYTES_MAX
+
     def close(self) -> None:
         if self._transport is not None:
             self._transport.close()
 
     def post(self, message: Message) -> None:
-        if self._transport is None or self._transport.get_write_buffer_size() > PEER_BUFFER_BYTES_MAX:
+        if self.full:
             return
         waiting = self._messages
         if message.entries and waiting and _says_no_more(waiting[-1], message):
@@ -110,11 +117,20 @@ class PeerLink(asyncio.Protocol):
 
     def forward(self, item: Any) -> None:
         self._forwards.append(item)
-        self._schedule()
+        self._gather(item)
 
     def answer(self, item: Any) -> None:
         self._answers.append(item)
-        self._schedule()
+        self._gather(item)
+
+    def _gather(self, item: Sequence[Any]) -> None:
+        for part in item:
+            if type(part) is bytes:
+                self._gathered_bytes += len(part)
+        if self._gathered_bytes >= GATHER_BYTES:
+            self.flush()
+        else:
+            self._schedule()
 
     def _schedule(self) -> None:
         if not self._scheduled:
@@ -130,7 +146,7 @@ class PeerLink(asyncio.Protocol):
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None
-        data = b''
+        data, self._gathered_bytes = b'', 0
         if self._messages:
             data = frame(pack((_RAFT, self._messages)))
             self._messages = []
@@ -183,15 +199,15 @@ class Peers:
         return self._sent_bytes.get(peer, 0) + (link.sent_bytes if link is not None else 0)
 
     def forward(self, peer: int, item: Any) -> bool:
-        """Send `[id, op, body, guard]`; False when there is no link now."""
-        if not self.up(peer):
+        """Send `[id, op, body, guard]`; False when the link is down or full."""
+        if not self.up(peer) or self._links[peer].full:
             return False
         self._links[peer].forward(item)
         return True
 
     def answer(self, peer: int, item: Any) -> None:
-        """Send `[id, result]`; lost with the link."""
-        if self.up(peer):
+        """Send `[id, result]`; dropped when the link is down or full."""
+        if self.up(peer) and not self._links[peer].full:
             self._links[peer].answer(item)
 
     def update(self, addresses: Mapping[int, tuple[str, int]]) -> None:

@@ -7,16 +7,19 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from structlog.testing import capture_logs
 
 from kcore.env import Env
+from kstore.command import Action, Command
 from kstore.config import StoreConfig
 from kstore.engine.layers import Engine
 from kstore.engine.memory import MemoryBackend
-from kstore.member.connection import Connection
+from kstore.member.connection import WRITE_BUFFER_BYTES, Connection
 from kstore.member.member import Member
-from kstore.model import NO_END
+from kstore.model import NO_END, RangeFlag
 from kstore.mvcc.watch import Scope
-from kstore.wire import FrameReader, Stream, pack, success, unpack
+from kstore.raft.messages import Entry, EntryKind
+from kstore.wire import FrameReader, Hello, Op, Role, Stream, frame, pack, success, unpack
 
 
 class Pipe(asyncio.Transport):
@@ -62,3 +65,66 @@ async def test_an_answer_leaves_before_events_are_made_but_with_them_where_both_
     assert (first, answer) == ('asking', [8, 0, 'done'])
     assert (second, also) == ('watching', [7, 0, 'done'])
     assert event[:2] == [0, Stream.FEED]
+
+
+@pytest.mark.parametrize(
+    ('greeting', 'reason'),
+    [
+        (b'PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n', "does not speak etcd's protocol"),
+        (b'GET /health HTTP/1.1\r\n\r\n', '--http'),
+        (b'\x16\x03\x01\x02\x00\x01', 'without --tls-cert'),
+        (b'\x00\x01\x00\x00', 'frame of 65536 bytes is over the limit of 4096'),
+    ],
+)
+async def test_another_protocol_is_named_in_the_log(member: Member, greeting: bytes, reason: str):
+    connection = member.connection()
+    with capture_logs() as logs:
+        connection.data_received(greeting[:2])
+        connection.data_received(greeting[2:])
+    assert [reason in line['err'] for line in logs] == [True]
+
+
+class Stalled(Pipe):
+    """A client that reads only when the test drains it."""
+
+    def __init__(self, connection: Connection) -> None:
+        self._connection = connection
+        self._buffer = b''
+        super().__init__('', [])
+
+    def write(self, data: Any) -> None:
+        self._buffer += data
+        self._connection.pause_writing()
+
+    def get_write_buffer_size(self) -> int:
+        return len(self._buffer)
+
+    def pause_reading(self) -> None:
+        pass
+
+    resume_reading = pause_reading
+
+    def drain(self) -> bytes:
+        data, self._buffer = self._buffer, b''
+        self._connection.resume_writing()
+        return data
+
+
+@pytest.mark.parametrize('op', [Op.RANGE, Op.WATCH])
+async def test_pipelined_requests_are_answered_only_as_fast_as_the_client_reads(member: Member, op: Op):
+    member.fsm.apply([Entry(1, 1, EntryKind.NORMAL, Command(Action.PUT, [b'/a', b'VALUE' + bytes(400_000)]).encode())])
+    member.fsm.publish()
+    connection = member.connection()
+    client = Stalled(connection)
+    connection.connection_made(client)
+    connection.data_received(Hello(Role.CLIENT, 0, 0).encode())
+    for n in range(1, 21):
+        arguments = [b'/a', None, 0, 0, RangeFlag.SERIALIZABLE] if op == Op.RANGE else [n, b'/a', None, 1, 0]
+        connection.data_received(frame(pack([n, op, *arguments])))
+    values = 0
+    for _ in range(40):
+        await asyncio.sleep(0)
+        data = client.drain()
+        assert len(data) < 3 * WRITE_BUFFER_BYTES
+        values += data.count(b'VALUE')
+    assert values == 20

@@ -9,7 +9,7 @@ import pytest
 
 from kcore.env import Env
 from kstore.raft.messages import Entry, Message, MessageType
-from kstore.replication.peers import NEWS_S, PeerLink, Peers
+from kstore.replication.peers import NEWS_S, PEER_BUFFER_BYTES_MAX, PeerLink, Peers
 from kstore.wire import FrameReader, Hello, Peer, Role, unpack
 
 HELLO = Hello(Role.PEER, 1, 1)
@@ -91,3 +91,15 @@ async def test_news_of_another_place_or_term_are_not_lost(peers: Peers, pipe: Pi
     peers.send([append(4)])
     peers.send([other])
     assert sent(pipe) == [append(4), other]
+
+
+@pytest.mark.parametrize('verb', ['forward', 'answer'])
+async def test_large_forwards_fit_their_frames_and_stop_at_a_full_link(peers: Peers, pipe: Pipe, verb: str):
+    peers._links[2].data_received(Hello(Role.PEER, 1, 2).encode())
+    send = getattr(peers, verb)
+    for number in range(34):
+        send(2, [number, bytes(1 << 20)])
+    pipe.get_write_buffer_size = lambda: PEER_BUFFER_BYTES_MAX + 1
+    assert not send(2, [34, b''])
+    await asyncio.sleep(0)
+    assert [item[0] for _, items in pipe.frames for item in items] == list(range(34))

@@ -9,6 +9,7 @@ import pytest
 
 from kcore.env import Env
 from kcore.sim import World
+from kstore.command import COMMAND_BYTES_MAX
 from kstore.config import StoreConfig
 from kstore.engine.layers import Engine
 from kstore.engine.memory import MemoryBackend
@@ -59,3 +60,21 @@ def test_nothing_is_swept_while_nothing_waits():
         running.cancel()
 
     world.run(main())
+
+
+async def test_writes_in_flight_are_limited_in_bytes(env: Env):
+    tickets, command = leaderless(env).tickets, bytes(COMMAND_BYTES_MAX)
+    admitted = [tickets.open(Op.WRITE, command, lambda _: None) for _ in range(32)]
+    with pytest.raises(Overloaded, match=f'{128 << 20} bytes'):
+        tickets.open(Op.WRITE, b'x', lambda _: None)
+    tickets.open(Op.KEEPALIVE, 1, lambda _: None)
+    tickets.finish(admitted[0], b'')
+    tickets.open(Op.WRITE, command, lambda _: None)
+    assert tickets.inflight == 33
+
+
+async def test_a_malformed_command_survives_a_change_of_leader_to_be_refused_by_the_state_machine(env: Env):
+    tickets = leaderless(env).tickets
+    ticket = tickets.open(Op.WRITE, b'\x90', lambda _: None)
+    tickets.retry(ticket, uncertain=True)
+    assert [(t.body, t.may_be_applied) for t in tickets.waiting] == [(b'\x90', False)]

@@ -432,3 +432,13 @@ async def test_contenders_for_one_key_take_turns_and_every_win_counts_once(store
     await asyncio.gather(*(contend(c) for c in clients))
     assert (await clients[0].get(b'/n')).kv.version == wins
     assert wins >= 8
+
+
+async def test_previous_values_count_against_the_bytes_of_a_watch(stores: Stores, monkeypatch: pytest.MonkeyPatch):
+    monkeypatch.setattr('kstore.client.watchstream.STREAM_BYTES_MAX', 100)
+    client = await (await stores(1)).client()
+    await client.put(b'/a', bytes(101))
+    async with client.watch(b'/a', None) as stream:
+        await client.delete(b'/a')
+        await client.revision()
+        assert stream.suspended
