@@ -60,6 +60,7 @@ class ReadBarrier:
             self._in_round = False
             if not isinstance(result, int):  # no leader, or leadership moved: the next sweep asks again
                 self.waiting = batch + self.waiting
+                self._wake()
                 return
             for ready, _ in batch:
                 ready(None)

@@ -17,6 +17,7 @@ from kstore.errors import NoLeader, Overloaded
 from kstore.member.member import Member
 from kstore.member.router import SWEEP_S
 from kstore.member.tickets import INFLIGHT_MAX, ORDINARY_INFLIGHT_MAX
+from kstore.raft.errors import ReadDropped
 from kstore.wire import Op, split_result
 
 
@@ -78,3 +79,18 @@ async def test_a_malformed_command_survives_a_change_of_leader_to_be_refused_by_
     ticket = tickets.open(Op.WRITE, b'\x90', lambda _: None)
     tickets.retry(ticket, uncertain=True)
     assert [(t.body, t.may_be_applied) for t in tickets.waiting] == [(b'\x90', False)]
+
+
+def test_a_read_whose_round_fails_on_an_otherwise_idle_member_still_gets_an_answer():
+    world = World(1)
+
+    async def main() -> None:
+        member, answers = leaderless(world.host('10.0.0.1').env), []
+        member.node.read_index = lambda done: asyncio.get_running_loop().call_later(1.2, done, ReadDropped('no leader'))
+        running = asyncio.create_task(member.router.run())
+        member.barrier.read(answers.append)
+        await asyncio.sleep(10.0)
+        running.cancel()
+        assert [type(answer) for answer in answers] == [NoLeader]
+
+    world.run(main())
