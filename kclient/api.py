@@ -179,16 +179,16 @@ class Client:
         namespace: str | None = None,
         *,
         label_selector: str = '',
+        field_selector: str = '',
         propagation: Propagation | None = None,
         limit: int = 0,
         continue_: str = '',
-    ) -> str:
-        """Delete all that a list of the same selector and page shows. Returns where the next page begins, or ''."""
-        params = _params(labelSelector=label_selector, limit=str(limit) if limit else '')
+    ) -> Obj:
+        """Delete all that a list of the same selectors and page shows. Returns that list, with its `continue`."""
+        params = _params(labelSelector=label_selector, fieldSelector=field_selector, limit=str(limit) if limit else '')
         params.update({'continue': continue_} if continue_ else {})
         options = _delete_options(None, propagation, None, None)
-        answer = await self._json('DELETE', r.path(namespace), params=params, body=options)
-        return str((answer.get('metadata') or {}).get('continue') or '')
+        return await self._json('DELETE', r.path(namespace), params=params, body=options)
 
     async def watch(
         self,

@@ -22,8 +22,11 @@ from kcore.trust import foreign_client
 class Origin:
     """What a ClientConfig was made from, and how to make it anew."""
 
+    path: Path
+    context: str | None
     contents: tuple[tuple[Path, bytes], ...]
-    again: Callable[[], ClientConfig | None]
+    again: Callable[[], ClientConfig | None] | None = None
+    """Reads the configuration again; by default `context` is loaded from `path`."""
     ends: datetime | None = None
     """When the credentials end that a program gave; None: never."""
 
@@ -56,19 +59,21 @@ class ClientConfig:
     insecure: bool = False
     server_name: str = ''
     """Name to expect in the server's certificate instead of the URL's host."""
+    origin: Origin | None = field(default=None, compare=False, repr=False)
+    """Where this was read; None when nothing can change."""
     proxy: str = ''
     """URL of the proxy that the kubeconfig chooses; empty: the environment decides."""
     acting_as: tuple[tuple[str, str], ...] = ()
     """Headers of the user to impersonate."""
     cluster: str = ''
     """The cluster's name in the kubeconfig."""
-    origin: Origin | None = field(default=None, compare=False, repr=False)
-    """Where this was read; None when nothing can change."""
 
     def current(self, env: Env) -> ClientConfig:
         """This very object, or what its files say now when they have changed. Raises ConfigError."""
         if self.origin is None or not self.origin.changed(env):
             return self
+        if self.origin.again is None:
+            return load(self.origin.path, env, self.origin.context)
         return self.origin.again() or self
 
     def ssl_context(self) -> ssl.SSLContext | None:
@@ -107,7 +112,7 @@ def load(path: Path | Sequence[Path], env: Env, context: str | None = None) -> C
         proxy=str(cluster.body.get('proxy-url') or ''),
         acting_as=_acting_as(user),
         cluster=cluster.name,
-        origin=Origin(tuple(files.contents.items()), lambda: load(paths, env, context), ends),
+        origin=Origin(paths[0], context, tuple(files.contents.items()), lambda: load(paths, env, context), ends),
     )
 
 

@@ -127,7 +127,7 @@ class HttpTransport:
             return
         self.config, self._tls = fresh, tls
         self._current = min(self._current, len(fresh.servers) - 1)
-        log.info('credentials were read anew', file=str(fresh.origin.contents[0][0] if fresh.origin else ''))
+        log.info('credentials were read anew', file=str(fresh.origin.path if fresh.origin else ''))
 
     async def close(self) -> None:
         self._closed = True

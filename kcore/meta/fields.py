@@ -188,6 +188,11 @@ def _entry(who: Manager, time: str, owned: Obj) -> Obj:
     return entry
 
 
+def is_reset(entries: Any) -> bool:
+    """Whether a client asks for managedFields to be emptied."""
+    return entries in ([], [{}])
+
+
 def _stated(given: Any, kept: list[Obj]) -> list[Obj]:
     """The entries that a write goes on with: the client's where it sends its own, else the live object's.
 
@@ -195,7 +200,7 @@ def _stated(given: Any, kept: list[Obj]) -> list[Obj]:
     """
     if given is None or given == kept or not isinstance(given, list):
         return kept
-    if given in ([], [{}]):
+    if is_reset(given):
         return []
     return write_managed(read_managed(given)) if all(map(_is_entry, given)) else kept
 

@@ -64,9 +64,9 @@ async def _empty(c: Ctx, resource: Resource, namespace: str) -> list[Obj]:
 async def _delete_all(c: Ctx, resource: Resource, namespace: str) -> None:
     """In pages, so that no request is long; one by one where an aggregated server knows no collections."""
     try:
-        more = await c.client.delete_collection(resource, namespace, propagation='Background', limit=PAGE)
-        while more:
-            more = await c.client.delete_collection(
+        page = await c.client.delete_collection(resource, namespace, propagation='Background', limit=PAGE)
+        while more := (page.get('metadata') or {}).get('continue'):
+            page = await c.client.delete_collection(
                 resource, namespace, propagation='Background', limit=PAGE, continue_=more
             )
     except MethodNotAllowed:

@@ -175,11 +175,11 @@ class Server:
         going = {'deletionTimestamp': '2026-01-01T00:00:00Z'} if name in self.deleted else {}
         return {'metadata': {'name': name, 'uid': name, 'finalizers': ['example.com/f'], **going}}
 
-    async def delete_collection(self, resource, namespace: str, *, propagation: str, limit: int) -> str:
+    async def delete_collection(self, resource, namespace: str, *, propagation: str, limit: int) -> dict:
         assert (propagation, limit) == ('Background', namespaces.PAGE)
         for name in [*self.content[resource.qualified]]:
             await self.delete(resource, name, namespace)
-        return ''
+        return {}
 
     async def delete(self, resource, name: str, _namespace: str) -> None:
         assert resource == PODS or not self.content.get('pods'), 'what pods use stays until they have ended'
