@@ -123,12 +123,9 @@ class PodManager:
         if known is not None:
             known.update(new)
             self._resize(known)
-        elif is_pod_finished(new) or (new['metadata'].get('deletionTimestamp') and not new['spec'].get('nodeName')):
-            if new['metadata'].get('deletionTimestamp'):
-                self._statuses.finish_unknown(new)
         elif new['metadata'].get('deletionTimestamp'):
-            self._statuses.finish_unknown(new)  # never started here: nothing to end
-        else:
+            self._statuses.finish_unknown(new)  # not running here: nothing to end
+        elif not is_pod_finished(new):
             self._admit(new)
 
     def _admit(self, pod: Obj) -> None:

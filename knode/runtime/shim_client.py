@@ -164,7 +164,7 @@ class FdChannel:
 
     async def call(self, request: Mapping[str, Any], fds: Sequence[int]) -> Any:
         """Raises ShimError (refused) or ShimGone."""
-        data = json.dumps(request | {'id': 1} if isinstance(request, dict) else dict(request)).encode() + b'\n'
+        data = json.dumps({**request, 'id': 1}).encode() + b'\n'
         try:
             sent = socket.send_fds(self._sock, [data], list(fds))
             await asyncio.get_running_loop().sock_sendall(self._sock, data[sent:])

@@ -5,7 +5,7 @@ a model that either accepts an operation and its answer in a state, giving the n
 already seen (which operations are done, in which state) are not tried again. An operation of unknown outcome may come
 at any moment after it began, or never. Sources: Wing & Gong 1993; Lowe, *Testing for linearizability*, 2017; porcupine.
 
-The model is that of STORE_FACTS §3.1 item 5a: revision, keys with their versions, leases. Every answer carries the
+The model has a revision, keys with their versions, and leases. Every answer carries the
 revision it is true at, which leaves the search little to guess.
 """
 
