@@ -9,18 +9,28 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Mapping
 from contextlib import AsyncExitStack
-from typing import TYPE_CHECKING
+from typing import Protocol
 
 import orjson
 from aiohttp import web
 
+from kclient.election import LeaderElector
+from kcontrol.metrics import Metrics
+from kcontrol.runner import Runner
 from kcore.env import Env
 from kcore.metrics import CONTENT_TYPE, render
 from kcore.serving import serving
 from kcore.tasks import start_essential
 
-if TYPE_CHECKING:
-    from kcontrol.manager import Manager
+
+class Observed(Protocol):
+    """The parts of the manager that this port reports."""
+
+    metrics: Metrics
+    electors: dict[str, LeaderElector]
+    runner: Runner | None
+
+    def stuck(self) -> dict[str, bool]: ...
 
 
 def _health(stuck: Mapping[str, bool], *, verbose: bool) -> web.Response:
@@ -33,7 +43,7 @@ def _health(stuck: Mapping[str, bool], *, verbose: bool) -> web.Response:
     return web.Response(status=500 if bad else 200, text='\n'.join([*lines, last, '']))
 
 
-async def serve_health(group: asyncio.TaskGroup, address: str, env: Env, manager: Manager) -> tuple[str, int]:
+async def serve_health(group: asyncio.TaskGroup, address: str, env: Env, manager: Observed) -> tuple[str, int]:
     """Listen and serve in `group`. Returns the bound address. Raises OSError when the port is taken."""
 
     async def healthz(request: web.Request) -> web.Response:

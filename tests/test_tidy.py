@@ -1,4 +1,4 @@
-"""House rules as tests: who may import whom, nothing taken from the air, sizes that only shrink.
+"""House rules as tests: allowed imports, no time, randomness or files outside `Env`, and size limits.
 
 Each rule is a function over source text, so that the rules themselves are tested below with text that breaks them.
 """
@@ -6,15 +6,15 @@ Each rule is a function over source text, so that the rules themselves are teste
 from __future__ import annotations
 
 import ast
-from collections.abc import Iterator, Mapping
+import tomllib
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
 
 import pytest
 
-ROOT = Path(__file__).parent.parent
-PACKAGES = ('kcore', 'kstore', 'kclient', 'kapi', 'kcontrol', 'knode', 'kctl')
+from scripts.imports import PACKAGES, ROOT, folder_of, imported, module_files
 
 MAY_IMPORT: Mapping[str, set[str]] = {
     'kcore': set(),
@@ -27,6 +27,13 @@ MAY_IMPORT: Mapping[str, set[str]] = {
 }
 DOORS = {('kapi.storage.kstore', 'kstore')}
 """The single door from the API server into the store."""
+STRATA = tomllib.loads((ROOT / 'tests' / 'tidy_strata.toml').read_text())
+DEPTHS = {
+    f'{package}.{part}': depth
+    for package, lines in STRATA.items()
+    for depth, line in enumerate(lines)
+    for part in line.split()
+}
 
 AMBIENT = {
     'time.time', 'time.monotonic', 'time.perf_counter', 'time.sleep', 'time.time_ns', 'time.monotonic_ns',
@@ -49,7 +56,7 @@ PURE = (
 IO_MODULES = {'asyncio', 'socket', 'subprocess', 'threading', 'aiohttp', 'selectors', 'ssl'}
 LOG_METHODS = {'debug', 'info', 'warning', 'error', 'exception'}
 FUNCTION_LINES_MAX = 70
-RATCHET = ROOT / 'tests' / 'tidy_long_functions.txt'
+CLASS_LINES_MAX = 300
 
 
 @dataclass(frozen=True)
@@ -66,17 +73,8 @@ def parse(name: str, text: str) -> Module:
     return Module(name, ast.parse(text))
 
 
-def files() -> Iterator[tuple[str, Path]]:
-    """Module name and file. They are parsed by the tests: each worker collects all tests and runs a part of them."""
-    for package in PACKAGES:
-        for path in sorted((ROOT / package).rglob('*.py')):
-            parts = list(path.relative_to(ROOT).with_suffix('').parts)
-            if parts[-1] == '__init__':
-                parts.pop()
-            yield '.'.join(parts), path
-
-
-ALL = dict(files())
+ALL = {name: path for package in PACKAGES for name, path in module_files(ROOT, package).items()}
+"""Files are parsed inside the tests, because each worker collects all tests but runs only some."""
 pytestmark = pytest.mark.xdist_group('tidy')
 
 
@@ -86,13 +84,27 @@ def module(name: str) -> Module:
 
 
 def imports(m: Module) -> Iterator[str]:
-    for node in ast.walk(m.tree):
-        if isinstance(node, ast.Import):
-            yield from (a.name for a in node.names)
-        elif isinstance(node, ast.ImportFrom) and node.level == 0 and node.module:
-            yield node.module
-        elif isinstance(node, ast.ImportFrom) and node.level:
-            yield m.package
+    return imported(m.tree, folder_of(m.name, ALL.get(m.name, Path())), ALL)
+
+
+def part_of(name: str) -> str | None:
+    """The longest name in the strata that contains this module."""
+    while name and name not in DEPTHS:
+        name = name.rpartition('.')[0]
+    return name or None
+
+
+def stratum_breaks(m: Module) -> Iterator[str]:
+    if m.package not in STRATA or m.name == m.package:
+        return
+    own = part_of(m.name)
+    if own is None:
+        yield f'{m.name} has no place in tests/tidy_strata.toml'
+        return
+    for target in imports(m):
+        part = part_of(target) if target.startswith(f'{m.package}.') else None
+        if part is not None and part != own and DEPTHS[part] <= DEPTHS[own]:
+            yield f'{m.name} imports {target}, which is not below it in tests/tidy_strata.toml'
 
 
 def layer_breaks(m: Module) -> Iterator[str]:
@@ -160,21 +172,40 @@ def long_functions(m: Module) -> Iterator[tuple[str, int]]:
                 yield f'{m.name}.{node.name}', lines
 
 
+def long_classes(m: Module) -> Iterator[tuple[str, int]]:
+    for node in ast.walk(m.tree):
+        if isinstance(node, ast.ClassDef) and (lines := (node.end_lineno or 0) - node.lineno + 1) > CLASS_LINES_MAX:
+            yield f'{m.name}.{node.name}', lines
+
+
 @pytest.mark.parametrize('name', ALL)
 def test_a_module_keeps_the_house_rules(name: str) -> None:
     m = module(name)
-    broken = [*layer_breaks(m), *ambient_calls(m), *impure(m), *loose_tasks(m), *formatted_events(m)]
+    broken = [
+        *layer_breaks(m),
+        *stratum_breaks(m),
+        *ambient_calls(m),
+        *impure(m),
+        *loose_tasks(m),
+        *formatted_events(m),
+    ]
     assert not broken
     assert ast.get_docstring(m.tree), f'{m.name} does not say what it is'
 
 
-def test_functions_do_not_grow() -> None:
-    listed = dict(line.rsplit(' ', 1) for line in RATCHET.read_text().splitlines() if line and line[0] != '#')
+def test_the_strata_name_only_modules_that_exist() -> None:
+    assert not DEPTHS.keys() - ALL.keys()
+
+
+@pytest.mark.parametrize('rule', [long_functions, long_classes])
+def test_functions_and_classes_do_not_grow(rule: Callable[[Module], Iterator[tuple[str, int]]]) -> None:
+    path = ROOT / 'tests' / f'tidy_{rule.__name__}.txt'
+    listed = dict(line.rsplit(' ', 1) for line in path.read_text().splitlines() if line and line[0] != '#')
     ratchet = {name: int(lines) for name, lines in listed.items()}
-    found = {name: lines for m in map(module, ALL) for name, lines in long_functions(m)}
+    found = {name: lines for m in map(module, ALL) for name, lines in rule(m)}
     grown = {name: lines for name, lines in found.items() if lines > ratchet.get(name, 0)}
-    assert not grown, f'longer than {FUNCTION_LINES_MAX} lines, and than the ratchet allows'
-    assert not set(ratchet) - set(found), 'these are short now: take them off the ratchet'
+    assert not grown, f'longer than the limit, and than {path.name} allows'
+    assert not set(ratchet) - set(found), f'these are short now: remove them from {path.name}'
 
 
 def dials_out(text: str) -> bool:
@@ -193,6 +224,14 @@ BROKEN: tuple[tuple[str, str, object], ...] = (
     ('kapi.app', 'from kstore.client import StoreClient', layer_breaks),
     ('kcore.x', 'import kstore', layer_breaks),
     ('knode.x', 'import kcontrol.manager', layer_breaks),
+    ('kstore.raft.core', 'from kstore.replication import wal', stratum_breaks),
+    ('kstore.member.leader', 'from . import router', stratum_breaks),
+    ('kstore.client.calls', 'import kstore.member.tickets', stratum_breaks),
+    ('kcontrol.health', 'if TYPE_CHECKING:\n    from kcontrol.manager import Manager', stratum_breaks),
+    ('knode.runtime.x', 'def f():\n    import knode.pods.worker', stratum_breaks),
+    ('kapi.storage.x', 'from kapi import server', stratum_breaks),
+    ('kapi.unplaced', '', stratum_breaks),
+    ('kapi.x', 'class C:\n' + '    x = 1\n' * CLASS_LINES_MAX, long_classes),
     ('kapi.x', 'import time\ntime.monotonic()', ambient_calls),
     ('kapi.x', 'from pathlib import Path\nPath("x").read_text()', ambient_calls),
     ('kstore.raft.core', 'import asyncio', impure),
@@ -202,7 +241,9 @@ BROKEN: tuple[tuple[str, str, object], ...] = (
 )
 
 
-@pytest.mark.parametrize(('name', 'text', 'rule'), BROKEN)
+@pytest.mark.parametrize(
+    ('name', 'text', 'rule'), BROKEN, ids=lambda value: str(getattr(value, '__name__', value))[:40]
+)
 def test_a_rule_finds_what_breaks_it(name: str, text: str, rule: object) -> None:
     assert list(rule(parse(name, text)))  # type: ignore[operator]
 
