@@ -26,112 +26,114 @@ class Mutant(NamedTuple):
 
     what: str
     world: str
+    """`raft`, `node` or `store`; or `unit FILE` for a bug whose window is too short for random faults."""
+    seed: int
+    """The seed that found it last. The search starts there."""
     path: str
     old: str
     new: str
-    seeds: int = 1500
 
 
 MUTANTS = (
     # --- durability -----------------------------------------------------------------------------------------------
-    Mutant('acknowledge before the write', 'store', 'kstore/replication/logwriter.py',
+    Mutant('acknowledge before the write', 'store', 5, 'kstore/replication/logwriter.py',
            '            if batch.payloads:\n',
            '            for rd in list(self.unsynced)[:count]:\n                self._traffic.send(core, rd.send_durable)\n'
            '            if batch.payloads:\n'),
-    Mutant('write without a sync', 'store', 'kstore/replication/wal.py', '        file.sync()\n        self._writes += 1',
+    Mutant('write without a sync', 'store', 1, 'kstore/replication/wal.py', '        file.sync()\n        self._writes += 1',
            '        self._writes += 1'),
-    Mutant('leave half a batch on a full disk', 'store', 'kstore/replication/wal.py', '            file.truncate(durable)\n', ''),
-    Mutant('forget the vote in a restart', 'node', 'kstore/replication/wal.py',
+    Mutant('leave half a batch on a full disk', 'store', 17, 'kstore/replication/wal.py', '            file.truncate(durable)\n', ''),
+    Mutant('forget the vote in a restart', 'node', 0, 'kstore/replication/wal.py',
            'return HardState(term, vote, commit)', 'return HardState(term, NO_ONE, commit)'),
-    Mutant('a failed sync is tried again', 'store', 'kstore/replication/wal.py', '        file.sync()\n        self._writes += 1',
+    Mutant('a failed sync is tried again', 'store', 8, 'kstore/replication/wal.py', '        file.sync()\n        self._writes += 1',
            '        try:\n            file.sync()\n        except OSError:\n            pass\n        self._writes += 1'),
     # --- raft -----------------------------------------------------------------------------------------------------
-    Mutant('commit entries of an older term by counting', 'raft', 'kstore/raft/leader.py',
+    Mutant('commit entries of an older term by counting', 'raft', 0, 'kstore/raft/leader.py',
            'if index > log.committed and log.term(index) == self.term:', 'if index > log.committed:'),
-    Mutant('vote for a log that is behind', 'raft', 'kstore/raft/roles.py',
+    Mutant('vote for a log that is behind', 'raft', 0, 'kstore/raft/roles.py',
            'granted = free and core.log.is_up_to_date(m.index, m.log_term)', 'granted = free'),
-    Mutant('vote twice in a term', 'raft', 'kstore/raft/roles.py',
+    Mutant('vote twice in a term', 'raft', 5, 'kstore/raft/roles.py',
            'free = core.vote == m.frm or (core.vote == NO_ONE and core.leader == NO_ONE)',
            'free = core.leader == NO_ONE'),
-    Mutant('an append always cuts the log', 'raft', 'kstore/raft/log.py',
+    Mutant('an append always cuts the log', 'raft', 15, 'kstore/raft/log.py',
            'if self.term(entry.index) != entry.term:', 'if entry.index > self.committed:'),
-    Mutant('a heartbeat commits what a follower may not have', 'raft', 'kstore/raft/leader.py',
+    Mutant('a heartbeat commits what a follower may not have', 'raft', 0, 'kstore/raft/leader.py',
            'commit = min(pr.match, self._core.log.committed)', 'commit = self._core.log.committed'),
-    Mutant('a refusal counts as a match', 'raft', 'kstore/raft/leader.py',
+    Mutant('a refusal counts as a match', 'raft', 0, 'kstore/raft/leader.py',
            '(self._append_refused if m.reject else self._append_accepted)(m, pr)', 'self._append_accepted(m, pr)'),
-    Mutant('no pre-vote', 'raft', 'kstore/raft/roles.py',
+    Mutant('no pre-vote', 'raft', 0, 'kstore/raft/roles.py',
            'if core.config.pre_vote and not transfer:', 'if False:'),
-    Mutant('one majority is enough in a joint membership', 'raft', 'kstore/raft/quorum.py',
+    Mutant('one majority is enough in a joint membership', 'raft', 81, 'kstore/raft/quorum.py',
            'return min(reached, _agreed_by_half(conf.outgoing, value)) if conf.outgoing else reached',
            'return reached'),
-    Mutant('an old snapshot replaces a longer log', 'raft', 'kstore/raft/roles.py',
+    Mutant('an old snapshot replaces a longer log', 'raft', 208, 'kstore/raft/roles.py',
            'if m.snapshot is not None and m.snapshot.index > log.committed:', 'if m.snapshot is not None:'),
-    Mutant('a snapshot that the log proves replaces it', 'raft', 'kstore/raft/roles.py',
+    Mutant('a snapshot that the log proves replaces it', 'raft', 36, 'kstore/raft/roles.py',
            'if log.matches(m.snapshot.index, m.snapshot.term):', 'if False:'),
-    Mutant('a read needs no round of its own', 'raft', 'kstore/raft/leader.py',
+    Mutant('a read needs no round of its own', 'raft', 166, 'kstore/raft/leader.py',
            'if self._round == self._round_sent:', 'if self._round == 0:'),
-    Mutant('a new leader reads before it committed', 'raft', 'kstore/raft/leader.py',
+    Mutant('a new leader reads before it committed', 'raft', 0, 'kstore/raft/leader.py',
            'if not self._has_committed_own:\n            self._early', 'if False:\n            self._early'),
     # --- node -----------------------------------------------------------------------------------------------------
-    Mutant('a waiter of an old term gets the result of another command', 'store', 'kstore/replication/node.py',
+    Mutant('a waiter of an old term gets the result of another command', 'store', 13, 'kstore/replication/node.py',
            '        if leader != self.config.id or term != self._applier.term:\n            self._fail_proposals()',
            '        pass'),
-    Mutant('a read accepts the answer to an older question', 'node', 'kstore/replication/reads.py',
+    Mutant('a read accepts the answer to an older question', 'node', 4, 'kstore/replication/reads.py',
            'if self._round and token == self._token:', 'if self._round:'),
-    Mutant('a read does not wait for the state machine', 'store', 'kstore/replication/reads.py',
+    Mutant('a read does not wait for the state machine', 'store', 1, 'kstore/replication/reads.py',
            'while self._confirmed and self._confirmed[0][0] <= index:', 'while self._confirmed:'),
-    Mutant('a lone leader answers reads at once', 'store', 'kstore/raft/leader.py',
+    Mutant('a lone leader answers reads at once', 'store', 5, 'kstore/raft/leader.py',
            'while self._reads and self._reads[0].round <= confirmed:', 'while self._reads:'),
     # --- exactly once ---------------------------------------------------------------------------------------------
-    Mutant('a snapshot leaves out the sessions', 'store', 'kstore/state/fsm.py',
+    Mutant('a snapshot leaves out the sessions', 'store', 0, 'kstore/state/fsm.py',
            'if table is Table.META and key not in _COUNTERS:',
            'if table is Table.SESSIONS or (table is Table.META and key not in _COUNTERS):'),
-    Mutant('sessions are not flushed', 'store', 'kstore/state/fsm.py', '        self.store.save()\n        self.sessions.save()',
+    Mutant('sessions are not flushed', 'store', 0, 'kstore/state/fsm.py', '        self.store.save()\n        self.sessions.save()',
            '        self.store.save()'),
-    Mutant('a retry is not marked as one', 'store', 'kstore/member/tickets.py', 'replace(command, retry=True)',
+    Mutant('a retry is not marked as one', 'store', 4, 'kstore/member/tickets.py', 'replace(command, retry=True)',
            'replace(command, sequence=command.sequence + (1 << 20))'),
-    Mutant('a full disk refuses what may have been done', 'store', 'kstore/member/leader.py',
+    Mutant('a full disk refuses what may have been done', 'store', 244, 'kstore/member/leader.py',
            'isinstance(result, LogFull) and not ticket.may_be_applied', 'isinstance(result, LogFull)'),
-    Mutant('a swap is refused without asking who leads', 'store', 'kstore/member/contention.py',
+    Mutant('a swap is refused without asking who leads', 'store', 7, 'kstore/member/contention.py',
            'self._barrier.read(lambda error: self._proved(line, arrived, error))', 'self._proved(line, arrived, None)'),
     # --- watches --------------------------------------------------------------------------------------------------
-    Mutant('compaction takes the deletion at its own revision', 'store', 'kstore/mvcc/store.py',
+    Mutant('compaction takes the deletion at its own revision', 'store', 188, 'kstore/mvcc/store.py',
            'if not record[12] and revision < target:', 'if not record[12] and revision <= target:'),
-    Mutant('compaction takes the version that is still valid', 'store', 'kstore/mvcc/store.py',
+    Mutant('compaction takes the version that is still valid', 'store', 1, 'kstore/mvcc/store.py',
            'if record[:12] != _NOWHERE:\n                doomed.append((Table.LOG, record[:12]))',
            'if record[12] and revision < target:\n                doomed.append((Table.LOG, log_key))'),
-    Mutant('a watch is silent about a restored snapshot', 'store', 'kstore/member/watching.py',
+    Mutant('a watch is silent about a restored snapshot', 'store', 11, 'kstore/member/watching.py',
            'subscription.behind = subscription.behind or published + 1', 'pass'),
-    Mutant('a resumed watch begins one late', 'store', 'kstore/client/watchstream.py',
+    Mutant('a resumed watch begins one late', 'store', 0, 'kstore/client/watchstream.py',
            '        self.next = revision + 1\n        if not batch.events:', '        self.next = revision + 2\n        if not batch.events:'),
-    Mutant('a resumed watch repeats the last revision', 'store', 'kstore/client/watchstream.py',
+    Mutant('a resumed watch repeats the last revision', 'store', 0, 'kstore/client/watchstream.py',
            '        self.next = revision + 1\n        if not batch.events:', '        self.next = revision\n        if not batch.events:'),
-    Mutant('a watch that joins a feed misses what came meanwhile', 'store', 'kstore/member/watching.py',
+    Mutant('a watch that joins a feed misses what came meanwhile', 'store', 1, 'kstore/member/watching.py',
            '        if watch.position <= self._hub.published:\n            return\n        if subscription is None',
            '        if subscription is None'),
-    Mutant('a watch of a compacted revision begins where it can', 'store', 'kstore/member/watching.py',
+    Mutant('a watch of a compacted revision begins where it can', 'store', 1, 'kstore/member/watching.py',
            '        if start < self._store.compacted:\n', '        start = max(start, self._store.compacted)\n        if False:\n'),
-    Mutant('the previous value is the present one', 'store', 'kstore/mvcc/watch.py',
+    Mutant('the previous value is the present one', 'store', 0, 'kstore/mvcc/watch.py',
            'previous = (self._store.previous(change) if with_prev else None) or _NIL',
            'previous = (self._store.current(change.key) if with_prev else None) or _NIL'),
     # --- leases ---------------------------------------------------------------------------------------------------
-    Mutant('a renewal needs no proof of leadership', 'store', 'kstore/member/leasekeeper.py',
+    Mutant('a renewal needs no proof of leadership', 'store', 257, 'kstore/member/leasekeeper.py',
            '        self._barrier.read(ready)\n\n    def describe', '        ready(None)\n\n    def describe'),
-    Mutant('a lease is revived after its deadline', 'store', 'kstore/mvcc/lease.py',
+    Mutant('a lease is revived after its deadline', 'store', 25, 'kstore/mvcc/lease.py',
            'if lease is None or deadline is None or deadline <= now:', 'if lease is None or deadline is None:'),
-    Mutant('a renewal keeps the old checkpoint', 'store', 'kstore/member/leasekeeper.py',
+    Mutant('a renewal keeps the old checkpoint', 'store', 127, 'kstore/member/leasekeeper.py',
            'withdrawals = self._leases.needs_withdrawal([lease_id])', 'withdrawals: list[Any] = []'),
-    Mutant('a renewal overlooks a checkpoint on its way', 'unit tests/kstore/test_leasekeeper.py', 'kstore/mvcc/lease.py',
+    Mutant('a renewal overlooks a checkpoint on its way', 'unit tests/kstore/test_leasekeeper.py', 0, 'kstore/mvcc/lease.py',
            'if e.remaining_s < e.ttl_s or e.id in self.on_the_way]', 'if e.remaining_s < e.ttl_s]'),
-    Mutant('a new leader counts leases before all is applied', 'unit tests/kstore/test_leasekeeper.py', 'kstore/member/leasekeeper.py',
+    Mutant('a new leader counts leases before all is applied', 'unit tests/kstore/test_leasekeeper.py', 0, 'kstore/member/leasekeeper.py',
            '        self._barrier.read(ready)\n\n    def serve', '        ready(None)\n\n    def serve'),
-    Mutant('a new leader starts every lease anew', 'store', 'kstore/mvcc/lease.py',
+    Mutant('a new leader starts every lease anew', 'store', 9, 'kstore/mvcc/lease.py',
            'now + lease.remaining_s for lease', 'now + lease.ttl_s for lease'),
-    Mutant('a lease ends and its keys stay', 'store', 'kstore/state/fsm.py',
+    Mutant('a lease ends and its keys stay', 'store', 1, 'kstore/state/fsm.py',
            'deletions = [txn.Delete(key, None, 0) for key in sorted(lease.keys)]', 'deletions: list[Any] = []'),
-    Mutant('a restored snapshot keeps the old leases', 'store', 'kstore/mvcc/store.py',
+    Mutant('a restored snapshot keeps the old leases', 'store', 7, 'kstore/mvcc/store.py',
            "        self.leases = LeaseBook()\n        for raw, ttl", '        for raw, ttl'),
-    Mutant('a detached key goes with its old lease', 'store', 'kstore/mvcc/store.py',
+    Mutant('a detached key goes with its old lease', 'store', 5, 'kstore/mvcc/store.py',
            'if old_lease and old_lease != lease:', 'if False:'),
 )  # fmt: skip
 
@@ -149,7 +151,7 @@ def plant(mutant: Mutant, into: Path) -> bool:
 
 
 def hunt(seeds: int, mutant: Mutant) -> tuple[Mutant, str, str]:
-    """(mutant, first failing seed, reason)."""
+    """(mutant, failing seed, reason)."""
     with tempfile.TemporaryDirectory(prefix='mutant-') as scratch:
         if not plant(mutant, Path(scratch)):
             return mutant, '?', 'the code has changed: plant it anew'
@@ -159,12 +161,12 @@ def hunt(seeds: int, mutant: Mutant) -> tuple[Mutant, str, str]:
             done = subprocess.run(argv, cwd=scratch, capture_output=True, text=True, check=False)
             red = [line.rpartition('::')[2] for line in done.stdout.splitlines() if line.startswith('FAILED')]
             return mutant, str(len(red)) if red else 'none', 'test ' + (red[0] if red else '')
-        count = min(seeds, mutant.seeds)
-        argv = [sys.executable, '-m', 'tests.sim', '--only', mutant.world, '--seeds', str(count), '--stop-at', '1']
+        argv = [sys.executable, '-m', 'tests.sim', '--only', mutant.world, '--seeds', str(seeds), '--stop-at', '1']
+        argv += ['--start', str(mutant.seed)]
         done = subprocess.run(argv, cwd=scratch, capture_output=True, text=True, check=False)
         first = next((line for line in done.stdout.splitlines() if ' seed ' in line), '')
         if not first:
-            return mutant, f'none in {count}', done.stderr.strip().splitlines()[-1][:100]
+            return mutant, f'none in {seeds}', done.stderr.strip().splitlines()[-1][:100]
         head, _, reason = first.partition(': ')
         return mutant, head.rpartition(' ')[2], reason
 
@@ -177,7 +179,7 @@ def main() -> int:
     args = parser.parse_args()
     chosen = [m for m in MUTANTS if args.only in m.what]
     missed = 0
-    print('| bug | world | first failing seed | found by |\n|---|---|---|---|')
+    print('| bug | world | failing seed | found by |\n|---|---|---|---|')
     with ThreadPoolExecutor(args.jobs) as pool:
         for mutant, seed, reason in pool.map(partial(hunt, args.seeds), chosen):
             missed += not seed.isdigit()
