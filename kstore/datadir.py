@@ -1,4 +1,4 @@
-"""A data directory belongs to one process: two members writing one log would each destroy what the other promised."""
+"""Ownership of a data directory. Two members that wrote one log would destroy acknowledged writes."""
 
 from __future__ import annotations
 
@@ -29,20 +29,20 @@ def hold(data_dir: Path) -> Iterator[None]:
             holder = os.read(fd, 20).decode('ascii', 'replace').strip() or 'unknown'
             raise Refused(f'{data_dir} is in use: a member runs there, process {holder}') from None
         os.ftruncate(fd, 0)
-        with contextlib.suppress(OSError):  # a full disk: who holds it is only said to be helpful
+        with contextlib.suppress(OSError):  # the disk may be full, and the pid only improves an error message
             os.pwrite(fd, b'%d\n' % os.getpid(), 0)
         yield
     finally:
         os.close(fd)
 
 
-def claim(data_dir: Path, disk: Disk, member: int, *, anew: bool = False) -> None:
-    """Make the directory that of `member`, if it is nobody's yet, or anyhow (`anew`).
+def claim(data_dir: Path, disk: Disk, member: int, *, force: bool = False) -> None:
+    """Record `member` as the directory's owner. With `force`, replace another owner.
 
     Raises Refused for another member's: two members with one past could vote twice in a term. OSError.
     """
     path, ours = data_dir / OWNER, b'%d\n' % member
-    owner = disk.read(path) if not anew and disk.exists(path) else b''
+    owner = disk.read(path) if not force and disk.exists(path) else b''
     if owner.strip() and owner != ours:
         raise Refused(
             f'{data_dir} holds the data of member {owner.decode("ascii", "replace").strip()}, not of {member}: '

@@ -27,7 +27,7 @@ TTL_S = 10
 
 
 class LockLost(StoreError):
-    """The lease ended: somebody else may hold the lock."""
+    """The lease ended: another client may hold the lock."""
 
 
 class Session:
@@ -71,7 +71,7 @@ class Session:
     async def _alive(self) -> bool:
         try:
             return bool(await self.client.lease_keepalive(self.lease))
-        except StoreError:  # nobody answers: the store, not we, knows whether the lease still lives
+        except StoreError:  # no answer: only the store knows whether the lease still lives
             return True
 
 
@@ -133,7 +133,7 @@ class Lock:
 
 
 class Election:
-    """One leader among candidates; its value is there for everyone to see."""
+    """One leader among candidates; all clients can read its value."""
 
     def __init__(self, session: Session, prefix: bytes) -> None:
         self._session = session
@@ -177,7 +177,7 @@ class Election:
 
 
 class Barrier:
-    """Everybody waits at a key until it is gone."""
+    """Clients wait until a key is deleted."""
 
     def __init__(self, client: StoreClient, key: bytes) -> None:
         self._client = client

@@ -30,7 +30,7 @@ FRAME_BYTES_MAX = 32 * 1024 * 1024
 REQUEST_BYTES_MAX = 5 * 1024 * 1024
 """The same for what a client sends: a command at its largest, and what goes around it."""
 HELLO_BYTES_MAX = 4 * 1024
-"""Largest first frame: a stranger cannot make a member buffer more than this."""
+"""Largest first frame: it bounds what a member buffers for an unidentified connection."""
 ITEMS_MAX = 1 << 17
 """Longest array or map in a frame."""
 
@@ -86,7 +86,7 @@ class Stream(IntEnum):
 
 
 class Peer(IntEnum):
-    """What members tell each other."""
+    """Kinds of frames between members."""
 
     RAFT = 1  # [1, message bytes]
     FORWARD = 2  # [2, [[id, op, body, guard], ...]]
@@ -145,7 +145,7 @@ class FrameReader:
         self._limit = limit
 
     def allow(self, limit: int) -> None:
-        """Change the largest frame, once the peer has said who it is."""
+        """Change the largest frame, after the hello."""
         self._limit = limit
 
     @property

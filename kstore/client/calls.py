@@ -62,7 +62,7 @@ class _Call:
 
 
 class Calls:
-    """See the module's text. `StoreClient` adds the verbs."""
+    """Sends requests and matches their replies. `StoreClient` adds the verbs."""
 
     def __init__(
         self,
@@ -180,7 +180,7 @@ class Calls:
     # -- calls ---------------------------------------------------------------------------------------------------
 
     def unavailable(self) -> StoreError:
-        """What to tell a caller whose deadline passed without any answer."""
+        """The error for a call whose deadline passed without any answer."""
         if self._connector.link is None or not self._connector.link.up:
             return self._connector.unreachable()
         return Timeout(f'no answer within {self.deadline_s:g} s')

@@ -31,7 +31,7 @@ call is answered: a member may be busy with the very thing it is asked for again
 PING_S = 0.25
 DIAL_TIMEOUT_S = 0.5
 LEADER_CHECK_ROUNDS = 12
-"""Pings between two looks at who leads, so that a client comes back to the leader after a failure."""
+"""Pings between two checks of the leader, so that a client returns to the leader after a failure."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -82,7 +82,7 @@ class Connector:
             self.link.close()
 
     async def run(self) -> NoReturn:
-        """Keep a connection up, for ever."""
+        """Keep a connection up until cancelled."""
         backoff = Backoff(0.02, 0.5, self._env.rng)
         attempt = self._env.rng.randrange(len(self.endpoints)) if self._follow else 0
         skipped = False

@@ -1,4 +1,4 @@
-"""The client's end of one connection: hello, frames, one write a turn of the event loop, or a lone one at once."""
+"""The client's end of one connection: the hello, then frames, batched per event-loop iteration."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from kstore.wire import FrameReader, Hello, Role, unpack
 
 
 class ClientLink(asyncio.Protocol):
-    """Bytes to messages; whoever made it decides what they mean."""
+    """Decodes frames and passes each message to `on_message`."""
 
     def __init__(self, on_message: Callable[[list[Any]], None]) -> None:
         self._loop = asyncio.get_running_loop()
@@ -58,7 +58,7 @@ class ClientLink(asyncio.Protocol):
             self.lost.set_result(None)
 
     def send(self, data: bytes, *, alone: bool = False) -> None:
-        """Send a frame. alone: there is nothing else under way that others would come with in the same turn."""
+        """Send a frame. alone: no other request is in flight, so write it now instead of batching."""
         out = self._out
         if alone and not out and self._transport is not None:
             self._transport.write(data)

@@ -82,7 +82,7 @@ class StoreClient(Calls):
         return int(await self._call(Op.REVISION))
 
     async def status(self) -> dict[str, Any]:
-        """What the connected member says of itself; local, not linearizable."""
+        """The connected member's own status; not linearizable."""
         return dict(await self._call(Op.STATUS))
 
     # -- writes --------------------------------------------------------------------------------------------------

@@ -52,7 +52,7 @@ class WatchStream:
         self.flags = flags
         self.id = 0
         self.next = revision
-        """First revision not delivered yet; 0 until the server has said where the watch began."""
+        """First revision not delivered yet; 0 until the server has reported where the watch began."""
         self.fed_by = 0
         """Feed on the current connection; 0 while catching up."""
         self.suspended = False
@@ -197,7 +197,7 @@ class WatchTable:
         self._feeds: dict[int, set[WatchStream]] = {}
 
     def reset(self) -> None:
-        """A new connection: nobody is fed."""
+        """Forget the feeds of a connection that has ended."""
         self._feeds.clear()
         for stream in self.streams.values():
             stream.reset()

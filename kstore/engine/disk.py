@@ -38,9 +38,9 @@ log = structlog.get_logger('kstore.engine')
 MAP_BYTES_MIN = 1 << 30
 """Address space reserved at first (not disk); doubled whenever half of it is used."""
 SLICE_RECORDS = 256
-"""Records put per turn of the event loop during a flush, at least."""
+"""Minimum of records that a flush puts per event-loop iteration."""
 SLICES = 16
-"""Turns that a flush is spread over at most, so that it keeps up with turns that bring more than a small slice each."""
+"""Maximum of iterations that a flush is spread over, so that it keeps up with heavy writes."""
 ROOM_BYTES = 1 << 20
 """What a flush may need beside its own pages; with less a failed write is taken for a full disk."""
 READERS_MAX = 1024

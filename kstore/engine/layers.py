@@ -40,7 +40,7 @@ class Table(IntEnum):
     SESSIONS = 6
     """Client id → its recent results."""
     MEMBERS = 7
-    """Member id → address, empty once it was removed; what `--peers` says holds for the others."""
+    """Member id → address, empty after its removal. Members without a record have the address in `--peers`."""
 
 
 Records = Iterator[tuple[bytes, bytes]]
@@ -155,14 +155,14 @@ def merged(base: Records, layers: tuple[Layer, ...], table: int, start: bytes, e
 
 
 class Engine:
-    """Tables with layers over one backend; see the module's text."""
+    """The tables: two layers in memory over one backend."""
 
     def __init__(self, backend: Backend) -> None:
         self.backend = backend
         self._active = Layer()
         self._frozen = Layer()
-        self.turn = asyncio.Lock()
-        """Held by whoever flushes, compacts or replaces the tables: one at a time."""
+        self.lock = asyncio.Lock()
+        """Held while the tables are flushed, compacted or replaced."""
 
     @property
     def durable_index(self) -> int:
@@ -204,7 +204,7 @@ class Engine:
         return EngineView(self.backend.view(), (self._frozen.copy(), self._active.copy()))
 
     async def flush(self, applied: int) -> None:
-        """Make everything written so far durable, as the state after entry `applied`. The caller has the `turn`."""
+        """Make everything written so far durable, as the state after entry `applied`. The caller holds `lock`."""
         if self._frozen.records == 0:  # else an earlier flush failed: its layer goes first, with this one on top
             self._frozen, self._active = self._active, Layer()
         else:
@@ -220,11 +220,11 @@ class Engine:
 
     async def compact(self) -> None:
         """Give unused space back to the disk; writes meanwhile stay in memory. Raises OSError."""
-        async with self.turn:
+        async with self.lock:
             await self.backend.compact()
 
     async def clear(self) -> None:
-        """Forget everything, layers included. The caller has the `turn`."""
+        """Forget everything, layers included. The caller holds `lock`."""
         await self.backend.clear()
         self._active, self._frozen = Layer(), Layer()
 

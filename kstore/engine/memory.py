@@ -21,7 +21,7 @@ class Image:
 
 
 class MemoryBackend:
-    """Durable after one turn of the event loop, so that a simulated crash can fall into a flush."""
+    """Durable after one loop iteration, so that a simulated crash can fall into a flush."""
 
     def __init__(self, image: Image | None = None) -> None:
         self._image = image or Image()
@@ -72,7 +72,7 @@ class MemoryBackend:
         """There is no file."""
 
     def close(self) -> None:
-        """Nothing to let go of."""
+        """There is nothing to release."""
 
 
 class MemoryView:

@@ -1,11 +1,8 @@
-"""What operators ask of a running member: change the membership, hand over leadership, take a backup.
+"""Administrative requests at the leader: membership changes and leadership transfer. Each is `[verb, *arguments]`.
 
-Requests that change something arrive as tickets at the leader, like writes; each is `[word, *arguments]`. Membership
-changes one member at a time: `add` brings it in as a learner, which gets the log and decides nothing; `promote` makes
-it a voter once it keeps up; `remove` is refused when those that remain could not decide anything. A member's address
-is replicated before the first message to it has to leave, and forgotten after the last.
-
-A backup is pulled chunk by chunk over one connection, so a slow reader costs one chunk of memory.
+Membership changes by one member at a time. `add` creates a learner, which receives the log but does not vote. `promote`
+makes it a voter once it has caught up. `remove` is refused if the remaining members would have no quorum. A member's
+address is replicated before it is added, and deleted after it is removed.
 """
 
 from __future__ import annotations
@@ -35,7 +32,7 @@ Step = Callable[[], None]
 
 
 class Admin:
-    """See the module's text."""
+    """Serves administrative tickets at the leader."""
 
     def __init__(self, node: Node, tickets: Tickets, addresses: Callable[[], Mapping[int, str]]) -> None:
         self._node = node
@@ -141,7 +138,7 @@ class Admin:
     # -- leadership ----------------------------------------------------------------------------------------------
 
     def _move(self, ticket: Ticket, target: Any) -> None:
-        """Answered at once: the caller sees in `status` who leads."""
+        """Answered at once; `status` shows the new leader later."""
         if target == self._node.config.id:
             raise Refused(f'{target} leads already')
         self._node.transfer_leader(txn.check_int(target, 'member'))

@@ -35,12 +35,12 @@ log = structlog.get_logger('kstore.connection')
 WRITE_BUFFER_BYTES = 1024 * 1024
 """Unsent bytes at which a connection counts as slow: no more events, no more requests read, until it drains."""
 HELLO_TIMEOUT_S = 10.0
-"""A connection that has not said hello by then is closed."""
+"""A connection that has sent no hello by then is closed."""
 
 
 class Outbox:
-    """The connections of a member that have something to send. All of it leaves in the next turn of the event loop, or
-    at once where someone knows that there is nothing better to do first (`flush`).
+    """The connections that have output queued. It is written in the next event-loop iteration, or earlier by an
+    explicit `flush`.
     """
 
     def __init__(self) -> None:
@@ -91,7 +91,7 @@ class Handler(Protocol):
 
 
 class Connection(asyncio.Protocol):
-    """See the module's text."""
+    """One accepted connection, from a client or a peer."""
 
     def __init__(self, handler: Handler, dispatch: Callable[[Connection, list[Any]], None]) -> None:
         """dispatch: serves a request `[id, op, ...]`. A StoreError that it raises becomes the reply."""

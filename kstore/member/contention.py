@@ -1,15 +1,14 @@
-"""Compare-and-swap on one key takes turns at the leader, so that only a swap that can win costs a log entry.
+"""Queues the compare-and-swaps of one key at the leader, so that only a swap that can win costs a log entry.
 
-While a swap of a key is under way, further swaps of that key wait here, in a *line*. Meanwhile a read round proves that
-this member led when they came; so once the swap is applied, those whose compare no longer holds can be answered from
-the local state, and one whose compare holds is proposed. Without this, every loser costs a replicated, synced log entry
-only to be told that it lost.
+While one swap of a key is in flight, further swaps of that key wait in a line. Meanwhile a read round proves that this
+member was the leader when they arrived. Once the swap is applied, those whose compare fails are answered from the local
+state, and the first whose compare holds is proposed.
 
-A loser usually comes back at once, with the revision it was told, and only one of those who come back can win. So the
-losers are let go a few at a time, the longest waiting first: at each end of a swap, and when none of them comes back in
-PACE_S. A line of any length is through after some dozens of such steps.
+A loser usually retries at once with the new revision, and only one retry can win. So losers are answered a few at a
+time, oldest first: after each swap, and whenever no retry arrives within PACE_S. A line of any length drains in some
+dozens of such steps.
 
-A retry never takes the short cut: its first run may be the very swap that made its compare fail.
+A command marked as a retry is always proposed: its first attempt may be the swap that made its compare fail.
 """
 
 from __future__ import annotations
@@ -25,12 +24,12 @@ from kstore.state.fsm import StoreFsm
 
 HELD_MAX = 10_000
 """Swaps that may wait, over all keys; more are proposed at once."""
-LET_GO = 1
+RELEASE = 1
 """Losers that are answered at a time, where few wait."""
-LET_GO_SHARE = 16
-"""And one more for each so many that wait."""
+RELEASE_SHARE = 16
+"""One more loser is answered for every so many that wait."""
 PACE_S = 0.002
-"""How long those who were let go have to come back before the next are."""
+"""Time that answered losers get to retry before the next ones are answered."""
 
 Propose = Callable[[Ticket, Callable[[], None]], None]
 """Replicates a ticket, and calls back when the attempt has ended."""
@@ -39,7 +38,7 @@ Propose = Callable[[Ticket, Callable[[], None]], None]
 class _Line:
     """The swaps of one key: one under way, the others waiting in order of arrival."""
 
-    __slots__ = ('arrived', 'asking', 'busy', 'deciding', 'held', 'key', 'proven', 'timer')
+    __slots__ = ('arrived', 'busy', 'deciding', 'held', 'in_round', 'key', 'proven', 'timer')
 
     def __init__(self, key: bytes) -> None:
         self.key = key
@@ -47,12 +46,12 @@ class _Line:
         self.busy = False
         """A swap is under way."""
         self.deciding = False
-        self.asking = False
+        self.in_round = False
         """A read round is under way."""
         self.arrived = 0
         """Tickets that ever waited here."""
         self.proven = 0
-        """So many of them came before a read round that is over: this member led then."""
+        """How many of them arrived before a completed read round."""
         self.timer: asyncio.TimerHandle | None = None
 
     @property
@@ -62,7 +61,7 @@ class _Line:
 
 
 class Contention:
-    """See the module's text. Only the leader's tickets come here."""
+    """The leader's queues of compare-and-swaps, one per key."""
 
     def __init__(self, fsm: StoreFsm, tickets: Tickets, barrier: ReadBarrier, propose: Propose) -> None:
         self._fsm = fsm
@@ -85,7 +84,7 @@ class Contention:
             line.held.append(ticket)
             line.arrived += 1
             self._count += 1
-            self._ask(line)
+            self._start_round(line)
             return True
         self._swap(line, ticket)
         return True
@@ -98,19 +97,19 @@ class Contention:
         self._propose(ticket, lambda: self._swapped(line))
 
     def _swapped(self, line: _Line) -> None:
-        """The swap under way has ended, whatever came of it."""
+        """The swap under way has ended, with any outcome."""
         line.busy = False
         self._decide(line)
 
-    def _ask(self, line: _Line) -> None:
-        """One read round at a time, for all who came before it."""
-        if not line.asking:
-            line.asking = True
+    def _start_round(self, line: _Line) -> None:
+        """Start a read round for the tickets that have arrived so far, unless one is running."""
+        if not line.in_round:
+            line.in_round = True
             arrived = line.arrived
             self._barrier.read(lambda error: self._proved(line, arrived, error))
 
     def _proved(self, line: _Line, arrived: int, error: StoreError | None) -> None:
-        line.asking = False
+        line.in_round = False
         if error is not None:  # no leader here any more
             held, line.held = line.held, deque()
             self._count -= len(held)
@@ -118,7 +117,7 @@ class Contention:
                 self._tickets.retry(ticket, uncertain=False)
         line.proven = arrived
         if line.arrived > arrived and line.held:
-            self._ask(line)
+            self._start_round(line)
         if line.timer is None:
             self._decide(line)
 
@@ -127,11 +126,11 @@ class Contention:
         self._decide(line)
 
     def _decide(self, line: _Line) -> None:
-        """Let some losers go, or the first who can win have its turn."""
+        """Answer a few losers, or propose the first swap that can win."""
         if line.deciding:
-            return  # a proposal came to nothing at once
+            return  # a proposal failed at once and re-entered this method
         line.deciding = True
-        room = LET_GO + len(line.held) // LET_GO_SHARE
+        room = RELEASE + len(line.held) // RELEASE_SHARE
         while room and not line.busy and line.held and line.ready:
             ticket = line.held.popleft()
             self._count -= 1
@@ -147,5 +146,5 @@ class Contention:
         if line.held and line.ready:
             if line.timer is None:
                 line.timer = self._loop.call_later(PACE_S, self._paced, line)
-        elif not line.held and not line.asking and self._lines.get(line.key) is line:
+        elif not line.held and not line.in_round and self._lines.get(line.key) is line:
             del self._lines[line.key]

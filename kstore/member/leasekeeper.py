@@ -28,7 +28,7 @@ CHECKPOINT_S = 1.0
 
 
 class LeaseKeeper:
-    """See the module's text."""
+    """Runs the lease clocks while this member leads."""
 
     def __init__(self, fsm: StoreFsm, node: Node, tickets: Tickets, barrier: ReadBarrier, env: Env) -> None:
         self._fsm = fsm
@@ -112,7 +112,7 @@ class LeaseKeeper:
             self._leases.granted(lease, self._clock.monotonic())
 
     async def run(self) -> NoReturn:
-        """Expire and checkpoint, for ever; does nothing while another member leads."""
+        """Expire and checkpoint until cancelled; does nothing while another member leads."""
         checkpoint_at = 0.0
         while True:
             due = self._leases.next_deadline()

@@ -52,7 +52,7 @@ PROGRESS_S = 1.0
 
 
 class Member:
-    """See the module's text. Everything runs on one event loop."""
+    """Builds the parts of a member, runs their tasks, and passes events between them."""
 
     def __init__(self, config: StoreConfig, env: Env, engine: Engine) -> None:
         self.config = config
@@ -127,7 +127,7 @@ class Member:
         raise AssertionError('essential tasks never return')
 
     async def close(self) -> None:
-        """After `run` has ended: write what is in memory, so that the next start replays nothing, and let go."""
+        """After `run` has ended: flush, so that the next start replays nothing, and close the tables."""
         try:
             await self.fsm.flush()
         except OSError as e:  # the log has it
@@ -136,7 +136,7 @@ class Member:
             self.fsm.close()
 
     def _members_changed(self) -> None:
-        """Whom there is: `--peers`, and over it what was changed since."""
+        """Compute the addresses: `--peers`, overridden by replicated changes."""
         known = {**self.config.members, **self.fsm.members()}
         self.members = {m: a for m, a in sorted(known.items()) if a}
         self.peers.update({m: split_address(a) for m, a in self.members.items() if m != self.config.id})

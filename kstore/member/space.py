@@ -1,10 +1,10 @@
-"""Room on the disk: an early warning, then puts are refused until there is room again; nobody has to disarm anything.
+"""Space alarms: a warning first, then puts are refused until there is space again. Alarms clear themselves.
 
-Two things can be full. The *quota* bounds the state in use (live pages of the tables: what compaction frees is free at
-once, so there is nothing to defragment first). The *disk* may refuse a flush of the tables; what is applied then stays
-in memory and in the log, and the flush is tried again. In both cases puts and lease grants are refused with NoSpace;
-reads, deletes, compaction and everything about existing leases go on, since they are the way out. Each member looks at
-its own tables; the leader's view decides.
+Two things can be full. The quota bounds the live pages of the tables, so compaction frees it without defragmentation.
+The disk may refuse a flush; applied changes then stay in memory and in the log, and the flush is retried.
+
+In both cases puts and lease grants are refused with NoSpace. Reads, deletes, compaction and existing leases continue,
+because they are needed to free space. Each member checks its own tables, and the leader's result decides.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ RETRY_S = 1.0
 
 
 class Space:
-    """See the module's text."""
+    """The space alarms of one member."""
 
     def __init__(self, quota_bytes: int) -> None:
         """quota_bytes: 0 for none."""

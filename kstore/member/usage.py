@@ -1,6 +1,6 @@
-"""Who fills the store: live keys and their bytes by prefix, as this member has them.
+"""What fills the store: this member's live keys and their bytes, by prefix.
 
-Counted when somebody asks, a slice of keys at a time, so that nobody else waits; a count that runs while keys change is
+Keys are counted on request, one slice at a time, so that other requests go on. A count that runs while keys change is
 true for each slice, not for one moment.
 """
 
@@ -21,7 +21,7 @@ from kstore.mvcc.store import Store
 log = structlog.get_logger('kstore.usage')
 
 SLICE_KEYS = 256
-"""Keys counted before others get a turn."""
+"""Keys counted per event-loop iteration."""
 DEPTH_MAX = 16
 PREFIXES_MAX = 1_000
 """Prefixes named in one answer, the biggest; the rest is summed up."""
@@ -91,7 +91,7 @@ def _cut(found: list[Use], most: int) -> list[Use]:
 
 
 class Usage:
-    """Counts for whoever asks, and keeps recent figures for `/metrics`."""
+    """Serves usage requests, and keeps recent figures for `/metrics`."""
 
     def __init__(self, store: Store, clock: Clock) -> None:
         self._store = store

@@ -1,11 +1,10 @@
-"""Do all members hold the same? Each follower compares its contents with the leader's, every so often, by default.
+"""Detects members whose contents differ: each follower periodically compares a checksum with the leader's.
 
-Both sides compute a checksum of all key-values as of one revision, from the tables themselves, in slices between other
-work; so decay on the disk and a state machine that diverged are both found. A follower that differs does not know which
-side is wrong; it stops serving clients and says so, which is better than an answer that may be false. The way out: the
-operator compares all members (`python -m kstore hash`) and replaces the odd one.
+Both sides hash all key-values at one revision from their tables, in slices. That finds disk corruption as well as a
+diverged state machine. A follower that differs cannot know which side is wrong, so it stops serving clients and logs
+why. The operator then compares all members (`python -m kstore hash`) and replaces the one that differs.
 
-Theory: etcd's corruption check (server/etcdserver/corrupt.go), which is off by default there.
+Source: etcd's corruption check (server/etcdserver/corrupt.go), which is off by default there.
 """
 
 from __future__ import annotations
@@ -28,7 +27,7 @@ from kstore.wire import Op, failure, pack, split_result, success
 log = structlog.get_logger('kstore.verify')
 
 SLICE_KEYS = 256
-"""Keys hashed before others get a turn."""
+"""Keys hashed per event-loop iteration."""
 HASHES_MAX = 4
 """Hashes under way at one member; one more is refused."""
 
@@ -75,7 +74,7 @@ class Hasher:
 
 
 class Verifier:
-    """See the module's text."""
+    """Compares a follower's checksum with the leader's."""
 
     def __init__(self, store: Store, node: Node, router: Router, interval_s: float) -> None:
         """interval_s: 0 for never."""
@@ -89,7 +88,7 @@ class Verifier:
         """Comparisons that found no difference."""
 
     async def run(self) -> NoReturn:
-        """Compare, for ever."""
+        """Compare until cancelled."""
         while True:
             await asyncio.sleep(self._interval_s or 3_600.0)
             if self._interval_s and not self._node.is_leader and self._node.leader_id:

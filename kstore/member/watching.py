@@ -30,7 +30,7 @@ class Outlet(Protocol):
     def send(self, data: bytes) -> None: ...
 
     def call_soon_pump(self) -> None:
-        """Call `Watches.pump` in a later turn of the loop."""
+        """Call `Watches.pump` in a later loop iteration."""
 
 
 @dataclass(eq=False, slots=True)
@@ -52,7 +52,7 @@ class Subscription:
 
 
 class Watches:
-    """See the module's text."""
+    """All watches of one connection."""
 
     def __init__(self, hub: Hub, store: Store, outlet: Outlet) -> None:
         self._hub = hub
@@ -99,7 +99,7 @@ class Watches:
                     self._unsubscribe(subscription)
 
     def progress(self, watch_id: int) -> None:
-        """Say how far the watch is, if it is in the present."""
+        """Send a progress notice if the watch has caught up."""
         subscription = self._fed.get(watch_id)
         if subscription is not None and not subscription.behind:
             self._outlet.send(progress_frame(subscription.feed, self._hub.published))
@@ -123,7 +123,7 @@ class Watches:
             subscription.behind = first
 
     def restart(self, published: int) -> None:
-        """The whole state was replaced by a snapshot: everyone continues from history after `published`."""
+        """A snapshot replaced the state: all watches continue from history after `published`."""
         for subscription in self._subscriptions.values():
             subscription.behind = subscription.behind or published + 1
         self._schedule()
@@ -133,7 +133,7 @@ class Watches:
         self._schedule()
 
     def pump(self) -> None:
-        """Send slices of history until everyone is in the present, the buffer is full, or it is others' turn."""
+        """Send one slice of history to each watch that is behind, until the buffer is full."""
         self._pumping = False
         if not self._store.whole:
             return  # `restart` comes when the snapshot is in
@@ -167,7 +167,7 @@ class Watches:
     def _pump_watch(self, watch: Watch) -> None:
         subscription = self._subscriptions.get(watch.scope)
         if subscription is not None and subscription.behind:
-            return  # the subscription first: both must reach the present in the same turn
+            return  # the subscription first: both must reach the present in the same iteration
         try:
             if watch.position <= self._hub.published:
                 watch.position = self._send(history_head(watch.id), watch.scope, watch.position) + 1

@@ -1,4 +1,4 @@
-"""Lease bookkeeping: who expires when, and what is deleted then.
+"""Lease bookkeeping: when each lease expires, and which keys are deleted then.
 
 Two halves. `LeaseBook` is replicated state: which leases exist, their TTL, the remaining time last checkpointed, and
 the keys that hang on each; it knows no clock. `LeaseClock` lives on the leader only: deadlines by the monotonic clock,

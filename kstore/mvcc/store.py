@@ -87,7 +87,7 @@ def pack_array(items: list[bytes]) -> bytes:
 
 
 class Store:
-    """The versions of all keys; see the module's text. Writes belong to a transaction, see `kstore.mvcc.txn`."""
+    """The versions of all keys. Writes belong to a transaction, see `kstore.mvcc.txn`."""
 
     def __init__(self, engine: Engine) -> None:
         self.engine = engine
@@ -186,7 +186,7 @@ class Store:
         return RangeResult(self.revision, total, True, kvs, len(kvs) < limit)
 
     def _remember(self, page: tuple[bytes, bytes | None, int], rest: int) -> None:
-        """So many keys are left for whoever asks for the page that follows: a list in pages counts them only once."""
+        """Remember how many keys remain after this page, so that a paged list counts them only once."""
         self._rest[page] = rest
         if len(self._rest) > PAGES_REMEMBERED:
             del self._rest[next(iter(self._rest))]

@@ -1,4 +1,4 @@
-"""Who hears of which change: feeds, and one encoded frame of events for all that listen to a feed.
+"""Distributes changes to watches. Watches of the same scope share a feed, whose events are encoded once.
 
 A *feed* is a range of keys with flags. Every watch of the same range and flags, on any connection, is served by the
 same feed once it has caught up with the present: the events of a batch are encoded once, as a whole frame, and
@@ -25,7 +25,7 @@ FRAGMENT_BYTES = 1024 * 1024
 """Events per frame; a longer batch is split, with `more` set on all frames but the last."""
 HISTORY_RECORDS = 1_000
 HISTORY_BYTES = 4 * 1024 * 1024
-"""Log records, and their bytes, read for one watch before others get a turn (a revision is never split)."""
+"""Log records, and their bytes, read for one watch per event-loop iteration. A revision is never split."""
 _NIL = b'\xc0'
 
 
@@ -60,7 +60,7 @@ class Feed:
     pending: list[Change] = field(default_factory=list)
     """Changes of the batch being published."""
     progress: int = 0
-    """Newest revision the listeners were told of."""
+    """Newest revision sent to the listeners."""
 
 
 class Encoder:
@@ -143,7 +143,7 @@ class Hub:
         return (*exact, *ranges) if exact else ranges
 
     def publish(self, changes: Sequence[Change], revision: int) -> None:
-        """Tell every feed of its changes among `changes` (whole revisions, in order)."""
+        """Send each feed its part of `changes` (whole revisions, in order)."""
         if self._feeds:
             touched: list[Feed] = []
             for change in changes:
@@ -163,7 +163,7 @@ class Hub:
         self.published = revision
 
     def progress(self) -> None:
-        """Tell the feeds that want it, and have heard nothing since last time, how far the store is."""
+        """Send the current revision to the feeds that asked for progress and were idle since the last call."""
         for feed in tuple(self._feeds.values()):
             if feed.scope.flags & WatchFlag.PROGRESS:
                 if feed.progress < self.published:

@@ -20,6 +20,7 @@ from kstore.datadir import claim, hold
 from kstore.engine.disk import LmdbBackend
 from kstore.engine.layers import Engine, Table
 from kstore.errors import BadRequest, Corrupt, ProtocolError
+from kstore.raft import confchange
 from kstore.raft.messages import NO_ONE, ConfState, HardState, SnapshotMeta
 from kstore.replication.wal import Wal
 from kstore.state.fsm import SNAPSHOT_MAGIC, SNAPSHOT_VERSION, StoreFsm, load_snapshot
@@ -118,7 +119,7 @@ async def restore(path: Path, data_dir: Path, members: tuple[int, ...], env: Env
         await fsm.flush()
     finally:
         engine.close()
-    _found(data_dir / 'wal', env, SnapshotMeta(found.log_index, RESTORED_TERM, ConfState(tuple(sorted(members)))))
+    _create_log(data_dir / 'wal', env, SnapshotMeta(found.log_index, RESTORED_TERM, ConfState(tuple(sorted(members)))))
     return found._replace(revision=found.revision + bump)
 
 
@@ -137,7 +138,7 @@ async def recover(data_dir: Path, member: int, address: str, env: Env) -> Summar
         raise BadRequest(f'{data_dir} is no data directory of a member')
     with hold(data_dir):
         found = await _recover(data_dir, member, address, env)
-        claim(data_dir, env.disk, member, anew=True)  # nobody is left whom its votes could contradict
+        claim(data_dir, env.disk, member, force=True)  # no member is left that its votes could contradict
         return found
 
 
@@ -154,7 +155,7 @@ async def _recover(data_dir: Path, member: int, address: str, env: Env) -> Summa
         if fsm.applied_index < found.snapshot.index:
             raise BadRequest(f'{data_dir}: the state ends before the log begins: restore from a backup instead')
         fsm.apply([e for e in found.entries if e.index > fsm.applied_index])
-        for other in {*fsm.members(), *_everyone(found.snapshot.conf)} - {member}:
+        for other in {*fsm.members(), *confchange.members(found.snapshot.conf)} - {member}:
             engine.put(Table.MEMBERS, other.to_bytes(8, 'big'), b'')
         engine.put(Table.MEMBERS, member.to_bytes(8, 'big'), address.encode())
         await fsm.flush()
@@ -167,15 +168,11 @@ async def _recover(data_dir: Path, member: int, address: str, env: Env) -> Summa
     term = found.entries[-1].term if found.entries else found.snapshot.term
     env.disk.rename(data_dir / 'wal', old)
     meta = SnapshotMeta(index, term, ConfState((member,)))
-    _found(data_dir / 'wal', env, meta, max(term, found.hard_state.term))
+    _create_log(data_dir / 'wal', env, meta, max(term, found.hard_state.term))
     return Summary(index, revision, keys, leases, 0, size)
 
 
-def _everyone(conf: ConfState) -> set[int]:
-    return {*conf.voters, *conf.outgoing, *conf.learners, *conf.learners_next}
-
-
-def _found(directory: Path, env: Env, begin: SnapshotMeta, term: int = RESTORED_TERM) -> None:
+def _create_log(directory: Path, env: Env, begin: SnapshotMeta, term: int = RESTORED_TERM) -> None:
     """A log that begins behind a state."""
     wal = Wal(directory, env.disk)
     wal.open(begin.conf)

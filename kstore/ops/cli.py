@@ -118,11 +118,13 @@ async def txn(client: StoreClient, args: argparse.Namespace, out: Output) -> int
         [_operation(o) for o in args.then or ()],
         [_operation(o) for o in args.otherwise or ()],
     )
-    out.object({'succeeded': reply.succeeded, 'revision': reply.revision, 'results': [_told(r) for r in reply.results]})
+    out.object(
+        {'succeeded': reply.succeeded, 'revision': reply.revision, 'results': [_describe(r) for r in reply.results]}
+    )
     return 0
 
 
-def _told(result: WriteReply | DeleteReply | RangeReply) -> dict[str, Any]:
+def _describe(result: WriteReply | DeleteReply | RangeReply) -> dict[str, Any]:
     match result:
         case DeleteReply():
             return {'deleted': result.deleted}
@@ -301,7 +303,7 @@ async def _run(args: argparse.Namespace) -> int:
 def main(argv: Sequence[str]) -> int:
     """Returns the exit code."""
     args = _parser().parse_args(['--help', *argv[1:]] if argv[0] == 'help' else argv)
-    log.setup('kstore', level='error')  # what goes wrong is said in one line, see below
+    log.setup('kstore', level='error')  # failures are printed as one line, below
     try:
         args.tls = _tls(args)
         return asyncio.run(_run(args))

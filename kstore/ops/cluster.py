@@ -55,7 +55,7 @@ async def members(client: StoreClient, args: argparse.Namespace, out: Output) ->
             await client.member_promote(args.member)
         case 'remove':
             await client.member_remove(args.member)
-    await client.revision()  # what the member we ask says next is not older than this
+    await client.revision()  # makes the following status current
     status = await client.status()
     rows: Iterable[tuple[Any, ...]] = (
         (m, address, 'learner' if m in status['learners'] else 'voter', m == status['leader'])
@@ -104,7 +104,7 @@ async def content_hash(client: StoreClient, args: argparse.Namespace, out: Outpu
 
 
 async def usage(client: StoreClient, args: argparse.Namespace, out: Output) -> int:
-    """Who fills the store: live keys and their bytes by prefix, the biggest first."""
+    """Live keys and their bytes by prefix, the biggest first."""
     found = await client.usage(args.prefix.encode(), depth=args.depth)
     total = sum(size for _, _, size in found) or 1
     rows = [(show(name) or '(others)', keys, size, f'{size / total:.1%}') for name, keys, size in found]

@@ -107,7 +107,7 @@ def leave_joint(conf: ConfState) -> ConfState:
 
 
 def members(conf: ConfState) -> set[int]:
-    """Everyone who is sent the log."""
+    """All members that receive the log."""
     return {*conf.voters, *conf.outgoing, *conf.learners, *conf.learners_next}
 
 

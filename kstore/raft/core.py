@@ -35,9 +35,9 @@ class RaftConfig:
     """Silence after which a follower wants to lead; the actual wait is drawn from [1, 5/3) times this."""
     heartbeat_ticks: int = 2
     pre_vote: bool = True
-    """Ask before raising the term, so that a member that was cut off disturbs nobody (thesis §9.6)."""
+    """Ask before raising the term, so that a member that was cut off causes no election (thesis §9.6)."""
     check_quorum: bool = True
-    """A leader that hears from no majority steps down; who hears a leader refuses votes (thesis §6.2, §6.4.1)."""
+    """A leader without a majority steps down; a member with a live leader refuses votes (thesis §6.2, §6.4.1)."""
     append_bytes_max: int = 1 << 20
     """Entry data in one append; a single larger entry still goes, alone."""
     inflight_max: int = 256
@@ -66,7 +66,7 @@ class Stored(NamedTuple):
 
 
 class ReadIndex(NamedTuple):
-    """Whoever asked with `context` may read once `index` is applied."""
+    """The read requested with `context` may proceed once `index` is applied."""
 
     index: int  # type: ignore[assignment]
     context: bytes
@@ -130,9 +130,9 @@ class RaftCore:
         self.leading: Leading | None = None
         self.votes: dict[int, bool] = {}
         self.elapsed = 0
-        """Ticks since the leader was last heard, or since this candidacy or quorum check began."""
-        self.patience = 0
-        """Ticks of silence after which this member campaigns; drawn anew on each role change."""
+        """Ticks since the leader's last message, or since this candidacy or quorum check began."""
+        self.election_timeout = 0
+        """Ticks of silence after which this member campaigns; drawn at random on each role change."""
         self._rng = rng
         self._now: list[Message] = []
         self._durable: list[Message] = []
@@ -144,7 +144,7 @@ class RaftCore:
         """Nothing came in since `ready` gave out all there was."""
         self._open: deque[_Open] = deque()
         self._open_terms = 0
-        self.draw_patience()
+        self.draw_election_timeout()
 
     def _replay_confs(self) -> None:
         """Membership changes up to `applied` happened before the restart."""
@@ -160,7 +160,7 @@ class RaftCore:
 
     @property
     def slack(self) -> int:
-        """Ticks that may pass before anybody needs to know: a leader without followers has nobody to call."""
+        """Ticks that may be delivered in one batch: a leader without followers sends no heartbeats."""
         alone = self.leading is not None and not self.leading.progress
         return max(1, self.config.election_ticks - self.elapsed) if alone else 1
 
@@ -177,7 +177,7 @@ class RaftCore:
         if self.leading is not None:
             if self.leading.tick():
                 self._settled = False
-        elif self.elapsed >= self.patience and self.promotable:
+        elif self.elapsed >= self.election_timeout and self.promotable:
             self._settled = False
             roles.campaign(self)
 
@@ -238,15 +238,15 @@ class RaftCore:
             self.post(Message(MessageType.TRANSFER, self.leader, self.id, self.term, hint=target))
 
     def forget_leader(self) -> None:
-        """The connection to the leader broke: stop vouching for it, and campaign soon unless it is heard again.
+        """The connection to the leader broke: grant votes again, and campaign soon unless the leader returns.
 
-        Harmless when wrong: a pre-vote fails while a majority still hears the leader.
+        A false alarm is harmless: a pre-vote fails while a majority still has contact with the leader.
         """
         if self.leading is None and self.leader != NO_ONE:
             self._settled = False
             self.leader = NO_ONE
-            self.patience = min(
-                self.patience, self.elapsed + self._rng.randint(1, max(2, self.config.election_ticks // 3))
+            self.election_timeout = min(
+                self.election_timeout, self.elapsed + self._rng.randint(1, max(2, self.config.election_ticks // 3))
             )
 
     def report_snapshot(self, peer: int, *, ok: bool) -> None:
@@ -278,9 +278,9 @@ class RaftCore:
         log = self.log
         committed = log.take_committed(self.config.apply_bytes_max)
         if self.leading is not None:
-            # News of a commit leave after those who wait for it have their answers. But a change of members has to be
-            # told before it takes effect, or who is removed would never hear of it.
-            self.leading.before_ready(news=not committed or any(e.kind for e in committed))
+            # Announce a commit after its clients have their answers. A membership change is the exception: it must be
+            # announced before it takes effect, or a removed member would never learn of its removal.
+            self.leading.before_ready(announce=not committed or any(e.kind for e in committed))
         entries = log.take_unstable()
         terms = self._written_state != (self.term, self.vote)
         shown = self._shown
@@ -294,7 +294,7 @@ class RaftCore:
         must_sync = bool(entries) or terms or self._snapshot is not None
         state = HardState(self.term, self.vote, log.committed) if must_sync else None
         self._written_state = (self.term, self.vote)
-        if terms or self._open_terms:  # nobody may hear of a term that a crash could still undo
+        if terms or self._open_terms:  # never reveal a term that a crash could still undo
             self._durable[:0] = self._now
             self._now.clear()
         rd = Ready(
@@ -368,8 +368,8 @@ class RaftCore:
         return self.id in conf.voters or self.id in conf.outgoing
 
     @property
-    def hears_leader(self) -> bool:
-        """Whether a leader was heard so recently that nobody else should be elected."""
+    def has_live_leader(self) -> bool:
+        """Whether the leader's last message is so recent that no other member should be elected."""
         return self.config.check_quorum and self.leader != NO_ONE and self.elapsed < self.config.election_ticks
 
     def post(self, m: Message) -> None:
@@ -400,11 +400,11 @@ class RaftCore:
         self._confs = [(meta.index, meta.conf)]
         self._snapshot = meta
 
-    def draw_patience(self) -> None:
+    def draw_election_timeout(self) -> None:
         spread = max(1, self.config.election_ticks * 2 // 3)
-        self.patience = self.config.election_ticks + self._rng.randrange(spread)
+        self.election_timeout = self.config.election_ticks + self._rng.randrange(spread)
         if self.conf.voters == (self.id,) and not self.conf.outgoing:
-            self.patience = 1  # there is nobody to wait for
+            self.election_timeout = 1  # a single voter need not wait
 
     def become_follower(self, term: int, leader: int) -> None:
         self._enter(Role.FOLLOWER, term, leader)
@@ -430,7 +430,7 @@ class RaftCore:
         self.role, self.leader, self.leading = role, leader, None
         self.votes = {}
         self.elapsed = 0
-        self.draw_patience()
+        self.draw_election_timeout()
 
     def election(self) -> quorum.Vote:
         """How the current candidacy stands."""

@@ -40,4 +40,4 @@ class LogCorrupt(RaftError):
 
 
 class LogFull(RaftError):
-    """The log's disk is full and nobody else can lead: nothing was written. It ends by itself when there is room."""
+    """The log's disk is full and no other member can lead. Nothing was written. It clears when space is freed."""

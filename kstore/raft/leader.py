@@ -135,10 +135,10 @@ class Leading:
 
     # --- replication ------------------------------------------------------------------------------------------------
 
-    def before_ready(self, *, news: bool) -> None:
+    def before_ready(self, *, announce: bool) -> None:
         """Send what is due: one heartbeat round at most, then appends.
 
-        news: tell followers of commits also where there is nothing else to send them; else the next time.
+        announce: send the commit index even to followers that have no entries to receive.
         """
         if self._heartbeat_due:
             self._heartbeat_due = False
@@ -148,17 +148,17 @@ class Leading:
                 m = Message(MessageType.HEARTBEAT, i, self._core.id, self.term, commit=commit, seq=self._round)
                 self._core.post(m)
         for i, pr in self.progress.items():
-            self._feed(i, pr, news)
+            self._feed(i, pr, announce)
 
-    def _feed(self, i: int, pr: Progress, news: bool) -> None:
+    def _feed(self, i: int, pr: Progress, announce: bool) -> None:
         log = self._core.log
         if pr.state is State.REPLICATE and pr.next > log.last and pr.sent_commit >= log.committed and not pr.nudge:
-            return  # the usual end of a turn
+            return  # the usual case
         while pr.next <= log.last and not pr.paused:
             if not self._append(i, pr, with_entries=True):
                 return
         if pr.state is State.REPLICATE:
-            if pr.nudge or (news and pr.sent_commit < min(log.committed, pr.next - 1)):
+            if pr.nudge or (announce and pr.sent_commit < min(log.committed, pr.next - 1)):
                 self._append(i, pr, with_entries=False)
         elif not pr.paused:
             self._append(i, pr, with_entries=False)
@@ -238,15 +238,15 @@ class Leading:
 
     def _append_accepted(self, m: Message, pr: Progress) -> None:
         log = self._core.log
-        news = pr.acknowledged(min(m.index, log.last))
-        if pr.state is State.PROBE and (news or pr.match == m.index):
+        advanced = pr.acknowledged(min(m.index, log.last))
+        if pr.state is State.PROBE and (advanced or pr.match == m.index):
             pr.become_replicate()
-        elif pr.state is State.SNAPSHOT and news and pr.match + 1 >= log.first:
+        elif pr.state is State.SNAPSHOT and advanced and pr.match + 1 >= log.first:
             pr.become_probe()
             pr.become_replicate()
         elif pr.state is State.REPLICATE:
             pr.inflights.free_up_to(m.index)
-        if news:
+        if advanced:
             self._maybe_commit()
             self._maybe_hand_over(m.frm)
 
@@ -318,7 +318,7 @@ class Leading:
     def _retire_if_removed(self) -> None:
         """§4.2.2: a leader that is no voter any more hands over; until then it leads without counting itself.
 
-        Stepping down at once could leave nobody electable: see `RaftCore.promotable`.
+        Stepping down at once could leave no member electable: see `RaftCore.promotable`.
         """
         core = self._core
         if self.transferee == NO_ONE and not core.is_voter(core.conf):
@@ -332,5 +332,5 @@ class Leading:
         return best if best != NO_ONE and self.progress[best].match > log.stable else NO_ONE
 
     def peers(self) -> Iterable[tuple[int, Progress]]:
-        """Everyone else, for status and tests."""
+        """The other members, for status and tests."""
         return self.progress.items()

@@ -1,4 +1,4 @@
-"""What members say to each other and what they write down, as plain tuples.
+"""The messages and stored records of Raft, as plain tuples.
 
 Everything here is a `NamedTuple`: msgpack packs one as an array without any conversion, and comparing, hashing and
 unpacking cost what a tuple costs. An entry or a message on the wire is therefore itself; only the way in
@@ -28,17 +28,17 @@ class Entry(NamedTuple):
     """One slot of the replicated log."""
 
     term: int
-    index: int  # type: ignore[assignment]  # hides tuple.index, which nobody needs
+    index: int  # type: ignore[assignment]  # hides tuple.index, which is not used
     kind: int
     data: bytes
 
 
 class HardState(NamedTuple):
-    """What must survive a crash before anyone hears of it (thesis §3.8)."""
+    """State that must be durable before any message reveals it (thesis §3.8)."""
 
     term: int
     vote: int
-    """Whom this member voted for in `term`; 0 for no one."""
+    """The candidate that this member voted for in `term`; 0 for none."""
     commit: int
     """A lower bound only: written along with other records, never synced for its own sake."""
 
@@ -67,7 +67,7 @@ class ConfState(NamedTuple):
 class SnapshotMeta(NamedTuple):
     """Which prefix of the log a snapshot replaces, and the membership at its end."""
 
-    index: int  # type: ignore[assignment]  # hides tuple.index, which nobody needs
+    index: int  # type: ignore[assignment]  # hides tuple.index, which is not used
     term: int
     conf: ConfState
 

@@ -84,11 +84,11 @@ class Progress:
         self.nudge = False
         """The follower answered a heartbeat but lags: send an append even if it is empty, to find a lost one."""
         self.active = False
-        """Heard from since the last quorum check."""
+        """The follower has responded since the last quorum check."""
         self.snapshot = 0
         """Snapshot only: the index it will bring the follower to."""
         self.sent_commit = 0
-        """Highest commit index told to the follower."""
+        """Highest commit index sent to the follower."""
         self.acked_round = 0
         """Newest read round that the follower's heartbeat answers confirm."""
         self.inflights = inflights
@@ -132,13 +132,13 @@ class Progress:
             self.waiting = True
 
     def acknowledged(self, index: int) -> bool:
-        """The follower's log agrees up to `index`. Returns whether that is news."""
-        news = index > self.match
-        if news:
+        """The follower's log agrees up to `index`. Returns whether `match` advanced."""
+        advanced = index > self.match
+        if advanced:
             self.match = index
             self.waiting = False
         self.next = max(self.next, index + 1)
-        return news
+        return advanced
 
     def rejected(self, index: int, hint: int) -> bool:
         """The append after `index` was refused; look next after `hint`. Returns whether the answer is not stale."""

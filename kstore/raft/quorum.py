@@ -41,7 +41,7 @@ def _agreed_by_half(voters: Sequence[int], value: Callable[[int], int]) -> int:
 
 
 def vote_result(conf: ConfState, votes: Mapping[int, bool]) -> Vote:
-    """`votes` holds the answers that arrived; whoever is missing may still answer either way."""
+    """`votes` holds the answers that arrived; a missing voter may still answer either way."""
     halves = (_vote_of_half(conf.voters, votes), _vote_of_half(conf.outgoing, votes))
     if Vote.LOST in halves:
         return Vote.LOST
@@ -60,5 +60,5 @@ def _vote_of_half(voters: Sequence[int], votes: Mapping[int, bool]) -> Vote:
 
 
 def has_quorum(conf: ConfState, present: Callable[[int], bool]) -> bool:
-    """Whether those for whom `present` holds are a quorum."""
+    """Whether the members that satisfy `present` are a quorum."""
     return vote_result(conf, {i: present(i) for i in {*conf.voters, *conf.outgoing}}) is Vote.WON

@@ -1,4 +1,4 @@
-"""What followers and candidates do with each message, who may become leader, and the rules of terms.
+"""How followers and candidates handle each message, which member may become leader, and the rules of terms.
 
 A role is a row of handlers (the tables at the end); the rules that hold in every role come first. The leader's side
 is in `leader.py`. Section numbers are the thesis'.
@@ -17,11 +17,11 @@ if TYPE_CHECKING:
     from kstore.raft.core import RaftCore
 
 TRANSFER = b'transfer'
-"""Context of votes asked for on behalf of the old leader: they are granted although that leader is still heard."""
+"""Context of vote requests during a leadership transfer: they are granted although the old leader is alive."""
 
 
 class Role(Enum):
-    """Who this member is in its term."""
+    """The role of this member in its term."""
 
     FOLLOWER = 'follower'
     PRE_CANDIDATE = 'pre-candidate'
@@ -38,16 +38,16 @@ FROM_LEADER = frozenset({MessageType.APPEND, MessageType.HEARTBEAT, MessageType.
 
 def adopt_term(core: RaftCore, m: Message) -> bool:
     """A message from a later term. Returns whether to go on with it."""
-    if m.type in VOTES and core.hears_leader and m.context != TRANSFER:
+    if m.type in VOTES and core.has_live_leader and m.context != TRANSFER:
         return False  # §4.2.3: a live leader is not disturbed, not even by a later term
     granted_pre_vote = m.type == MessageType.PRE_VOTE_RESP and not m.reject
-    if m.type != MessageType.PRE_VOTE and not granted_pre_vote:  # those two speak of a term that nobody is in yet
+    if m.type != MessageType.PRE_VOTE and not granted_pre_vote:  # those two name a term that has not begun
         core.become_follower(m.term, m.frm if m.type in FROM_LEADER else NO_ONE)
     return True
 
 
 def answer_stale(core: RaftCore, m: Message) -> None:
-    """A message from an earlier term. Its sender may be stuck there: tell it ours where nothing else would.
+    """Answer a message from an earlier term with the current term, if its sender could otherwise stay behind.
 
     With pre-vote or check-quorum a member in a later term no longer forces its term on others by campaigning, so the
     answer to an old leader's append is what lets that leader notice.
@@ -182,7 +182,7 @@ def _timeout_now(core: RaftCore, m: Message) -> None:
 
 
 def _forward(core: RaftCore, m: Message) -> None:
-    """A wish to transfer leadership reached someone who no longer leads."""
+    """A transfer request reached a member that no longer leads."""
     if core.leader not in (NO_ONE, m.frm):
         core.post(m._replace(to=core.leader, frm=core.id))
 

@@ -1,7 +1,7 @@
 """Links to the other members: each member dials every other one, and sends on the connection it dialled.
 
 Raft messages may be lost, so a link that is down or full drops them. Forwarded requests are answered or counted as lost
-(`on_down`), and whoever forwarded them decides to try again.
+(`on_down`), and the router retries them.
 """
 
 from __future__ import annotations
@@ -29,9 +29,9 @@ GATHER_BYTES = 4 * 1024 * 1024
 DIAL_TIMEOUT_S = 2.0
 REDIAL_S_MAX = 0.5
 """Longest pause between two attempts to reach a peer."""
-NEWS_S = 0.002
-"""How long a follower's news of a commit may wait for an append to travel with: with no append coming it costs the
-follower a turn, and the leader an answer, just when the client sends its next write."""
+COMMIT_NOTICE_S = 0.002
+"""How long a commit notice waits for an append that can carry it. Sent alone, it costs the follower an iteration and
+the leader a response, just when the client sends its next write."""
 
 
 _RAFT, _FORWARD, _ANSWER = int(Peer.RAFT), int(Peer.FORWARD), int(Peer.ANSWER)
@@ -53,12 +53,12 @@ class PeerLink(asyncio.Protocol):
         self._gathered_bytes = 0
         self.sent_bytes = 0
         self._timer: asyncio.TimerHandle | None = None
-        """Flushes news that found no company."""
+        """Sends a commit notice that no append has carried."""
         self.ready: asyncio.Future[None] = self._loop.create_future()
-        """Done once the peer has said a fitting hello."""
+        """Done once the peer has sent a valid hello."""
         self.lost: asyncio.Future[None] = self._loop.create_future()
         self.error: Exception | None = None
-        """Why the connection broke, if the kernel or TLS said so."""
+        """Why the connection broke, if the kernel or TLS reported a reason."""
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast(asyncio.Transport, transport)
@@ -105,7 +105,7 @@ class PeerLink(asyncio.Protocol):
         if self.full:
             return
         waiting = self._messages
-        if message.entries and waiting and _says_no_more(waiting[-1], message):
+        if message.entries and waiting and _superseded(waiting[-1], message):
             waiting.pop()
         waiting.append(message)
         if message.entries or message.type == MessageType.APPEND_RESP:
@@ -113,7 +113,7 @@ class PeerLink(asyncio.Protocol):
         if message.type != MessageType.APPEND:
             self._schedule()
         elif not self._scheduled and self._timer is None:
-            self._timer = self._loop.call_later(NEWS_S, self._flush)
+            self._timer = self._loop.call_later(COMMIT_NOTICE_S, self._flush)
 
     def forward(self, item: Any) -> None:
         self._forwards.append(item)
@@ -186,7 +186,7 @@ class Peers:
                 link.post(message)
                 if message.entries or message.type == MessageType.APPEND_RESP:
                     urgent[link] = None
-        for link in urgent:  # somebody's write waits for these
+        for link in urgent:  # a client's write waits for these
             link.flush()
 
     def up(self, peer: int) -> bool:
@@ -217,7 +217,7 @@ class Peers:
             self._changed.set()
 
     async def run(self, tls: ClientTls) -> NoReturn:
-        """Keep links to all members up, whoever they are, for ever."""
+        """Keep links to all current members up."""
         tasks: dict[int, tuple[tuple[str, int], asyncio.Task[NoReturn]]] = {}
         async with asyncio.TaskGroup() as group:
             while True:
@@ -233,10 +233,10 @@ class Peers:
         raise AssertionError('the group never ends by itself')
 
     async def _keep(self, peer: int, address: tuple[str, int], tls: ClientTls) -> NoReturn:
-        """Keep the link to one peer up, for ever."""
+        """Keep the link to one peer up until cancelled."""
         backoff = Backoff(0.02, REDIAL_S_MAX, self._env.rng)
         host, port = address
-        told = ''
+        logged = ''
         while True:
             link: PeerLink | None = None
             try:
@@ -248,13 +248,13 @@ class Peers:
                     await link.ready
                 self._links[peer] = link
                 if link.up:
-                    told = ''
+                    logged = ''
                     backoff.reset()
                 elif link.error is not None:
-                    told = _tell(peer, link.error, told)
+                    logged = _log_failure(peer, link.error, logged)
                 await link.lost
             except (OSError, TimeoutError, BadCertificate) as e:
-                told = _tell(peer, e, told)
+                logged = _log_failure(peer, e, logged)
             finally:
                 if link is not None:
                     link.close()
@@ -264,20 +264,20 @@ class Peers:
             await asyncio.sleep(backoff.next())
 
 
-def _says_no_more(news: Message, append: Message) -> bool:
-    """Whether `append` tells all that the empty append `news` does: both follow on one entry, the commit only grows."""
+def _superseded(notice: Message, append: Message) -> bool:
+    """Whether `append` makes the empty append `notice` redundant: both follow one entry, and the commit only grows."""
     return (
-        news.type == append.type == MessageType.APPEND
-        and not news.entries
-        and (news.term, news.index) == (append.term, append.index)
+        notice.type == append.type == MessageType.APPEND
+        and not notice.entries
+        and (notice.term, notice.index) == (append.term, append.index)
     )
 
 
-def _tell(peer: int, e: Exception, told: str) -> str:
-    """Say what a peer's certificate, or ours, is wrong about: once, not at every attempt. Returns what was said."""
+def _log_failure(peer: int, e: Exception, logged: str) -> str:
+    """Log a failure to connect. A certificate problem is a warning only once. Returns the last warning."""
     text = trouble(e)
-    if text and text != told:
+    if text and text != logged:
         log.warning('peer refused', peer=peer, err=text)
     else:
         log.debug('peer unreachable', peer=peer, err=str(e))
-    return text or told
+    return text or logged

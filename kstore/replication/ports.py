@@ -1,4 +1,4 @@
-"""What a `Node` asks of its two neighbours, the state machine and the transport, and the shapes it deals in."""
+"""The interfaces of a `Node`: its state machine, its transport, its configuration and its status."""
 
 from __future__ import annotations
 
@@ -40,8 +40,8 @@ class Fsm(Protocol):
         """
 
     def publish(self) -> None:
-        """Tell those who watch of what was applied; called right after the results have been handed out, because a
-        thousand watchers take longer than the one who waits for his answer should have to.
+        """Notify watches of what was applied. Called after the results are handed out, so that a writer does not wait
+        for the events of a thousand watches.
         """
 
     def snapshot(self) -> AsyncIterator[bytes]:
@@ -106,7 +106,7 @@ class NodeConfig:
     The default timings: 25 ms ticks, a heartbeat every 50 ms, and 300 to 500 ms of silence before a follower asks for
     votes. Five lost heartbeats are noise on a machine whose two cores are shared by everything (stalls of 100 ms are
     seen there), six are a dead leader; pre-vote and check-quorum keep a follower that was stalled itself from
-    disturbing anybody. The random part only has to exceed a round trip, of which 25 ms are dozens. When the leader's
+    causing an election. The random part only has to exceed a round trip, of which 25 ms are dozens. When the leader's
     process dies its connections break at once, `peer_lost` says so, and an election starts after one to four ticks.
     """
 

@@ -1,6 +1,6 @@
 """Linearizable reads that wait: for a round of confirmation, then for the state machine to catch up.
 
-One round is under way at a time and serves everyone who asked before it began; whoever asks meanwhile shares the next.
+One round runs at a time and serves all reads that arrived before it began. Later reads share the next round.
 A round that is not answered (message lost, leader gone) is begun again under a new token: an answer to the old token
 might be older than the question.
 """
@@ -44,7 +44,7 @@ class Reads:
         return bool(self._waiting)
 
     def add(self, done: Done) -> bool:
-        """Returns whether a turn is needed; False when `done` was refused at once."""
+        """Returns False if the read was refused at once."""
         if self._count >= READS_MAX:
             done(ReadDropped('too many reads are waiting'))
             return False
@@ -93,7 +93,7 @@ class Reads:
                 done(ReadDropped('no leader confirmed the read in time'))
 
     def leader_changed(self) -> None:
-        """Nobody may ever answer the round under way: its readers wait for a new one."""
+        """The current round may never be answered, so its reads wait for a new one."""
         self._waiting = self._round + self._waiting
         self._round = []
 

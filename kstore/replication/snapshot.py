@@ -120,7 +120,7 @@ class Receiver:
         return answer, became_complete
 
     def reset(self) -> None:
-        """The snapshot was taken over or refused."""
+        """The snapshot was installed or refused."""
         self._stream = None
 
 

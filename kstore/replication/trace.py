@@ -48,7 +48,7 @@ class Trace:
 
 
 class Tracer:
-    """Makes traces, and says what came of the slow ones."""
+    """Creates traces, sums their phases, and logs the slow ones."""
 
     def __init__(self, clock: Clock, slow_s: float) -> None:
         self._slow_s = slow_s

@@ -9,8 +9,8 @@ The payload is msgpack: (kind, …). The first record of a segment is its *head*
 the log begins, so that older segments can be removed at any time. Then follow *batches* (hard state, entries) and
 *marks* (the log was replaced by a snapshot). A batch's first entry cuts whatever was stored from its index on.
 
-`durable` is the offset up to which the segment was synced when the record was written. It tells a torn tail, which a
-crash leaves and which nobody relied on, from damage to something that had been promised: if any readable record
+`durable` is the offset up to which the segment was synced when the record was written. It separates a torn tail that a
+crash leaves and that was never synced, from damage to something that was acknowledged: if any readable record
 claims that the unreadable place was already durable, or if the unreadable bytes show no sign of tearing, this member
 must not start (it would forget entries that it helped to commit). A torn write leaves a short file or missing 512-byte
 sectors, which read as zeros. Same reasoning as etcd's `wal/decoder.go`; the offset is ours. Zeros alone are no tail at
@@ -22,8 +22,8 @@ Writing is split in two, for the event loop's sake: `append` only encodes, `flus
 time) writes all that was appended, syncs once, and starts the next segment when this one is full.
 
 A full disk costs nothing that was promised: a batch that does not fit is taken back, `DiskFull` is raised, and the same
-batch may be tried again. The next segment is reserved when the present one is half full, so that `crowded` tells of the
-end while there is still room for the other half. An error of `sync` is never survived: after it nobody knows what the
+batch may be tried again. The next segment is reserved when the present one is half full, so that `crowded` warns of the
+end while there is still room for the other half. An error of `sync` is never survived: after it it is unknown what the
 disk holds.
 """
 
@@ -71,7 +71,7 @@ _crc = google_crc32c.value
 
 
 class WalCorrupt(LogCorrupt):
-    """Promised bytes are damaged; starting would lose acknowledged writes. Says what to do."""
+    """Synced bytes are damaged; starting would lose acknowledged writes. The message names the remedy."""
 
     def __init__(self, path: Path, offset: int, why: str) -> None:
         super().__init__(
@@ -246,7 +246,7 @@ class Wal:
     def write(self, batch: Batch) -> None:
         """Write and sync; blocking. Raises DiskFull: nothing was written, try the same batch again.
 
-        After an OSError nobody knows what is on disk: the member has to die.
+        After an OSError the contents of the disk are unknown, and the member must stop.
         """
         file = self._file
         if file is None:
@@ -317,7 +317,7 @@ class Wal:
         return dropped
 
     def close(self) -> None:
-        """Let go of the file. What was not written is lost."""
+        """Close the file. Records that were not written are lost."""
         if self._file is not None:
             self._file.close()
             self._file = None

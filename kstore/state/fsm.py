@@ -1,8 +1,7 @@
 """The replicated state machine: one packed command in, one packed result out, the same on every member.
 
-A command is `[client, sequence, acked, retry, what, *arguments]` (client 0: no session, the members' own commands). Its
-result is a packed code and a packed body, glued into the reply frame as it is, kept for a retry as it is, and relayed
-to a forwarding member as it is. Nothing here looks at a clock or draws a random number.
+`kstore.command` defines commands. A result is a packed code and a packed body. The same bytes go into the reply frame,
+into the session for a retry, and to a forwarding member. Nothing here reads a clock or draws a random number.
 
 Durability: the log makes an entry durable; the tables follow with `flush`, which writes them together with the index
 they stand for (see kstore.engine.layers). The snapshot is those tables as a stream of framed records.
@@ -150,7 +149,7 @@ class StoreFsm:
                 return None
             txn.check_operations(self.store, operations)
         except (StoreError, ValueError, TypeError):
-            return None  # the state machine itself says what is wrong
+            return None  # applying the command reports the error
         results = txn.run(self.store, operations, [])
         return wire.success(b'\x93' + pack(self.store.revision) + b'\xc2' + pack_array(results))
 
@@ -232,7 +231,7 @@ class StoreFsm:
 
     async def flush(self) -> None:
         """Make everything applied so far durable in the tables. Raises OSError when the disk refuses."""
-        async with self.engine.turn:
+        async with self.engine.lock:
             self._save()
             await self.engine.flush(self._applied)
 
@@ -241,14 +240,14 @@ class StoreFsm:
         self.sessions.save()
 
     def snapshot(self) -> AsyncIterator[bytes]:
-        """See `kstore.replication.ports.Fsm`. Raises Stopped while one is being taken over here."""
+        """See `kstore.replication.ports.Fsm`. Raises Stopped while a snapshot is being installed."""
         self.store.check_whole()
         self._save()
         return _stream(self.engine.view(), self._applied, self.chunk_bytes)
 
     async def restore(self, meta: SnapshotMeta, chunks: AsyncIterable[bytes]) -> None:
         """See `kstore.replication.ports.Fsm`."""
-        async with self.engine.turn:
+        async with self.engine.lock:
             self.store.whole = False
             await self.engine.clear()
             await load_snapshot(self.engine, chunks, meta.index)

@@ -1,6 +1,6 @@
 """Exactly once: the results of recent requests, by client and sequence number. Replicated state, bounded.
 
-A client numbers its writes and says with each the lowest number it still waits for (`acked`); results below that are
+A client numbers its writes and sends with each the lowest number it still waits for (`acked`); results below that are
 dropped. A repeated request gets the result of its first run. A retry from a client that has been forgotten is refused
 (SessionExpired) rather than run twice. Theory: Ongaro's thesis §6.3.
 
@@ -35,7 +35,7 @@ class Session:
 
 
 class Sessions:
-    """See the module's text."""
+    """The sessions of all clients, least recently used first."""
 
     def __init__(self, engine: Engine) -> None:
         self._engine = engine

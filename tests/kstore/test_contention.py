@@ -8,7 +8,7 @@ from collections.abc import Callable
 import pytest
 
 from kstore.errors import NoLeader, StoreError
-from kstore.member.contention import LET_GO_SHARE, Contention
+from kstore.member.contention import RELEASE_SHARE, Contention
 from kstore.member.tickets import Ticket
 from kstore.wire import Op
 
@@ -94,7 +94,7 @@ async def test_losers_come_back_one_at_a_time_and_each_of_them_wins(leader: Lead
 
 
 async def test_nobody_waits_long_for_one_that_does_not_come_back(leader: Leader, line: Contention):
-    tickets = [ticket(0) for _ in range(20 * LET_GO_SHARE)]
+    tickets = [ticket(0) for _ in range(20 * RELEASE_SHARE)]
     for t in tickets:
         assert line.take(t)
     leader.prove()

@@ -9,7 +9,7 @@ import pytest
 
 from kcore.env import Env
 from kstore.raft.messages import Entry, Message, MessageType
-from kstore.replication.peers import NEWS_S, PEER_BUFFER_BYTES_MAX, PeerLink, Peers
+from kstore.replication.peers import COMMIT_NOTICE_S, PEER_BUFFER_BYTES_MAX, PeerLink, Peers
 from kstore.wire import FrameReader, Hello, Peer, Role, unpack
 
 HELLO = Hello(Role.PEER, 1, 1)
@@ -74,7 +74,7 @@ async def test_news_of_a_commit_travel_with_the_next_append(peers: Peers, pipe: 
     message = append(4, Entry(1, 5, 0, b'x'))
     peers.send([message])
     assert sent(pipe) == [message], 'it says the same'
-    await asyncio.sleep(3 * NEWS_S)
+    await asyncio.sleep(3 * COMMIT_NOTICE_S)
     assert sent(pipe) == [message]
 
 

@@ -107,7 +107,7 @@ class Scenario:
 
     def do_campaign(self, b: Block) -> None:
         core = self.cores[int(b.words[0])]
-        core.elapsed = core.patience
+        core.elapsed = core.election_timeout
         core.tick()
 
     def do_tick(self, b: Block) -> None:
