@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
@@ -13,7 +14,9 @@ import psutil
 
 from kcore.env import Env
 from kctl.local.processes import survivors
+from kctl.local.termination import Termination, needs_order
 from knode.pods.checkpoint import FILE, Checkpoint, Checkpoints
+from knode.pods.model import SIGNAL_GRACE_S
 from knode.runtime.remains import end_all
 from knode.runtime.shim import host
 from knode.runtime.shim.core import SOCKET_FILE, TERM_GRACE_S
@@ -29,24 +32,33 @@ GRACE_S = 30.0
 
 @dataclass(frozen=True, slots=True)
 class Pod:
-    """One that may run: where, what its shim has written, and what it gets to end."""
+    """A pod that may be running."""
 
     directory: Path
     state: Mapping[str, Any]
-    grace_s: float
+    """As its shim has written it."""
+    checkpoint: Checkpoint | None
+
+    @property
+    def grace_s(self) -> float:
+        spec = self.checkpoint.pod['spec'] if self.checkpoint else {}
+        return float(spec.get('terminationGracePeriodSeconds', GRACE_S))
 
 
 def stop_pods(data: Path, nodes: Iterable[str], env: Env) -> int:
-    """End the pods of these nodes, all at once, each with its own grace. No agent of them may run. How many ran."""
+    """Terminate the pods of these nodes concurrently, and return how many ran. The agents must have stopped."""
     nodes = list(nodes)
     pods = [pod for node in nodes for pod in _pods(data / node, env)]
-    shims, patience_s = [], 0.0
+    shims: dict[psutil.Process, Pod] = {}
     for pod in pods:
         with contextlib.suppress(psutil.Error):
             if host.start_ticks(pod.state['pid']) == pod.state['start_ticks'] != 0:
-                shims.append(psutil.Process(pod.state['pid']))
-                patience_s = max(patience_s, _close(pod, shims[-1]))
-    survivors(shims, patience_s + MARGIN_S)
+                shims[psutil.Process(pod.state['pid'])] = pod
+
+    async def close_all() -> float:
+        return max(await asyncio.gather(*(_close(pod, shim, env) for shim, pod in shims.items())), default=0.0)
+
+    survivors(shims, asyncio.run(close_all()) + MARGIN_S)
     end_all([pod.state for pod in pods])
     for node in nodes:
         memory.discard(data / node)
@@ -59,15 +71,19 @@ def longest_grace_s(data: Path, env: Env) -> float:
     return max((pod.grace_s for node in nodes for pod in _pods(data / node, env)), default=0.0)
 
 
-def _close(pod: Pod, shim: psutil.Process) -> float:
-    """Ask a shim to end its containers, and itself; returns how long it may take."""
-    request = orjson.dumps({'id': 1, 'op': 'close', 'grace_s': pod.grace_s}) + b'\n'
+async def _close(pod: Pod, shim: psutil.Process, env: Env) -> float:
+    """Ask a shim to end its containers and itself. Returns how long that may still take."""
+    grace_s = pod.grace_s
+    if pod.checkpoint and pod.checkpoint.handle and needs_order(pod.checkpoint.pod):
+        await Termination(env, pod.directory, pod.checkpoint, grace_s).run()
+        grace_s = SIGNAL_GRACE_S
     try:
         with connect_socket(str(pod.directory), SOCKET_FILE) as connection:
-            connection.sendall(request)
-        return pod.grace_s
-    except OSError:  # it hears signals, too, and gives a fixed time then
-        shim.terminate()
+            connection.sendall(orjson.dumps({'id': 1, 'op': 'close', 'grace_s': grace_s}) + b'\n')
+        return grace_s
+    except OSError:  # SIGTERM works too, with a fixed grace period
+        with contextlib.suppress(psutil.Error):
+            shim.terminate()
         return TERM_GRACE_S
 
 
@@ -76,12 +92,11 @@ def _pods(node: Path, env: Env) -> Iterator[Pod]:
     for name in env.disk.listdir(root):
         with contextlib.suppress(FileNotFoundError, NotADirectoryError, ValueError):
             state = latest(env.disk.read(root / name / STATE_FILE))
-            yield Pod(root / name, state, _grace_s(root / name, env))
+            yield Pod(root / name, state, _checkpoint(root / name, env))
 
 
-def _grace_s(directory: Path, env: Env) -> float:
+def _checkpoint(directory: Path, env: Env) -> Checkpoint | None:
     try:
-        pod = Checkpoint.from_json(env.disk.read(directory / FILE)).pod
-        return float(pod['spec'].get('terminationGracePeriodSeconds', GRACE_S))
+        return Checkpoint.from_json(env.disk.read(directory / FILE))
     except (OSError, ValueError, KeyError, TypeError):
-        return GRACE_S
+        return None

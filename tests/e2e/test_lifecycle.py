@@ -49,6 +49,18 @@ def pod(name: str, script: str, **spec: object) -> str:
     })  # fmt: skip
 
 
+def ordered_pod(notes: Path) -> str:
+    """Two sidecars, a main container and its preStop hook. Each writes its name to `notes` when it ends."""
+
+    def container(name: str, seconds: float, **more: object) -> dict[str, object]:
+        script = f'trap "sleep {seconds}; echo {name} >> {notes}; exit" TERM; while :; do sleep 0.1; done'
+        return {'name': name, 'image': 'host:/bin/sh', 'args': ['-c', script], **more}
+
+    hook = {'preStop': {'exec': {'command': ['sh', '-c', f'sleep 1; echo hook >> {notes}']}}}
+    sidecars = [container('first', 0, restartPolicy='Always'), container('second', 0.3, restartPolicy='Always')]
+    return pod('ordered', '', initContainers=sidecars, containers=[container('main', 0.6, lifecycle=hook)])
+
+
 @pytest.mark.parametrize('number', [signal.SIGINT, signal.SIGTERM, signal.SIGKILL])
 def test_what_ends_up_early_ends_all_that_it_has_started(
     new_cluster: Callable[[], LocalCluster], number: signal.Signals
@@ -86,11 +98,13 @@ def test_pods_end_in_their_own_time_and_have_no_descriptor_of_the_callers_shell(
     slow = f'trap "sleep 6; echo whole > {tmp_path}/end; exit" TERM; ls /proc/$$/fd > {tmp_path}/fds; '
     slow += 'while :; do sleep 0.1; done'
     cluster.kctl('apply', '-f', '-', stdin=pod('slow', slow, terminationGracePeriodSeconds=60))
-    cluster.kctl('wait', 'pod/slow', '--for=condition=Ready', '--timeout=60s')
+    cluster.kctl('apply', '-f', '-', stdin=ordered_pod(tmp_path / 'order'))
+    cluster.kctl('wait', 'pod/slow', 'pod/ordered', '--for=condition=Ready', '--timeout=60s')
     os.kill(json.loads((cluster.data / 'run' / 'supervisor.pid').read_text())['pid'], signal.SIGSTOP)
     cluster.down()
     assert gone(cluster)
     assert (tmp_path / 'end').read_text() == 'whole\n'
+    assert (tmp_path / 'order').read_text().split() == ['hook', 'main', 'second', 'first']
     assert set((tmp_path / 'fds').read_text().split()) <= {'0', '1', '2', '10'}  # 10: the shell's own
 
 

@@ -1,0 +1,82 @@
+"""Graceful termination of pods whose agent has stopped: preStop hooks, then main containers, then sidecars.
+
+Nothing is reported to the API, so the pods start again with the cluster.
+Source: pkg/kubelet/kuberuntime/kuberuntime_termination_order.go.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from dataclasses import replace
+from pathlib import Path
+
+import structlog
+
+from kcore.env import Env
+from kcore.tasks import start
+from knode.errors import ShimError
+from knode.pods.checkpoint import Checkpoint
+from knode.pods.hooks import HookFailed, run_hook
+from knode.pods.model import SIGNAL_GRACE_S, Obj, containers_of
+from knode.pods.paths import Paths
+from knode.pods.state import PodState
+from knode.runtime.driver import Record
+from knode.runtime.process import ProcessDriver
+
+log = structlog.get_logger('kctl.termination')
+
+
+def needs_order(pod: Obj) -> bool:
+    """False: one signal to all containers is the whole termination."""
+    return any(kind == 'sidecar' or (c.get('lifecycle') or {}).get('preStop') for c, kind in containers_of(pod['spec']))
+
+
+class Termination:
+    def __init__(self, env: Env, directory: Path, checkpoint: Checkpoint, grace_s: float) -> None:
+        assert checkpoint.handle is not None, 'the pod has a shim'
+        # The data directory may have moved. The pod's own network was served by the agent, and is left alone.
+        self._handle = replace(checkpoint.handle, directory=str(directory), own_network=False)
+        self._env, self._driver = env, ProcessDriver(env)
+        self._state = PodState(replace(checkpoint, handle=self._handle), Paths(directory), self._driver, checkpoint.pod)
+        self._deadline = env.clock.monotonic() + grace_s
+        self._changed = asyncio.Event()
+
+    async def run(self) -> None:
+        """Returns when all containers have ended or the grace period is over."""
+        try:
+            if await self._driver.recover(self._handle, self._changed.set):
+                with contextlib.suppress(TimeoutError):  # the caller kills what is left
+                    async with asyncio.timeout(self._left_s()):
+                        await self._stop_all()
+        finally:
+            await self._driver.close()
+
+    async def _stop_all(self) -> None:
+        running = self._running()
+        started: list[asyncio.Task[None]] = []
+        async with asyncio.TaskGroup() as group:
+            for c, kind in reversed(containers_of(self._state.pod['spec'])):
+                if record := running.get(c['name']):
+                    after = tuple(started) if kind == 'sidecar' else ()
+                    started.append(start(group, f'stop {record.name}', self._stop(c, record, after)))
+
+    async def _stop(self, container: Obj, record: Record, after: tuple[asyncio.Task[None], ...]) -> None:
+        try:
+            if not record.stopping:
+                await run_hook(self._env, self._state, container, record, 'preStop')
+        except HookFailed as e:
+            log.warning('preStop hook failed', object=self._state.key, err=str(e))
+        await asyncio.gather(*after)
+        with contextlib.suppress(ShimError):  # the shim has ended, and its containers with it
+            await self._driver.stop(self._handle, record.id, grace_s=max(self._left_s(), SIGNAL_GRACE_S))
+        while record.name in self._running():
+            self._changed.clear()
+            await self._changed.wait()
+
+    def _running(self) -> dict[str, Record]:
+        records = self._driver.observe(self._handle) if self._driver.alive(self._handle) else ()
+        return {record.name: record for record in records if record.running}
+
+    def _left_s(self) -> float:
+        return self._deadline - self._env.clock.monotonic()
