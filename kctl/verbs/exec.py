@@ -75,12 +75,13 @@ async def _run(session: Session, path: str, params: list[tuple[str, str]], optio
     from kcore import http  # noqa: PLC0415
     from kcore.env import Env  # noqa: PLC0415
 
-    config = session.config
+    config, server = session.config, session.http.server
     async with http.session(Env.real(), headers=session.http.headers) as web:
         try:
             connection = web.ws_connect(
-                config.servers[0] + path, params=params, protocols=PROTOCOLS, ssl=config.ssl_context() or True,
-                max_msg_size=0, proxy=proxy_for(config.servers[0], config.proxy) or None,
+                server + path, params=params, protocols=PROTOCOLS, ssl=config.ssl_context() or True,
+                max_msg_size=0, proxy=proxy_for(server, config.proxy) or None,
+                server_hostname=config.server_name or None,
             )  # fmt: skip
             async with connection as ws:
                 with _raw_terminal(options['tty'] and options['stdin']):

@@ -92,7 +92,7 @@ def _container_port(pod: Obj, name: str) -> int:
 async def _run(session: Session, path: str, forwards: list[Forward], addresses: list[str]) -> int:
     from kctl.verbs.lib.tunnel import Tunnel  # noqa: PLC0415 — asyncio's TLS is half of this verb's start
 
-    tunnel = await Tunnel.open(session.config, session.http.headers, path)
+    tunnel = await Tunnel.open(session.config, session.http.server, session.http.headers, path)
     servers = [await _listen(tunnel, f, a) for f in forwards for a in addresses]
     try:
         await tunnel.run()

@@ -91,6 +91,7 @@ def test_a_closed_machine_is_made_up_for_by_the_other_two(machines: Machines) ->
         *other, 'get', 'pods', '--field-selector=status.phase=Running', '-o', 'jsonpath={.items[*].spec.nodeName}'
     )
     assert set(placed.stdout.split()) == {'node-2', 'node-3'}
+    assert cluster.kctl('exec', 'deploy/hello', '--', 'echo', 'failed over').stdout == 'failed over\n'
 
     machines.start(1)
     machines.until_ready(1)

@@ -42,8 +42,8 @@ class Http:
         """Of every request; a name may occur several times."""
         self._tls = config.ssl_context()
         self._kept: http.client.HTTPConnection | None = None
-        self._server = config.servers[0]
-        """The one that the last connection leads to."""
+        self.server = config.servers[0]
+        """The server of the last connection."""
 
     def close(self) -> None:
         if self._kept is not None:
@@ -146,7 +146,7 @@ class Http:
 
     def _url(self, path: str, params: Mapping[str, Any] | None) -> str:
         """Below the path that the server's own URL may have."""
-        return urlsplit(self._server).path + _url(path, params)
+        return urlsplit(self.server).path + _url(path, params)
 
     def _open(self) -> http.client.HTTPConnection:
         problem = ''
@@ -155,7 +155,7 @@ class Http:
             host, port = url.hostname or '', url.port or (443 if url.scheme == 'https' else 80)
             try:
                 connection = self._connect(url.scheme, host, port, proxy_for(server, self._config.proxy))
-                self._server = server
+                self.server = server
                 return connection
             except ConnectionRefusedError:
                 problem = problem or (

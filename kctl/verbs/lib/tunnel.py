@@ -51,9 +51,9 @@ class Tunnel:
         self._streams: dict[int, Connection] = {}
 
     @classmethod
-    async def open(cls, config: ClientConfig, headers: Iterable[tuple[str, str]], path: str) -> Tunnel:
+    async def open(cls, config: ClientConfig, url: str, headers: Iterable[tuple[str, str]], path: str) -> Tunnel:
         """Raises CliError: refused; Unreachable."""
-        server = urlsplit(config.servers[0])
+        server = urlsplit(url)
         assert server.hostname is not None, 'a kubeconfig names a host'
         port = server.port or (443 if server.scheme == 'https' else 80)
         sent = [*headers, ('Host', server.netloc), ('Connection', 'Upgrade'), ('Upgrade', 'SPDY/3.1')]
