@@ -10,16 +10,21 @@ from __future__ import annotations
 import socket
 import struct
 from enum import IntEnum
+from ipaddress import IPv4Network
 
 from knode.netns.netlink import APPEND, CREATE, Message, Netlink, attribute, nest, text
 
 SUBSYSTEM = 10
 BATCH_BEGIN, BATCH_END = 16, 17
-NEWTABLE, DELTABLE, NEWCHAIN, NEWRULE = 0, 2, 3, 6
+NEWTABLE, DELTABLE, NEWCHAIN, DELCHAIN, NEWRULE, DELRULE = 0, 2, 3, 5, 6, 8
+NEWSET, NEWSETELEM, DELSETELEM = 9, 12, 14
 IPV4 = 2
 REGISTER = 1
-"""All that is needed: each condition is compared at once."""
-ACCEPT = 1
+"""Each condition is compared at once, so one is enough."""
+SECOND_WORD = 9
+"""Bytes 4 to 7 of REGISTER, for a port after an address."""
+ACCEPT, GOTO = 1, 0xFFFFFFFC
+SET_MAP, DATA_VERDICT, NAT_DNAT = 8, 0xFFFFFF00, 1
 FIB_ADDRESS_TYPE, FIB_DESTINATION = 3, 2
 QUEUE_BYPASS = 1
 SOCKET_WILDCARD = 2
@@ -82,6 +87,37 @@ def rule(table: str, chain: str, *expressions: bytes) -> Message:
     return _message(NEWRULE, CREATE | APPEND, text(1, table), text(2, chain), nest(4, *expressions))
 
 
+def chain(table: str, name: str) -> Message:
+    return _message(NEWCHAIN, CREATE, text(1, table), text(3, name))
+
+
+def no_chain(table: str, name: str) -> Message:
+    return _message(DELCHAIN, 0, text(1, table), text(3, name))
+
+
+def no_rules(table: str, chain: str) -> Message:
+    return _message(DELRULE, 0, text(1, table), text(2, chain))
+
+
+def destination_map(table: str, name: str) -> Message:
+    """From (address, port) to a chain; see `by_destination`."""
+    shape = _number(3, SET_MAP), _number(5, 8), _number(6, DATA_VERDICT), _number(10, 1)
+    return _message(NEWSET, CREATE, text(1, table), text(2, name), *shape)
+
+
+def destination(table: str, name: str, address: tuple[str, int], chain: str) -> Message:
+    element = nest(1, _address(1, *address), nest(2, nest(2, _number(1, GOTO), text(2, chain))))
+    return _message(NEWSETELEM, CREATE, text(1, table), text(2, name), nest(3, element))
+
+
+def no_destination(table: str, name: str, address: tuple[str, int]) -> Message:
+    return _message(DELSETELEM, 0, text(1, table), text(2, name), nest(3, nest(1, _address(1, *address))))
+
+
+def _address(kind: int, ip: str, port: int) -> bytes:
+    return nest(kind, attribute(1, socket.inet_aton(ip) + struct.pack('>Hxx', port)))
+
+
 def _expression(name: str, *attributes: bytes) -> bytes:
     return nest(1, text(1, name), nest(2, *attributes))
 
@@ -95,8 +131,8 @@ def meta(key: Meta) -> bytes:
     return _expression('meta', _number(1, REGISTER), _number(2, key))
 
 
-def payload(header: Header, offset: int, length: int) -> bytes:
-    return _expression('payload', _number(1, REGISTER), _number(2, header), _number(3, offset), _number(4, length))
+def payload(header: Header, offset: int, length: int, register: int = REGISTER) -> bytes:
+    return _expression('payload', _number(1, register), _number(2, header), _number(3, offset), _number(4, length))
 
 
 def masked(mask: bytes) -> bytes:
@@ -105,6 +141,33 @@ def masked(mask: bytes) -> bytes:
         'bitwise', _number(1, REGISTER), _number(2, REGISTER), _number(3, len(mask)), nest(4, attribute(1, mask)),
         nest(5, attribute(1, bytes(len(mask)))),
     )  # fmt: skip
+
+
+def source_in(network: IPv4Network) -> bytes:
+    return payload(Header.NETWORK, 12, 4) + masked(network.netmask.packed) + equal(network.network_address.packed)
+
+
+def by_destination(name: str) -> bytes:
+    """Go to the chain that this map has for the packet's destination, if it has one."""
+    key = payload(Header.NETWORK, 16, 4) + payload(Header.TRANSPORT, 2, 2, SECOND_WORD)
+    return key + _expression('lookup', text(1, name), _number(2, REGISTER), _number(3, 0))
+
+
+def tracked() -> bytes:
+    """Matches everything, and keeps connection tracking on while no rule translates."""
+    return _expression('ct', _number(1, REGISTER), _number(2, 0))
+
+
+def one_in(count: int) -> bytes:
+    """Matches every `count`th packet."""
+    return _expression('numgen', _number(1, REGISTER), _number(2, count), _number(3, 0)) + equal(bytes(4))
+
+
+def dnat(ip: str, port: int) -> bytes:
+    to = _expression('immediate', _number(1, REGISTER), _address(2, ip, port))
+    return to + _expression(
+        'nat', _number(1, NAT_DNAT), _number(2, IPV4), _number(3, REGISTER), _number(5, SECOND_WORD)
+    )
 
 
 def protocol(number: int) -> bytes:

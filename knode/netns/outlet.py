@@ -43,6 +43,11 @@ class Outlet:
         with rules:
             nft.commit(Netlink(rules), *_table(pods, number))
 
+    def close(self) -> None:
+        self.listener.close()
+        self.datagrams.close()
+        self.queue.close()
+
     def refuse(self, packet: Packet) -> None:
         """As if nobody listened there."""
         self.queue.accept(packet, REFUSED)
@@ -51,8 +56,7 @@ class Outlet:
 def _table(pods: IPv4Network, number: int) -> list[Message]:
     """number: of the queue, and port of both sockets."""
     name = f'outlet-{pods.network_address}'
-    source = nft.payload(nft.Header.NETWORK, 12, 4) + nft.masked(pods.netmask.packed)
-    source += nft.equal(pods.network_address.packed)
+    source = nft.source_in(pods)
     tcp = source + nft.first_of_tcp() + nft.to_local()
     udp = source + nft.protocol(socket.IPPROTO_UDP)
     unmarked = nft.meta(nft.Meta.MARK) + nft.equal(bytes(4))
