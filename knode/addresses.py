@@ -1,7 +1,8 @@
-"""Loopback addresses of this node's pods, out of its podCIDR. Pure bookkeeping; the checkpoint keeps the result."""
+"""Loopback addresses of this node's pods, out of its podCIDR. The checkpoint keeps the result."""
 
 from __future__ import annotations
 
+import asyncio
 import ipaddress
 from collections.abc import Iterable
 
@@ -16,6 +17,7 @@ class AddressPool:
         self._by_uid: dict[str, str] = {}
         self._taken: set[str] = set()
         self._next = 0
+        self._known = asyncio.Event()
 
     @property
     def cidr(self) -> str:
@@ -31,6 +33,12 @@ class AddressPool:
         network = ipaddress.IPv4Network(cidr)
         if network != self._network:
             self._network, self._next = network, 0
+        self._known.set()
+
+    async def assigned(self) -> str:
+        """The podCIDR, once the node has one."""
+        await self._known.wait()
+        return self.cidr
 
     def adopt(self, uid: str, address: str) -> None:
         """An address given in an earlier life of the agent."""

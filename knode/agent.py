@@ -22,6 +22,7 @@ from kcore.meta.capabilities import ANNOTATION as CAPABILITIES
 from kcore.meta.gvk import PODS
 from kcore.process import Ready, Run
 from kcore.tasks import start, start_detached, start_essential, start_restarting, stop
+from knode import userns
 from knode.access import Access
 from knode.addresses import AddressPool
 from knode.capabilities import encoded, table
@@ -29,6 +30,8 @@ from knode.config import NodeConfig
 from knode.eviction.manager import EvictionManager
 from knode.images.collector import GcPolicy, ImageCollector
 from knode.images.settings import open_images
+from knode.machine import short_hash
+from knode.netns.networks import PodNetworks
 from knode.network import ServiceNetwork
 from knode.node import NodeKeeper, reference
 from knode.objects import ApiObjects
@@ -39,6 +42,7 @@ from knode.pods.metrics import KubeletMetrics
 from knode.pods.statuses import Statuses
 from knode.pods.watchdog import Watchdog
 from knode.pods.workers import Workers
+from knode.runtime.cgroups import Cgroups
 from knode.runtime.registry import DEFAULT, features, make_drivers
 from knode.server import NodeServer
 from knode.shutdown import phases_of, shut_down
@@ -83,6 +87,21 @@ async def serve(config: NodeConfig, env: Env, client: Client, ready: Callable[[]
     await Agent(config.model_copy(update={'data_dir': data_dir}), env, client).serve(ready)
 
 
+def _pod_networks(config: NodeConfig, env: Env, client: Client) -> PodNetworks | None:
+    """Agents of one machine that use the same API servers share a router. Without a proxy no pod could leave it."""
+    if config.proxy_mode == 'none':
+        return None
+    return PodNetworks(env, short_hash(min(client.config.servers)), userns.available())
+
+
+def _control_groups(config: NodeConfig, env: Env) -> Cgroups | None:
+    if config.cgroup_root:
+        return Cgroups.of_machine(env, config.cgroup_root)
+    if 'registry' in config.image_sources:
+        return Cgroups.of_agent(env, f'kubeling-{short_hash(str(config.data_dir))}')
+    return None
+
+
 class Agent:
     """The parts of one node agent, joined."""
 
@@ -100,7 +119,8 @@ class Agent:
             emit('Warning', reason, text)
 
         self._warn = warn
-        self._drivers = drivers = make_drivers(env, config.cgroup_root)
+        networks = _pod_networks(config, env, client)
+        self._drivers = drivers = make_drivers(env, _control_groups(config, env), networks)
         self._images = images = open_images(config, env)
         pool = AddressPool()
         self._keeper = keeper = NodeKeeper(
@@ -115,7 +135,7 @@ class Agent:
         if config.proxy_mode != 'none':
             self._network = ServiceNetwork(
                 config, env, client, keeper=keeper, pool=pool, services=self._objects.service_informer,
-                pods=self._pods, registry=metrics.registry,
+                pods=self._pods, registry=metrics.registry, networks=networks,
             )  # fmt: skip
 
         self._workers = workers = Workers()
@@ -133,6 +153,7 @@ class Agent:
             self._mirrors, events, images, keeper.allocatable(), keeper.known_node,
             metrics=metrics, sync_frequency_s=config.sync_frequency_s, pod_pids=config.pod_pids_limit,
             memory=Memory.open(config.memory_dir, config.data_dir), cluster_dns=cluster_dns, name_server=name_server,
+            pod_dns=config.cluster_dns, pod_network=config.pod_network,
         )  # fmt: skip
         self._manager = PodManager(
             host, self._pods, self._statuses, self._mirrors, workers=workers, refusal=self._eviction.verdict

@@ -26,6 +26,7 @@ SWITCHES: Mapping[str, tuple[str, str]] = {
 """Settings of the kernel by which it keeps ordinary users from namespaces: the value that does, and another."""
 FIRST_PORT = 'net.ipv4.ip_unprivileged_port_start'
 PRIVILEGED_PORTS = 1024
+DELEGATE = '(as yourself) systemd-run --user --scope kctl cluster up'
 SUBORDINATE = '100000-165535'
 
 
@@ -57,7 +58,11 @@ def _rows(can: Capabilities, images: str, setting: Callable[[str], str]) -> Iter
     yield _users(can.ids)
     yield own('processes', 'each pod sees its own', "the machine's", can.refusals.get('pids', ''))
     yield own('network', 'each pod has its own', "the machine's", can.refusals.get('network', ''))
-    yield Row('limits', 'kept by the kernel' if can.limits_memory else 'memory is watched by the agent, cpu is free')
+    if can.limits_memory:
+        yield Row('limits', 'enforced by control groups')
+    else:
+        delegates = not images and os.path.exists('/sys/fs/cgroup/user.slice')
+        yield Row('limits', 'memory is watched by the agent, cpu is free', DELEGATE if delegates else '')
     if os.geteuid() != 0 and int(setting(FIRST_PORT) or 0) > 0:
         have = f"pods' ports below {setting(FIRST_PORT)} are reached by pods, not by this machine"
         yield Row('ports', have, f'sysctl -w {FIRST_PORT}=0')

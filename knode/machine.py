@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hashlib
 import os
 import platform
 import socket
@@ -51,3 +52,8 @@ def _os_image(env: Env) -> str:
         return platform.platform()
     pairs = dict(line.partition('=')[::2] for line in text.splitlines() if '=' in line)
     return pairs.get('PRETTY_NAME', 'Linux').strip('"')
+
+
+def short_hash(text: str) -> str:
+    """For names of what a node or a cluster has on this machine, outside of its own directory."""
+    return hashlib.sha256(os.fsencode(text)).hexdigest()[:16]

@@ -77,7 +77,7 @@ class ServiceNetwork:
             found = pods.store.by_index(UID_INDEX, uid)
             return f'{POD}{key_of(found[0])}' if found else f'{POD}{uid}'
 
-        return PodSide(self._env, self._networks, lambda: pool.cidr, named)
+        return PodSide(self._env, self._networks, pool.assigned, named)
 
     def tasks(self) -> Tasks:
         return self._tasks

@@ -73,13 +73,14 @@ class ApiObjects:
         answer = await self._client.create(SERVICEACCOUNTS, request, subresource='token', name=account)
         return str(answer['status']['token'])
 
-    def services(self, namespace: str) -> Iterable[Obj]:
-        """Of a namespace, and the API's own: at the address where this node reaches it, which no proxy has to serve."""
+    def services(self, namespace: str, *, own_network: bool) -> Iterable[Obj]:
+        """Of a namespace, and the API's own. On the host's network its port 443 takes privilege, so pods there get the
+        address at which this node reaches the API."""
         store = self.service_informer.store
         found: dict[str, Obj] = {key_of(s): s for s in store.by_index('namespace', namespace)}
         master = store.get(MASTER_SERVICE)
         if master is not None:
-            found[MASTER_SERVICE] = reachable(master, self._client.server)
+            found[MASTER_SERVICE] = master if own_network else reachable(master, self._client.server)
         return found.values()
 
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import contextlib
 import ctypes
+import functools
 import os
 import pwd
 import signal
@@ -32,6 +33,7 @@ class Ids(StrEnum):
     """One id only: 0 is the user."""
 
 
+@functools.cache
 def available() -> Ids | None:
     """The best that works, by a real mount in a child process (20 ms). None: this user gets no user namespace.
 

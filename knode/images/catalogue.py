@@ -16,6 +16,7 @@ from pathlib import Path
 from knode.errors import ImageError, InvalidImageName
 from knode.images.registry.reference import parse
 
+DEFAULT_PATH = '/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin'
 RUN_PY = str(Path(__file__).with_name('run.py'))
 
 _PYTHON = re.compile(r'py://([A-Za-z_][\w.]*):([A-Za-z_]\w*)')
@@ -44,6 +45,8 @@ class Image:
     """`USER[:GROUP]`, names or numbers of the image's own /etc/passwd and /etc/group."""
     cwd: str = ''
     stop_signal: str = ''
+    volumes: tuple[str, ...] = ()
+    """Paths of its VOLUME instructions."""
     digest: str = ''
     """Of what the registry has under its name; the id of a container's image in its status is made of it."""
 
@@ -113,4 +116,4 @@ def listed() -> list[ListedImage]:
 def host_environment() -> dict[str, str]:
     """The few variables of the agent's own that a program cannot do without."""
     kept = {k: v for k in ('PATH', 'LANG', 'LC_ALL', 'TZ') if (v := os.environ.get(k))}
-    return {'PATH': '/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin', **kept}
+    return {'PATH': DEFAULT_PATH, **kept}

@@ -15,13 +15,14 @@ from typing import Any
 
 from knode.netns import wire
 from knode.netns.netlink import NETLINK_SOCK_DIAG
-from knode.netns.router import Router
+from knode.netns.router import PROBE_ADDRESS, Router
 from knode.netns.spaces import CLONE_NEWNET, NO_USER, Spaces, enter, keepers
 
 
 class Holder:
     def __init__(self, name: str, listener: socket.socket, spaces: Spaces, router: Router) -> None:
         self._name, self._listener, self._spaces, self._router = name, listener, spaces, router
+        self._probed = False
         self._agents: set[socket.socket] = set()
         self._keepers: set[int] = set()
         """Descriptors of processes that were found when no agent was there."""
@@ -29,6 +30,7 @@ class Holder:
         self._selector.register(listener, selectors.EVENT_READ, self._accept)
         self._orders: dict[str, Callable[..., list[int]]] = {
             'add': self._add, 'join': self._join, 'leave': self._leave, 'sockets': self._sockets,
+            'probe': self._probe,
         }  # fmt: skip
 
     def welcome(self, agent: socket.socket) -> None:
@@ -105,6 +107,12 @@ class Holder:
     def _add(self, *, address: str) -> list[int]:
         pod = self._router.add(address)
         return [pod, *self._inside(pod, _ears)]
+
+    def _probe(self) -> list[int]:
+        if not self._probed:
+            os.close(self._router.add(PROBE_ADDRESS))
+            self._probed = True
+        return []
 
     def _join(self, pod: int, *, address: str) -> list[int]:
         self._router.join(address, pod)

@@ -24,6 +24,7 @@ from knode.netns.members import Members
 from knode.netns.netlink import NETLINK_NETFILTER, NETLINK_ROUTE
 from knode.netns.outlet import Outlet
 from knode.netns.pool import Pool, Then, awaited
+from knode.netns.router import PROBE_ADDRESS
 from knode.netns.spaces import NO_USER, Spaces
 from knode.proxy.sockets import from_host
 from knode.userns import Ids
@@ -58,7 +59,9 @@ class PodNetworks:
         self._own: dict[str, str] = {}
         """Address → uid. What the host's network has there is no such pod, not even when it has just ended."""
         self.changed: Callable[[str], None] = lambda uid: None
-        """Called when a pod has come to `pods`, has just gone, or was reached by `connect`."""
+        """Called when a pod has come to `pods` or has just gone."""
+        self.reached: Callable[[str], None] = lambda uid: None
+        """Called when `connect` has found a pod listening."""
         self._pools: dict[int, Pool] = {
             kind: Pool(partial(self._fetch, kind)) for kind in (socket.SOCK_STREAM, socket.SOCK_DGRAM)
         }
@@ -75,6 +78,11 @@ class PodNetworks:
             await self._holder.connected()
             if self._router != (router := self._spaces().router_id):
                 await self._follow(router)
+
+    async def probe(self) -> None:
+        """Make a link and packet rules once: the kernel may lack their modules. Raises NetworkError, OSError."""
+        await self._holder.ask('probe')
+        (await self.outlet(IPv4Network(PROBE_ADDRESS))).close()
 
     async def _follow(self, router: int) -> None:
         members = Members(await self._control(NETLINK_ROUTE))
@@ -128,13 +136,14 @@ class PodNetworks:
         self._keep(uid, address, namespace, ears)
 
     def _keep(self, uid: str, address: str, namespace: int, ears: Sequence[int]) -> None:
-        self._let_go(uid)
+        self.release(uid)
         counts, sock = ears
         self.pods[uid] = Pod(address, namespace, Listening(address, counts, socket.socket(fileno=sock)))
         self._own[address] = uid
         self.changed(uid)
 
-    def _let_go(self, uid: str) -> None:
+    def release(self, uid: str) -> None:
+        """Close our descriptors of a pod's namespace, which then ends with the pod's last process."""
         if (pod := self.pods.pop(uid, None)) is not None:
             self.changed(uid)
             self._own.pop(pod.address, None)
@@ -144,7 +153,7 @@ class PodNetworks:
         """Nobody reaches it from now on; the kernel takes its network away with its last process."""
         if uid in self.pods:
             address = self.pods[uid].address
-            self._let_go(uid)
+            self.release(uid)
             await self._holder.ask('leave', address=address)
 
     def has(self, address: str) -> bool:
@@ -196,7 +205,7 @@ class PodNetworks:
             sock.close()
             raise
         if uid := self._own.get(address):
-            self.changed(uid)
+            self.reached(uid)
         return sock
 
     async def inside(self, uid: str) -> socket.socket:
@@ -226,8 +235,12 @@ class PodNetworks:
     async def outlet(self, pods: IPv4Network) -> Outlet:
         """Where TCP connections of these pods to others than pods come out. Raises OSError, NetworkError."""
         listener, datagrams = [await awaited(self._pools[k].take) for k in (socket.SOCK_STREAM, socket.SOCK_DGRAM)]
-        queue, rules = [await self._control(NETLINK_NETFILTER) for _ in range(2)]
+        queue, rules = [await self.netfilter() for _ in range(2)]
         return Outlet(listener, datagrams, queue, rules, pods)
+
+    async def netfilter(self) -> socket.socket:
+        """A socket for the packet rules of the router. Raises NetworkError."""
+        return await self._control(NETLINK_NETFILTER)
 
     async def _fetch(self, kind: int, count: int) -> list[int]:
         kind |= socket.SOCK_NONBLOCK
@@ -256,7 +269,7 @@ class PodNetworks:
         """Let go of all pods; none of them loses its network."""
         self._router = 0
         for uid in [*self.pods]:
-            self._let_go(uid)
+            self.release(uid)
         if self._members is not None:
             self._members.close()
             self._members = None

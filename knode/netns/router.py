@@ -15,9 +15,12 @@ from knode.netns import links
 from knode.netns.links import LOOPBACK
 from knode.netns.netlink import NETLINK_ROUTE, Netlink
 from knode.netns.spaces import CLONE_NEWNET, enter, new_network
+from knode.runtime.shim import host
 
 GATEWAY = '169.254.1.1'
 """What pods call the router; seen by nobody else."""
+PROBE_ADDRESS = '127.255.255.254'
+"""Of no pod: for the attempt that shows whether the kernel has all that pods need."""
 GATEWAY_MAC = bytes([2, 0, 0, 0, 0, 1])
 POD_LINK = 2
 """Index of `eth0` in a pod."""
@@ -119,8 +122,4 @@ def index_of(address: str) -> int:
 
 def _set(name: str, value: int) -> None:
     """Of the present namespace."""
-    fd = os.open(f'/proc/sys/net/ipv4/{name}', os.O_WRONLY | os.O_CLOEXEC)
-    try:
-        os.write(fd, str(value).encode())
-    finally:
-        os.close(fd)
+    host.write_file(f'/proc/sys/net/ipv4/{name}', str(value))

@@ -14,9 +14,9 @@ from typing import Any
 
 from kcore.meta.selectors import LabelOp, Requirement
 from kcore.meta.tolerations import tolerated
+from knode.pods.isolation import forbidden_sysctl
 from knode.pods.model import Verdict, containers_of
 from knode.pods.resources import amount, is_critical, qos_class, requests
-from knode.pods.security import forbidden_sysctl
 from knode.static.manifest import is_static
 
 Obj = Mapping[str, Any]

@@ -6,7 +6,6 @@ a pod was ended is synced: a power cut ends every container anyway, and the API 
 
 from __future__ import annotations
 
-import shutil
 from collections.abc import Mapping
 from dataclasses import astuple, dataclass, replace
 from pathlib import Path
@@ -17,6 +16,7 @@ import structlog
 
 from kcore.env import Env
 from knode.pods.model import Verdict
+from knode.removal import remove_tree
 from knode.runtime.driver import Handle
 
 log = structlog.get_logger('knode.checkpoint')
@@ -52,11 +52,12 @@ class Checkpoint:
     @classmethod
     def from_json(cls, data: bytes) -> Checkpoint:
         raw = orjson.loads(data)
+        handle = raw['handle'] and Handle.from_json({'address': raw['address'], **raw['handle']})
         return cls(
             raw['pod'],
             raw['address'],
             raw['start_time'],
-            Handle.from_json(raw['handle']) if raw['handle'] else None,
+            handle,
             Verdict(*raw['verdict']) if raw['verdict'] else None,
         )
 
@@ -100,7 +101,10 @@ class Checkpoints:
 
     async def remove(self, uid: str) -> None:
         """The pod's directory with everything in it."""
-        await self._env.disk.offload(shutil.rmtree, self.directory(uid), True)
+        try:
+            await self._env.disk.offload(remove_tree, self.directory(uid))
+        except OSError as e:  # the next agent tries again
+            log.error('pod directory not removed', uid=uid, err=str(e))
 
 
 def renewed(checkpoint: Checkpoint, **changes: Any) -> Checkpoint:

@@ -15,6 +15,7 @@ from knode.pods.execute import capture
 from knode.pods.model import Obj
 from knode.pods.state import PodState
 from knode.probes.checks import http_get, port_number
+from knode.probes.network import toward
 from knode.runtime.driver import Record
 
 HTTP_HOOK_TIMEOUT_S = 30.0
@@ -37,7 +38,9 @@ async def run_hook(
         elif 'httpGet' in hook:
             get = hook['httpGet']
             port = port_number(container, get['port'])
-            ok, text = await http_get(env, get, get.get('host') or state.address, port, HTTP_HOOK_TIMEOUT_S)
+            ok, text = await http_get(
+                toward(state, env), get, get.get('host') or state.address, port, HTTP_HOOK_TIMEOUT_S
+            )
             if not ok:
                 raise HookFailed(f'HTTP lifecycle hook ({get.get("path") or ""}) {where} - error: {text}')
         elif 'sleep' in hook:

@@ -15,6 +15,7 @@ from knode.errors import ShimError
 from knode.images.store import ImageStore
 from knode.pods.checkpoint import Checkpoints
 from knode.pods.environment import Downward, Sources
+from knode.pods.isolation import Network
 from knode.pods.metrics import KubeletMetrics
 from knode.probes.metrics import ProbeMetrics
 from knode.runtime.driver import RuntimeDriver
@@ -43,7 +44,7 @@ class Objects(Protocol):
     async def token(self, pod: Obj, audience: str, expires_s: int) -> str:
         """A token of the pod's service account, bound to the pod."""
 
-    def services(self, namespace: str) -> Iterable[Obj]: ...
+    def services(self, namespace: str, *, own_network: bool) -> Iterable[Obj]: ...
 
 
 class StatusSink(Protocol):
@@ -78,6 +79,9 @@ class Host:
     memory: Memory = field(default_factory=Memory)
     cluster_dns: str = ''
     """Where pods ask for names, at port 53; empty: they ask the machine's name servers."""
+    pod_dns: str = ''
+    """The same for pods with their own network, where port 53 takes no privilege."""
+    pod_network: Network = 'auto'
     name_server: str = ''
     """HOST:PORT of a name server of the cluster, for pods whose resolv.conf cannot name it; empty: there is none."""
     turns: Turns = field(default_factory=lambda: Turns(STARTS_AT_ONCE, START_PATIENCE_S))
@@ -104,12 +108,14 @@ class Host:
     def downward(self, pod_ip: str) -> Downward:
         return Downward(pod_ip, self.host_ip, self.node_name, self.allocatable)
 
-    async def sources(self, pod: Obj, config_maps: Iterable[str], secrets: Iterable[str]) -> Sources:
+    async def sources(
+        self, pod: Obj, config_maps: Iterable[str], secrets: Iterable[str], *, own_network: bool
+    ) -> Sources:
         """Fetch what an environment refers to."""
         namespace = pod['metadata']['namespace']
         maps = {n: await self.objects.read(CONFIGMAPS, n, namespace) for n in sorted(config_maps)}
         found = {n: await self.objects.read(SECRETS, n, namespace) for n in sorted(secrets)}
-        return Sources(maps, found, tuple(self.objects.services(namespace)))
+        return Sources(maps, found, tuple(self.objects.services(namespace, own_network=own_network)))
 
     def emit(
         self, pod: Obj, kind: str, reason: str, message: str, *, container: str = '', where: str = 'containers'

@@ -17,6 +17,10 @@ class Paths:
     def work(self, container: str) -> Path:
         return self.root / 'containers' / container
 
+    def writable_layer(self, container: str) -> tuple[Path, Path]:
+        """The upper and the work directory of a container's overlay."""
+        return self.work(container) / '.upper', self.work(container) / '.work'
+
     def log(self, container: str, attempt: int) -> Path:
         return self.root / 'logs' / container / f'{attempt}.log'
 

@@ -18,6 +18,7 @@ COMPUTE = ('cpu', 'memory')
 GUARANTEED_SCORE, BEST_EFFORT_SCORE = -997, 1000
 NODE_CRITICAL = 'system-node-critical'
 SYSTEM_CRITICAL_PRIORITY = 2_000_000_000
+NO_CORE_DUMPS = {'RLIMIT_CORE': (0, 0)}
 DATA_FACTOR, DATA_SPARE_BYTES = 2, 1 << 30
 
 
@@ -104,7 +105,7 @@ def rlimits(c: Obj) -> dict[str, tuple[int, int]]:
     No core dumps beside the program; and, where memory is limited, a generous bound on a process's own writable memory:
     one that grows faster than anybody looks gets ENOMEM. It is generous because stacks of threads count in full.
     """
-    found = {'RLIMIT_CORE': (0, 0)}
+    found = dict(NO_CORE_DUMPS)
     if memory := limit(c, 'memory'):
         most = DATA_FACTOR * memory + DATA_SPARE_BYTES
         found['RLIMIT_DATA'] = (most, most)

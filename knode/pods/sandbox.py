@@ -7,6 +7,7 @@ from dataclasses import replace
 
 from kcore.meta.times import format_time
 from knode.errors import NoAddress, ShimError, VolumeError
+from knode.pods import isolation
 from knode.pods.host import Host
 from knode.pods.pulls import Pulls
 from knode.pods.state import PodState
@@ -51,7 +52,7 @@ class Sandboxes:
         state.driver = await host.driver_for(state.pod)
         await self._pulls.look_for_secrets(state.pod)
         with host.metrics.sandbox(state.driver.name if spec.get('runtimeClassName') else '', host.env.clock):
-            return await state.driver.open(_described(state), self._changed)
+            return await state.driver.open(self._described(), self._changed)
 
     async def close(self) -> None:
         """End whatever runs in it."""
@@ -63,11 +64,15 @@ class Sandboxes:
     def _emit(self, level: str, reason: str, message: str) -> None:
         self._host.emit(self._state.pod, level, reason, message)
 
-
-def _described(state: PodState) -> Sandbox:
-    meta, spec = state.pod['metadata'], state.pod['spec']
-    return Sandbox(
-        state.uid, meta['namespace'], meta['name'], str(state.paths.root), meta.get('annotations') or {},
-        in_memory(state), hostname=etc.hostname(state.pod), host_pids=bool(spec.get('hostPID')),
-        host_ipc=True,  # programs of this machine talk with others of it
-    )  # fmt: skip
+    def _described(self) -> Sandbox:
+        state = self._state
+        pod, can = state.pod, state.driver.capabilities
+        meta, own_network = pod['metadata'], isolation.wants_own_network(pod, self._host.pod_network)
+        if own_network and (why := can.refusals.get('network')):
+            self._emit('Warning', 'SharedNetwork', f'The pod shares the network and the ports of the machine: {why}')
+        return Sandbox(
+            state.uid, meta['namespace'], meta['name'], str(state.paths.root), meta.get('annotations') or {},
+            in_memory(state), hostname=etc.hostname(pod), host_pids=bool(pod['spec'].get('hostPID')),
+            host_ipc=not isolation.wants_own_ipc(pod), address=state.address,
+            own_network=own_network and can.isolates_network, sysctls=isolation.sysctls(pod),
+        )  # fmt: skip

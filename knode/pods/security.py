@@ -1,8 +1,8 @@
 """What a container's securityContext comes to on this node: honoured, announced, or refused — never dropped in silence.
 
 A container of a privileged agent keeps the capabilities that container engines give by default, plus `add`, minus
-`drop`; the others leave its bounding set. What only a kernel filter could give (seccomp, AppArmor, SELinux) is
-announced when a profile merely asks for the default, and refused when a profile is named: then someone relies on it.
+`drop`; the others leave its bounding set. A default profile that is not applied (AppArmor; seccomp for programs of the
+machine) is announced by an event. A named profile is refused, since the pod relies on it.
 Source: capabilities(7), containerd oci.WithDefaultSpec.
 """
 
@@ -13,7 +13,6 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from knode.errors import ContainerConfigError, RunError
-from knode.pods.model import Verdict
 from knode.runtime.driver import Capabilities
 
 Obj = Mapping[str, Any]
@@ -60,28 +59,49 @@ def bounding(security: Obj, can: Capabilities) -> tuple[int, ...] | None:
 def user(pod: Obj, c: Obj, security: Obj, can: Capabilities) -> tuple[int | None, int | None, tuple[int, ...]]:
     """(uid, gid, supplementary groups); None: as the agent. Raises for what this agent may not do."""
     uid, gid = security.get('runAsUser'), security.get('runAsGroup')
-    groups = _groups(security)
+    extra = groups(security)
     effective = os.geteuid() if uid is None else uid
-    if security.get('runAsNonRoot') and effective == 0:
-        what = (
-            "container's runAsUser breaks non-root policy"
-            if uid == 0
-            else 'container has runAsNonRoot and image will run as root'
-        )
-        meta = pod['metadata']
-        where = f'pod: "{meta["name"]}_{meta["namespace"]}({meta["uid"]})", container: {c["name"]}'
-        raise ContainerConfigError(f'{what} ({where})')
+    _verify_non_root(pod, c, security, str(os.geteuid()))
     if not can.change_user:
+        if can.ids is not None:  # a user namespace shows the agent's user under any number
+            return uid, gid, ()
         for name, wanted, own in (('runAsUser', uid, os.geteuid()), ('runAsGroup', gid, os.getegid())):
             if wanted not in {None, own}:
                 raise RunError(f'{name} {wanted}: this node agent runs as {own} and is not privileged to change that')
         return None, None, ()
-    if uid is None and gid is None and not groups:
+    if uid is None and gid is None and not extra:
         return None, None, ()
-    return effective, gid if gid is not None else 0, tuple(int(g) for g in groups)
+    return effective, gid if gid is not None else 0, tuple(extra)
 
 
-def _groups(security: Obj) -> list[int]:
+def image_user(pod: Obj, c: Obj, security: Obj, of_image: str) -> str:
+    """`USER[:GROUP]` of a container whose image names `of_image`. Raises ContainerConfigError."""
+    name, _, group = of_image.partition(':')
+    _verify_non_root(pod, c, security, name or '0')
+    if security.get('runAsUser') is not None:
+        name, group = security['runAsUser'], ''
+    return f'{name}:{group if security.get("runAsGroup") is None else security["runAsGroup"]}'
+
+
+def _verify_non_root(pod: Obj, c: Obj, security: Obj, of_image: str) -> None:
+    """Source: pkg/kubelet/kuberuntime/security_context_others.go."""
+    uid = security.get('runAsUser')
+    if not security.get('runAsNonRoot') or uid:
+        return
+    if uid == 0:
+        what = "container's runAsUser breaks non-root policy"
+    elif not of_image.isdecimal():
+        what = f'container has runAsNonRoot and image has non-numeric user ({of_image}), cannot verify user is non-root'
+    elif int(of_image) == 0:
+        what = 'container has runAsNonRoot and image will run as root'
+    else:
+        return
+    meta = pod['metadata']
+    where = f'pod: "{meta["name"]}_{meta["namespace"]}({meta["uid"]})", container: {c["name"]}'
+    raise ContainerConfigError(f'{what} ({where})')
+
+
+def groups(security: Obj) -> list[int]:
     return [*(security.get('supplementalGroups') or ()), *([security['fsGroup']] if 'fsGroup' in security else [])]
 
 
@@ -104,7 +124,7 @@ def check(security: Obj, can: Capabilities) -> None:
     if security.get('seLinuxOptions'):
         raise RunError('seLinuxOptions: this node sets no SELinux labels')
     if security.get('procMount') == 'Unmasked':
-        raise RunError('procMount Unmasked: containers see the proc of the node')
+        raise RunError('procMount Unmasked: it needs hostUsers false, which this node does not support')
     if security.get('readOnlyRootFilesystem') and not can.isolates_fs:
         raise RunError('readOnlyRootFilesystem: this node cannot give containers a mount namespace')
 
@@ -114,17 +134,9 @@ def announcements(security: Obj, can: Capabilities) -> list[str]:
     asked = [
         k for k in ('seccompProfile', 'appArmorProfile') if (security.get(k) or {}).get('type') == 'RuntimeDefault'
     ]
-    found = [f'{k} RuntimeDefault is not enforced: containers of this node are host processes' for k in asked]
-    strange = set(_groups(security)) - {os.getegid(), *os.getgroups()}
+    found = [f'{k} RuntimeDefault is not enforced for this container' for k in asked]
+    strange = set(groups(security)) - {os.getegid(), *os.getgroups()}
     if strange and not can.change_user:
         names = ', '.join(map(str, sorted(strange)))
         found.append(f'groups {names} are not given to containers: this node agent is not privileged to change groups')
     return found
-
-
-def forbidden_sysctl(pod: Obj) -> Verdict | None:
-    """Sysctls belong to namespaces that the pods of this node share with it: none is allowed."""
-    for sysctl in (pod['spec'].get('securityContext') or {}).get('sysctls') or ():
-        text = f'forbidden sysctl: "{sysctl["name"]}" not allowlisted'
-        return Verdict('SysctlForbidden', f'Pod was rejected: {text}')
-    return None

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 from kclient.errors import ClientError
-from knode.errors import ContainerConfigError, NodeError
+from knode.errors import ContainerConfigError, NodeError, RunError
 from knode.pods.host import Host
 from knode.pods.model import WHERE, Start, Wait
 from knode.pods.pulls import Pulls
@@ -40,16 +40,17 @@ class Starter:
             self._wait(name, 'CreateContainerConfigError', f'cannot read configuration: {e}')
             return None
         except NodeError as e:
-            reason = 'CreateContainerConfigError' if isinstance(e, ContainerConfigError) else 'CreateContainerError'
-            self._host.metrics.container_started(action.kind, reason)
-            self._wait(name, reason, str(e))
-            self._emit(action, 'Warning', 'Failed', f'Error: {e}')
+            self._refuse(action, e)
             return None
         state.waits.pop(name, None)
         for note in notes:
-            self._emit(action, 'Warning', note.reason, note.message)
-        with self._host.metrics.operation('start_container', self._host.env.clock):
-            record = await state.driver.start(state.handle, spec)
+            self._emit(action, note.level, note.reason, note.message)
+        try:
+            with self._host.metrics.operation('start_container', self._host.env.clock):
+                record = await state.driver.start(state.handle, spec)
+        except RunError as e:
+            self._refuse(action, e)
+            return None
         self._announce(action, record)
         return record
 
@@ -69,6 +70,12 @@ class Starter:
             notes += more
         facts = replace(spec.facts, mounts=len(spec.mounts))
         return replace(spec, env={**spec.env, MARK: spec.id}, facts=facts), notes
+
+    def _refuse(self, action: Start, error: NodeError) -> None:
+        reason = 'CreateContainerConfigError' if isinstance(error, ContainerConfigError) else 'CreateContainerError'
+        self._host.metrics.container_started(action.kind, reason)
+        self._wait(action.container['name'], reason, str(error))
+        self._emit(action, 'Warning', 'Failed', f'Error: {error}')
 
     def _announce(self, action: Start, record: Record) -> None:
         name = action.container['name']

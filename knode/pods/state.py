@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import errno
+import socket
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any
 
+from knode.errors import NetworkError
 from knode.pods.checkpoint import Checkpoint
 from knode.pods.model import MINIMUM_GRACE_S, Obj, Verdict, Wait
 from knode.pods.paths import Paths
@@ -54,6 +57,10 @@ class PodState:
     @property
     def address(self) -> str:
         return self.checkpoint.address
+
+    @property
+    def own_network(self) -> bool:
+        return self.handle is not None and self.handle.own_network
 
     @property
     def sandbox(self) -> str:
@@ -110,6 +117,15 @@ class PodState:
         if self.checkpoint.verdict is None:
             self.checkpoint = replace(self.checkpoint, verdict=verdict)
             self.unsaved = True
+
+    async def connect(self, port: int, *, client: str = '') -> socket.socket:
+        """See `RuntimeDriver.connect`. Raises OSError."""
+        if self.handle is None:
+            raise OSError(errno.EHOSTUNREACH, 'the pod has no sandbox')
+        try:
+            return await self.driver.connect(self.handle, port, client=client)
+        except NetworkError as e:
+            raise OSError(errno.ENETUNREACH, str(e)) from e
 
     async def annotate(self, record: Record, changes: Mapping[str, Any]) -> None:
         """Change facts of an attempt where the next agent finds them. Raises ShimError."""

@@ -83,9 +83,10 @@ class Watchdog:
 
 def _watched(state: PodState) -> _Watched | None:
     handle = state.handle
-    if handle is None or state.driver.capabilities.limits_memory or not is_limited(state.pod):
+    if handle is None or not is_limited(state.pod):
         return None
-    running = {r.name: r for r in state.driver.observe(handle) if r.running}
+    by_kernel = state.driver.capabilities.limits_memory
+    running = {r.name: r for r in state.driver.observe(handle) if r.running and not (by_kernel and r.facts.cgroups)}
     return _Watched(state.pod, state.driver, handle, running) if running else None
 
 

@@ -10,6 +10,8 @@ from __future__ import annotations
 import asyncio
 import struct
 
+from kcore.env import Env
+
 PREFACE = b'PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n'
 DATA, HEADERS, SETTINGS, PING, GOAWAY = 0, 1, 4, 6, 7
 SERVING = 1
@@ -17,12 +19,14 @@ STATUS_NAMES = {0: 'UNKNOWN', 1: 'SERVING', 2: 'NOT_SERVING', 3: 'SERVICE_UNKNOW
 FRAME_BYTES_MAX = 1 << 14
 
 
-async def grpc_health(host: str, port: int, service: str, timeout_s: float) -> tuple[bool, str]:
+async def grpc_health(env: Env, host: str, port: int, service: str, timeout_s: float) -> tuple[bool, str]:
     """Passes when the service answers SERVING. Says what upstream says, which calls no server at all a timeout, too."""
     where, met = f'{host}:{port}', False
     try:
         async with asyncio.timeout(timeout_s):
-            reader, writer = await asyncio.open_connection(host, port)
+            reader = asyncio.StreamReader()
+            connection = await env.net.connect(lambda: asyncio.StreamReaderProtocol(reader), host, port)
+            writer = asyncio.StreamWriter(*connection, reader, asyncio.get_running_loop())
             try:
                 await _meet(reader, writer)
                 met = True
@@ -42,7 +46,7 @@ async def grpc_health(host: str, port: int, service: str, timeout_s: float) -> t
 
 
 async def _meet(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-    """Raises OSError and IncompleteReadError: whoever listens does not speak HTTP/2."""
+    """Raises OSError and IncompleteReadError: the server does not speak HTTP/2."""
     writer.write(PREFACE + _frame(SETTINGS, 0, 0, b''))
     kind, flags, _, _ = await _read_frame(reader)
     if kind != SETTINGS or flags & 1:

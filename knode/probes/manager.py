@@ -24,6 +24,7 @@ from knode.pods.model import WHERE, Checks, Obj, View, containers_of
 from knode.pods.state import PodState
 from knode.probes.checks import Outcome, http_get, port_number, tcp_connect
 from knode.probes.grpc import grpc_health
+from knode.probes.network import toward
 from knode.runtime.driver import Record
 
 log = structlog.get_logger('knode.probes')
@@ -154,23 +155,19 @@ class Prober:
     async def _once(self, probe: Obj, c: Obj, r: Record) -> Outcome:
         """Raises ProbeError when the container could not be asked."""
         timeout_s = float(probe.get('timeoutSeconds') or 1)
-        address = self._pod.address
+        address, env = self._pod.address, toward(self._pod, self._host.env)
         try:
             if 'exec' in probe:
                 return await self._exec(probe['exec'].get('command') or [], r, timeout_s)
             if 'httpGet' in probe:
                 get = probe['httpGet']
-                return await http_get(
-                    self._host.env, get, get.get('host') or address, port_number(c, get['port']), timeout_s
-                )
+                return await http_get(env, get, get.get('host') or address, port_number(c, get['port']), timeout_s)
             if 'tcpSocket' in probe:
                 tcp = probe['tcpSocket']
-                return await tcp_connect(
-                    self._host.env, tcp.get('host') or address, port_number(c, tcp['port']), timeout_s
-                )
+                return await tcp_connect(env, tcp.get('host') or address, port_number(c, tcp['port']), timeout_s)
             if 'grpc' in probe:
                 return await grpc_health(
-                    address, int(probe['grpc']['port']), probe['grpc'].get('service') or '', timeout_s
+                    env, address, int(probe['grpc']['port']), probe['grpc'].get('service') or '', timeout_s
                 )
         except ValueError as e:
             raise ProbeError(str(e)) from e

@@ -1,7 +1,7 @@
 """Pods with networks of their own on the host's network: their addresses answer there at every port they listen at.
 
-Nothing tells that a program has begun to listen. So the sockets of a pod are counted: often while it is new, and when
-somebody has reached it through the agent, as probes do before it becomes ready; else once a second.
+The kernel sends no event when a program begins to listen. So the sockets of a pod are counted: often while it is new,
+whenever a probe has reached it, and else once a second.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ class PodPorts:
         self._wake = asyncio.Event()
         for uid in networks.pods:
             self._changed(uid)
-        networks.changed = self._changed
+        networks.changed, networks.reached = self._changed, self._look
 
     async def run(self) -> NoReturn:
         looks, due = 0, 0.0
@@ -52,10 +52,10 @@ class PodPorts:
                 continue
 
     def close(self) -> None:
-        self._networks.changed = lambda uid: None
+        self._networks.changed = self._networks.reached = lambda uid: None
 
     def _changed(self, uid: str) -> None:
-        """It has come or gone, or somebody has reached it."""
+        """It has come or gone."""
         if uid not in self._networks.pods:
             self._new.pop(uid, None)
             self._ports.set(_key(uid), NOTHING)

@@ -3,22 +3,31 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+import socket
+from collections.abc import Awaitable, Callable
+from functools import partial
 from ipaddress import IPv4Network
 from typing import NoReturn
 
+import structlog
+
 from kcore.env import Env
 from kcore.tasks import start_restarting
+from knode.netns.dnat import Dnat
 from knode.netns.networks import PodNetworks
 from knode.proxy.gate import Gate
+from knode.proxy.lead import Lead
+from knode.proxy.model import Address, Frontend, Target
 from knode.proxy.podports import PodPorts
 from knode.proxy.ports import Ports
 from knode.proxy.work import Work
 
+log = structlog.get_logger('knode.proxy')
+
 
 class PodSide:
     def __init__(
-        self, env: Env, networks: PodNetworks, addresses: Callable[[], str], named: Callable[[str], str]
+        self, env: Env, networks: PodNetworks, addresses: Callable[[], Awaitable[str]], named: Callable[[str], str]
     ) -> None:
         """addresses: the node's podCIDR. named: see PodPorts."""
         self._env, self._networks, self._addresses, self._named = env, networks, addresses, named
@@ -39,11 +48,36 @@ class PodSide:
         router = 0
         while True:
             router = await self._networks.router(router)
-            outlet = await self._networks.outlet(IPv4Network(self._addresses()))
-            gate = Gate(outlet, self._networks.between, ports.lead, work)
-            ports.told = gate.follow
-            try:
-                await self._networks.router(router)
-            finally:
-                ports.told = lambda frontend, lead: None
-                gate.close()
+            pods = IPv4Network(await self._addresses())
+            with await self._networks.netfilter() as rules:
+                gate = Gate(await self._networks.outlet(pods), self._networks.between, ports.lead, work)
+                try:
+                    ports.on_change = partial(self._follow, gate, _dnat(rules, pods))
+                    for frontend in ports.frontends():
+                        ports.on_change(frontend, ports.lead(frontend))
+                    await self._networks.router(router)
+                finally:
+                    ports.on_change = lambda frontend, lead: None
+                    gate.close()
+
+    def _follow(self, gate: Gate, dnat: Dnat | None, frontend: Frontend, lead: Lead | None) -> None:
+        gate.follow(frontend, lead)
+        if dnat is None or frontend.protocol != 'TCP' or self.has(frontend.ip):
+            return
+        try:
+            dnat.set((frontend.ip, frontend.port), self._for_kernel(lead.target) if lead else ())
+        except OSError as e:
+            log.error('kernel rules of a service not changed', frontend=str(frontend), err=str(e))
+
+    def _for_kernel(self, target: Target) -> list[Address]:
+        """All backends where the router reaches each and the choice does not depend on the client; else none."""
+        plain = not (target.affinity_s or target.near or target.sources)
+        return [b.address for b in target.backends] if plain and all(self.has(b.ip) for b in target.backends) else []
+
+
+def _dnat(rules: socket.socket, pods: IPv4Network) -> Dnat | None:
+    try:
+        return Dnat(rules, pods)
+    except OSError as e:
+        log.warning('the kernel translates no addresses: the agent relays all traffic to services', err=str(e))
+        return None

@@ -26,7 +26,7 @@ class Ports:
         self._claims: dict[Frontend, dict[str, Target]] = {}
         self._open: dict[Frontend, TcpPort | UdpPort] = {}
         self._choices: dict[str, Choice] = {}
-        self.told: Callable[[Frontend, Lead | None], None] = lambda frontend, lead: None
+        self.on_change: Callable[[Frontend, Lead | None], None] = lambda frontend, lead: None
         """Called with each frontend that leads elsewhere now; None: nowhere."""
         self.closed: dict[Frontend, str] = {}
         """Where nobody listens though somebody should, and why."""
@@ -57,6 +57,9 @@ class Ports:
         target = next(iter(claims.values()))
         return Lead(target, self._choices.setdefault(target.port_name, Choice()))
 
+    def frontends(self) -> list[Frontend]:
+        return [*self._claims]
+
     def retry(self) -> None:
         """Listen where it was not possible before."""
         for frontend in [*self.closed]:
@@ -69,7 +72,7 @@ class Ports:
 
     def _settle(self, frontend: Frontend) -> None:
         lead = self.lead(frontend)
-        self.told(frontend, lead)
+        self.on_change(frontend, lead)
         if lead is None:
             self._claims.pop(frontend, None)
             self.closed.pop(frontend, None)

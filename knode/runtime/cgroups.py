@@ -28,6 +28,8 @@ CPU_PERIOD_US = 100_000
 CPU_QUOTA_US_MIN = 1_000
 CPU_SHARES_MIN, CPU_SHARES_MAX = 2, 262_144
 PROCS = 'cgroup.procs'
+NO_SWAP = {True: 'memory.swap.max', False: 'memory.swappiness'}
+"""By `unified`: with 0 in this file a container over its limit is killed and not swapped out (the kubelet's NoSwap)."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,6 +38,8 @@ class Hierarchies:
 
     unified: bool
     roots: Mapping[str, Path] = field(default_factory=dict)
+    automatic: bool = False
+    """Found by the agent, not named by the user: for containers of images only, and removed when it is empty."""
 
 
 def mounted(mountinfo: str, root: str) -> Hierarchies:
@@ -53,6 +57,29 @@ def mounted(mountinfo: str, root: str) -> Hierarchies:
     if not first and second is not None:
         return Hierarchies(True, dict.fromkeys(('cpu', 'memory', 'pids'), second))
     return Hierarchies(False, first)
+
+
+def delegated(machine: Hierarchies, own: str, name: str) -> Hierarchies:
+    """A place for the group `name` that needs no administrator. own: the text of /proc/self/cgroup.
+
+    Version 1: below the agent's own groups. Version 2 allows no processes in a group that hands controllers down, so it
+    is the nearest ancestor that the agent may write and that hands down memory, such as a slice of `user@.service`.
+    """
+    rows = (line.split(':', 2) for line in own.splitlines())
+    paths = {controller: path.lstrip('/') for _, names, path in rows for controller in names.split(',')}
+    found = {}
+    for controller, top in machine.roots.items():
+        group = top / paths.get('' if machine.unified else controller, '')
+        upwards = (g for g in (group, *group.parents) if g.is_relative_to(top) and _hands_down_memory(g))
+        parent = next(upwards, None) if machine.unified else group
+        if parent is not None and all(os.access(path, os.W_OK) for path in (parent, parent / PROCS)):
+            found[controller] = parent / name
+    return Hierarchies(machine.unified, found, automatic=True)
+
+
+def _hands_down_memory(group: Path) -> bool:
+    control = group / 'cgroup.subtree_control'
+    return control.exists() and b'memory' in _read(control).split()
 
 
 def shares(milli_cpu: int) -> int:
@@ -87,13 +114,25 @@ class Cgroups:
     """Raises nothing: a group that cannot be made is logged, and the container runs without it."""
 
     def __init__(self, env: Env, hierarchies: Hierarchies) -> None:
-        self._env, self._unified = env, hierarchies.unified
+        self._env, self._unified, self.automatic = env, hierarchies.unified, hierarchies.automatic
         self._roots = {c: p for c, p in hierarchies.roots.items() if self._usable(c, p)}
         log.info('control groups', unified=self._unified, controllers=sorted(self._roots))
 
     @staticmethod
     def of_machine(env: Env, root: str) -> Cgroups:
         return Cgroups(env, mounted(env.disk.read(Path('/proc/self/mountinfo')).decode(), root))
+
+    @staticmethod
+    def of_agent(env: Env, name: str) -> Cgroups:
+        """See `delegated`."""
+        mountinfo, own = (env.disk.read(Path('/proc/self') / file).decode() for file in ('mountinfo', 'cgroup'))
+        return Cgroups(env, delegated(mounted(mountinfo, ''), own, name))
+
+    def close(self) -> None:
+        if self.automatic:
+            self.sweep()
+            for root in set(self._roots.values()):
+                _remove(root)
 
     @property
     def limits_memory(self) -> bool:
@@ -133,6 +172,8 @@ class Cgroups:
                 for controller in here:
                     for file, value in wanted.get(controller, {}).items():
                         _write(group / file, value)
+                if 'memory' in here and (swap := group / NO_SWAP[self._unified]).exists():
+                    _write(swap, '0')
             except OSError as e:
                 log.warning('control group not made', path=str(group), err=e.strerror, file=e.filename)
                 continue

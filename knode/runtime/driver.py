@@ -33,7 +33,7 @@ class Capabilities:
     """Containers see their own processes only, and nothing of them outlives the sandbox."""
     isolates_network: bool = False
     limits_memory: bool = False
-    """The kernel holds containers to their memory limits; else somebody has to look."""
+    """The kernel holds containers with `Facts.cgroups` to their memory limits; a watchdog holds the others."""
     ids: Ids | None = None
     """User ids that containers have; None: no user namespace, and no right to do without."""
     refusals: Mapping[str, str] = field(default_factory=dict)
@@ -131,6 +131,23 @@ class Limits:
 
 
 @dataclass(frozen=True, slots=True)
+class Root:
+    """The root file system of a container that has an image."""
+
+    layers: Sequence[str]
+    """Directories of one store, the topmost first."""
+    upper: str
+    work: str
+    """Where the overlay writes; both are made when they are missing."""
+    user: str = ''
+    """`USER[:GROUP]` by the image's accounts, in the place of the spec's uid and gid."""
+    merge_groups: bool = True
+    """The user also gets the groups that the image lists it in."""
+    volumes: Sequence[str] = ()
+    """Paths that stay writable below a read-only root."""
+
+
+@dataclass(frozen=True, slots=True)
 class ContainerSpec:
     """Everything a container needs, resolved: no reference is left to look up."""
 
@@ -141,6 +158,8 @@ class ContainerSpec:
     env: Mapping[str, str]
     cwd: str
     log: str
+    root: Root | None = None
+    """None: it sees the files of the machine."""
     tty: bool = False
     stdin: bool = False
     uid: int | None = None
@@ -152,10 +171,16 @@ class ContainerSpec:
     no_new_privs: bool = False
     capabilities: Sequence[int] | None = None
     """What its bounding set keeps; None: everything."""
+    privileged: bool = False
+    """With a root: it gets the machine's devices, and nothing of /proc and /sys is masked."""
+    seccomp: bool = False
+    """The default profile applies."""
     read_only_root: bool = False
     """All but the writable mounts, /dev and /proc."""
     share_pids: bool = False
     """It sees the processes of other such containers of the sandbox."""
+    pids_of: str = ''
+    """Id of the container whose PID namespace it joins."""
     mounts: Sequence[Mount] = ()
     staging: str = ''
     """A directory that the driver may make for its own use while it arranges the mounts; empty if it is there."""
@@ -190,6 +215,7 @@ class Sandbox:
     address: str = ''
     own_network: bool = False
     """The address is that of an interface which the pod has for itself; else one of the machine's."""
+    sysctls: Mapping[str, str] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True)
@@ -266,6 +292,9 @@ class RuntimeDriver(Protocol):
 
         Returns the exit code. Cancelling kills it. Raises ShimError when it cannot be started.
         """
+
+    def terminal(self, handle: Handle, container_id: str) -> tuple[int, int]:
+        """(master, slave) of a new pseudo-terminal for `exec`, in the container's /dev/pts."""
 
     async def attach(self, handle: Handle, container_id: str, stdout: int, stderr: int) -> Attachment:
         """Copy output to the two pipes from now on; they are closed when the container ends."""

@@ -30,6 +30,10 @@ class Facts:
     """What asks it to end; 0: SIGTERM."""
     mounts: int = 0
     """How many mounts were made for it; 0: it shares the mount namespace of the node."""
+    own_root: bool = False
+    """It runs in the layers of an image."""
+    cgroups: Sequence[str] = ()
+    """The files by which a process enters its control groups."""
 
     cwd: str = ''
     uid: int | None = None
@@ -37,7 +41,6 @@ class Facts:
     groups: Sequence[int] = ()
     no_new_privs: bool = False
     capabilities: Sequence[int] | None = None
-    cgroups: Sequence[str] = ()
     """From `cwd` to here only with shims of the first protocol (`knode.runtime.shim_v1`); later ones know by themselves
     what a command beside the container has in common with it."""
 

@@ -21,6 +21,14 @@ class Networked:
         self._networks, self._zygote = networks, Zygote(env)
         self._router = 0
 
+    async def refusal(self) -> str:
+        """Why pods get no networks of their own, found by a real attempt; empty: they do."""
+        try:
+            await (await self._prepared()).probe()
+        except (NetworkError, OSError) as e:
+            return str(e)
+        return ''
+
     async def fork(self, sandbox: Sandbox, *, own_pids: bool) -> tuple[ShimConnection, State]:
         """Raises ShimError."""
         try:
@@ -30,13 +38,16 @@ class Networked:
             raise ShimError(f'pod network: {e}') from e
         try:
             return await self._zygote.fork(sandbox, own_pids=own_pids, network=network)
+        except ShimError:
+            networks.release(sandbox.uid)
+            raise
         finally:
             os.close(network)
 
     async def _prepared(self) -> PodNetworks:
         """Raises NetworkError."""
         if self._networks is None:
-            raise NetworkError('this node gives no pod a network of its own')
+            raise NetworkError('this node runs no service proxy (--proxy-mode)')
         await self._networks.prepare()
         router = await self._networks.router()
         if router != self._router:  # a zygote of the one before cannot enter this one's pods
@@ -60,6 +71,11 @@ class Networked:
                 await self._networks.remove(handle.uid)
             except NetworkError as e:
                 raise ShimError(f'pod network: {e}') from e
+
+    def release(self, handle: Handle) -> None:
+        """The pod's shim is dead."""
+        if self._networks is not None:
+            self._networks.release(handle.uid)
 
     async def connect(self, handle: Handle, port: int, client: str) -> socket.socket:
         """Raises OSError, NetworkError."""

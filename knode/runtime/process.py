@@ -1,4 +1,4 @@
-"""The `process` driver: containers are host processes under a pause shim per pod.
+"""The `process` driver: containers are processes under one shim a pod, in an image or in the files of the machine.
 
 A shim that dies takes its containers with it. Where it does not lead a PID namespace, what they had put elsewhere is
 found by the mark in its environment and killed before the pod gets a new sandbox, and at the agent's start for pods
@@ -107,10 +107,11 @@ class ProcessDriver:
         if self._cgroups:
             self._cgroups.sweep()
         self._zygote.ids = await self._env.disk.offload(userns.available)
-        failures = await self._zygote.probe()
+        failures = await self._zygote.probe() | {'network': await self._networked.refusal()}
         self.capabilities = replace(
             self.capabilities, isolates_fs=not failures['mounts'], isolates_pids=not failures['pids'],
-            ids=self._zygote.ids, refusals={part: why for part, why in failures.items() if why},
+            isolates_network=not failures['network'], ids=self._zygote.ids,
+            refusals={part: why for part, why in failures.items() if why},
         )  # fmt: skip
         log.info('process driver ready', **asdict(self.capabilities))
 
@@ -121,6 +122,8 @@ class ProcessDriver:
                 pod.connection.close()
         await self._zygote.close()
         await self._networked.close()
+        if self._cgroups:
+            self._cgroups.close()
 
     async def open(self, sandbox: Sandbox, changed: Callable[[], None]) -> Handle:
         self._restore(sandbox)
@@ -157,6 +160,7 @@ class ProcessDriver:
             except ShimError as e:
                 log.warning('shim did not answer', uid=handle.uid, err=str(e))
         await self._bury(handle.directory)
+        self._networked.release(handle)
         pod = _Pod(handle, changed, self._cgroups)
         for data in self._saved(handle.directory):
             if not data['finished_ns']:
@@ -207,7 +211,10 @@ class ProcessDriver:
 
     async def start(self, handle: Handle, spec: ContainerSpec) -> Record:
         pod = self._pod(handle)
-        cgroups = tuple(self._cgroups.make(handle.uid, spec.id, spec.limits)) if self._cgroups else ()
+        if self._cgroups and (spec.root or not self._cgroups.automatic):
+            made = self._cgroups.make(handle.uid, spec.id, spec.limits)
+            spec = replace(spec, facts=replace(spec.facts, cgroups=tuple(made)))
+        cgroups = spec.facts.cgroups
         if pod.protocol == 1:
             wanted = shim_v1.start_spec(spec, cgroups)
         else:
@@ -218,6 +225,8 @@ class ProcessDriver:
         """Programs of this machine are this agent's user also where that is called 0 in the node's user namespace."""
         if self._zygote.ids in {None, Ids.ROOT}:
             return {}
+        if spec.root:
+            return {'one_id': self._zygote.ids is Ids.SINGLE}
         uid, gid = os.geteuid() if spec.uid is None else spec.uid, os.getegid() if spec.gid is None else spec.gid
         return {'one_id': True, 'uid': uid, 'gid': gid}
 
@@ -229,7 +238,8 @@ class ProcessDriver:
         await self._pod(handle).shim().call('signal', container=container_id, signal=int(signal.SIGKILL))
 
     async def resize(self, handle: Handle, container_id: str, limits: Limits) -> None:
-        if self._cgroups:
+        record = self._pod(handle).records.get(container_id)
+        if self._cgroups and record and record.facts.cgroups:
             self._cgroups.make(handle.uid, container_id, limits)
 
     async def annotate(self, handle: Handle, container_id: str, changes: Mapping[str, Any]) -> None:
@@ -250,6 +260,13 @@ class ProcessDriver:
                     return int(event['exit_code'])
         finally:
             channel.close()
+
+    def terminal(self, handle: Handle, container_id: str) -> tuple[int, int]:
+        record = self._pod(handle).records.get(container_id)
+        try:
+            return host.terminal_of(record.pid) if record and record.facts.own_root else os.openpty()
+        except OSError as e:
+            raise ShimError(f'no terminal: {e.strerror}') from e
 
     async def attach(self, handle: Handle, container_id: str, stdout: int, stderr: int) -> Attachment:
         channel = FdChannel(handle.directory, SOCKET_FILE)
@@ -287,6 +304,7 @@ class ProcessDriver:
 
     def forget(self, handle: Handle) -> None:
         """The pod is gone for good."""
+        self._networked.release(handle)
         pod = self._pods.pop(handle.uid, None)
         if pod is not None and pod.connection is not None:
             pod.connection.close()

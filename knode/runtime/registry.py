@@ -16,9 +16,9 @@ DEFAULT = 'process'
 """Of pods without a RuntimeClass."""
 
 
-def make_drivers(env: Env, cgroup_root: str = '', networks: PodNetworks | None = None) -> dict[str, RuntimeDriver]:
-    """cgroup_root: below which containers get control groups; empty: none. networks: of pods with their own."""
-    cgroups = Cgroups.of_machine(env, cgroup_root) if cgroup_root else None
+def make_drivers(
+    env: Env, cgroups: Cgroups | None = None, networks: PodNetworks | None = None
+) -> dict[str, RuntimeDriver]:
     drivers: list[RuntimeDriver] = [ProcessDriver(env, cgroups, networks), SimulatedDriver(env)]
     return {d.name: d for d in drivers}
 
@@ -31,6 +31,6 @@ def features(drivers: Mapping[str, RuntimeDriver]) -> dict[str, Any]:
             {'name': n, 'features': {'recursiveReadOnlyMounts': d.capabilities.isolates_fs, 'userNamespaces': False}}
             for n, d in handlers.items()
         ],
-        # No image brings groups of its own; who cannot change groups cannot shed those of the agent either.
+        # An agent that cannot change groups cannot shed its own either.
         'features': {'supplementalGroupsPolicy': drivers[DEFAULT].capabilities.change_user},
     }

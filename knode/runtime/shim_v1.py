@@ -11,12 +11,16 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import Any
 
+from knode.errors import RunError
 from knode.runtime.driver import ContainerSpec, Record
 from knode.runtime.shim import host
 from knode.runtime.shim.container import MARK
 
 
 def start_spec(spec: ContainerSpec, cgroups: Sequence[str]) -> dict[str, Any]:
+    """Raises RunError for an image: such a shim would run its command in the files of the machine."""
+    if spec.root is not None:
+        raise RunError('this pod was started by release 0.1.0, which runs no images of registries: recreate the pod')
     facts = replace(
         spec.facts, cwd=spec.cwd, uid=spec.uid, gid=spec.gid, groups=spec.groups, no_new_privs=spec.no_new_privs,
         capabilities=spec.capabilities, cgroups=tuple(cgroups), mounts=len(spec.mounts),

@@ -9,6 +9,7 @@ survives the agent: `recover` finds nothing alive.
 from __future__ import annotations
 
 import asyncio
+import os
 import socket
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
@@ -152,6 +153,9 @@ class SimulatedDriver:
 
     async def exec(self, handle: Handle, container_id: str, argv: Sequence[str], io: Streams) -> int:
         raise ShimError('simulated containers run no commands')
+
+    def terminal(self, handle: Handle, container_id: str) -> tuple[int, int]:
+        return os.openpty()
 
     async def attach(self, handle: Handle, container_id: str, stdout: int, stderr: int) -> Attachment:
         raise ShimError('simulated containers have no streams')

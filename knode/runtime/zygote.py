@@ -54,9 +54,13 @@ class Zygote:
 
         network:  descriptor of the network namespace that it shall be in; -1: the machine's.
         """
-        request: dict[str, Any] = {'directory': sandbox.directory, 'memory': dict(sandbox.memory)}
+        own_ipc = self.ids is not None and not sandbox.host_ipc
+        for name in sandbox.sysctls:
+            if not (network >= 0 if name.startswith('net.') else own_ipc):
+                raise ShimError(f'sysctl "{name}" would change the machine: this pod shares its namespace')
+        request: dict[str, Any] = {'directory': sandbox.directory, 'memory': sandbox.memory, 'sysctls': sandbox.sysctls}
         if self.ids is not None:
-            request |= {'hostname': sandbox.hostname, 'own_ipc': not sandbox.host_ipc}
+            request |= {'hostname': sandbox.hostname, 'own_ipc': own_ipc}
         if own_pids:
             request |= {'own_pids': True}
         return await self._request(request, () if network < 0 else (network,))

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
+from collections.abc import Callable
 
 import structlog
 from aiohttp import web
@@ -73,7 +74,11 @@ class StreamHandlers:
         except ConnectionError as e:
             log.info('a client left before its command began', object=state.key, err=str(e))
             return streams.response
-        theirs = _open_streams(streams, wants)
+        try:
+            theirs = _open_streams(streams, wants, lambda: state.driver.terminal(handle, record.id))
+        except ShimError as e:
+            await streams.finish(failure(f'error executing command in container: {e}'))
+            return streams.response
         try:
             run = start_detached('exec', state.driver.exec(handle, record.id, argv, theirs))
             gone = start_detached('exec client', streams.left.wait())
@@ -154,11 +159,10 @@ def _wants(request: web.Request) -> set[str]:
     }
 
 
-def _open_streams(streams: RemoteStreams, wants: set[str]) -> Streams:
+def _open_streams(streams: RemoteStreams, wants: set[str], terminal: Callable[[], tuple[int, int]]) -> Streams:
     """The command's side of the streams; our side is the channels' from now on."""
     if 'tty' in wants:
-        master, slave = os.openpty()
-        os.set_inheritable(slave, False)
+        master, slave = terminal()
         streams.carry(
             stdin=os.dup(master) if 'stdin' in wants else -1, outputs=[(STDOUT, master)], terminal=os.dup(master)
         )

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 
-from knode.errors import NetworkError, os_text
+from knode.errors import os_text
 from knode.pods.state import PodState
 from knode.runtime.driver import LOCALHOST
 
@@ -30,18 +30,12 @@ class PodPorts:
             reason = 'i/o timeout'
         except OSError as e:
             reason = f'connect: {os_text(e)}'
-        except NetworkError as e:
-            reason = str(e)
         target = f'{self._state.address}:{port}'
         raise OSError(self.error(port, f'failed to connect to {target} inside the pod: dial tcp {target}: {reason}'))
 
     async def _connect(self, port: int) -> Connection:
         """To the pod's localhost if it has one of its own, otherwise to its IP address."""
-        driver, handle = self._state.driver, self._state.handle
-        if handle is None:
-            raise NetworkError('the pod has no sandbox')
-        if not handle.own_network:
-            return await asyncio.open_connection(self._state.address, port)
-        with contextlib.suppress(ConnectionRefusedError):  # the program may listen on the pod's IP address alone
-            return await asyncio.open_connection(sock=await driver.connect(handle, port, client=LOCALHOST))
-        return await asyncio.open_connection(sock=await driver.connect(handle, port))
+        if self._state.own_network:
+            with contextlib.suppress(ConnectionRefusedError):  # the program may listen on the pod's IP address alone
+                return await asyncio.open_connection(sock=await self._state.connect(port, client=LOCALHOST))
+        return await asyncio.open_connection(sock=await self._state.connect(port))

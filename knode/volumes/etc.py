@@ -78,6 +78,15 @@ def resolver(pod: Obj, of_machine: str, cluster: str = '') -> str:
     return ''.join(f'{line}\n' for line in _written(servers[:SERVERS_MAX], searches[:SEARCHES_MAX], options))
 
 
+def without_local_servers(text: str, instead: str) -> str:
+    """A resolv.conf for a pod with its own network, which reaches neither the machine's stub resolver nor IPv6."""
+    servers, searches, options = parse(text)
+    reached = [s for s in servers if not s.startswith(('127.', '169.254.')) and ':' not in s]
+    if reached == servers or not instead:
+        return text
+    return ''.join(f'{line}\n' for line in _written(reached or [instead], searches, options))
+
+
 def _written(servers: list[str], searches: list[str], options: dict[str, str | None]) -> Iterator[str]:
     yield from (f'nameserver {s}' for s in servers)
     if searches:

@@ -10,7 +10,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
-import shutil
 import stat
 from collections.abc import Callable, Mapping
 from pathlib import Path
@@ -27,6 +26,7 @@ from knode.pods.environment import decode_secret, field_value, resource_value
 from knode.pods.host import Host
 from knode.pods.model import Obj, containers_of
 from knode.pods.state import PodState
+from knode.userns import Ids
 from knode.volumes import claims, payload
 from knode.volumes.payload import File
 from knode.volumes.tokens import Tokens
@@ -124,7 +124,7 @@ class Volumes:
 
     async def _set_up(self, pod: Obj, volume: Obj) -> None:
         path = self.path(volume['name'])
-        gid = (pod['spec'].get('securityContext') or {}).get('fsGroup') if os.geteuid() == 0 else None
+        gid = self._group(pod)
         if any(k in volume for k in CONTENT_KINDS):
             files = await self.files(pod, volume)
             stamp = self._host.env.new_uid()
@@ -139,6 +139,13 @@ class Volumes:
         else:
             kind = next(k for k in volume if k != 'name')
             raise VolumeError(f'volume type {kind} is not supported by this node')
+
+    def _group(self, pod: Obj) -> int | None:
+        """The group of the volumes' files. An ordinary user can give only its own, which containers then get, too."""
+        wanted: int | None = (pod['spec'].get('securityContext') or {}).get('fsGroup')
+        if wanted is None or os.geteuid() == 0:
+            return wanted
+        return os.getegid() if self._state.driver.capabilities.ids is Ids.RANGE else None
 
     def _in_memory(self, path: Path) -> Path:
         """What `path` leads to: a directory in memory, if there is one for it."""
@@ -207,7 +214,7 @@ class Volumes:
         if 'serviceAccountToken' in source:
             ref = source['serviceAccountToken']
             token = await self._tokens.get(pod, ref.get('audience') or '', int(ref.get('expirationSeconds') or 3600))
-            return {payload.check_path(ref['path']): _token_file(pod, token, mode)}
+            return {payload.check_path(ref['path']): _token_file(pod, token, mode, self._state.driver.capabilities.ids)}
         raise VolumeError(f'projected source {next(iter(source), "")} is not supported by this node')
 
     def _downward(self, pod: Obj, source: Obj, mode: int) -> dict[str, File]:
@@ -259,14 +266,13 @@ class Volumes:
             path = self.path(name)
             if path.is_symlink():
                 path.unlink()
-        await self._host.env.disk.offload(shutil.rmtree, self._paths.volumes, True)
         self._host.memory.remove(self._paths.uid)
 
 
-def _token_file(pod: Obj, token: str, mode: int) -> File:
+def _token_file(pod: Obj, token: str, mode: int, ids: Ids | None) -> File:
     """Readable by its container alone where one user or group is told. Source: pkg/volume/projected/projected.go."""
     users = {security.merged(pod, c).get('runAsUser') for c, _ in containers_of(pod['spec'])}
-    user = users.pop() if len(users) == 1 else None
+    user = users.pop() if len(users) == 1 and ids is not Ids.RANGE else None  # there the file stays root's
     grouped = 'fsGroup' in (pod['spec'].get('securityContext') or {})
     return File(token.encode(), 0o600 if grouped or user is not None else mode, user if os.geteuid() == 0 else None)
 

@@ -9,14 +9,15 @@ ends all who have read it.
 from __future__ import annotations
 
 import contextlib
-import hashlib
 import os
-import shutil
 import stat
 from pathlib import Path
 
 import psutil
 import structlog
+
+from knode.machine import short_hash
+from knode.removal import remove_tree
 
 log = structlog.get_logger('knode.volumes')
 
@@ -36,7 +37,7 @@ class Memory:
         """parent: a directory on a tmpfs; empty: nothing is to lie in memory."""
         if not parent:
             return cls()
-        root = Path(parent) / f'kubeling-{hashlib.sha256(os.fsencode(data_dir)).hexdigest()[:16]}'
+        root = Path(parent) / f'kubeling-{short_hash(str(data_dir))}'
         if (system := _file_system(root)) not in SYSTEMS:
             log.warning('volumes of Secrets and tokens lie on disk', directory=parent, file_system=system)
             return cls()
@@ -60,7 +61,10 @@ class Memory:
 
     def remove(self, uid: str) -> None:
         if self._root is not None:
-            shutil.rmtree(self._root / uid, ignore_errors=True)
+            try:
+                remove_tree(self._root / uid)
+            except OSError as e:
+                log.error('volumes in memory not removed', uid=uid, err=str(e))
             with contextlib.suppress(OSError):  # other pods are in it
                 self._root.rmdir()
 
@@ -77,7 +81,7 @@ def discard(data_dir: Path) -> None:
         root = Path(os.readlink(data_dir / LINK))
         (data_dir / LINK).unlink()
         _make_private(root)
-        shutil.rmtree(root)
+        remove_tree(root)
 
 
 def _file_system(path: Path) -> str:

@@ -55,6 +55,8 @@ class LocalCluster:
         self.data, self.port_base = data, port_base
         self.settings: dict[str, str] = {}
         """Environment variables that configure the components."""
+        self.prefix: tuple[str, ...] = ()
+        """The command by which `kctl` is started."""
         self.kubectl_path = next(iter(kubectls().values()), None)
 
     @property
@@ -85,7 +87,7 @@ class LocalCluster:
         return done
 
     def kctl(self, *argv: str, check: bool = True, stdin: str | None = None) -> subprocess.CompletedProcess[str]:
-        return self.run(sys.executable, '-m', 'kctl', *argv, check=check, stdin=stdin)
+        return self.run(*self.prefix, sys.executable, '-m', 'kctl', *argv, check=check, stdin=stdin)
 
     def kubectl(self, *argv: str, check: bool = True, stdin: str | None = None) -> subprocess.CompletedProcess[str]:
         if self.kubectl_path is None:

@@ -2,9 +2,11 @@
 
     python -m tests.knode.kills --steps 1000 --seed 7
 
-Each step kills one to three of: agent, zygote, a pod's shim, its containers, their children, one process of it; or
-replaces a pod. Then the API has to agree with the process table, which is asked by the mark that every process of a
-container carries. At the end, and every `CENSUS_STEPS`, zombies, orphans, descriptors, files and ports are counted.
+Each step kills one to three of: agent, zygotes, the holder of pod networks, a pod's shim, its containers, their
+children, one process of it; or replaces a pod. Half of the pods run an image of a registry, and some send requests all
+the time. After each step the API has to agree with the process table, where every process of a container carries a
+mark. Every `CENSUS_STEPS`, zombies, descriptors and files are counted. At the end a new pod has to reach another one,
+and no process, port, network namespace, mount, control group or unfinished layer may be left.
 """
 
 from __future__ import annotations
@@ -13,6 +15,7 @@ import argparse
 import asyncio
 import os
 import random
+import re
 import signal
 import sys
 import tempfile
@@ -27,12 +30,17 @@ from kclient.api import Client
 from kclient.errors import NotFound
 from kcore.env import Env
 from kcore.meta.gvk import PODS
+from knode.machine import short_hash
+from knode.netns.client import PROGRAM as HOLDER
+from knode.runtime.cgroups import Cgroups
 from knode.runtime.remains import end_all
 from knode.runtime.shim.container import MARK
 from knode.runtime.shim.state import latest
 from knode.volumes.memory import LINK, discard
 from tests.knode.agent_world import CIDR, World, connected, pod
+from tests.registry.fixture import LocalRegistry
 
+SOURCES = ('--image-sources', 'catalogue,registry')
 PODS_AT_ONCE = 6
 CENSUS_STEPS = 25
 STEADY_STEPS = 6
@@ -46,6 +54,9 @@ SHIM_FDS_MAX = 40
 AGENT_FDS_SPARE = 12
 """How much the agent's descriptors may vary with the moment (connections to the API, probes)."""
 DAEMON = '(setsid sleep 1000 &); sleep 1000 & wait'
+BUSY = 'busybox httpd -h /etc; while sleep 0.05; do busybox wget -qO /dev/null $POD_IP/hosts; done'
+OURS = 'STORM'
+"""Variable by which the containers of one run are told from those of others."""
 KINDS: tuple[tuple[str, Callable[[str], dict[str, Any]]], ...] = (
     ('daemon', lambda name: pod(name, 'sh', '-c', DAEMON)),
     ('deaf', lambda name: pod(name, 'sh', '-c', f'trap "" TERM HUP; {DAEMON}')),
@@ -61,6 +72,7 @@ KINDS: tuple[tuple[str, Callable[[str], dict[str, Any]]], ...] = (
         volumeMounts=[{'name': 'v', 'mountPath': '/v'}],
         livenessProbe={'exec': {'command': ['cat', '/v/ok']}, 'periodSeconds': 1, 'timeoutSeconds': 5},
     )),
+    ('busy', lambda name: pod(name, 'sh', '-c', BUSY)),
     ('sidecar', lambda name: pod(name, 'sleep', '1000', initContainers=[
         {'name': 'side', 'image': 'busybox', 'command': ['sleep', '1000'], 'restartPolicy': 'Always'},
         {'name': 'init', 'image': 'busybox', 'command': ['true']},
@@ -78,7 +90,8 @@ class Found(Exception):
 
 
 class Storm:
-    def __init__(self, world: World, client: Client, seed: int) -> None:
+    def __init__(self, world: World, client: Client, seed: int, image: str) -> None:
+        self.image = image
         self.world, self.client, self.rng = world, client, random.Random(seed)
         self.names: list[str] = []
         self.serial = 0
@@ -92,7 +105,7 @@ class Storm:
         for process in psutil.process_iter():
             try:
                 environ = process.environ()
-                ours = MARK in environ and environ.get('KUBELING_POD_DIR', '').startswith(str(self.world.root))
+                ours = MARK in environ and environ.get(OURS) == str(self.world.root)
                 if ours and process.status() != psutil.STATUS_ZOMBIE:
                     found.setdefault(environ[MARK], []).append(process.pid)
             except psutil.Error:
@@ -133,14 +146,44 @@ class Storm:
             return []
         return [p.pid for p in psutil.Process(agent.pid).children()]
 
+    def holders(self) -> list[int]:
+        name = f'network={short_hash(f"https://127.0.0.1:{self.world.port}")}'
+        return [p.pid for p in psutil.process_iter(['cmdline']) if {name, str(HOLDER)} <= {*(p.info['cmdline'] or ())}]
+
+    def links(self) -> list[str]:
+        """In the router: one for each pod's network namespace that the kernel still has."""
+        return [
+            link for pid in self.holders() for link in re.findall(r'pod\w+', Path(f'/proc/{pid}/net/dev').read_text())
+        ]
+
     # --- steps
 
     async def create(self) -> None:
         self.serial += 1
         kind, make = self.rng.choice(KINDS)
         name = f'{kind}-{self.serial}'
-        await self.client.create(PODS, make(name))
-        self.names.append(name)
+        await self.add(make(name), real=self.rng.random() < 0.5)
+
+    async def add(self, made: dict[str, Any], *, real: bool) -> None:
+        for c in (*made['spec']['containers'], *made['spec'].get('initContainers', ())):
+            c['env'] = [{'name': OURS, 'value': str(self.world.root)}]
+            c['image'] = self.image if real and c['image'] == 'busybox' else c['image']
+        await self.client.create(PODS, made)
+        self.names.append(made['metadata']['name'])
+
+    async def status(self, name: str, phase: str) -> dict[str, Any]:
+        async with asyncio.timeout(AGREE_WITHIN_S):
+            while (status := (await self.client.get(PODS, name, 'default'))['status']).get('phase') != phase:
+                await asyncio.sleep(0.05)
+        return status
+
+    async def connected(self) -> None:
+        """The pod network works after all that has happened to it."""
+        await self.add(pod('last-server', 'sh', '-c', BUSY), real=True)
+        address = (await self.status('last-server', 'Running'))['podIP']
+        ask = f'until wget -qO- {address}/hosts; do sleep 0.1; done'
+        await self.add(pod('last-client', 'sh', '-c', ask, restartPolicy='Never'), real=True)
+        await self.status('last-client', 'Succeeded')
 
     async def replace(self) -> None:
         name = self.names.pop(self.rng.randrange(len(self.names)))
@@ -150,8 +193,8 @@ class Storm:
 
     async def step(self) -> None:
         what = self.rng.choices(
-            ('agent', 'zygote', 'shim', 'containers', 'children', 'process', 'replace'), (2, 1, 3, 3, 3, 3, 2),
-            k=self.rng.randint(1, 3),
+            ('agent', 'zygote', 'holder', 'shim', 'containers', 'children', 'process', 'replace'),
+            (2, 1, 2, 3, 3, 3, 3, 2), k=self.rng.randint(1, 3),
         )  # fmt: skip
         restart = False
         for victim in what:
@@ -163,12 +206,14 @@ class Storm:
                     restart = True
                 case 'zygote':
                     _kill(self.zygotes())
+                case 'holder':
+                    _kill(self.holders())
                 case 'replace':
                     await self.replace()
                 case _:
                     self.kill_in_a_pod(victim)
         if restart:
-            await self.world.start_agent()
+            await self.world.start_agent(*SOURCES)
 
     def kill_in_a_pod(self, victim: str) -> None:
         shims = self.shims()
@@ -257,6 +302,7 @@ class Storm:
             except Found as e:
                 raise Found(f'step {n}: {e}') from None
         await self.steady()
+        await self.connected()
         await self.end()
 
     async def steady(self) -> None:
@@ -289,6 +335,12 @@ class Storm:
                      and c.status == psutil.CONN_LISTEN]  # fmt: skip
             files = [*(self.world.root / 'n1' / 'pods').iterdir(), *self.in_memory()]
             found = {'ports': ports, 'files': files, 'shims': self.homed(), 'processes': self.marked()}
+            found |= {
+                'networks': self.links(),
+                'mounts': [m for m in Path('/proc/mounts').read_text().splitlines() if str(self.world.root) in m],
+                'control groups': [group for root in control_groups(self.world.root) for group in root.glob('pod*')],
+                'layers': [*(self.world.root / 'n1' / 'layers').glob('drafts/*/*')],
+            }
             return ', '.join(f'{k}: {v}' for k, v in found.items() if v)
 
         if text := await _until_empty(remains):
@@ -339,12 +391,14 @@ async def storm(root: Path, steps: int, seed: int, report: Callable[[str], None]
     world = World(root, Env.real())
     try:
         await world.start_api()
-        await world.start_agent()
+        await world.start_agent(*SOURCES)
         async with connected(world) as client:
-            await Storm(world, client, seed).run(steps, report)
+            with LocalRegistry() as registry:
+                await Storm(world, client, seed, registry.image('busybox', '1')).run(steps, report)
     finally:
         await world.close()
         bury(root)
+        Cgroups.of_agent(world.env, f'kubeling-{short_hash(str(root / "n1"))}').close()
 
 
 def bury(root: Path) -> None:
@@ -352,6 +406,10 @@ def bury(root: Path) -> None:
     for path in (root / 'n1' / 'pods').glob('*/shim.json'):
         end_all([latest(path.read_bytes())])
     discard(root / 'n1')
+
+
+def control_groups(root: Path) -> list[Path]:
+    return [*Path('/sys/fs/cgroup').rglob(f'kubeling-{short_hash(str(root / "n1"))}')]
 
 
 async def until_stopped(work: Coroutine[Any, Any, None]) -> bool:

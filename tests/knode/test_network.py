@@ -109,7 +109,9 @@ async def test_without_the_privilege_for_low_ports_services_and_pods_say_so(env,
     world.prefix = ('setpriv', '--bounding-set=-net_bind_service', '--inh-caps=-net_bind_service')
     try:
         await world.start_api()
-        await world.start_agent('--cluster-dns', CLUSTER_DNS, '--dns-listen', f'{NET}.221:10053')
+        await world.start_agent(
+            '--cluster-dns', CLUSTER_DNS, '--dns-listen', f'{NET}.221:10053', '--pod-network', 'host'
+        )
         async with connected(world) as admin:
             await admin.create(SERVICES, service('low', '', port=80))
             await admin.create(ENDPOINTSLICES, piece('low', f'{NET}.222', port=8080))

@@ -25,6 +25,8 @@ from tests.wire import server as web_server
 class Subject:
     """One container, whose commands answer as the test wishes; `events` are (seconds since its start, message)."""
 
+    own_network = False
+
     def __init__(self, make_pod, make_record, **container) -> None:
         self.world = World(1)
         self.env = self.world.host('n').env
@@ -257,7 +259,7 @@ async def test_a_grpc_probe_tells_what_upstream_tells(says, outcome):
             server.close()
             left.set()
         expected = not outcome, outcome.format(f'127.0.0.1:{port}')
-        assert await grpc_health('127.0.0.1', port, '', 0.2) == expected
+        assert await grpc_health(Env.real(), '127.0.0.1', port, '', 0.2) == expected
         await left.wait()
 
 

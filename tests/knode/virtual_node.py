@@ -74,7 +74,7 @@ class VirtualNode:
             follow=lambda refs, tell: None,
             tells=lambda refs: True,
             token=_nothing,
-            services=lambda namespace: (),
+            services=lambda namespace, own_network: (),
         )
         self.host = Host(
             self.env, 'n', '127.0.0.1', self.drivers, pool,

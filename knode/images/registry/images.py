@@ -134,4 +134,5 @@ class RegistryImages:
             str(reference), digest or stored.id, config.entrypoint, config.cmd, config.env, stored.size_bytes,
             layers=tuple(str(self._puller.store.path(chain)) for chain in reversed(stored.chain)),
             user=config.user, cwd=config.cwd, stop_signal=config.stop_signal, digest=digest.partition('@')[2],
+            volumes=config.volumes,
         )  # fmt: skip

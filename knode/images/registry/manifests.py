@@ -67,6 +67,7 @@ class ImageConfig:
     cwd: str = ''
     user: str = ''
     stop_signal: str = ''
+    volumes: tuple[str, ...] = ()
 
 
 def digest_of(data: bytes) -> str:
@@ -139,6 +140,7 @@ def config(document: Obj) -> ImageConfig:
         cwd=str(of.get('WorkingDir') or ''),
         user=str(of.get('User') or ''),
         stop_signal=str(of.get('StopSignal') or ''),
+        volumes=tuple(of['Volumes']) if isinstance(of.get('Volumes'), dict) else (),
     )
 
 

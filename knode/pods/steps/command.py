@@ -22,7 +22,7 @@ class Command:
 
     async def __call__(self, state: PodState, container: Container, spec: ContainerSpec) -> Described:
         pod, c = state.pod, container.spec
-        sources = await self._host.sources(pod, *references(c))
+        sources = await self._host.sources(pod, *references(c), own_network=state.own_network)
         env = environment(pod, c, self._host.downward(state.address), sources)
         return replace(spec, env={**spec.env, **env}, argv=arguments(c, container.image, env)), ()
 

@@ -1,16 +1,45 @@
-"""What the image says about its containers: files, variables, how to end them."""
+"""What the image gives its containers: files, variables, working directory and stop signal."""
 
 from __future__ import annotations
 
+import signal
 from dataclasses import replace
 
-from knode.images.catalogue import host_environment
+from knode.errors import RunError
+from knode.images.catalogue import DEFAULT_PATH, host_environment
+from knode.pods.host import Host
 from knode.pods.state import PodState
 from knode.pods.steps.step import Container, Described
-from knode.runtime.driver import ContainerSpec
+from knode.removal import remove_tree
+from knode.runtime.driver import ContainerSpec, Root
 
 
-async def image(state: PodState, container: Container, spec: ContainerSpec) -> Described:
-    found = container.image
-    facts = replace(spec.facts, image=container.spec['image'], image_id=found.id)
-    return replace(spec, env={**host_environment(), **found.env}, facts=facts), ()
+class FromImage:
+    def __init__(self, host: Host) -> None:
+        self._disk = host.env.disk
+
+    async def __call__(self, state: PodState, container: Container, spec: ContainerSpec) -> Described:
+        image = container.image
+        facts = replace(
+            spec.facts, image=container.spec['image'], image_id=image.id, stop_signal=signal_number(image.stop_signal),
+            own_root=bool(image.layers),
+        )  # fmt: skip
+        if not image.layers:
+            return replace(spec, env={**host_environment(), **image.env}, facts=facts), ()
+        upper, work = state.paths.writable_layer(spec.name)
+        if spec.attempt:  # each attempt begins with the image's files
+            await self._disk.offload(remove_tree, upper)
+        root = Root(image.layers, str(upper), str(work), image.user, volumes=image.volumes)
+        return replace(spec, root=root, cwd=image.cwd or '/', env={'PATH': DEFAULT_PATH, **image.env}, facts=facts), ()
+
+
+def signal_number(text: str) -> int:
+    """Of `SIGQUIT`, `QUIT`, `3` or `SIGRTMIN+3`; 0 for an empty text. Raises RunError."""
+    name, _, offset = text.upper().removeprefix('SIG').replace('-', '+-').partition('+')
+    try:
+        number = int(text or 0) if text.isdecimal() or not text else signal.Signals[f'SIG{name}'] + int(offset or 0)
+    except (KeyError, ValueError):
+        number = -1
+    if not 0 <= number < signal.NSIG:
+        raise RunError(f'the image has an unknown stop signal "{text}"')
+    return number

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import socket
 from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
@@ -25,21 +26,29 @@ class Names:
 
     async def __call__(self, state: PodState, container: Container, spec: ContainerSpec) -> Described:
         host, isolates = self._host, state.driver.capabilities.isolates_fs
+        cluster_dns = host.pod_dns if state.own_network else host.cluster_dns
         notes = []
-        if not (isolates and host.cluster_dns) and host.name_server and etc.asks_cluster(state.pod):
+        if not (isolates and cluster_dns) and host.name_server and etc.asks_cluster(state.pod):
             spec = replace(spec, env={NAME_SERVER: host.name_server, **spec.env})
             notes.append(NO_CLUSTER_DNS)
         if isolates:
             taken = {m.target.rstrip('/') for m in spec.mounts}
-            files = [m for m in self._files(state) if m.target not in taken]
+            files = [
+                m for m in self._files(state, cluster_dns, own_root=spec.root is not None) if m.target not in taken
+            ]
             spec = replace(spec, mounts=(*spec.mounts, *files))
         return spec, notes
 
-    def _files(self, state: PodState) -> Iterator[Mount]:
+    def _files(self, state: PodState, cluster_dns: str, *, own_root: bool) -> Iterator[Mount]:
         """Written anew for each container, as upstream does."""
         contents = {'hosts': etc.hosts(state.pod, state.address, self._of_machine('hosts'))}
-        if resolver := etc.resolver(state.pod, self._of_machine('resolv.conf'), self._host.cluster_dns):
+        of_machine = self._of_machine('resolv.conf')
+        inherited = etc.without_local_servers(of_machine, cluster_dns) if state.own_network else of_machine
+        resolver = etc.resolver(state.pod, inherited, cluster_dns) or inherited
+        if own_root or resolver != of_machine:
             contents['resolv.conf'] = resolver
+        if own_root:
+            contents['hostname'] = f'{etc.hostname(state.pod) or socket.gethostname()}\n'
         home = self._host.memory.directory(state.uid) or state.paths.root
         for name, content in contents.items():
             file = home / f'.{name}'  # as no volume can be called

@@ -7,10 +7,12 @@ from __future__ import annotations
 
 from knode.pods.host import Host
 from knode.pods.steps.command import Command
-from knode.pods.steps.image import image
+from knode.pods.steps.image import FromImage
 from knode.pods.steps.limits import Limits
 from knode.pods.steps.names import Names
 from knode.pods.steps.privileges import privileges
+from knode.pods.steps.processes import processes
+from knode.pods.steps.shared_memory import SharedMemory
 from knode.pods.steps.step import Step
 from knode.pods.steps.surroundings import surroundings
 from knode.pods.steps.termination import termination
@@ -19,12 +21,14 @@ from knode.pods.steps.volumes import volumes
 
 def steps(host: Host) -> tuple[Step, ...]:
     return (
-        image,
+        FromImage(host),
+        privileges,
+        processes,
         surroundings,
         Command(host),
-        privileges,
         Limits(host),
         volumes,
+        SharedMemory(host),
         Names(host),
         termination,
     )

@@ -1,35 +1,64 @@
-"""`securityContext`: users, groups, capabilities, a read-only root."""
+"""`securityContext`: users, groups, capabilities, seccomp, a read-only root."""
 
 from __future__ import annotations
 
 from dataclasses import replace
 
 from knode.pods import security
-from knode.pods.model import Obj, containers_of
+from knode.pods.model import Obj
 from knode.pods.state import PodState
 from knode.pods.steps.step import Container, Described, Note
-from knode.runtime.driver import ContainerSpec
+from knode.runtime.driver import ContainerSpec, Root
+from knode.userns import Ids
+
+SINGLE_USER = Note(
+    'SingleUser',
+    'This node has one user id for each container: chown and extra groups have no effect, and an entry point that '
+    'switches user is started again as that user. `kctl cluster status` shows how to get more ids',
+    'Normal',
+)
+ROOTLESS = Note('SecurityNotEnforced', 'privileged gives no rights on the machine: this node agent is not root')
 
 
 async def privileges(state: PodState, container: Container, spec: ContainerSpec) -> Described:
-    pod, c, can = state.pod, container.spec, state.driver.capabilities
-    wishes = security.merged(pod, c)
-    security.check(wishes, can)
-    uid, gid, groups = security.user(pod, c, wishes, can)
+    wishes = security.merged(state.pod, container.spec)
+    security.check(wishes, state.driver.capabilities)
+    spec = replace(
+        spec, no_new_privs=wishes.get('allowPrivilegeEscalation') is False,
+        read_only_root=bool(wishes.get('readOnlyRootFilesystem')),
+    )  # fmt: skip
+    if spec.root is None:
+        return _of_program(state, container.spec, wishes, spec)
+    return _of_image(state, container.spec, wishes, spec, spec.root)
+
+
+def _of_program(state: PodState, c: Obj, wishes: Obj, spec: ContainerSpec) -> Described:
+    can = state.driver.capabilities
+    uid, gid, groups = security.user(state.pod, c, wishes, can)
     spec = replace(
         spec, uid=uid, gid=gid, groups=groups, capabilities=security.bounding(wishes, can),
-        no_new_privs=wishes.get('allowPrivilegeEscalation') is False,
-        share_pids=shares_pids(pod),
-        read_only_root=bool(wishes.get('readOnlyRootFilesystem')),
         facts=replace(spec.facts, user=security.identity(uid, gid, groups)),
     )  # fmt: skip
     return spec, [Note('SecurityNotEnforced', text) for text in security.announcements(wishes, can)]
 
 
-def shares_pids(pod: Obj) -> bool:
-    """Whether a program of this machine is in the PID namespace that the pod's shim leads.
-
-    That costs no further process. A container that nothing runs beside has it for itself.
-    """
-    beside = [c for c, kind in containers_of(pod['spec']) if kind in {'main', 'sidecar'}]
-    return bool(pod['spec'].get('shareProcessNamespace')) or len(beside) == 1
+def _of_image(state: PodState, c: Obj, wishes: Obj, spec: ContainerSpec, root: Root) -> Described:
+    """In the node's user namespace the shim is root, also under an ordinary user."""
+    can = replace(state.driver.capabilities, change_user=True)
+    privileged, groups = bool(wishes.get('privileged')), security.groups(wishes)
+    if can.ids is Ids.RANGE and 'fsGroup' in wishes:
+        groups.append(0)  # the agent cannot give volumes another group than its own
+    root = replace(
+        root, user=security.image_user(state.pod, c, wishes, root.user),
+        merge_groups=wishes.get('supplementalGroupsPolicy') != 'Strict',
+    )  # fmt: skip
+    spec = replace(
+        spec, root=root, groups=groups, capabilities=security.bounding(wishes, can), privileged=privileged,
+        seccomp=not privileged and (wishes.get('seccompProfile') or {}).get('type') == 'RuntimeDefault',
+    )  # fmt: skip
+    notes = [Note('SecurityNotEnforced', t) for t in security.announcements({**wishes, 'seccompProfile': None}, can)]
+    if privileged and can.ids in {Ids.SINGLE, Ids.RANGE}:
+        notes.append(ROOTLESS)
+    if can.ids is Ids.SINGLE:
+        notes.append(SINGLE_USER)
+    return spec, notes

@@ -28,10 +28,11 @@ class Container:
 
 @dataclass(frozen=True, slots=True)
 class Note:
-    """Reason and text of a Warning event."""
+    """An event of the pod."""
 
     reason: str
     message: str
+    level: str = 'Warning'
 
 
 Described = tuple[ContainerSpec, Sequence[Note]]

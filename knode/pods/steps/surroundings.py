@@ -12,15 +12,21 @@ from knode.volumes import etc
 
 
 async def surroundings(state: PodState, container: Container, spec: ContainerSpec) -> Described:
+    env = {'HOSTNAME': etc.hostname(state.pod) or socket.gethostname(), 'POD_IP': state.address}
+    if spec.root is None:
+        env |= _directories(state, spec)
+    cwd = container.spec.get('workingDir') or env.get('HOME') or spec.cwd
+    return replace(spec, env={**spec.env, **env}, cwd=cwd), ()
+
+
+def _directories(state: PodState, spec: ContainerSpec) -> dict[str, str]:
+    """Of a program of the machine. The pod's directory is closed to other users than the agent's."""
     paths = state.paths
     home = paths.work(spec.name)
     home.mkdir(mode=0o755, parents=True, exist_ok=True)
-    env = {
-        'HOME': str(home),
-        'HOSTNAME': etc.hostname(state.pod) or socket.gethostname(),
-        'POD_IP': state.address,
+    return {
+        'HOME': '/' if spec.uid and state.driver.capabilities.change_user else str(home),
         'KUBELING_POD_DIR': str(paths.root),
         'KUBELING_VOLUMES': str(paths.volumes),
         'KUBELING_TERMINATION_LOG': str(paths.termination(spec.name, spec.attempt)),
     }
-    return replace(spec, env={**spec.env, **env}, cwd=container.spec.get('workingDir') or str(home)), ()

@@ -38,7 +38,8 @@ async def volumes(state: PodState, container: Container, spec: ContainerSpec) ->
         env[f'KUBELING_MOUNT_{m["name"].upper().replace("-", "_")}'] = str(root / sub)
         deep = m.get('recursiveReadOnly', 'Disabled') != 'Disabled'
         mounts.append(Mount(str(root), m['mountPath'], _is_read_only(m, known[m['name']]), sub, deep))
-    spec = replace(spec, env={**env, **spec.env})
+    if spec.root is None:
+        spec = replace(spec, env={**env, **spec.env})
     if isolates:
         return replace(spec, mounts=(*spec.mounts, *mounts)), ()
     return spec, [NO_MOUNTS] if mounts else ()

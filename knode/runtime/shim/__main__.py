@@ -113,6 +113,8 @@ def _be_shim(request: dict[str, Any], agent: Client) -> None:
         os.setsid()
         if request.get('hostname'):
             kernel.set_hostname(request['hostname'])
+        for name, value in request['sysctls'].items():
+            host.write_file(f'/proc/sys/{name.replace(".", "/")}', value)
         os.chdir(request['directory'])  # the socket's path may be longer than the 108 bytes that the kernel takes
         listener = _listen()
         if request['memory']:

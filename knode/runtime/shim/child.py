@@ -1,6 +1,6 @@
 """Fork and exec of one container (or exec session), with the failure texts that Kubernetes users know.
 
-The child reports a failure before `exec` through a close-on-exec pipe, so that the parent learns of it without
+The child reports a failure before `exec` through a close-on-exec socket, so that the parent learns of it without
 guessing from an exit code. The texts are those of runc, without the layers above it.
 """
 
@@ -8,15 +8,18 @@ from __future__ import annotations
 
 import errno
 import fcntl
+import json
 import os
 import resource
 import signal
+import socket
 import stat
 import termios
 from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple
 
-from knode.runtime.shim import host, identity, kernel, mounts
+from knode.runtime.shim import host, identity, kernel, mounts, rootfs
+from knode.runtime.shim.client import RECEIVE_BYTES, receive, send
 
 NOT_STARTED = 128
 """Exit code of a container whose process never came to be, as containerd reports it."""
@@ -33,6 +36,10 @@ class Started(NamedTuple):
     """As the shim knows it."""
     host_pid: int
     """As the machine knows it."""
+    resolved: dict[str, Any]
+    """Fields of the spec that only the image's files could tell: see `identity.of_image`."""
+    listener: int
+    """See `single_user.emulate`."""
 
 
 def spawn(spec: Mapping[str, Any], stdio: Sequence[int], *, tty: bool, beside: int = -1) -> Started:
@@ -42,50 +49,68 @@ def spawn(spec: Mapping[str, Any], stdio: Sequence[int], *, tty: bool, beside: i
     beside:  descriptor of a process whose mount and user namespace it joins; -1: it gets its own.
     Raises:  StartError with the text for people.
     """
-    report, child_report = os.pipe2(os.O_CLOEXEC)
+    report, child_report = socket.socketpair()
     parent = os.getpid()
-    try:
-        pid = os.fork()
-        if pid == 0:
-            _become(spec, stdio, report=child_report, parent=parent, tty=tty, beside=beside)
-    except OSError as e:
-        os.close(report)
-        raise StartError(f'unable to start container process: fork: {e.strerror}') from e
-    finally:
-        os.close(child_report)
-    known, _, problem = host.read_all(report).partition(b'\n')
-    if problem:
+    with report:
+        try:
+            pid = os.fork()
+            if pid == 0:
+                _become(spec, stdio, report=child_report, parent=parent, tty=tty, beside=beside)
+        except OSError as e:
+            raise StartError(f'unable to start container process: fork: {e.strerror}') from e
+        finally:
+            child_report.close()
+        text, fds = b'', list[int]()
+        while (part := receive(report, RECEIVE_BYTES))[0]:
+            text, fds = text + part[0], fds + part[1]
+    ready, _, problem = text.partition(b'\n')
+    if problem or not ready:
+        for fd in fds:
+            os.close(fd)
         os.waitpid(pid, 0)
-        raise StartError(problem.decode(errors='replace'))
-    return Started(pid, int(known))
+        why = problem.decode(errors='replace') or 'container init was killed (memory limit too low?)'
+        raise StartError(f'unable to start container process: {why}')
+    host_pid, resolved = json.loads(ready)
+    return Started(pid, host_pid, resolved, fds[0] if fds else -1)
 
 
-def _become(spec: Mapping[str, Any], stdio: Sequence[int], *, report: int, parent: int, tty: bool, beside: int) -> None:
-    """The child's side; never returns."""
+def _become(
+    spec: Mapping[str, Any], stdio: Sequence[int], *, report: socket.socket, parent: int, tty: bool, beside: int
+) -> None:
+    """The child's side; never returns. It reports one line of JSON, and after a line end why it failed."""
     try:
-        os.write(report, os.readlink('/proc/self').encode() + b'\n')
+        host_pid = int(os.readlink('/proc/self'))
         os.setsid()
         for target, fd in enumerate(stdio):
             os.dup2(fd, target)
         if tty:
             fcntl.ioctl(0, termios.TIOCSCTTY, 0)
         host.default_signals()
+        os.umask(0o022)
         _enter_cgroups(spec)
         _limit(spec)
-        _arrange_mounts(spec, beside)
+        _arrange_mounts(spec, beside, tty=tty)
+        if spec.get('root'):  # /proc/self/fd must not lead out of the container
+            kernel.close_descriptors(but=(report.fileno(), beside))
         _change_directory(str(spec['cwd']))  # as the agent's user: the pod's directory is closed to others
-        _take_identity(spec, beside)
+        resolved, listener = _take_identity(spec, beside)
         if parent != 1:
             _end_with(parent)
-        os.umask(0o022)
-        _exec(list(spec['argv']), dict(spec['env']))
+        send(report, json.dumps([host_pid, resolved]).encode(), listener)
+        defaults = (resolved or spec).get('default_env', {}) | ({'TERM': 'xterm'} if tty else {})
+        _exec(list(spec['argv']), defaults | spec['env'])
     except StartError as e:
-        os.write(report, f'unable to start container process: {e}'.encode())
-    except ValueError as e:  # a NUL in what the kernel is told
-        os.write(report, f'unable to start container process: invalid argument: {e}'.encode())
+        _fail(report, str(e))
+    except ValueError as e:  # a NUL in an argument or variable
+        _fail(report, f'invalid argument: {e}')
     except BaseException as e:
-        os.write(report, f'unable to start container process: {type(e).__name__}: {e}'.encode())
-    os._exit(NOT_STARTED)
+        _fail(report, f'{type(e).__name__}: {e}')
+    finally:
+        os._exit(NOT_STARTED)
+
+
+def _fail(report: socket.socket, why: str) -> None:
+    report.sendall(f'\n{why}'.encode(errors='replace'))
 
 
 def _end_with(parent: int) -> None:
@@ -105,9 +130,7 @@ def _text(e: OSError) -> str:
 def _enter_cgroups(spec: Mapping[str, Any]) -> None:
     for path in spec.get('cgroups') or ():
         try:
-            fd = os.open(path, os.O_WRONLY)
-            os.write(fd, b'0')
-            os.close(fd)
+            host.write_file(path, '0')
         except OSError as e:
             raise StartError(f'entering control group {os.path.dirname(path)}: {_text(e)}') from e
 
@@ -121,9 +144,7 @@ def _limit(spec: Mapping[str, Any]) -> None:
     adj = spec.get('oom_score_adj')
     if adj is not None:
         try:
-            fd = os.open('/proc/self/oom_score_adj', os.O_WRONLY)
-            os.write(fd, str(adj).encode())
-            os.close(fd)
+            host.write_file('/proc/self/oom_score_adj', str(adj))
         except OSError as e:
             if e.errno not in (
                 errno.EACCES,
@@ -135,12 +156,14 @@ def _limit(spec: Mapping[str, Any]) -> None:
         host.prctl(host.PR_SET_NO_NEW_PRIVS, 1)
 
 
-def _arrange_mounts(spec: Mapping[str, Any], beside: int) -> None:
+def _arrange_mounts(spec: Mapping[str, Any], beside: int, *, tty: bool) -> None:
     if not spec.get('own_mounts'):
         return
     try:
         if beside >= 0:
-            kernel.join(beside, kernel.CLONE_NEWNS)
+            kernel.join(beside, kernel.CLONE_NEWNS | (kernel.CLONE_NEWCGROUP if spec['root'] else 0))
+        elif spec['root']:
+            rootfs.enter(spec, tty=tty)
         else:
             mounts.mount_all(
                 spec['mounts'], str(spec['staging']), read_only_root=bool(spec.get('read_only_root')),
@@ -152,9 +175,13 @@ def _arrange_mounts(spec: Mapping[str, Any], beside: int) -> None:
         raise StartError(f'error mounting volumes: {e.filename or ""}: {_text(e)}') from e
 
 
-def _take_identity(spec: Mapping[str, Any], beside: int) -> None:
+def _take_identity(spec: Mapping[str, Any], beside: int) -> tuple[dict[str, Any], int]:
+    """Returns the last two fields of `Started`."""
     try:
-        identity.take(spec, beside)
+        resolved = identity.of_image(spec) if spec.get('root') and beside < 0 else {}
+        return resolved, identity.take({**spec, **resolved}, beside)
+    except LookupError as e:
+        raise StartError(str(e)) from e
     except OSError as e:
         raise StartError(f'setting up user: {_text(e)}') from e
 

@@ -11,6 +11,7 @@ from knode.runtime.shim.child import Started, StartError, spawn
 from knode.runtime.shim.client import Client
 from knode.runtime.shim.container import Container
 from knode.runtime.shim.pids import EVERYBODY, KILL, Pids, keep_namespace, kill, kill_group
+from knode.runtime.shim.single_user import UserSwitch
 
 
 class Session(NamedTuple):
@@ -33,27 +34,38 @@ class Children:
     def start(self, c: Container, spec: dict[str, Any], stdio: Sequence[int], *, tty: bool) -> None:
         """Raises StartError."""
         spec['own_proc'] = self.pids.own
-        spec['own_mounts'] = bool(self.pids.own or spec.get('mounts') or spec.get('read_only_root'))
-        if self.pids.own and not spec['share_pids']:
-            started = self._start_apart(c, spec, stdio, tty=tty)
-        else:
-            started = spawn(spec, stdio, tty=tty)
+        spec['own_mounts'] = bool(self.pids.own or spec['root'] or spec['mounts'] or spec['read_only_root'])
+        try:
+            started = self._spawn(c, spec, stdio, tty=tty)
+        except OSError as e:
+            raise StartError(f'unable to start container process: PID namespace: {e.strerror}') from e
         c.pid = started.pid
         if c.keeper:  # the list is in the order of their starts
             c.record['keeper'] = host.children(self.pids.shim)[-2]
         c.record.update(pid=started.host_pid, start_ticks=host.start_ticks(started.host_pid), started_ns=host.wall_ns())
-        c.remember(spec)
+        c.remember(spec | started.resolved)
+        if user := started.resolved:
+            groups = [user['gid']] if spec.get('one_id') else user['groups']
+            c.record['meta']['user'] = {'uid': user['uid'], 'gid': user['gid'], 'supplementalGroups': groups}
+        if started.listener >= 0:
+            c.switch = UserSwitch(started.listener, spec, stdio)
 
-    def _start_apart(self, c: Container, spec: dict[str, Any], stdio: Sequence[int], *, tty: bool) -> Started:
-        try:
-            with self.pids.new():
-                c.keeper = keep_namespace()
+    def _spawn(self, c: Container, spec: dict[str, Any], stdio: Sequence[int], *, tty: bool) -> Started:
+        """In the PID namespace that the spec asks for."""
+        if (target := self._containers.get(spec['pids_of'])) and target.running:
+            with self.pids.beside(target.pid):
                 return spawn(spec, stdio, tty=tty)
-        except StartError:
-            kill(c.keeper, KILL)
-            raise
-        except OSError as e:
-            raise StartError(f'unable to start container process: PID namespace: {e.strerror}') from e
+        if not self.pids.own or spec['share_pids']:
+            return spawn(spec, stdio, tty=tty)
+        with self.pids.new():
+            if spec['root']:
+                return spawn(spec, stdio, tty=tty)
+            c.keeper = keep_namespace()
+            try:
+                return spawn(spec, stdio, tty=tty)
+            except StartError:
+                kill(c.keeper, KILL)
+                raise
 
     def run_beside(self, session: Session, spec: Mapping[str, Any], stdio: Sequence[int], *, tty: bool) -> int:
         """Returns the pid. Raises StartError."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import os
 import socket
+import sys
 from collections.abc import Callable
 from typing import Any
 
@@ -26,6 +27,12 @@ def receive(sock: socket.socket, most_bytes: int) -> tuple[bytes, list[int]]:
     """
     data, beside, _, _ = sock.recvmsg(most_bytes, _FDS_SPACE, socket.MSG_CMSG_CLOEXEC)
     return data, [fd for _, _, fds in beside for fd in memoryview(fds).cast('i')]
+
+
+def send(sock: socket.socket, data: bytes, fd: int) -> int:
+    """With a descriptor unless it is -1. `socket.send_fds` imports a module, which fails inside an image."""
+    rights = [(socket.SOL_SOCKET, socket.SCM_RIGHTS, fd.to_bytes(4, sys.byteorder))] if fd >= 0 else []
+    return sock.sendmsg([data], rights)
 
 
 class Client:
@@ -75,7 +82,7 @@ class Client:
         if self.send_fd_next >= 0 and not self._out:
             fd, self.send_fd_next = self.send_fd_next, -1
             try:
-                sent = socket.send_fds(self._sock, [data], [fd])
+                sent = send(self._sock, data, fd)
             except OSError:
                 self.broken = True
                 return

@@ -10,9 +10,11 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from knode.runtime.shim.logs import LineSplitter, LogFile
+from knode.runtime.shim.single_user import UserSwitch
 
 SURROUNDINGS = (
-    'env', 'cwd', 'uid', 'gid', 'groups', 'one_id', 'no_new_privs', 'capabilities', 'cgroups', 'own_mounts',
+    'env', 'cwd', 'uid', 'gid', 'groups', 'one_id', 'no_new_privs', 'capabilities', 'cgroups', 'own_mounts', 'root',
+    'seccomp', 'default_env',
 )  # fmt: skip
 """What a command beside a container has in common with it, of its spec."""
 
@@ -36,6 +38,7 @@ class Container:
         """Like `pid`, of the process that holds the container's PID namespace, where that is not the first one."""
         self.surroundings: dict[str, Any] = {}
         """In memory alone: an environment may hold Secrets."""
+        self.switch: UserSwitch | None = None
         self.deadline: float | None = None
         """Monotonic time of the SIGKILL."""
         self.swept = bool(record['finished_ns'])

@@ -2,10 +2,9 @@
 
 Theory: one thread, one `poll`. Signals arrive through a descriptor; every child is reaped, also orphans of containers:
 nothing that a container starts can get away from the shim or outlive it (`pids`). When a container's first process
-ends, what is left of it is killed. Each change of a record is written to the book (`state`) before anybody is told: an
-agent that was away reads exit codes from there. A shim whose directory is removed ends with all it runs: nobody could
-find it any more.
-Protocol: one JSON object a line over `shim.sock`; requests carry `id`, answers repeat it, events carry `event`.
+ends, what is left of it is killed. Each change of a record is written to `shim.json` (`state`) before it is published:
+an agent that was away reads exit codes from there. A shim whose directory is removed ends with all it runs, since no
+agent could find it any more.
 """
 
 from __future__ import annotations
@@ -15,7 +14,6 @@ import os
 import select
 import signal
 import socket
-from collections.abc import Callable
 from typing import Any
 
 from knode.runtime.shim import host
@@ -23,11 +21,11 @@ from knode.runtime.shim.child import NOT_STARTED, StartError
 from knode.runtime.shim.children import Children, Session
 from knode.runtime.shim.client import Client
 from knode.runtime.shim.container import Container, Record
+from knode.runtime.shim.loop import Loop
 from knode.runtime.shim.pids import KILL, kill, kill_group
+from knode.runtime.shim.server import BadRequest, Server
 from knode.runtime.shim.state import STATE_FILE, Book, State, latest
 
-CLIENTS_MAX = 64
-"""Connections at once; one more is closed at once (each exec session holds one)."""
 KEEP_ATTEMPTS = 2
 """Records and logs kept per container name: the current attempt and the one before (`logs --previous`)."""
 TERM_GRACE_S = 5.0
@@ -41,19 +39,13 @@ PROTOCOL = 2
 """Of requests and answers. 1: a command beside a container has to bring its surroundings (up to commit 7cb9d41)."""
 
 
-class BadRequest(Exception):
-    """The agent asked for something impossible; the text goes back to it."""
-
-
 class Shim:
     """One pod's parent process; its working directory is the pod's directory."""
 
     def __init__(self, listener: socket.socket) -> None:
-        self._listener = listener
         self._book = Book()
-        self._poll = select.poll()
-        self._handlers: dict[int, Callable[[int], None]] = {}
-        self._clients: dict[int, Client] = {}
+        self._loop = Loop()
+        self._server = Server(self._loop, listener, self, self._end_sessions)
         self._containers: dict[str, Container] = {}
         self._children = Children(self._containers)
         self._ticks = host.start_ticks(self._children.pids.shim)
@@ -65,23 +57,19 @@ class Shim:
     def run(self, agent: Client) -> None:
         """agent: who had the shim made, and gets its state unasked as the answer to question 0."""
         signals = host.hold_signals()
-        self._watch(signals, select.POLLIN, lambda _: self._on_signal(signals))
-        self._watch(self._listener.fileno(), select.POLLIN, lambda _: self._on_connect())
+        self._loop.watch(signals, lambda _: self._on_signal(signals))
         self._save(sync=False)
         agent.send({'id': 0, 'ok': self._state()})
-        self._take(agent)
+        self._server.serve(agent)
         host.tell_removals('.')
         self._end_without_directory()
         while not self._closing or self._children.left:
-            for fd, events in self._poll.poll(self._timeout_ms()):
-                if fd in self._handlers:  # an earlier handler of this round may have closed it
-                    self._handlers[fd](events)
+            self._loop.run_once(self._timeout_ms())
             self._kill_overdue()
             if self._unsaved:
                 self._save(sync=False)
         self._save(sync=True)
-        for client in list(self._clients.values()):
-            client.flush_blocking()
+        self._server.flush()
         with contextlib.suppress(FileNotFoundError):
             os.unlink(SOCKET_FILE)
 
@@ -115,21 +103,13 @@ class Shim:
         }
 
     def _save(self, *, sync: bool) -> None:
-        if self._homeless:  # whoever is removing the directory must find it empty in the end
+        if self._homeless:  # a new file would make the removal of the directory fail
             return
         try:
             self._book.write(self._state(), sync=sync)
             self._unsaved = False
         except OSError:  # the disk is full
             self._unsaved = True
-
-    def _watch(self, fd: int, events: int, handler: Callable[[int], None]) -> None:
-        self._handlers[fd] = handler
-        self._poll.register(fd, events)
-
-    def _unwatch(self, fd: int) -> None:
-        if self._handlers.pop(fd, None) is not None:
-            self._poll.unregister(fd)
 
     # --- children
 
@@ -151,8 +131,38 @@ class Shim:
             session.client.send(news)
         for c in self._containers.values():
             if c.running and c.pid == pid:
-                self._finish(c, code)
+                if not self._restarted_as_user(c):
+                    self._finish(c, code)
                 return
+
+    def _on_setuid(self, c: Container, events: int) -> None:
+        assert c.switch is not None
+        if events & select.POLLIN:
+            c.switch.answer(c.pid)
+        else:  # its last process has ended
+            self._loop.unwatch(c.switch.listener)
+        if c.switch.uid:
+            kill_group(c.pid, KILL)
+            kill(c.pid, KILL)
+
+    def _restarted_as_user(self, c: Container) -> bool:
+        """Start a container again that was killed because it asked for another user. It stays the same attempt."""
+        switch, c.switch = c.switch, None
+        if switch is None:
+            return False
+        self._loop.unwatch(switch.listener)
+        with contextlib.closing(switch):
+            if not switch.uid or c.record['stopping']:
+                return False
+            switch.spec['root']['user'] = str(switch.uid)
+            try:
+                self._children.start(c, switch.spec, switch.stdio, tty=c.tty)
+            except StartError as e:
+                c.record['message'] = str(e)
+                return False
+        self._save(sync=False)
+        self._server.publish(c.record)
+        return True
 
     def _finish(self, c: Container, code: int) -> None:
         c.make_room()
@@ -167,7 +177,7 @@ class Shim:
         c.deadline = None
         c.close_stdin()
         self._save(sync=True)
-        self._tell(c.record)
+        self._server.publish(c.record)
 
     # --- deadlines
 
@@ -195,8 +205,9 @@ class Shim:
         if not c.record['stopping']:
             c.record['stopping'] = True
             self._save(sync=False)
-            self._tell(c.record)
-            kill_group(c.pid, int(c.record['meta'].get('stop_signal') or signal.SIGTERM))
+            self._server.publish(c.record)
+            send = kill if c.surroundings.get('root') else kill_group  # an image's first process passes signals on
+            send(c.pid, int(c.record['meta'].get('stop_signal') or signal.SIGTERM))
         deadline = host.monotonic() + grace_s
         c.deadline = deadline if c.deadline is None else min(c.deadline, deadline)
 
@@ -207,21 +218,24 @@ class Shim:
 
     # --- output
 
-    def _on_output(self, c: Container, fd: int, events: int) -> None:
+    def _watch_output(self, c: Container, fd: int) -> None:
+        self._loop.watch(fd, lambda _: self._on_output(c, fd))
+
+    def _on_output(self, c: Container, fd: int) -> None:
         """The output waits while an attached client is behind, as with containerd."""
         if (full := c.full_reader(fd)) is None:
             self._read_output(c, fd, drain=False)
             return
-        handler, pipe = self._handlers[fd], os.dup(full)
+        pipe = os.dup(full)
 
         def resume(events: int) -> None:
-            self._unwatch(pipe)
+            self._loop.unwatch(pipe)
             os.close(pipe)
             if fd in c.output_fds():
-                self._watch(fd, select.POLLIN, handler)
+                self._watch_output(c, fd)
 
-        self._unwatch(fd)
-        self._watch(pipe, select.POLLOUT, resume)
+        self._loop.unwatch(fd)
+        self._loop.watch(pipe, resume, select.POLLOUT)
 
     def _read_output(self, c: Container, fd: int, *, drain: bool) -> None:
         """One read, or all there is; at the end of the stream the descriptor goes."""
@@ -235,76 +249,27 @@ class Shim:
                 data = b''
             c.output(fd, data, host.wall_ns())
             if not data:
-                self._unwatch(fd)
+                self._loop.unwatch(fd)
                 c.end_output(fd)
                 break
             if not drain:
                 break
         if c.lost_bytes and not lost:
             c.record['message'] = 'log output was lost: the disk is full or failing'
-            self._tell(c.record)
+            self._server.publish(c.record)
 
-    # --- agents
+    # --- operations
 
-    def _on_connect(self) -> None:
-        sock, _ = self._listener.accept()
-        if len(self._clients) >= CLIENTS_MAX:
-            sock.close()
-            return
-        self._take(Client(sock))
-
-    def _take(self, client: Client) -> None:
-        self._clients[client.fd] = client
-        self._watch(client.fd, select.POLLIN, lambda events: self._on_client(client, events))
-        client.on_backlog = lambda waiting: self._poll.modify(
-            client.fd, select.POLLIN | (select.POLLOUT if waiting else 0)
-        )
-
-    def _on_client(self, client: Client, events: int) -> None:
-        if events & select.POLLOUT:
-            client.flush()
-        if events & (select.POLLIN | select.POLLHUP | select.POLLERR):
-            for request, fds in client.receive():
-                self._answer(client, request, fds)
-        if client.broken:
-            self._drop(client)
-
-    def _drop(self, client: Client) -> None:
-        self._unwatch(client.fd)
-        self._clients.pop(client.fd, None)
-        client.close()
+    def _end_sessions(self, client: Client) -> None:
         for pid, session in self._children.sessions.items():
-            if session.client is client:  # nobody waits for it any more
+            if session.client is client:
                 kill_group(pid, KILL)
-
-    def _tell(self, record: Record, *, but: Client | None = None) -> None:
-        for client in [c for c in self._clients.values() if c is not but]:
-            client.send({'event': 'container', 'record': record})
-            if client.broken:
-                self._drop(client)
-
-    def _answer(self, client: Client, request: dict[str, Any], fds: list[int]) -> None:
-        try:
-            call = getattr(self, f'op_{request["op"]}', None)
-            if call is None:
-                raise BadRequest(f'unknown operation {request["op"]!r}')
-            result = call(client, request, fds)
-            client.send({'id': request['id'], 'ok': result})
-        except (BadRequest, StartError) as e:
-            client.send({'id': request['id'], 'error': str(e)})
-        except Exception as e:  # the shim must outlive any single mistake
-            client.send({'id': request['id'], 'error': f'{type(e).__name__}: {e}'})
-        finally:
-            for fd in fds:
-                os.close(fd)
 
     def _container(self, request: dict[str, Any]) -> Container:
         c = self._containers.get(request['container'])
         if c is None:
             raise BadRequest(f'container {request["container"]} not found')
         return c
-
-    # --- operations
 
     def op_status(self, client: Client, request: dict[str, Any], fds: list[int]) -> State:
         return self._state()
@@ -330,16 +295,18 @@ class Shim:
                 os.close(fd)
         for fd in c.output_fds():
             os.set_blocking(fd, False)
-            self._watch(fd, select.POLLIN, lambda events, fd=fd: self._on_output(c, fd, events))  # type: ignore[misc]
+            self._watch_output(c, fd)
+        if c.switch is not None:
+            self._loop.watch(c.switch.listener, lambda events: self._on_setuid(c, events))
         self._save(sync=False)
-        self._tell(c.record, but=client)  # who has the answer
+        self._server.publish(c.record, but=client)  # it gets the record as the answer
         return c.record
 
     def _forget_old(self, name: str) -> None:
         old = [c for c in self._containers.values() if c.record['name'] == name and not c.running]
         for c in sorted(old, key=lambda c: int(c.record['attempt']))[: -(KEEP_ATTEMPTS - 1)]:
             for fd in c.output_fds():
-                self._unwatch(fd)
+                self._loop.unwatch(fd)
                 c.end_output(fd)
             c.remove_logs()
             del self._containers[c.record['id']]
@@ -357,7 +324,7 @@ class Shim:
         c = self._container(request)
         c.record['meta'].update(request['meta'])
         self._save(sync=False)
-        self._tell(c.record)
+        self._server.publish(c.record)
         return c.record
 
     def op_exec(self, client: Client, request: dict[str, Any], fds: list[int]) -> dict[str, int]:

@@ -19,6 +19,7 @@ PR_SET_PDEATHSIG = 1
 PR_CAPBSET_READ, PR_CAPBSET_DROP = 23, 24
 PR_SET_CHILD_SUBREAPER = 36
 PR_SET_NO_NEW_PRIVS = 38
+TIOCSPTLCK, TIOCGPTPEER = 0x40045431, 0x5441
 
 _libc = ctypes.CDLL(None, use_errno=True)
 # Looked up here, once: in a fork the first look at `_libc.name` would cost 50 µs.
@@ -147,6 +148,17 @@ def write_all(fd: int, data: bytes) -> None:
         view = view[os.write(fd, view) :]
 
 
+def write_file(path: str, text: str) -> None:
+    """One write to a file of /proc or /sys. Raises OSError with the path."""
+    fd = os.open(path, os.O_WRONLY | os.O_CLOEXEC)
+    try:
+        os.write(fd, text.encode())
+    except OSError as e:
+        raise OSError(e.errno, e.strerror, path) from None
+    finally:
+        os.close(fd)
+
+
 def make_file(path: str, mode: int) -> None:
     """An empty file where there is none; `mode` whatever the umask says."""
     fd = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC, mode)
@@ -223,6 +235,18 @@ def all_children(pid: int) -> list[int]:
         except OSError:
             continue  # the thread has ended
     return found
+
+
+def terminal_of(pid: int) -> tuple[int, int]:
+    """(master, slave) of a new pseudo-terminal in the /dev/pts that `pid` sees. Raises OSError. See ioctl_tty(2)."""
+    flags = os.O_RDWR | os.O_NOCTTY | os.O_CLOEXEC
+    master = os.open(f'/proc/{pid}/root/dev/pts/ptmx', flags | os.O_NOFOLLOW)
+    try:
+        fcntl.ioctl(master, TIOCSPTLCK, bytes(4))
+        return master, fcntl.ioctl(master, TIOCGPTPEER, flags)
+    except OSError:
+        os.close(master)
+        raise
 
 
 def environ(pid: int) -> bytes:

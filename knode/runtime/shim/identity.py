@@ -8,14 +8,24 @@ Source: user_namespaces(7), capabilities(7).
 from __future__ import annotations
 
 import os
+import stat
 from collections.abc import Mapping
 from typing import Any
 
-from knode.runtime.shim import host, kernel
+from knode.runtime.shim import accounts, host, kernel, seccomp, single_user
 
 
-def take(spec: Mapping[str, Any], beside: int) -> None:
-    """Become the user that `spec` names. Raises OSError.
+def of_image(spec: Mapping[str, Any]) -> dict[str, Any]:
+    """The fields of a spec that depend on the image's accounts. The image is the caller's root. Raises LookupError."""
+    root = spec['root']
+    account = accounts.resolve(root['user'])
+    groups = (account.gid, *(account.groups if root['merge_groups'] else ()), *spec['groups'])
+    env = {'HOME': account.home or '/', **(single_user.environment() if spec.get('one_id') else {})}
+    return {'uid': account.uid, 'gid': account.gid, 'groups': list(dict.fromkeys(groups)), 'default_env': env}
+
+
+def take(spec: Mapping[str, Any], beside: int) -> int:
+    """Become the user that `spec` names. Returns what `single_user.emulate` does, or -1. Raises OSError.
 
     beside:  descriptor of the container's process that the caller joins; -1: it is the first.
     """
@@ -24,10 +34,21 @@ def take(spec: Mapping[str, Any], beside: int) -> None:
         _rename(uid or 0, gid or 0, beside)
     if spec.get('capabilities') is not None:
         host.bound_capabilities(spec['capabilities'])
-    if spec.get('one_id') or (uid is None and gid is None):
-        return
+    if spec.get('seccomp'):  # before the change of user: it takes CAP_SYS_ADMIN
+        kernel.filter_calls(seccomp.default_profile(spec['capabilities']))
+    if spec.get('one_id'):
+        return single_user.emulate(uid or 0, first=beside < 0) if spec.get('root') else -1
+    if uid is not None or gid is not None:
+        _switch(uid, gid, spec.get('groups') or [])
+    return -1
+
+
+def _switch(uid: int | None, gid: int | None, groups: list[int]) -> None:
     if os.geteuid() == 0:
-        os.setgroups(spec.get('groups') or [])
+        os.setgroups(groups)
+        for fd in range(3):  # programs reopen them as /dev/stdout
+            if uid and (stat.S_ISFIFO(os.fstat(fd).st_mode) or os.isatty(fd)):
+                os.fchown(fd, uid, -1)
     if gid is not None:
         os.setresgid(gid, gid, gid)
     if uid is not None:
@@ -41,6 +62,4 @@ def _rename(uid: int, gid: int, beside: int) -> None:
     own, group = os.geteuid(), os.getegid()
     kernel.unshare(kernel.CLONE_NEWUSER)
     for name, text in (('setgroups', 'deny'), ('uid_map', f'{uid} {own} 1'), ('gid_map', f'{gid} {group} 1')):
-        fd = os.open(f'/proc/self/{name}', os.O_WRONLY | os.O_CLOEXEC)
-        os.write(fd, text.encode())
-        os.close(fd)
+        host.write_file(f'/proc/self/{name}', text)

@@ -10,21 +10,22 @@ import ctypes
 import errno
 import os
 import signal
+from collections.abc import Iterable
 
-CLONE_NEWNS, CLONE_NEWUTS, CLONE_NEWIPC = 0x00020000, 0x04000000, 0x08000000
+from knode.runtime.shim.syscalls import NUMBERS
+
+CLONE_NEWNS, CLONE_NEWCGROUP, CLONE_NEWUTS, CLONE_NEWIPC = 0x00020000, 0x02000000, 0x04000000, 0x08000000
 CLONE_NEWUSER, CLONE_NEWPID, CLONE_NEWNET = 0x10000000, 0x20000000, 0x40000000
 MS_RDONLY, MS_NOSUID, MS_NODEV, MS_NOEXEC = 1, 2, 4, 8
+"""The MOUNT_ATTR flags have the same values."""
 MS_BIND, MS_REC, MS_PRIVATE, MS_SLAVE = 4096, 16384, 1 << 18, 1 << 19
 RESOLVE_BENEATH = 8
-MOUNT_ATTR_RDONLY = 1
-AT_FDCWD, AT_RECURSIVE = -100, 0x8000
+AT_FDCWD, AT_EMPTY_PATH, AT_RECURSIVE = -100, 0x1000, 0x8000
 _OPEN_TREE_CLONE, _MOVE_MOUNT_F_EMPTY_PATH = 1, 4
 _MNT_DETACH = 2
+_FS_CLOEXEC, _FSCONFIG_SET_STRING, _FSCONFIG_CMD_CREATE = 1, 1, 6
+_SECCOMP_SET_MODE_FILTER, _SECCOMP_SPEC_ALLOW, _SECCOMP_NEW_LISTENER = 1, 4, 8
 _SIGCHLD = int(signal.SIGCHLD)
-
-_SYS_CLONE, _SYS_PIVOT_ROOT = {'aarch64': (220, 41)}.get(os.uname().machine, (56, 155))
-_SYS_OPEN_TREE, _SYS_MOVE_MOUNT, _SYS_PIDFD_OPEN, _SYS_OPENAT2, _SYS_MOUNT_SETATTR = 428, 429, 434, 437, 442
-"""The same on every machine, as all calls since Linux 5.1."""
 
 _libc = ctypes.CDLL(None, use_errno=True)
 _mount, _umount2, _unshare, _setns, _sethostname, _syscall = (
@@ -46,6 +47,10 @@ class _MountAttr(ctypes.Structure):
     _fields_ = [(n, ctypes.c_uint64) for n in ('attr_set', 'attr_clr', 'propagation', 'userns_fd')]
 
 
+class _Filter(ctypes.Structure):
+    _fields_ = (('length', ctypes.c_ushort), ('instructions', ctypes.c_char_p))
+
+
 def _done(result: int, what: str = '') -> int:
     if result < 0:
         number = ctypes.get_errno()
@@ -61,7 +66,7 @@ def _bytes(path: str) -> bytes:
 def fork_into(namespaces: int) -> int:
     """`os.fork` whose child is in new namespaces. Raises OSError."""
     _before()
-    pid = int(_clone(_SYS_CLONE, namespaces | _SIGCHLD, None, None, None, None))
+    pid = int(_clone(NUMBERS['clone'], namespaces | _SIGCHLD, None, None, None, None))
     if pid == 0:
         _in_child()
         return 0
@@ -84,7 +89,7 @@ def join(descriptor: int, namespaces: int) -> None:
 
 def open_process(pid: int) -> int:
     """A descriptor of the process. Raises OSError."""
-    return _done(_syscall(_SYS_PIDFD_OPEN, pid, 0))
+    return _done(_syscall(NUMBERS['pidfd_open'], pid, 0))
 
 
 def set_hostname(name: str) -> None:
@@ -104,17 +109,36 @@ def detach(target: str) -> None:
 
 def pivot_root(new: str, old: str) -> None:
     """Raises OSError."""
-    _done(_syscall(_SYS_PIVOT_ROOT, _bytes(new), _bytes(old)), new)
+    _done(_syscall(NUMBERS['pivot_root'], _bytes(new), _bytes(old)), new)
 
 
 def copy_tree(path: str) -> int:
     """A descriptor of everything that is mounted at `path` and below. Raises OSError."""
-    return _done(_syscall(_SYS_OPEN_TREE, AT_FDCWD, _bytes(path), _OPEN_TREE_CLONE | os.O_CLOEXEC | AT_RECURSIVE), path)
+    return _done(
+        _syscall(NUMBERS['open_tree'], AT_FDCWD, _bytes(path), _OPEN_TREE_CLONE | os.O_CLOEXEC | AT_RECURSIVE), path
+    )
+
+
+def new_tree(kind: str, flags: int) -> int:
+    """A descriptor of a new, detached file system. Raises OSError."""
+    context = _done(_syscall(NUMBERS['fsopen'], kind.encode(), _FS_CLOEXEC), kind)
+    try:
+        _done(_syscall(NUMBERS['fsconfig'], context, _FSCONFIG_SET_STRING, b'source', kind.encode(), 0), kind)
+        _done(_syscall(NUMBERS['fsconfig'], context, _FSCONFIG_CMD_CREATE, None, None, 0), kind)
+        return _done(_syscall(NUMBERS['fsmount'], context, _FS_CLOEXEC, flags), kind)
+    finally:
+        os.close(context)
+
+
+def restrict(tree: int, flags: int, *, recursive: bool) -> int:
+    """Add mount flags to a detached mount, and return it. Raises OSError."""
+    _set_attributes(tree, '', _MountAttr(attr_set=flags), recursive=recursive)
+    return tree
 
 
 def attach_tree(tree: int, target: str) -> None:
     """Mount what `copy_tree` gave. Raises OSError."""
-    _done(_syscall(_SYS_MOVE_MOUNT, tree, b'', AT_FDCWD, _bytes(target), _MOVE_MOUNT_F_EMPTY_PATH), target)
+    _done(_syscall(NUMBERS['move_mount'], tree, b'', AT_FDCWD, _bytes(target), _MOVE_MOUNT_F_EMPTY_PATH), target)
 
 
 def set_read_only(path: str, *, value: bool, recursive: bool) -> None:
@@ -122,14 +146,34 @@ def set_read_only(path: str, *, value: bool, recursive: bool) -> None:
 
     An older remount would have to name every other flag of the mount: without privilege none may be taken off it.
     """
-    attr = _MountAttr(attr_set=MOUNT_ATTR_RDONLY if value else 0, attr_clr=0 if value else MOUNT_ATTR_RDONLY)
-    flags = AT_RECURSIVE if recursive else 0
-    call = (_SYS_MOUNT_SETATTR, AT_FDCWD, _bytes(path), flags, ctypes.byref(attr), ctypes.sizeof(attr))
-    _done(_syscall(*call), path)
+    attr = _MountAttr(attr_set=MS_RDONLY) if value else _MountAttr(attr_clr=MS_RDONLY)
+    _set_attributes(AT_FDCWD, path, attr, recursive=recursive)
+
+
+def _set_attributes(fd: int, path: str, attr: _MountAttr, *, recursive: bool) -> None:
+    flags = AT_EMPTY_PATH | (AT_RECURSIVE if recursive else 0)
+    _done(_syscall(NUMBERS['mount_setattr'], fd, _bytes(path), flags, ctypes.byref(attr), ctypes.sizeof(attr)), path)
+
+
+def filter_calls(program: bytes, *, listen: bool = False) -> int:
+    """Add a seccomp filter. Returns the descriptor of its notifications; -1 without `listen`. Raises OSError."""
+    flags = _SECCOMP_SPEC_ALLOW | (_SECCOMP_NEW_LISTENER if listen else 0)
+    described = ctypes.byref(_Filter(len(program) // 8, program))
+    listener = _done(_syscall(NUMBERS['seccomp'], _SECCOMP_SET_MODE_FILTER, flags, described), 'seccomp')
+    return listener if listen else -1
+
+
+def close_descriptors(*, but: Iterable[int]) -> None:
+    """All above standard error. Raises OSError."""
+    first = 3
+    for kept in (*sorted(fd for fd in but if fd >= first), 1 << 30):
+        if kept > first:
+            _done(_syscall(NUMBERS['close_range'], first, kept - 1, 0))
+        first = kept + 1
 
 
 def open_path(directory: int, path: str, resolve: int) -> int:
     """A descriptor (O_PATH), or -1 where there is nothing. Raises OSError."""
     how = _OpenHow(flags=os.O_PATH | os.O_CLOEXEC, mode=0, resolve=resolve)
-    fd = int(_syscall(_SYS_OPENAT2, directory, _bytes(path), ctypes.byref(how), ctypes.sizeof(how)))
+    fd = int(_syscall(NUMBERS['openat2'], directory, _bytes(path), ctypes.byref(how), ctypes.sizeof(how)))
     return fd if fd < 0 and ctypes.get_errno() == errno.ENOENT else _done(fd, path)

@@ -35,7 +35,7 @@ async def gate(networks: PodNetworks) -> AsyncIterator[SimpleNamespace]:
 
     async def open_() -> Gate:
         gate = Gate(await networks.outlet(IPv4Network('127.64.0.0/24')), networks.between, ports.lead, work)
-        ports.told = gate.follow
+        ports.on_change = gate.follow
         return gate
 
     made = SimpleNamespace(work=work, ports=ports, open=open_, gate=await open_())

@@ -28,7 +28,7 @@ async def side(networks: PodNetworks) -> AsyncIterator[Any]:
     work = Work(Env.real().clock, lambda: 24, networks.reach)
     refused: list[tuple[str, int]] = []
     ports = Ports(work, lambda name, frontend, why: refused.append((name, frontend.port)))
-    pods = PodSide(Env.real(), networks, lambda: f'{PREFIX}.0/24', lambda uid: f'pod {uid}')
+    pods = PodSide(Env.real(), networks, lambda: asyncio.sleep(0, f'{PREFIX}.0/24'), lambda uid: f'pod {uid}')
     task = start_detached('side', pods.run(ports, work))
     yield SimpleNamespace(ports=ports, refused=refused)
     await stop(task)

@@ -1,0 +1,55 @@
+"""Which namespaces a pod has for itself, and the sysctls that it may set in them.
+
+Source: pkg/kubelet/sysctl/{safe_sysctls,allowlist}.go.
+"""
+
+from __future__ import annotations
+
+from typing import Literal
+
+from knode.errors import ShimError
+from knode.images.catalogue import is_program
+from knode.images.environments import SCHEME
+from knode.pods.model import Obj, Verdict, containers_of
+
+Network = Literal['auto', 'own', 'host']
+NETWORK = 'kubeling.dev/network'
+"""Annotation by which a pod overrides the node's `--pod-network`."""
+SAFE_SYSCTLS = frozenset({
+    'kernel.shm_rmid_forced', 'net.ipv4.ip_local_port_range', 'net.ipv4.ip_local_reserved_ports',
+    'net.ipv4.ip_unprivileged_port_start', 'net.ipv4.ping_group_range', 'net.ipv4.tcp_fin_timeout',
+    'net.ipv4.tcp_keepalive_intvl', 'net.ipv4.tcp_keepalive_probes', 'net.ipv4.tcp_keepalive_time',
+    'net.ipv4.tcp_rmem', 'net.ipv4.tcp_syncookies', 'net.ipv4.tcp_wmem',
+})  # fmt: skip
+
+
+def _has_host_program(pod: Obj) -> bool:
+    """Programs of the machine talk to others on it, by localhost and by System V IPC."""
+    images = (c['image'] for c, kind in containers_of(pod['spec']) if kind != 'ephemeral')
+    return any(is_program(image) or image.startswith(SCHEME) for image in images)
+
+
+def wants_own_network(pod: Obj, default: Network) -> bool:
+    """Raises ShimError for a wrong annotation."""
+    wanted = (pod['metadata'].get('annotations') or {}).get(NETWORK, default)
+    if wanted not in {'auto', 'own', 'host'}:
+        raise ShimError(f'annotation {NETWORK} must be "own", "host" or "auto", not "{wanted}"')
+    return not pod['spec'].get('hostNetwork') and (not _has_host_program(pod) if wanted == 'auto' else wanted == 'own')
+
+
+def wants_own_ipc(pod: Obj) -> bool:
+    return not pod['spec'].get('hostIPC') and not _has_host_program(pod)
+
+
+def sysctls(pod: Obj) -> dict[str, str]:
+    listed = (pod['spec'].get('securityContext') or {}).get('sysctls') or ()
+    return {s['name'].replace('/', '.'): s.get('value', '') for s in listed}
+
+
+def forbidden_sysctl(pod: Obj) -> Verdict | None:
+    for name in sysctls(pod):
+        field, word = ('hostNetwork', 'net') if name.startswith('net.') else ('hostIPC', 'ipc')
+        if name not in SAFE_SYSCTLS or pod['spec'].get(field):
+            why = f'not allowed with host {word} enabled' if name in SAFE_SYSCTLS else 'not allowlisted'
+            return Verdict('SysctlForbidden', f'Pod was rejected: forbidden sysctl: "{name}" {why}')
+    return None

@@ -1,0 +1,27 @@
+"""Which processes the container sees."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from knode.errors import ContainerConfigError
+from knode.pods.model import containers_of
+from knode.pods.state import PodState
+from knode.pods.steps.step import Container, Described, Note
+from knode.runtime.driver import ContainerSpec
+
+
+async def processes(state: PodState, container: Container, spec: ContainerSpec) -> Described:
+    pod = state.pod['spec']
+    # A program of the machine that runs alone uses the shim's namespace, which saves a process to keep another one.
+    alone = sum(kind in {'main', 'sidecar'} for _, kind in containers_of(pod)) == 1 and container.kind != 'ephemeral'
+    spec = replace(spec, share_pids=bool(pod.get('shareProcessNamespace')) or (alone and spec.root is None))
+    if target := container.spec.get('targetContainerName'):
+        running = [r for r in state.records().get(target, ()) if r.running]
+        if not running:
+            raise ContainerConfigError(f'unable to find target container {target}')
+        spec = replace(spec, pids_of=running[-1].id)
+    why = state.driver.capabilities.refusals.get('pids')
+    if why and not pod.get('hostPID'):
+        return spec, [Note('SharedProcesses', f'The container sees and can signal processes of the machine: {why}')]
+    return spec, ()

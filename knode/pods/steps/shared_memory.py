@@ -1,0 +1,30 @@
+"""The containers of a pod share one /dev/shm. A program of the machine keeps the machine's."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from knode.pods.host import Host
+from knode.pods.state import PodState
+from knode.pods.steps.step import Container, Described
+from knode.runtime.driver import ContainerSpec, Mount
+
+SHM = '/dev/shm'  # noqa: S108 — a mount path
+
+
+class SharedMemory:
+    def __init__(self, host: Host) -> None:
+        self._memory = host.memory
+
+    async def __call__(self, state: PodState, container: Container, spec: ContainerSpec) -> Described:
+        if spec.root is None or any(m.target.rstrip('/') == SHM for m in spec.mounts):
+            return spec, ()
+        source = SHM if state.pod['spec'].get('hostIPC') else self._of_pod(state)
+        return replace(spec, mounts=(*spec.mounts, Mount(source, SHM))), ()
+
+    def _of_pod(self, state: PodState) -> str:
+        directory = (self._memory.directory(state.uid) or state.paths.root) / '.shm'
+        if not directory.exists():
+            directory.mkdir()
+            directory.chmod(0o1777)
+        return str(directory)

@@ -1,0 +1,32 @@
+"""Removes directory trees that containers have written to."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+import orjson
+
+from knode import userns
+
+PROGRAM = str(Path(__file__).parent / 'images' / 'layers' / '__main__.py')
+
+
+def remove_tree(path: Path) -> None:
+    """Blocking. A missing tree is fine. Raises OSError.
+
+    Containers leave files of subordinate users, directories without permissions and trees of any depth. The program
+    that removes layers takes care of those, as root of a user namespace.
+    """
+    try:
+        shutil.rmtree(path)
+    except (OSError, RecursionError) as e:
+        if not os.path.lexists(path):
+            return
+        request = orjson.dumps({'do': 'delete', 'ids': userns.available() or userns.Ids.ROOT, 'paths': [str(path)]})
+        done = subprocess.run([sys.executable, '-I', PROGRAM, request], capture_output=True, text=True, check=False)  # noqa: S603
+        if os.path.lexists(path):
+            raise OSError(f'{path} cannot be removed: {e}; {done.stdout.strip()}{done.stderr.strip()}') from e

@@ -1,0 +1,199 @@
+"""The root file system of a container that has an image: an overlay of its layers, /dev, /sys, /proc and volumes.
+
+Everything that comes from the host is first opened as a detached mount. Then the overlay becomes the root and the
+host's tree is dropped. Only then are paths of the image resolved, so that no symlink in it can lead outside.
+Source: OCI runtime-spec config-linux.md (default file systems and devices), the kernel's filesystems/overlayfs.rst,
+Kubernetes pkg/securitycontext/util.go (masked and read-only paths).
+"""
+
+from __future__ import annotations
+
+import os
+import stat
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any, NamedTuple
+
+from knode.runtime.shim import kernel
+from knode.runtime.shim.kernel import MS_BIND, MS_NODEV, MS_NOEXEC, MS_NOSUID, MS_PRIVATE, MS_RDONLY, MS_REC
+from knode.runtime.shim.mounts import DEVICES, MountError, open_beneath
+
+INERT = MS_NOSUID | MS_NODEV | MS_NOEXEC
+LINKS = {
+    'fd': '/proc/self/fd', 'stdin': '/proc/self/fd/0', 'stdout': '/proc/self/fd/1', 'stderr': '/proc/self/fd/2',
+    'ptmx': 'pts/ptmx',
+}  # fmt: skip
+NOT_OF_HOST = frozenset((*LINKS, 'pts', 'shm', 'mqueue', 'console', 'termination-log'))
+"""Entries of /dev that are the container's own even when it is privileged."""
+MASKED = tuple(filter(os.path.exists, (
+    '/proc/acpi', '/proc/asound', '/proc/interrupts', '/proc/kcore', '/proc/keys', '/proc/latency_stats',
+    '/proc/sched_debug', '/proc/scsi', '/proc/timer_list', '/proc/timer_stats', '/sys/firmware',
+    '/sys/devices/virtual/powercap',
+)))  # fmt: skip
+READ_ONLY = tuple(filter(os.path.exists, ('/proc/bus', '/proc/fs', '/proc/irq', '/proc/sys', '/proc/sysrq-trigger')))
+CGROUPS = '/sys/fs/cgroup'
+CONSOLE = '/dev/console'
+
+
+class Tree(NamedTuple):
+    """A detached mount, and its place in the container."""
+
+    fd: int
+    target: str
+
+
+def enter(spec: Mapping[str, Any], *, tty: bool) -> None:
+    """Make the image the caller's root, in a new mount namespace. Raises OSError, MountError."""
+    root, privileged = spec['root'], bool(spec['privileged'])
+    kernel.unshare(kernel.CLONE_NEWNS | kernel.CLONE_NEWCGROUP)
+    kernel.mount('none', '/', flags=MS_REC | MS_PRIVATE)
+    _mount_overlay(root, 0 if privileged else MS_NODEV)
+    proc = kernel.new_tree('proc', INERT) if spec['own_proc'] else kernel.copy_tree('/proc')
+    system, groups = _sysfs(writable=privileged), list(_control_groups(spec['cgroups']))
+    devices = list(_devices(tty=tty, privileged=privileged))
+    volumes = [_volume(m, privileged=privileged) for m in spec['mounts']]
+
+    _pivot(root['upper'])
+    _make_dev(devices)
+    _attach(Tree(system, '/sys'))
+    if groups:
+        kernel.mount('tmpfs', CGROUPS, 'tmpfs', INERT, 'mode=755,size=4k')
+    if spec['read_only_root']:
+        _keep_writable(root['volumes'])
+    for tree in (*groups, *sorted(volumes, key=lambda v: len(v.target))):
+        _attach(tree)
+    _make_directory(spec['cwd'])
+    kernel.attach_tree(proc, '/proc')  # last, because its magic links lead to whatever a process has open
+    if not privileged:
+        _mask()
+    if spec['read_only_root']:
+        kernel.set_read_only('/', value=True, recursive=False)
+    if tty:  # reopened, so that ttyname(3) finds it
+        console = os.open(CONSOLE, os.O_RDWR | os.O_CLOEXEC)
+        for stream in range(3):
+            os.dup2(console, stream)
+
+
+def _sysfs(*, writable: bool) -> int:
+    try:
+        return kernel.new_tree('sysfs', INERT if writable else INERT | MS_RDONLY)
+    except PermissionError:  # only the owner of the network namespace may mount one
+        return kernel.restrict(kernel.copy_tree('/sys'), MS_RDONLY, recursive=True)
+
+
+def _control_groups(entries: Sequence[str]) -> Iterator[Tree]:
+    """The container's groups in the place of the hierarchies' roots: the JVM and Go read their limits there."""
+    for group in map(os.path.dirname, entries):
+        top = group
+        while not os.path.ismount(top):
+            top = os.path.dirname(top)
+        yield Tree(kernel.restrict(kernel.copy_tree(group), MS_RDONLY, recursive=False), top)
+
+
+def _devices(*, tty: bool, privileged: bool) -> Iterator[Tree]:
+    names = {e.name for e in os.scandir('/dev') if not e.is_symlink()} - NOT_OF_HOST if privileged else DEVICES
+    for name in names:
+        yield Tree(kernel.copy_tree(f'/dev/{name}'), f'/dev/{name}')
+    if tty:
+        yield Tree(kernel.copy_tree(os.ttyname(0)), CONSOLE)
+
+
+def _volume(mount: Mapping[str, Any], *, privileged: bool) -> Tree:
+    """Without device access: root may make device nodes, and no device controller keeps it from opening them."""
+    source = open_beneath(mount['source'], mount['sub_path'])
+    tree = kernel.copy_tree(f'/proc/self/fd/{source}')
+    os.close(source)
+    if not privileged:
+        kernel.restrict(tree, MS_NODEV, recursive=True)
+    if mount['read_only']:
+        kernel.restrict(tree, MS_RDONLY, recursive=mount['recursive'])
+    return Tree(tree, os.path.normpath('/' + mount['target'].lstrip('/')))
+
+
+def _mount_overlay(root: Mapping[str, Any], flags: int) -> None:
+    """On its own upper directory.
+
+    Mount options take one page and no comma, so layers are named relative to their store and the rest by descriptor.
+    `volatile`: the writable layer ends with the container, and unmounting would otherwise sync the host's whole disk.
+    """
+    upper, work = (_open_directory(root[name]) for name in ('upper', 'work'))
+    store = os.path.commonpath([os.path.dirname(layer) for layer in root['layers']])
+    lower = ':'.join(layer[len(store) + 1 :] for layer in root['layers'])
+    os.chdir(store)
+    options = f'userxattr,volatile,lowerdir={lower},upperdir=/proc/self/fd/{upper},workdir=/proc/self/fd/{work}'
+    kernel.mount('overlay', root['upper'], 'overlay', flags, options)
+    # The kernel's marker would refuse a second mount (`single_user`), and its mode the removal by the agent.
+    os.chmod('work', 0o700, dir_fd=work)
+    os.unlink('work/incompat/volatile/dirty', dir_fd=work)
+    os.rmdir('work/incompat/volatile', dir_fd=work)
+    os.rmdir('work/incompat', dir_fd=work)
+
+
+def _pivot(root: str) -> None:
+    os.chdir(root)
+    kernel.pivot_root('.', '.')
+    kernel.detach('.')
+    os.chdir('/')
+    for path in ('/dev', '/proc', '/sys'):
+        _make_directory(path)
+        if not stat.S_ISDIR(os.lstat(path).st_mode):
+            raise MountError(f'"{path}" is not a directory in the image')
+
+
+def _open_directory(path: str) -> int:
+    _make_directory(path)
+    return os.open(path, os.O_PATH | os.O_CLOEXEC)
+
+
+def _make_directory(path: str) -> None:
+    if not os.access(path, os.F_OK):
+        os.makedirs(os.path.realpath(path))
+
+
+def _make_dev(devices: Sequence[Tree]) -> None:
+    kernel.mount('tmpfs', '/dev', 'tmpfs', MS_NOSUID | MS_NODEV, 'mode=755,size=65536k')
+    for device in devices:
+        _make_like(device.fd, device.target)
+        kernel.attach_tree(*device)
+    for name, target in LINKS.items():
+        os.symlink(target, f'/dev/{name}')
+    os.mkdir('/dev/pts')
+    kernel.mount('devpts', '/dev/pts', 'devpts', MS_NOSUID | MS_NOEXEC, 'newinstance,ptmxmode=0666,mode=0620')
+
+
+def _keep_writable(paths: Sequence[str]) -> None:
+    for path in paths:
+        _make_directory(path)
+        kernel.mount(path, path, flags=MS_BIND)
+
+
+def _make_like(tree: int, path: str) -> None:
+    """A mount point of the type that `tree` needs."""
+    if stat.S_ISDIR(os.fstat(tree).st_mode):
+        os.mkdir(path)
+    else:
+        os.mknod(path, 0o644)
+
+
+def _attach(tree: Tree) -> None:
+    target = os.path.realpath(tree.target)
+    if target == '/':
+        raise MountError(f'mount path "{tree.target}" is the root of the container')
+    if f'{target}/'.startswith('/proc/'):
+        raise MountError(f'"{tree.target}" cannot be mounted because it is inside /proc')
+    if not os.access(target, os.F_OK):
+        _make_directory(os.path.dirname(target))
+        _make_like(tree.fd, target)
+    elif os.path.isdir(target) != stat.S_ISDIR(os.fstat(tree.fd).st_mode):
+        raise MountError(f'mount path "{tree.target}": not a directory: a file and a directory cannot cover each other')
+    kernel.attach_tree(tree.fd, target)
+
+
+def _mask() -> None:
+    for path in READ_ONLY:
+        kernel.mount(path, path, flags=MS_BIND | MS_REC)
+        kernel.set_read_only(path, value=True, recursive=True)
+    for path in MASKED:
+        if os.path.isdir(path):
+            kernel.mount('tmpfs', path, 'tmpfs', MS_RDONLY)
+        elif os.access(path, os.F_OK):  # a volume may cover it
+            kernel.mount('/dev/null', path, flags=MS_BIND)

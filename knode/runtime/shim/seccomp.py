@@ -1,0 +1,70 @@
+"""Seccomp filters as classic BPF, and the profile that `RuntimeDefault` stands for.
+
+Source: seccomp(2); containerd contrib/seccomp/seccomp_default.go for which capability admits which call. That profile
+lists what is allowed. This one lists what is denied, and also denies every call newer than the list.
+"""
+
+from __future__ import annotations
+
+import errno
+import struct
+from collections.abc import Iterable, Sequence
+
+from knode.runtime.shim.syscalls import AUDIT_ARCH, NUMBERS
+
+ALLOW, NOTIFY, ERRNO = 0x7FFF0000, 0x7FC00000, 0x00050000
+_LOAD, _EQUAL, _GREATER, _ANY_BIT, _RETURN = 0x20, 0x15, 0x25, 0x45, 0x06
+_NUMBER, _ARCH, _FIRST_ARGUMENT = 0, 4, 16
+"""Offsets in struct seccomp_data."""
+_op = struct.Struct('=HBBI').pack
+
+NEVER, SYS_ADMIN = -1, 21
+NEEDS = {
+    NEVER: 'add_key keyctl request_key kexec_load kexec_file_load swapon swapoff userfaultfd uselib ustat sysfs '
+    'move_pages migrate_pages io_uring_setup io_uring_enter io_uring_register pivot_root',
+    2: 'open_by_handle_at',  # DAC_READ_SEARCH
+    16: 'init_module finit_module delete_module',  # SYS_MODULE
+    17: 'iopl ioperm',  # SYS_RAWIO
+    19: 'kcmp pidfd_getfd process_madvise',  # SYS_PTRACE
+    20: 'acct',  # SYS_PACCT
+    SYS_ADMIN: 'mount umount2 open_tree move_mount fsopen fsconfig fsmount fspick mount_setattr unshare setns bpf '
+    'perf_event_open fanotify_init quotactl quotactl_fd sethostname setdomainname syslog',
+    22: 'reboot',  # SYS_BOOT
+    23: 'get_mempolicy set_mempolicy mbind',  # SYS_NICE
+    25: 'settimeofday clock_settime',  # SYS_TIME
+    26: 'vhangup',  # SYS_TTY_CONFIG
+    34: 'syslog',  # SYSLOG
+    38: 'perf_event_open',  # PERFMON
+    39: 'bpf',  # BPF
+}
+"""Capability → the calls that it admits."""
+NEWEST = 466
+"""The last call of Linux 6.13. Numbers of the x32 ABI lie above it, too."""
+NEW_NAMESPACES = 0x7E020000
+
+
+def answer(calls: Iterable[str], action: int) -> bytes:
+    """A rule for `program`."""
+    return b''.join(_op(_EQUAL, 0, 1, NUMBERS[c]) + _op(_RETURN, 0, 0, action) for c in calls if c in NUMBERS)
+
+
+def program(*rules: bytes, foreign: int) -> bytes:
+    """Allows what no rule answers. foreign: the action for calls of a 32-bit ABI, whose numbers differ."""
+    native = _op(_LOAD, 0, 0, _ARCH) + _op(_EQUAL, 1, 0, AUDIT_ARCH) + _op(_RETURN, 0, 0, foreign)
+    return b''.join((native, _op(_LOAD, 0, 0, _NUMBER), *rules, _op(_RETURN, 0, 0, ALLOW)))
+
+
+def default_profile(capabilities: Sequence[int]) -> bytes:
+    denied, missing = ERRNO | errno.EPERM, ERRNO | errno.ENOSYS
+    admitted = {call for capability in capabilities for call in NEEDS.get(capability, '').split()}
+    rules = [
+        _op(_GREATER, 0, 1, NEWEST) + _op(_RETURN, 0, 0, missing),
+        answer(set(' '.join(NEEDS.values()).split()) - admitted, denied),
+    ]
+    if SYS_ADMIN not in capabilities:
+        rules += [
+            answer(['clone3'], missing),  # a filter cannot read its flags; C libraries fall back to clone
+            _op(_EQUAL, 0, 3, NUMBERS['clone']) + _op(_LOAD, 0, 0, _FIRST_ARGUMENT),
+            _op(_ANY_BIT, 0, 1, NEW_NAMESPACES) + _op(_RETURN, 0, 0, denied),
+        ]
+    return program(*rules, foreign=missing)
