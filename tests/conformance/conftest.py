@@ -15,6 +15,7 @@ import pytest
 
 from tests.e2e.conftest import LocalCluster, is_free, kubectls
 from tests.kapi.crd.conftest import custom, define  # noqa: F401 — fixtures
+from tests.registry.fixture import LocalRegistry
 
 _SPEC = importlib.util.spec_from_file_location('kapi_fixtures', Path(__file__).parent.parent / 'kapi' / 'conftest.py')
 assert _SPEC is not None
@@ -24,6 +25,12 @@ _SPEC.loader.exec_module(_KAPI)
 authority, serve, world, api, env = _KAPI.authority, _KAPI.serve, _KAPI.world, _KAPI.api, _KAPI.env
 
 KUBECTL_TIMEOUT_S = 60
+WITH_IMAGES = os.environ.get('CONFORMANCE_RUNTIME') == 'oci'
+"""Set by `scripts/conformance.py --runtime oci`: pods run images of a registry, and no stand-ins."""
+IMAGES = {
+    'busybox': 'busybox', 'alpine': 'busybox', 'agnhost': 'agnhost',
+    'registry.k8s.io/e2e-test-images/agnhost:2.53': 'agnhost',
+}  # fmt: skip
 
 
 def pytest_runtest_setup(item: pytest.Item) -> None:
@@ -71,11 +78,15 @@ async def kubectl(world: SimpleNamespace, authority: Any, tmp_path: Path) -> Kub
 
 
 @pytest.fixture(scope='session')
-def cluster(tmp_path_factory: pytest.TempPathFactory, worker_id: str) -> Iterator[LocalCluster]:
+def cluster(
+    tmp_path_factory: pytest.TempPathFactory, worker_id: str, registry: LocalRegistry
+) -> Iterator[LocalCluster]:
     worker = int(worker_id.removeprefix('gw')) if worker_id.startswith('gw') else 9
     base = next(b for b in range(11_000 + worker * 500, 19_000, 100) if is_free(b))
     made = LocalCluster(tmp_path_factory.mktemp('conformance') / 'cluster', base)
     made.settings['KNODE_SYNC_FREQUENCY_S'] = '1'
+    if WITH_IMAGES:
+        made.settings |= registry.as_mirror(IMAGES)
     made.up('--stores', '1', '--nodes', '1')
     yield made
     made.down()

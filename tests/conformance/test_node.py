@@ -598,3 +598,13 @@ async def test_a_container_runs_as_the_user_it_names(world: World, pod: Obj, con
     spec = {'securityContext': pod, 'container': {'securityContext': container}}
     text = await world.output('p', 'sh', '-c', 'echo $(id -u) $(id -g)', **spec)
     assert text.startswith(expected)
+
+
+@pytest.mark.conformance('Sysctls should support sysctls')
+async def test_safe_sysctls_are_set_for_the_pod_alone(world: World) -> None:
+    wanted = {'kernel.shm_rmid_forced': '1', 'net.ipv4.tcp_fin_timeout': '17'}
+    files = [f'/proc/sys/{name.replace(".", "/")}' for name in wanted]
+    before = [Path(file).read_text() for file in files]
+    sysctls = [{'name': name, 'value': value} for name, value in wanted.items()]
+    assert await world.output('p', 'cat', *files, securityContext={'sysctls': sysctls}) == '1\n17\n'
+    assert [Path(file).read_text() for file in files] == before

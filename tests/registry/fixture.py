@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 
 import pytest
 
+from knode.images.registry.reference import parse
 from tests.registry.recipes import RECIPES
 from tests.registry.server import RegistryServer
 
@@ -18,6 +19,19 @@ class LocalRegistry(RegistryServer):
             image = self.content.image(name, '', layers, config=config, packing='zstd')
             self.content.index(name, tag, {'linux/amd64': image})
         return f'{self.address}/{name}:{tag}'
+
+    def as_mirror(self, recipes: Mapping[str, str]) -> dict[str, str]:
+        """Serve public names (reference → recipe). Returns the environment of a cluster that asks only this registry.
+
+        It is the proxy, too, and refuses to be one: a name that it lacks does not lead to the public registry.
+        """
+        references = {parse(name): recipe for name, recipe in recipes.items()}
+        for reference, recipe in references.items():
+            layers, config = RECIPES[recipe]()
+            self.content.image(reference.name.partition('/')[2], reference.tag, layers, config=config, packing='zstd')
+        url = f'http://{self.address}'
+        mirrors = ','.join({f'{reference.host}={url}' for reference in references})
+        return {'KUBELING_IMAGE_SOURCES': 'registry', 'KNODE_REGISTRY_MIRRORS': mirrors, 'HTTPS_PROXY': url}
 
 
 @pytest.fixture(scope='session')

@@ -1,0 +1,76 @@
+"""Clusters that pull from the tests' registry: one of the current user, and under root an ordinary user's."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+
+import pytest
+
+from kcore.meta.gvk import EVENTS
+from tests.conformance.pods import WITHIN_S, World, condition, open_world
+from tests.e2e.conftest import LocalCluster, port_bases  # noqa: F401 — fixture
+
+ORDINARY = ('unshare', '--map-user=4242', '--map-group=4242')
+"""A user without any capability or subordinate id who can still read this checkout and its interpreter."""
+USERS = ('root', 'ordinary') if os.geteuid() == 0 else ('ordinary',)
+
+
+@pytest.fixture(scope='package', params=[pytest.param(u, marks=pytest.mark.xdist_group(f'as {u}')) for u in USERS])
+def user(request):
+    return request.param
+
+
+@pytest.fixture(scope='package')
+def machine(user, registry, tmp_path_factory, port_bases):  # noqa: F811
+    made = LocalCluster(tmp_path_factory.mktemp(user) / 'cluster', next(port_bases))
+    made.prefix = ORDINARY if user == 'ordinary' and os.geteuid() == 0 else ()
+    made.printed = made.up('--stores', '1', '--image-sources', 'catalogue,registry').stderr
+    yield made
+    made.down()
+
+
+class Pods(World):
+    """`image` names a recipe, or is a whole reference."""
+
+    def __init__(self, world, machine, registry):
+        super().__init__(world.client, world.namespace)
+        self.machine, self.registry = machine, registry
+        self.single_user = 'one for each container' in machine.printed
+
+    async def create(self, name, *command, image='busybox', **spec):
+        return await super().create(name, *command, image=image if '/' in image else self.registry.image(image), **spec)
+
+    async def script(self, text, name='p', **spec):
+        """The lines that a shell script prints."""
+        await self.create(name, 'sh', '-c', f'exec 2>&1; {text}', **spec)
+        pod = await self.until(name, lambda p: p['status'].get('phase') in {'Succeeded', 'Failed'})
+        assert 'StartError' not in str(pod['status']), pod['status']['containerStatuses']
+        return (await self.logs(name)).splitlines()
+
+    async def ready(self, name):
+        return await self.until(name, lambda p: condition(p, 'Ready') == 'True')
+
+    async def idle(self, name='p', **spec):
+        await self.create(name, 'sh', '-c', 'trap exit TERM; sleep 600 & wait', **spec)
+        return await self.ready(name)
+
+    def kubectl(self, *words, **more):
+        return self.machine.kubectl('-n', self.namespace, *words, **more).stdout
+
+    def sh(self, pod, text, *flags):
+        return self.kubectl('exec', pod, *flags, '--', 'sh', '-c', text).strip()
+
+    async def event(self, reason):
+        """The message of the first one."""
+        async with asyncio.timeout(WITHIN_S):
+            watch = self.client.watch(EVENTS, self.namespace, resource_version='', field_selector=f'reason={reason}')
+            async for event in watch:
+                if event.type == 'ADDED':
+                    return event.object['message']
+
+
+@pytest.fixture
+async def pods(machine, registry):
+    async with open_world(machine) as world:
+        yield Pods(world, machine, registry)

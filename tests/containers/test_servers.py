@@ -1,0 +1,130 @@
+"""nginx, redis and postgres by their entry points, and the network between them."""
+
+from __future__ import annotations
+
+import asyncio
+import subprocess
+
+import pytest
+
+from kcore.meta.gvk import SERVICES
+from tests.conformance.pods import WITHIN_S, condition, first, says
+
+pytestmark = pytest.mark.e2e
+
+PAGE = '<h1>Welcome to nginx!</h1>'
+
+
+def probed(**probe):
+    return {'readinessProbe': {**probe, 'periodSeconds': 1, 'timeoutSeconds': 10}}
+
+
+def patiently(command):
+    """Services are programmed a moment after their pods are ready."""
+    return f'for i in $(seq 300); do {command} 2>/dev/null && break; sleep 0.1; done'
+
+
+async def ask(address, port, request=b'GET / HTTP/1.0\r\n\r\n'):
+    """From the machine, as soon as the port is served."""
+    async with asyncio.timeout(WITHIN_S):
+        while True:
+            try:
+                reader, writer = await asyncio.open_connection(address, port)
+                try:
+                    writer.write(request)
+                    return (await reader.read()).decode()
+                finally:
+                    writer.close()
+            except ConnectionError:
+                await asyncio.sleep(0.05)
+
+
+async def test_replicas_on_one_port_all_serve_and_a_silent_pod_stays_unready(pods):
+    pods.kubectl('create', 'deployment', 'web', '--image', pods.registry.image('nginx'), '--replicas=3')
+    pods.kubectl('expose', 'deployment', 'web', '--port=8080', '--target-port=80')
+    pods.kubectl('rollout', 'status', 'deployment/web')
+    await pods.create('silent', 'sleep', '600', container=probed(httpGet={'port': 80}))
+    assert 'connection refused' in await pods.event('Unhealthy')
+    addresses = pods.kubectl('get', 'pods', '-l', 'app=web', '-o', 'jsonpath={.items[*].status.podIP}').split()
+    script = '; '.join(patiently(f'wget -qO- {where}') for where in (*addresses, 'web:8080'))
+    assert pods.sh('silent', script).splitlines() == [PAGE] * 4
+    service = await pods.client.get(SERVICES, 'web', pods.namespace)
+    assert PAGE in await ask(service['spec']['clusterIP'], 8080)
+    if 'ip_unprivileged_port_start' in pods.machine.printed:
+        assert 'port-forward' in await pods.event('PodPortNotServed')
+    else:
+        assert PAGE in await ask(addresses[0], 80)
+    assert condition(await pods.running('silent'), 'Ready') == 'False'
+
+
+async def test_probes_reach_a_low_port_and_port_forward_the_localhost_of_the_pod(pods):
+    probes = probed(httpGet={'port': 80}) | {'startupProbe': {'tcpSocket': {'port': 80}, 'periodSeconds': 1}}
+    script = 'echo here > index.html; httpd -p 127.0.0.1:81; httpd -p $POD_IP:80; sleep 600'
+    await pods.create('p', 'sh', '-c', script, container=probes)
+    await pods.ready('p')
+    argv = [pods.machine.kubectl_path, '-n', pods.namespace, 'port-forward', '--address=127.0.0.1', 'p', ':80', ':81']
+    with subprocess.Popen(argv, env=pods.machine.environment, stdout=subprocess.PIPE, text=True) as forward:
+        try:
+            for line in [forward.stdout.readline() for _ in range(2)]:
+                assert (await ask('127.0.0.1', int(line.split(':')[1].split()[0]))).endswith('here\n')
+        finally:
+            forward.kill()
+
+
+async def test_a_pod_reaches_the_api_with_its_service_account(pods):
+    script = """
+import os, ssl, urllib.request as u
+home = '/var/run/secrets/kubernetes.io/serviceaccount'
+for host in ('kubernetes.default.svc', '{KUBERNETES_SERVICE_HOST}:{KUBERNETES_SERVICE_PORT}'.format(**os.environ)):
+    request = u.Request(f'https://{host}/api', headers={'Authorization': 'Bearer ' + open(f'{home}/token').read()})
+    print(u.urlopen(request, context=ssl.create_default_context(cafile=f'{home}/ca.crt')).status)
+"""
+    found = await pods.output('p', 'python3.11', '-c', script, image='agnhost', securityContext={'runAsUser': 1000})
+    assert found.split() == ['200', '200']
+
+
+PSQL = 'psql -U postgres -tAqc'
+DATABASES = {
+    'redis': ('/data', 6379, 'redis-cli set k kept && redis-cli save', 'redis-cli get k'),
+    'postgres': (
+        '/var/lib/postgresql/data', 5432, f'{PSQL} "create table t as select \'kept\' k"', f'{PSQL} "select k from t"',
+    ),
+}  # fmt: skip
+
+
+@pytest.mark.parametrize('image', DATABASES)
+async def test_a_database_keeps_its_data_in_a_volume_over_a_new_pod(pods, image, tmp_path):
+    path, port, write, read = DATABASES[image]
+    container = {
+        'env': [{'name': 'POSTGRES_PASSWORD', 'value': 'x'}], 'volumeMounts': [{'name': 'v', 'mountPath': path}],
+        **probed(tcpSocket={'port': port}),
+    }  # fmt: skip
+    volumes = [{'name': 'v', 'hostPath': {'path': str(tmp_path / 'data')}}]
+    for command in (write, read):
+        await pods.create('db', image=image, container=container, volumes=volumes, terminationGracePeriodSeconds=30)
+        assert first(await pods.ready('db'))['restartCount'] == 0
+        answer = pods.sh('db', patiently(command))
+        assert pods.sh('db', 'grep Uid /proc/1/status').split()[1] == '999'
+        await pods.delete('db')
+    assert answer == 'kept'
+
+
+async def test_connections_between_pods_outlive_the_agents_also_through_a_service(pods):
+    await pods.create('db', image='redis', container=probed(tcpSocket={'port': 6379}), nodeName='node-1')
+    await pods.make(SERVICES, 'db', spec={'selector': {'name': 'db'}, 'ports': [{'port': 80, 'targetPort': 6379}]})
+    address = (await pods.ready('db'))['status']['podIP']
+    script = f"""{patiently('echo quit | nc db 80')}; touch /in
+        tail -f /in | nc {address} 6379 & tail -f /in | nc db 80 & echo incr n >> /in; wait"""
+    await pods.create('p', 'sh', '-c', script, nodeName='node-2')
+    await pods.running('p')
+    await says(pods, 'p', ':2')
+    for node in ('node-1', 'node-2'):
+        pods.machine.kill(node)
+    for node in ('node-1', 'node-2'):  # a new pod shows that the agent is back
+        await pods.idle(node, nodeName=node)
+    pods.sh('p', 'echo incr n >> /in')
+    await says(pods, 'p', ':4')
+    assert pods.sh('p', patiently('echo quit | nc db 80')) == '+OK'
+    assert pods.sh('db', patiently(f'echo quit | nc db.{pods.namespace} 80')) == '+OK', (
+        'a pod reaches itself by its Service'
+    )
