@@ -257,9 +257,10 @@ def latencies(seconds: float, times: list[float], rate: str = 'ops_per_s') -> Fi
     return figures
 
 
-def rss_mb(pid: int) -> float:
+def rss_mb(pid: int, *, peak: bool = False) -> float:
     status = Path(f'/proc/{pid}/status').read_text()
-    return next(int(line.split()[1]) / 1024 for line in status.splitlines() if line.startswith('VmRSS'))
+    field = 'VmHWM' if peak else 'VmRSS'
+    return next(int(line.split()[1]) / 1024 for line in status.splitlines() if line.startswith(field))
 
 
 def cpu_s(pid: int) -> float:

@@ -56,7 +56,7 @@ class Forbidden(ApiError):
 
 
 class Denied(ApiError):
-    """A refusal in the words of somebody else (a webhook), with their code, reason and details."""
+    """A refusal by a webhook, with its message, code, reason and details."""
 
     def __init__(self, message: str, *, reason: str, details: Mapping[str, Any], code: int) -> None:
         super().__init__(message, details=details, code=code)
@@ -129,14 +129,26 @@ class TooLarge(ApiError):
 
 
 CAUSES_MAX = 1_000
-"""Each is told twice, and a body of three megabytes may break a hundred thousand rules."""
+"""Each appears twice in a Status, and a body of three megabytes may break a hundred thousand rules."""
+CAUSE_CHARS_MAX, NAME_CHARS_MAX = 4_096, 512
+"""A cause quotes the client's value. Of a longer cause, name or field path, a 422 shows both ends."""
+
+
+def _shortened(text: str, limit: int) -> str:
+    if len(text) <= limit:
+        return text
+    return f'{text[: limit // 2]}... ({len(text) - limit} more characters) ...{text[-limit // 2 :]}'
 
 
 class InvalidObject(ApiError):
     """422 with one cause per broken rule, up to CAUSES_MAX."""
 
     def __init__(self, kind: str, group: str, name: str, broken: Sequence[Invalid]) -> None:
-        broken = broken[:CAUSES_MAX]
+        name = _shortened(name, NAME_CHARS_MAX)
+        broken = [
+            Invalid(_shortened(i.field, NAME_CHARS_MAX), _shortened(i.message, CAUSE_CHARS_MAX), i.cause)
+            for i in broken[:CAUSES_MAX]
+        ]
         texts = [f'{i.field}: {i.message}' for i in broken]
         listed = texts[0] if len(texts) == 1 else f'[{", ".join(texts)}]'
         details: Obj = {'name': name} if name else {}

@@ -60,7 +60,9 @@ def parse_target(target: str) -> tuple[str, dict[str, list[str]]]:
         path = unquote(path)
     if not query:
         return path, {}
-    return path, parse_qs(query, keep_blank_values=True, max_num_fields=QUERY_FIELDS_MAX)
+    if (count := query.count('&') + 1) > QUERY_FIELDS_MAX:
+        raise ValueError(f'too many query parameters: {count}, the limit is {QUERY_FIELDS_MAX}')
+    return path, parse_qs(query, keep_blank_values=True)
 
 
 def parse(method: str, path: str, query: Mapping[str, Sequence[str]]) -> RequestInfo:

@@ -18,6 +18,8 @@ from bench.growth import Case
 MAPS = '/api/v1/namespaces/default/configmaps'
 CRDS = '/apis/apiextensions.k8s.io/v1/customresourcedefinitions'
 LARGE_BYTES = 1_000_000
+LISTED = 2_000
+TABLE = 'application/json;as=Table;g=meta.k8s.io;v=v1'
 Job = Callable[[Connection, int], Awaitable[None]]
 
 
@@ -90,6 +92,29 @@ async def _definition(connection: Connection, count: int) -> None:
     await _ask(connection, 'POST', CRDS, {'metadata': {'name': f'wides{count}.bench.example.com'}, 'spec': spec})
 
 
+def _lists_at_once(accept: str, clients: int) -> Figures:
+    """Clients that all list the same objects at one moment. The memory of their idle connections is not counted."""
+
+    async def read(connection: Connection) -> None:
+        head = f'GET {MAPS} HTTP/1.1\r\nHost: x\r\nAccept: {accept}\r\nConnection: close\r\n\r\n'
+        body = await connection.stream(head.encode())
+        while await body.read(LARGE_BYTES):
+            pass
+
+    async def measure(server: Server) -> Figures:
+        async with connected(server, 1) as (writer,):
+            await _objects(writer, min(LISTED, 50 * clients))
+        async with connected(server, clients) as connections:
+            cpu, memory = server.cpu_s(), rss_mb(server.pid)
+            await asyncio.gather(*map(read, connections))
+            figures = Figures()
+            figures.add(cpu_s=server.cpu_s() - cpu, grown_mb=rss_mb(server.pid, peak=True) - memory)
+            return figures
+
+    with _server() as server:
+        return asyncio.run(measure(server))
+
+
 CASES = tuple(
     Case(name, usual, functools.partial(_measured, job))
     for name, usual, job in (
@@ -98,4 +123,8 @@ CASES = tuple(
         ('fields-of-an-object', 500, _keys),
         ('fields-of-a-definition', 200, _definition),
     )
+)
+CASES += (
+    Case('lists-at-once', 60, functools.partial(_lists_at_once, 'application/json')),
+    Case('tables-at-once', 40, functools.partial(_lists_at_once, TABLE)),
 )

@@ -20,6 +20,7 @@ from kapi.flow.levels import Level, Refused
 from kapi.flow.matching import flow_of, matches
 from kapi.flow.stats import Stats
 from kapi.flow.turns import Turns
+from kapi.memo import Memo
 from kapi.requestinfo import RequestInfo
 from kapi.storage.cache import Cache
 from kcore.meta.objects import get_path
@@ -27,8 +28,8 @@ from kcore.meta.objects import get_path
 Obj = dict[str, Any]
 GROUP = '/registry/flowcontrol.apiserver.k8s.io/'
 SCHEMA_PREFIX, LEVEL_PREFIX = f'{GROUP}flowschemas/', f'{GROUP}prioritylevelconfigurations/'
-TICKETS_MAX = 4_096
-"""Kinds of requests whose place is remembered; beyond it all are found anew."""
+FLOW_CHARS_MAX = 512
+"""Only this much of a user name or namespace distinguishes flows. It bounds the tables that are keyed by flow."""
 CATCH_ALL = 'catch-all'
 QUEUES, HAND_SIZE, QUEUE_LENGTH = 64, 8, 50
 
@@ -87,7 +88,7 @@ class Fairness:
         self.levels: dict[str, Level] = {}
         self.fair_fraction = 0.0
         self._seen: tuple[int, int] = (-1, -1)
-        self._tickets: dict[tuple[str | tuple[str, ...], ...], Ticket] = {}
+        self._tickets: Memo[tuple[str | tuple[str, ...], ...], Ticket] = Memo()
         self._schemas: list[Obj] = []
 
     async def enter(self, ticket: Ticket, width: int) -> Seat:
@@ -124,9 +125,7 @@ class Fairness:
         key = (user.name, user.groups, info.verb, info.group, info.plural, info.subresource, info.namespace, path)
         ticket = self._tickets.get(key)
         if ticket is None:
-            if len(self._tickets) >= TICKETS_MAX:
-                self._tickets.clear()
-            ticket = self._tickets[key] = self._classify(info, user)
+            ticket = self._tickets.keep(key, self._classify(info, user))
         return ticket
 
     def _classify(self, info: RequestInfo, user: User) -> Ticket:
@@ -141,7 +140,7 @@ class Fairness:
         stats = self.stats.get((name, level.name))
         if stats is None:
             stats = self.stats[name, level.name] = Stats(name, level.name)
-        return Ticket(schema.get('uid', ''), level, f'{name}/{flow}', stats)
+        return Ticket(schema.get('uid', ''), level, f'{name}/{flow[:FLOW_CHARS_MAX]}', stats)
 
     def refresh(self) -> None:
         """Take in what has changed of the stored objects."""

@@ -13,7 +13,6 @@ from kapi.requestinfo import RequestInfo
 RETRY_AFTER_S = 1
 _READS = frozenset({'get', 'list', 'watch', 'head'})
 EXEMPT_PATHS = ('/healthz', '/livez', '/readyz')
-EXEMPT_GROUPS = frozenset({'system:nodes', MASTERS})
 EXEMPT_RESOURCES = frozenset({'leases'})
 SYSTEM_USERS = ('system:kube-controller-manager', 'system:kube-scheduler', 'system:apiserver')
 
@@ -39,7 +38,13 @@ class InFlight:
         """The counter that was raised, for `leave`. Raises TooManyRequests."""
         kind = 'readOnly' if info.verb in _READS else 'mutating'
         if self.counts[kind] >= self.limits[kind]:
-            raise TooManyRequests('Too many requests, please try again later.', retry_after_s=RETRY_AFTER_S)
+            cause = {
+                'reason': 'concurrency-limit',
+                'message': f'the limit is {self.limits[kind]} {kind} requests at once',
+            }
+            raise TooManyRequests(
+                'Too many requests, please try again later.', retry_after_s=RETRY_AFTER_S, causes=[cause]
+            )
         self.counts[kind] += 1
         return kind
 

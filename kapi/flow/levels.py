@@ -84,7 +84,9 @@ class Level:
         if not self.exempt:
             if not self.queue_count:
                 if not self._fits(width):
-                    raise Refused('concurrency-limit')
+                    raise Refused(
+                        'concurrency-limit', f'all {self.limit} seats of priority level {self.name} are taken'
+                    )
             elif not self._fits(width) or not self._may_begin(flow):
                 return False
         self._seat(width, now)
@@ -107,7 +109,9 @@ class Level:
         """Take seats when they are free and it is this request's turn. Raises Refused."""
         index, length = self._shortest(flow)
         if length >= self.length_max:
-            raise Refused('queue-full')
+            raise Refused(
+                'queue-full', f'the queues of priority level {self.name} hold {self.length_max} requests each'
+            )
         request = Waiting(flow, width, asyncio.get_running_loop().create_future(), index, now)
         self.queues.setdefault(index, Queue()).append(request)
         self._flows.setdefault(flow, Flow()).requests.append(request)
@@ -133,7 +137,9 @@ class Level:
                 self._forget()
                 self.demand.note(self.busy + self.waiting_seats)
             if isinstance(e, TimeoutError):
-                raise Refused('time-out') from None
+                raise Refused(
+                    'time-out', f'priority level {self.name} had no seat for {QUEUE_WAIT_S_MAX:g} s'
+                ) from None
             raise
 
     def leave(self, width: int, now: float = 0.0) -> None:
@@ -216,10 +222,14 @@ class Level:
 
 
 class Refused(TooManyRequests):
-    """The level is full. `reason` as in upstream's figures; the client is not told."""
+    """The level is full. `reason` is upstream's metric label; `limit` explains the refusal to the client."""
 
-    def __init__(self, reason: str) -> None:
-        super().__init__('Too many requests, please try again later.', retry_after_s=RETRY_AFTER_S)
+    def __init__(self, reason: str, limit: str) -> None:
+        super().__init__(
+            'Too many requests, please try again later.',
+            retry_after_s=RETRY_AFTER_S,
+            causes=[{'reason': reason, 'message': limit}],
+        )
         self.reason = reason
 
 

@@ -36,5 +36,8 @@ def served_entry(kind: Kind, entry: Entry) -> Entry:
     if alias is None:
         return entry
     version = kind.resource.api_version
-    value = entry.view(version, lambda e: encode(alias.to_served(e.obj if e.rv else e.decoded)))
-    return Entry(entry.key, value, entry.rv)
+    served = entry.served_as(version)
+    if served is None:
+        served = Entry(entry.key, encode(alias.to_served(entry.obj if entry.rv else entry.decoded)), entry.rv)
+        entry.keep_served(version, served)
+    return served

@@ -7,8 +7,6 @@ from collections.abc import Iterable, Iterator
 from kapi.registry.kind import Kind
 from kcore.meta.gvk import Resource
 
-DOTLESS_GROUPS = frozenset({'apps', 'autoscaling', 'batch', 'policy'})
-
 
 def key_prefix(resource: Resource) -> str:
     """Where objects of this resource live in the store; independent of the version."""

@@ -134,7 +134,9 @@ async def _page(cache: Cache, scope: str, selection: Selection, rv: int, *, afte
                 raise Expired(EXPIRED_CONTINUE, continue_=_token(0, after, scope)) from e
             raise Expired('The resourceVersion for the provided list is too old.') from e
         for i, item in enumerate(page.items):
-            entry = Entry(item.key, item.value, item.rv)
+            entry = cache.peek(item.key)  # an unchanged object is shared with all other readers
+            if entry is None or entry.rv != item.rv:
+                entry = Entry(item.key, item.value, item.rv)
             after = item.key
             if selection.matches is not None and not selection.matches(entry):
                 continue
@@ -156,9 +158,9 @@ def _token(rv: int, after: str, scope: str) -> str:
 
 
 def _read_token(token: str, scope: str) -> tuple[int, str]:
+    if len(token) > CONTINUE_CHARS_MAX:
+        raise BadRequest(f'invalid continue token: it has {len(token)} characters, the limit is {CONTINUE_CHARS_MAX}')
     try:
-        if len(token) > CONTINUE_CHARS_MAX:
-            raise ValueError
         found = orjson.loads(base64.urlsafe_b64decode(token + '=' * (-len(token) % 4)))
         rv, after = found['rv'], found['start']
         if not isinstance(rv, int) or rv < 0 or not isinstance(after, str) or found['scope'] != scope:

@@ -91,16 +91,11 @@ def carry_over(new: Obj, old: Obj) -> None:
 
 def validate_new(kind: Kind, obj: Obj) -> Iterator[Invalid]:
     metadata = obj['metadata']
-    base = metadata.get('generateName')
     name = metadata.get('name')
     if not name:
         yield Invalid('metadata.name', 'Required value: name or generateName is required', 'FieldValueRequired')
     else:
-        for why in (
-            ()
-            if base and name.startswith(base[:GENERATED_BASE_CHARS_MAX]) and not names.path_segment(name)
-            else names.path_segment(name)
-        ):
+        for why in names.path_segment(name):
             yield Invalid('metadata.name', f'Invalid value: "{name}": {why}')
     yield from _validate_common(metadata)
     yield from _finalizers(kind, metadata.get('finalizers') or ())

@@ -46,8 +46,8 @@ def field_text(obj: Obj, path: str | TextOf) -> str:
 
 def select(kind: Kind, options: ListOptions) -> Selection:
     """Raises BadRequest: unparsable selector, field that cannot be selected."""
-    if len(options.label_selector) + len(options.field_selector) > SELECTOR_CHARS_MAX:
-        raise BadRequest('the selectors are too long')
+    if (size := len(options.label_selector) + len(options.field_selector)) > SELECTOR_CHARS_MAX:
+        raise BadRequest(f'the selectors are too long: {size} characters, the limit is {SELECTOR_CHARS_MAX}')
     try:
         labels = parse_label_selector(options.label_selector)
         fields = parse_field_selector(options.field_selector)

@@ -14,7 +14,7 @@ from typing import Any, Protocol
 import orjson
 
 from kapi.admission.chain import Attributes, Chain, Operation
-from kapi.errors import AlreadyExists, BadRequest, Conflict, Forbidden, InvalidObject, NotFound
+from kapi.errors import AlreadyExists, BadRequest, Conflict, Forbidden, InvalidObject, NotFound, TooLarge
 from kapi.registry import deletion, metadata
 from kapi.registry.catalog import key_prefix
 from kapi.registry.kind import Kind
@@ -22,7 +22,7 @@ from kapi.registry.options import DeleteOptions, admission_options
 from kapi.registry.ownership import Ownership
 from kapi.registry.strategy import Invalid
 from kapi.registry.write import Write
-from kapi.storage.base import KeyExists, KeyMissing, RevisionConflict, Versioned
+from kapi.storage.base import VALUE_BYTES_MAX, KeyExists, KeyMissing, RevisionConflict, Versioned
 from kapi.storage.cache import Cache
 from kapi.storage.codec import clone, decode, encode
 from kapi.storage.entries import Entry
@@ -103,10 +103,6 @@ class Registry:
         entry = cached if cached is not None and cached.rv == current.rv else Entry(*_parts(current))
         return clone((await self._seen(kind, entry)).obj)
 
-    @staticmethod
-    async def _encoded(kind: Kind, obj: Obj) -> bytes:
-        return encode(obj if kind.conversion is None else await kind.conversion.stored(obj))
-
     # — create —
 
     async def create(self, kind: Kind, namespace: str, obj: Obj, write: Write) -> Entry:
@@ -154,7 +150,7 @@ class Registry:
                 if self.cache.peek(key) is not None:
                     raise KeyExists(key)
                 return Entry(key, encode(obj), 0)
-            value = await self._encoded(kind, obj)
+            value = await _encoded(kind, obj, write)
             stored = await self.cache.create(key, value, ttl_s=self.ttl_s.get(kind.resource.qualified, 0))
         except BaseException as e:
             await attributes.failed()
@@ -186,7 +182,7 @@ class Registry:
                     before[:] = hooks.held(old)  # noqa: B023
                 if write.options.dry_run:
                     return encode(new)
-                return _unless_same(await self._encoded(kind, new), current.value)
+                return _unless_same(await _encoded(kind, new, write), current.value)
 
             try:
                 entry = await self._store_update(key, change, kind, write)
@@ -341,6 +337,26 @@ def served(entry: Entry) -> Obj:
     """The object of an entry, also of a dry run's, which has no version."""
     obj: Obj = entry.obj if entry.rv else orjson.loads(entry.value)
     return obj
+
+
+async def _encoded(kind: Kind, obj: Obj, write: Write) -> bytes:
+    """The value to store. An object that fits only without its managed fields loses them, unless it is applied.
+
+    Source: apiserver pkg/endpoints/handlers/patch.go (isTooLargeError).
+    """
+    stored = obj if kind.conversion is None else await kind.conversion.stored(obj)
+    value = encode(stored)
+    if len(value) <= VALUE_BYTES_MAX:
+        return value
+    bare = encode({**stored, 'metadata': {k: v for k, v in stored['metadata'].items() if k != 'managedFields'}})
+    if len(bare) > VALUE_BYTES_MAX:
+        return value  # the store refuses it
+    if write.operation == 'Apply':
+        raise TooLarge(
+            f'the object has {len(value)} bytes, the limit is {VALUE_BYTES_MAX}: {len(value) - len(bare)} of them are '
+            'metadata.managedFields, which server-side apply needs; create or replace the object instead'
+        )
+    return bare
 
 
 def _parts(current: Versioned) -> tuple[str, bytes, int]:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Iterator, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from dataclasses import dataclass, field
 
 from aiohttp import web
@@ -24,8 +24,8 @@ from kcore.meta.objects import Obj
 class Parts:
     """A body that is put together only as it is sent."""
 
-    size: int
-    chunks: Iterator[bytes]
+    size: int | None
+    chunks: AsyncIterator[bytes]
 
 
 @dataclass(slots=True)

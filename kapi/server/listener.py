@@ -14,7 +14,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, NoReturn
 
 import structlog
-from aiohttp import web
+from aiohttp import EMPTY_PAYLOAD, StreamReader, web
 from aiohttp.web_protocol import RequestHandler
 
 from kapi.flow.turns import Reads, Turns
@@ -48,7 +48,7 @@ class Connection(RequestHandler):
     And it lets a new request wait unread when its flow has had its share of the turn.
     """
 
-    __slots__ = ('_held', '_reads', 'busy', 'flow', 'head_bytes', 'head_since')
+    __slots__ = ('_held', '_reads', 'body', 'busy', 'flow', 'head_bytes', 'head_since')
 
     def __init__(
         self, manager: web.Server, *, loop: asyncio.AbstractEventLoop, reads: Reads | None = None, **options: Any
@@ -59,11 +59,13 @@ class Connection(RequestHandler):
         self.flow = ''
         """The flow of the last request; empty before the first one and for exempt flows."""
         self.busy = False
+        self.body: StreamReader = EMPTY_PAYLOAD
+        """Of the last request. After an early refusal aiohttp discards its rest, so the client can read the answer."""
         self.head_since: float | None = loop.time()
         self.head_bytes = 0
 
     def data_received(self, data: bytes) -> None:
-        if not self.busy:
+        if not self.busy and self.body.is_eof():
             if self.head_since is None:
                 self.head_since, self.head_bytes = self._loop.time(), 0
             self.head_bytes += len(data)
@@ -159,7 +161,7 @@ class Listener(web.Server):
     async def _handle(self, request: web.BaseRequest) -> web.StreamResponse:
         connection = request.protocol
         assert isinstance(connection, Connection)
-        connection.busy = True
+        connection.busy, connection.body = True, request.content
         connection.head_ended()
         try:
             return await self._serve(request)

@@ -117,8 +117,8 @@ class ApiServer(Services):
     async def handle(self, request: web.BaseRequest) -> web.StreamResponse:
         try:
             info = requestinfo.of(request.method, request.raw_path)
-        except ValueError:
-            refusal = error_reply(BadRequest('too many query parameters'))
+        except ValueError as e:
+            refusal = error_reply(BadRequest(str(e)))
             return web.Response(status=refusal.status, body=refusal.body, content_type=refusal.content_type)
         audit_id = request.headers.get('Audit-Id') or self.env.new_uid()
         if (broken := _not_utf8(request)) is not None:

@@ -12,6 +12,9 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from typing import Protocol
 
+VALUE_BYTES_MAX = 1536 * 1024
+"""The largest value that the store takes, as etcd's default."""
+
 
 class StorageError(Exception):
     """Anything a driver raises on purpose."""

@@ -41,6 +41,7 @@ from kcore.env import Env
 log = structlog.get_logger('kapi.cache')
 
 REGISTRY = '/registry/'
+DOTLESS_GROUPS = frozenset({'apps', 'autoscaling', 'batch', 'policy'})
 FUTURE_WAIT_S = 3.0
 """How long a read waits for a revision that the cache has not seen (upstream's blockTimeout)."""
 NUDGE_S = 0.05
@@ -57,7 +58,7 @@ def resource_prefix(key: str) -> str:
     Core plurals never contain a dot, and the dotless groups are few and fixed, so the key alone tells.
     """
     parts = key.split('/', 4)
-    if '.' in parts[2] or parts[2] in {'apps', 'autoscaling', 'batch', 'policy'}:
+    if '.' in parts[2] or parts[2] in DOTLESS_GROUPS:
         return f'/registry/{parts[2]}/{parts[3]}/'
     return f'/registry/{parts[2]}/'
 

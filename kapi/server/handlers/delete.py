@@ -16,8 +16,9 @@ from kapi.registry.write import Write
 from kapi.server.bodies import parsed, read_body
 from kapi.server.context import Context, Reply
 from kapi.server.handlers.get import namespace_of
+from kapi.server.lists import list_reply
 from kapi.server.negotiation import PROTOBUF, body_media
-from kapi.server.respond import entry_reply, list_reply
+from kapi.server.respond import entry_reply
 from kapi.storage.entries import Entry
 
 Obj = dict[str, Any]

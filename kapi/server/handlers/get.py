@@ -7,7 +7,8 @@ from kapi.registry.kind import Kind
 from kapi.registry.listing import list_objects, settle
 from kapi.registry.options import ListOptions, list_options, text
 from kapi.server.context import Context, Reply
-from kapi.server.respond import entry_reply, list_reply
+from kapi.server.lists import list_reply
+from kapi.server.respond import entry_reply
 
 
 def namespace_of(ctx: Context, kind: Kind) -> str:

@@ -11,7 +11,8 @@ from kapi.registry.kind import Kind
 from kapi.registry.listing import list_objects
 from kapi.registry.options import list_options
 from kapi.server.context import Context, Reply
-from kapi.server.respond import obj_reply, objects_reply
+from kapi.server.lists import objects_reply
+from kapi.server.respond import obj_reply
 from kapi.usage.objects import of_node, of_pods
 from kcore.meta.gvk import Resource
 
@@ -36,7 +37,7 @@ async def list_(ctx: Context, kind: Kind) -> Reply:
     options = replace(list_options(ctx.info.query), resource_version='0', match='', limit=0, continue_='')
     listed = await list_objects(ctx.server.cache, _measured(ctx, kind), ctx.info.namespace, options)
     found = await _METRICS[kind.resource.plural](ctx, [e.obj for e in listed.entries])
-    return await objects_reply(ctx, kind, found, {})
+    return await objects_reply(ctx, kind, found)
 
 
 VERBS = {'get': get, 'list': list_}

@@ -27,8 +27,9 @@ from kapi.registry.selection import Selection, select
 from kapi.server import audit, websockets
 from kapi.server.context import Context
 from kapi.server.handlers.get import namespace_of
+from kapi.server.lists import CHUNK_BYTES, SLICE_ITEMS
 from kapi.server.negotiation import PARTIAL, Form
-from kapi.server.respond import CHUNK_BYTES, SLICE_ITEMS, warning_headers
+from kapi.server.respond import warning_headers
 from kapi.server.websockets import Lines, Messages, Sink
 from kapi.storage.base import Compacted
 from kapi.storage.entries import Entry, Render, frame

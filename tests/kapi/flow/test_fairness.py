@@ -308,7 +308,8 @@ async def test_a_full_level_refuses_only_its_own(world: Any, api: Any) -> None:
     refused = await bob.get('/apis')
     assert (refused.status, refused.headers['Retry-After']) == (429, '1')
     assert refused.json['reason'] == 'TooManyRequests'
-    assert refused.json['details'] == {'retryAfterSeconds': 1}
+    cause = {'reason': 'concurrency-limit', 'message': 'all 1 seats of priority level global-default are taken'}
+    assert refused.json['details'] == {'retryAfterSeconds': 1, 'causes': [cause]}
     assert refused.headers['X-Kubernetes-PF-PriorityLevel-UID'] == full.uid
     assert (await api.get('/apis')).status == 200
     metrics = (await api.get('/metrics')).text

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 from aiohttp import WSMsgType
 
-from kapi.server.respond import CHUNK_BYTES
+from kapi.server.lists import CHUNK_BYTES
 from kapi.storage.urls import open_storage
 
 CM = '/api/v1/namespaces/default/configmaps'

@@ -10,7 +10,7 @@ import pytest
 import yaml
 from aiohttp import web
 
-from kapi.server import respond
+from kapi.server import lists
 from kapi.storage import watchers
 
 EVENTS, NEW_EVENTS = '/api/v1/namespaces/default/events', '/apis/events.k8s.io/v1/namespaces/default/events'
@@ -203,7 +203,7 @@ FORMS = {
 
 @pytest.mark.parametrize('form', FORMS)
 async def test_a_long_list_is_whole_in_every_form_and_others_have_their_turn(api: Any, form: str) -> None:
-    count = 3 * respond.SLICE_ITEMS + 1
+    count = 3 * lists.SLICE_ITEMS + 1
     text = 'a: b\n- c\n\n  d "e" #f'
     bodies = [{'metadata': {'name': f'c{n:04}'}, 'data': {'text': text, 'n': str(n)}} for n in range(count)]
     answers = await asyncio.gather(*(api.post('/api/v1/namespaces/default/configmaps', body) for body in bodies))
@@ -217,7 +217,7 @@ async def test_a_long_list_is_whole_in_every_form_and_others_have_their_turn(api
             await asyncio.sleep(0)
 
     made: list[int] = []
-    sliced = respond._sliced
+    sliced = lists._reply
 
     async def watched(*args: Any) -> Any:
         before = turns
@@ -227,10 +227,10 @@ async def test_a_long_list_is_whole_in_every_form_and_others_have_their_turn(api
 
     ticking = asyncio.ensure_future(tick())
     try:
-        respond._sliced = watched
+        lists._reply = watched
         listed = await api.get('/api/v1/namespaces/default/configmaps', headers={'Accept': FORMS[form]})
     finally:
-        respond._sliced = sliced
+        lists._reply = sliced
         ticking.cancel()
     found = yaml.safe_load(listed.text) if form == 'yaml' else listed.json
     if form == 'table':

@@ -1,0 +1,150 @@
+"""The body of a list, in any form. A long one is rendered as the client reads it, so a response holds one chunk."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Sequence
+from typing import Any, TypeVar
+
+import orjson
+
+from kapi.errors import NotAcceptable
+from kapi.registry import table
+from kapi.registry.alias import served_entry
+from kapi.registry.kind import Kind
+from kapi.registry.listing import Listed
+from kapi.registry.options import text
+from kapi.server.context import Context, Parts, Reply
+from kapi.server.negotiation import ACCEPTED, JSON, PARTIAL_LIST, YAML, Form
+from kapi.server.respond import PRETTY_BYTES_MAX, dump, wants_indentation
+from kcore.meta.objects import Obj
+
+T = TypeVar('T')
+
+SLICE_ITEMS = 20
+"""Items that are rendered in one event-loop iteration: about half a millisecond."""
+CHUNK_BYTES = 128 * 1024
+"""About this much of a long list is joined and sent in one event-loop iteration."""
+
+
+async def list_reply(ctx: Context, kind: Kind, listed: Listed) -> Reply:
+    meta: Obj = {'resourceVersion': str(listed.rv)}
+    if listed.continue_:
+        meta['continue'] = listed.continue_
+    if listed.remaining:
+        meta['remainingItemCount'] = listed.remaining
+    entries = listed.entries if kind.alias is None else [served_entry(kind, e) for e in listed.entries]
+    if ctx.form.media != JSON or ctx.form.transform:
+        return await _reply(ctx, kind, entries, lambda e: e.obj, meta)
+    items = [e.raw for e in entries]  # shared with the cache
+    head, tail = orjson.dumps(_empty_list(kind, meta))[:-2], b']}'
+    size = len(head) + sum(map(len, items)) + max(len(items) - 1, 0) + len(tail)
+    if size <= _whole_bytes_max(ctx):
+        return Reply(b''.join((head, b','.join(items), tail)))
+    return Reply(Parts(size, _chunks(head, items, tail)))
+
+
+async def objects_reply(ctx: Context, kind: Kind, objects: Sequence[Obj]) -> Reply:
+    """A list of objects that are not stored."""
+    return await _reply(ctx, kind, objects, lambda obj: obj, {})
+
+
+def _empty_list(kind: Kind, meta: Obj) -> Obj:
+    return {'kind': kind.list_kind, 'apiVersion': kind.resource.api_version, 'metadata': meta, 'items': []}
+
+
+def _whole_bytes_max(ctx: Context) -> int:
+    return PRETTY_BYTES_MAX if wants_indentation(ctx) else CHUNK_BYTES
+
+
+async def _chunks(head: bytes, items: Sequence[bytes], tail: bytes) -> AsyncIterator[bytes]:
+    start = size = 0
+    for at, item in enumerate(items):
+        if size > CHUNK_BYTES:
+            yield head + b','.join(items[start:at])
+            head, start, size = b',', at, 0
+        size += len(item)
+    yield head + b','.join(items[start:]) + tail
+
+
+async def _reply(ctx: Context, kind: Kind, items: Sequence[T], obj_of: Callable[[T], Obj], meta: Obj) -> Reply:
+    empty, shown = _layout(ctx, kind, meta)
+    if ctx.form.transform == 'Table' and (order := kind.row_order) is not None:
+        items = await _sorted(ctx, items, lambda item: order(obj_of(item)))
+    if not items:
+        return Reply(dump(empty, ctx.form), content_type=ctx.form.content_type)
+    body = _Rendering(ctx, _fragments(ctx.form, empty, (shown(obj_of(item)) for item in items)))
+    await body.fill(_whole_bytes_max(ctx))
+    return Reply(body.take() if body.is_done else Parts(None, body.chunks()), content_type=ctx.form.content_type)
+
+
+async def _sorted(ctx: Context, items: Sequence[T], key: Callable[[T], Any]) -> list[T]:
+    """Computing a key may decode an object, so other requests run in between."""
+    keys: list[Any] = []
+    for at in range(0, len(items), SLICE_ITEMS):
+        await ctx.server.fairness.turns.pieces.turn()
+        keys += map(key, items[at : at + SLICE_ITEMS])
+    return [items[i] for i in sorted(range(len(items)), key=keys.__getitem__)]
+
+
+def _layout(ctx: Context, kind: Kind, meta: Obj) -> tuple[Obj, Callable[[Obj], Obj]]:
+    """The list without items, whose last field takes them, and how an object appears in it. Raises NotAcceptable."""
+    match ctx.form.transform:
+        case 'Table':
+            include = table.check_include(text(ctx.info.query, 'includeObject'))
+            now = ctx.server.env.clock.wall()
+            empty = table.table(kind, (), now, include=include, meta=meta, version=ctx.form.version)
+            return empty, lambda obj: table.row(kind, obj, now, include)
+        case transform if transform == PARTIAL_LIST:
+            return _empty_list(kind, meta) | {
+                'kind': PARTIAL_LIST,
+                'apiVersion': 'meta.k8s.io/v1',
+            }, table.partial_metadata
+        case '':
+            return _empty_list(kind, meta), lambda obj: obj
+    raise NotAcceptable(f'only the following media types are accepted: {ACCEPTED}')
+
+
+def _fragments(form: Form, empty: Obj, items: Iterable[Obj]) -> Iterator[bytes]:
+    """The text of a list of at least one item, one fragment an item."""
+    if form.media == YAML:
+        field = next(reversed(empty)).encode()
+        before, _, after = dump(empty, form).partition(field + b': []\n')
+        yield before + field + b':\n'
+        for item in items:
+            yield b'- ' + dump(item, form).rstrip(b'\n').replace(b'\n', b'\n  ') + b'\n'
+        yield after
+        return
+    before = orjson.dumps(empty)[:-2]
+    for item in items:
+        yield before + orjson.dumps(item)
+        before = b','
+    yield b']}'
+
+
+class _Rendering:
+    """Collects fragments into chunks, and lets other requests run after every SLICE_ITEMS fragments."""
+
+    def __init__(self, ctx: Context, fragments: Iterator[bytes]) -> None:
+        self._pieces = ctx.server.fairness.turns.pieces
+        self._fragments = enumerate(fragments, 1)
+        self._buffer = bytearray()
+        self.is_done = False
+
+    async def fill(self, size: int) -> None:
+        for number, fragment in self._fragments:
+            self._buffer += fragment
+            if len(self._buffer) > size:
+                return
+            if number % SLICE_ITEMS == 0:
+                await self._pieces.turn()
+        self.is_done = True
+
+    def take(self) -> bytes:
+        chunk, self._buffer = bytes(self._buffer), bytearray()
+        return chunk
+
+    async def chunks(self) -> AsyncIterator[bytes]:
+        yield self.take()
+        while not self.is_done:
+            await self.fill(CHUNK_BYTES)
+            yield self.take()
