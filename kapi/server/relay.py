@@ -7,6 +7,7 @@ from collections.abc import Mapping
 
 import aiohttp
 from aiohttp import web
+from multidict import CIMultiDict, MultiMapping
 
 from kapi.server import audit
 from kapi.server.context import Context
@@ -22,29 +23,34 @@ HOP_BY_HOP = frozenset(
 )  # fmt: skip
 
 
+def end_to_end(headers: MultiMapping[str]) -> CIMultiDict[str]:
+    """The headers that a proxy passes on."""
+    return CIMultiDict(
+        (k, v) for k, v in headers.items() if k.lower() not in HOP_BY_HOP and not k.lower().startswith('impersonate-')
+    )
+
+
 async def pass_back(
-    ctx: Context, answer: aiohttp.ClientResponse, more: Mapping[str, str] | None = None
+    ctx: Context, answer: aiohttp.ClientResponse, more: Mapping[str, str] | None = None, *, begun: bytes = b''
 ) -> web.StreamResponse:
-    """Stream another server's answer to our client, with `more` headers; cut short where the other one cut it."""
-    response = web.StreamResponse(status=answer.status, reason=answer.reason)
-    for name, value in answer.headers.items():
-        if name.lower() not in HOP_BY_HOP:
-            response.headers.add(name, value)
-    for name, value in (more or {}).items():
-        response.headers[name] = value
+    """Stream another server's answer to our client, with `more` headers. `begun`: what was read of its body."""
+    response = web.StreamResponse(status=answer.status, reason=answer.reason, headers=end_to_end(answer.headers))
+    response.headers.update(more or {})
     if answer.content_length is not None and ctx.raw.method != 'HEAD':
         response.content_length = answer.content_length
     elif ctx.raw.method != 'HEAD':
         response.enable_chunked_encoding()
-    await pour(ctx, answer, response)
+    await pour(ctx, answer, response, begun=begun)
     return response
 
 
-async def pour(ctx: Context, answer: aiohttp.ClientResponse, sink: Sink) -> None:
-    """Pass the body on as it comes; where the other side broke off, so that the client sees that it is not whole."""
+async def pour(ctx: Context, answer: aiohttp.ClientResponse, sink: Sink, *, begun: bytes = b'') -> None:
+    """Pass the body on as it comes; if the other server breaks off, so does our connection to the client."""
     audit.started(ctx, sink.status)
     await sink.prepare(ctx.raw)
     try:
+        if begun:
+            await sink.write(begun)
         while chunk := await _next_chunk(ctx.raw, answer):
             await sink.write(chunk)
         await sink.write_eof()

@@ -384,7 +384,7 @@ async def proxies(world: World, name: str) -> None:
     expected = {
         f'{base}/pods/{name}:8080/proxy/': 'foo', f'{base}/pods/{name}:8081/proxy/some/path': 'bar',
         f'{base}/services/{name}:http/proxy/': 'foo', f'{base}/services/{name}:second/proxy/some/path': 'bar',
-        f'{base}/services/{name}:80/proxy': 'foo', f'{base}/services/{name}:81/proxy/': 'bar',
+        f'{base}/services/{name}:80/proxy/': 'foo', f'{base}/services/{name}:81/proxy/': 'bar',
     }  # fmt: skip
     async with asyncio.timeout(WITHIN_S):
         while not (await world.client.get(ENDPOINTS, name, world.namespace)).get('subsets'):

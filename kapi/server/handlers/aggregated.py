@@ -18,7 +18,7 @@ from kapi.authn.user import User
 from kapi.backends import EndpointUnknown
 from kapi.errors import Unavailable
 from kapi.server.context import Context
-from kapi.server.relay import HOP_BY_HOP, pass_back
+from kapi.server.relay import end_to_end, pass_back
 from kcore.http import VERBATIM
 
 log = structlog.get_logger('kapi.aggregation')
@@ -26,11 +26,7 @@ log = structlog.get_logger('kapi.aggregation')
 
 def forwarded_headers(given: CIMultiDict[str], user: User) -> CIMultiDict[str]:
     """The client's headers without its credentials, and who it is."""
-    kept = CIMultiDict(
-        (name, value)
-        for name, value in given.items()
-        if name.lower() not in HOP_BY_HOP and not name.lower().startswith(('x-remote-', 'impersonate-'))
-    )
+    kept = CIMultiDict((k, v) for k, v in end_to_end(given).items() if not k.lower().startswith('x-remote-'))
     kept['X-Remote-User'] = user.name
     if user.uid:
         kept['X-Remote-Uid'] = user.uid

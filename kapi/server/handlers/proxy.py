@@ -1,16 +1,18 @@
 """`pods/proxy`, `services/proxy`, `nodes/proxy`: an HTTP request passed on to what runs behind the object.
 
 The name may say scheme and port: `https:web:8443`. Credentials of the client stay here. After an upgrade to
-WebSocket or SPDY only bytes pass.
+WebSocket or SPDY only bytes pass. Redirects and links are rewritten by `kapi/server/links.py`.
 Source: pkg/registry/core/{pod,service,node}/rest, apimachinery pkg/util/net SplitSchemeNamePort.
 """
 
 from __future__ import annotations
 
+import asyncio
 import ssl
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
 from typing import Any, Literal
+from urllib.parse import quote
 
 import aiohttp
 from aiohttp import web
@@ -22,7 +24,8 @@ from kapi.registry.kind import Kind
 from kapi.server import tunnel
 from kapi.server.context import Context
 from kapi.server.kubelet import url_of
-from kapi.server.relay import HOP_BY_HOP, pass_back
+from kapi.server.links import PAGE_BYTES_MAX, Links
+from kapi.server.relay import end_to_end, pass_back
 from kapi.server.websockets import offered
 from kcore.http import VERBATIM, failure_text
 from kcore.trust import foreign_client
@@ -107,12 +110,13 @@ async def proxy(ctx: Context, kind: Kind) -> web.StreamResponse:
     """Raises BadRequest, NotFound, Unavailable."""
     raw = ctx.raw
     base = await _TARGETS[kind.resource.plural](ctx, kind, split(ctx.info.name))
-    path, _, query = raw.raw_path.partition('?')
-    rest = path.partition('/proxy')[2] or '/'
-    url = URL(f'{base}{rest}{"?" + query if query else ""}', encoded=True)
-    headers = CIMultiDict((k, v) for k, v in raw.headers.items() if k.lower() not in HOP_BY_HOP)
-    headers['X-Forwarded-Host'] = raw.headers.get('Host', '')
-    # Only the node agent is known by our authority; a workload's own certificate is nobody's to judge (as upstream).
+    prefix, rest = _split_path(ctx)
+    query = ''.join(raw.raw_path.partition('?')[1:])
+    if not rest and raw.method in {'GET', 'HEAD'} and not tunnel.wanted(raw):
+        return web.Response(status=301, headers={'Location': f'{prefix}/{query}'})  # for the page's relative links
+    url = URL(f'{base}{rest or "/"}{query}', encoded=True)
+    headers = _forwarded_headers(raw, prefix + rest)
+    # As upstream, only a node agent's certificate is verified, not a workload's.
     check: dict[str, Any] = {} if kind.resource.plural == 'nodes' else {'ssl': False}
     if tunnel.wanted(raw):
         return await _upgraded(ctx, url, headers, check.get('ssl', ctx.server.kubelets.tls))
@@ -123,17 +127,53 @@ async def proxy(ctx: Context, kind: Kind) -> web.StreamResponse:
         async with ctx.server.kubelets.request(
             raw.method, url, headers=headers, data=body, **VERBATIM, **check
         ) as answer:
-            return await pass_back(ctx, answer)
+            hosts = {url.raw_authority, answer.request_info.headers['Host'], headers['X-Forwarded-Host']}
+            return await _rewritten(ctx, answer, Links(prefix, frozenset(hosts)))
     except aiohttp.ClientConnectionError as e:
         raise Unavailable(f'error trying to reach service: {failure_text(e)}') from e
     except aiohttp.ClientError as e:
-        raise InternalError(f'the proxied server answered nonsense: {e}') from e
+        raise InternalError(f'the proxied server sent an invalid response: {e}') from e
+
+
+def _split_path(ctx: Context) -> tuple[str, str]:
+    """The path up to and including `/proxy`, and the rest as the client encoded it. A name may be `proxy`, too."""
+    info = ctx.info
+    scope = f'/namespaces/{info.namespace}' if info.namespace else ''
+    prefix = quote(f'/api/{info.version}{scope}/{info.plural}/{info.name}/proxy', safe='/:')
+    below = ctx.raw.rel_url.raw_path.split('/')[prefix.count('/') + 1 :]
+    return prefix, '/'.join(('', *below))
+
+
+def _forwarded_headers(raw: web.BaseRequest, path: str) -> CIMultiDict[str]:
+    headers = end_to_end(raw.headers)
+    headers['X-Forwarded-Host'] = raw.headers.get('Host', '')
+    headers['X-Forwarded-Proto'] = raw.scheme
+    headers['X-Forwarded-Uri'] = path
+    if raw.remote:
+        headers['X-Forwarded-For'] = ', '.join((*headers.getall('X-Forwarded-For', ()), raw.remote))
+    return headers
+
+
+async def _rewritten(ctx: Context, answer: aiohttp.ClientResponse, links: Links) -> web.StreamResponse:
+    if location := answer.headers.get('Location'):
+        return await pass_back(ctx, answer, {'Location': links.url(location)})
+    if answer.content_type != 'text/html' or 'Content-Range' in answer.headers:
+        return await pass_back(ctx, answer)
+    try:
+        return await pass_back(ctx, answer, begun=await answer.content.readexactly(PAGE_BYTES_MAX + 1))
+    except asyncio.IncompleteReadError as shorter:
+        body = shorter.partial
+    headers = end_to_end(answer.headers)
+    page = await ctx.server.env.disk.offload(links.page, body, headers.popone('Content-Encoding', '').lower())
+    if not page:
+        return await pass_back(ctx, answer, begun=body)
+    return web.Response(status=answer.status, reason=answer.reason, headers=headers, body=page)
 
 
 async def _upgraded(
     ctx: Context, url: URL, headers: CIMultiDict[str], tls: ssl.SSLContext | Literal[False]
 ) -> web.StreamResponse:
-    """tls:  False for a server whose certificate nobody judges."""
+    """tls:  False for a server whose certificate is not verified."""
     raw = ctx.raw.headers
     sent = [(k, v) for k, v in headers.items() if k.lower() != 'sec-websocket-protocol']
     sent += [('Connection', 'Upgrade'), ('Upgrade', raw['Upgrade'])]

@@ -1,0 +1,102 @@
+"""A web application behind `pods/proxy`: its redirects and links lead through the proxy again."""
+
+from __future__ import annotations
+
+import gzip
+import zlib
+from collections.abc import AsyncIterator
+from typing import Any
+
+import pytest
+from aiohttp import web
+from yarl import URL
+
+from kapi.server.links import PAGE_BYTES_MAX, Links
+
+LINKS = Links('/P', frozenset({'pod:80'}))
+PAGE = b'<a href="/x">\xe9</a>'
+PODS = '/api/v1/namespaces/default/pods'
+
+
+@pytest.mark.parametrize(
+    ('page', 'expected'),
+    [
+        ('<a href="/x?a=1&copy=2#f">', '<a href="/P/x?a=1&copy=2#f">'),
+        (
+            "<IMG alt='a>b' hidden SRC = '/x'/><form action=/y>",
+            "<IMG alt='a>b' hidden SRC = '/P/x'/><form action=/P/y>",
+        ),
+        ('<a href="http://pod:80/x/"><a href="//pod:80/">', '<a href="/P/x/"><a href="/P/">'),
+        ('<script src="/s">"<a href=/x>"</SCRIPT><a href=/>', '<script src="/P/s">"<a href=/x>"</SCRIPT><a href=/P/>'),
+        ('<a href="x"><a href="#/x"><a href="//other/x"><a href="mailto:a@b"><a href="/P/x"><a href>', None),
+        ('<!-- <a href="/x"> --><div href="/x"><a title="href=/x" data-href="/x"> href="/x"', None),
+    ],
+)
+def test_only_links_to_the_proxied_server_change(page: str, expected: str | None) -> None:
+    assert LINKS.page(page.encode(), '') == (expected or page).encode()
+
+
+@pytest.mark.parametrize('piece', [b'<a ', b'<a b="', b'<!--', b'<script>', b'<a b   ', b'<a ='])
+def test_long_broken_markup_passes_unchanged(piece: bytes) -> None:
+    assert LINKS.page(piece * 50_000, '') == piece * 50_000
+
+
+def test_compressed_pages_are_read_up_to_the_limit() -> None:
+    for window in (15, -15):
+        assert LINKS.page(zlib.compress(PAGE, wbits=window), 'deflate') == b'<a href="/P/x">\xe9</a>'
+    assert LINKS.page(gzip.compress(bytes(PAGE_BYTES_MAX + 1), 1), 'gzip') is None
+    assert LINKS.page(PAGE, 'gzip') is None
+    assert LINKS.page(PAGE, 'br') is None
+
+
+async def application(request: web.BaseRequest) -> web.Response:
+    match request.path:
+        case '/':
+            return web.Response(status=302, headers={'Location': f'http://{request.host}/login?{request.query_string}'})
+        case '/login':
+            return web.Response(
+                body=gzip.compress(PAGE), content_type='text/html', headers={'Content-Encoding': 'gzip'}
+            )
+        case '/large':
+            return web.Response(body=PAGE + bytes(PAGE_BYTES_MAX), content_type='text/html')
+        case '/text':
+            return web.Response(body=PAGE, content_type='text/plain')
+    return web.json_response({'target': request.raw_path, **request.headers})
+
+
+@pytest.fixture
+async def prefix(api: Any) -> AsyncIterator[str]:
+    """Of a pod whose name begins like the subresource's."""
+    runner = web.ServerRunner(web.Server(application), access_log=None)
+    await runner.setup()
+    await web.TCPSite(runner, '127.0.0.1', 0).start()
+    await api.post('/api/v1/namespaces/default/serviceaccounts', {'metadata': {'name': 'default'}})
+    await api.post(PODS, {'metadata': {'name': 'proxy-public'}, 'spec': {'containers': [{'name': 'c', 'image': 'i'}]}})
+    await api.patch(f'{PODS}/proxy-public/status', {'status': {'podIP': '127.0.0.1'}})
+    yield f'{PODS}/proxy-public:{runner.addresses[0][1]}/proxy'
+    await runner.cleanup()
+
+
+async def test_a_browser_stays_behind_the_proxy(api: Any, prefix: str) -> None:
+    async with api.session.get(f'{api.base}{prefix}?a=b') as reply:
+        hops = [(r.status, r.headers['Location']) for r in reply.history]
+        assert hops == [(301, f'{prefix}/?a=b'), (302, f'{prefix}/login?a=b')]
+        assert await reply.read() == PAGE.replace(b'/x', f'{prefix}/x'.encode())
+    assert (await api.call('HEAD', f'{prefix}/login')).status == 200
+    assert (await api.post(prefix, b'', allow_redirects=False)).status == 302, 'only reads get the slash by a redirect'
+    for path, body in (('/text', PAGE), ('/large', PAGE + bytes(PAGE_BYTES_MAX))):
+        async with api.session.get(api.base + prefix + path) as reply:
+            assert await reply.read() == body
+
+
+async def test_the_application_learns_how_it_was_reached(api: Any, prefix: str) -> None:
+    url = URL(f'{api.base}{prefix}/a%2Fb//proxy/?c=%20', encoded=True)
+    async with api.session.get(url, headers={'Impersonate-User': 'x', 'Impersonate-Group': 'system:masters'}) as reply:
+        seen = await reply.json()
+    assert seen['target'] == '/a%2Fb//proxy/?c=%20'
+    assert [seen[f'X-Forwarded-{h}'] for h in ('Uri', 'Proto', 'For')] == [
+        f'{prefix}/a%2Fb//proxy/',
+        'https',
+        '127.0.0.1',
+    ]
+    assert 'Impersonate-User' not in seen
