@@ -119,6 +119,13 @@ SCHEDULE_S = Figure(
     'scheduler_scheduling_attempt_duration_seconds', 'Length of a decision.', ('result', 'profile'),
     _doubling(0.001, 15),
 )  # fmt: skip
+ALGORITHM_S = Figure(
+    'scheduler_scheduling_algorithm_duration_seconds', 'Filtering and scoring.', buckets=_doubling(0.001, 15)
+)
+POD_SCHEDULING_S = Figure(
+    'scheduler_pod_scheduling_sli_duration_seconds', 'From the first attempt for a pod to the choice of its node.',
+    ('attempts',), _doubling(0.01, 20),
+)  # fmt: skip
 PREEMPTION_ATTEMPTS = Figure('scheduler_preemption_attempts', 'Decisions to make room.')
 PREEMPTION_VICTIMS = Figure('scheduler_preemption_victims', 'Pods chosen to make room.', buckets=_doubling(1.0, 7))
 

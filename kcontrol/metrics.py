@@ -5,21 +5,20 @@ from __future__ import annotations
 from collections import Counter as Counts
 from collections.abc import Callable, Iterable, Iterator, Mapping
 
-from prometheus_client import Counter, Gauge, Histogram, PlatformCollector, ProcessCollector
+from prometheus_client import Counter, Gauge, Histogram
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
 from prometheus_client.registry import Collector
 
+from kclient.metrics import RequestMetrics
 from kclient.model import Obj
 from kclient.queue import WorkQueue
-from kclient.transport import Answer
 from kcontrol.figures import Figures
 from kcore.meta.objects import get_path, namespace_of
-from kcore.metrics import CollectorRegistry
+from kcore.metrics import CollectorRegistry, describe_process
 
 Family = CounterMetricFamily | GaugeMetricFamily
 BUCKETS_S = (1e-6, 1e-5, 1e-4, 1e-3, 1e-2, 0.1, 1.0, 10.0)
 """Upstream's: a decade each."""
-REQUEST_BUCKETS_S = (0.005, 0.025, 0.1, 0.25, 0.5, 1.0, 2.0, 4.0, 8.0, 15.0, 30.0, 60.0)
 
 
 QUEUES = {
@@ -122,8 +121,7 @@ class Metrics:
         self._queues, self._pending, self._volumes = _Queues(), _Pending(), _Volumes()
         for collector in (self._queues, self._pending, self._volumes):
             self.registry.register(collector)
-        ProcessCollector(registry=self.registry)
-        PlatformCollector(registry=self.registry)
+        describe_process(self.registry)
         self.figures = Figures(self.registry)
         """What single controllers and the scheduler count."""
         self._reconciles = Counter(
@@ -144,18 +142,7 @@ class Metrics:
         self.leader = Gauge(
             'leader_election_master_status', '1 while this process leads.', ['name'], registry=self.registry
         )
-        self._requests = Counter(
-            'rest_client_requests', 'Requests sent to API servers.', ['code', 'method', 'host'], registry=self.registry
-        )
-        self._retries = Counter(
-            'rest_client_request_retries', 'Requests sent again.', ['code', 'verb', 'host'], registry=self.registry
-        )
-        self._request_s = Histogram(
-            'rest_client_request_duration_seconds', 'Until the headers of an answer came.', ['verb', 'host'],
-            buckets=REQUEST_BUCKETS_S, registry=self.registry,
-        )  # fmt: skip
-
-        self._kinds: dict[tuple[str, str, str], tuple[Counter, Histogram]] = {}
+        self.requested = RequestMetrics(self.registry).observe
 
     def watch_queues(self, queues: Mapping[str, WorkQueue[str]]) -> None:
         """Report these queues, by controller, from now on (a new term has new ones)."""
@@ -175,15 +162,3 @@ class Metrics:
         self._reconciles.labels(controller, outcome).inc()
         self._seconds.labels(controller).observe(seconds)
         self._worked.labels(QUEUES.get(controller, controller)).observe(seconds)
-
-    def requested(self, answer: Answer) -> None:
-        """For `Client(observe=…)`."""
-        verb = answer.call.method
-        known = self._kinds.get((answer.code, verb, answer.host))
-        if known is None:  # labels are looked up once, not twice a request
-            counter = self._requests.labels(answer.code, verb, answer.host)
-            known = self._kinds[answer.code, verb, answer.host] = counter, self._request_s.labels(verb, answer.host)
-        known[0].inc()
-        known[1].observe(answer.seconds)
-        if answer.attempt:
-            self._retries.labels(answer.code, verb, answer.host).inc()

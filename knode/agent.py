@@ -17,6 +17,7 @@ from kclient import kubeconfig
 from kclient.api import Client
 from kclient.events import EventRecorder, EventType, Pace
 from kclient.informer import Informer
+from kclient.metrics import RequestMetrics
 from kcore.env import Env
 from kcore.meta.capabilities import ANNOTATION as CAPABILITIES
 from kcore.meta.gvk import PODS
@@ -61,8 +62,10 @@ log = structlog.get_logger('knode.agent')
 async def run(config: NodeConfig, env: Env, ready: Ready) -> None:
     """Serve until cancelled."""
     os.umask(0o022)  # the modes of what containers see must not depend on the shell that started the agent
-    async with Client(kubeconfig.load(config.kubeconfig, env), env, user_agent=f'knode/{config.name}') as client:
-        await serve(config, env, client, ready)
+    metrics = KubeletMetrics()
+    access, observe = kubeconfig.load(config.kubeconfig, env), RequestMetrics(metrics.registry).observe
+    async with Client(access, env, user_agent=f'knode/{config.name}', observe=observe) as client:
+        await serve(config, env, client, ready, metrics=metrics)
 
 
 def joined(credentials: Credentials) -> Run[NodeConfig]:
@@ -76,7 +79,9 @@ def joined(credentials: Credentials) -> Run[NodeConfig]:
     return both
 
 
-async def serve(config: NodeConfig, env: Env, client: Client, ready: Callable[[], None]) -> None:
+async def serve(
+    config: NodeConfig, env: Env, client: Client, ready: Callable[[], None], *, metrics: KubeletMetrics | None = None
+) -> None:
     """`run` with a client of the caller's.
 
     ready:  called once the API has the node's status and lease, and the truth about pods that were running before.
@@ -84,7 +89,7 @@ async def serve(config: NodeConfig, env: Env, client: Client, ready: Callable[[]
     data_dir = config.data_dir.absolute()
     env.disk.mkdir(data_dir, 0o700)
     env.disk.mkdir(data_dir / 'pods', 0o700)
-    await Agent(config.model_copy(update={'data_dir': data_dir}), env, client).serve(ready)
+    await Agent(config.model_copy(update={'data_dir': data_dir}), env, client, metrics or KubeletMetrics()).serve(ready)
 
 
 def _pod_networks(config: NodeConfig, env: Env, client: Client) -> PodNetworks | None:
@@ -105,9 +110,9 @@ def _control_groups(config: NodeConfig, env: Env) -> Cgroups | None:
 class Agent:
     """The parts of one node agent, joined."""
 
-    def __init__(self, config: NodeConfig, env: Env, client: Client) -> None:
+    def __init__(self, config: NodeConfig, env: Env, client: Client, metrics: KubeletMetrics) -> None:
         self._config, self._env = config, env
-        self._metrics = metrics = KubeletMetrics()
+        self._metrics = metrics
         self._events = events = EventRecorder(
             client, env, 'kubelet', config.name, pace=Pace(config.event_qps, config.event_burst)
         )

@@ -5,6 +5,7 @@ Source: kube-aggregator pkg/apiserver/{apiserver,handler_proxy,handler_apis}.go.
 
 from __future__ import annotations
 
+from collections import Counter
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -29,7 +30,7 @@ class Remote:
     group_priority: int = 0
     version_priority: int = 0
     resources: list[Obj] = field(default_factory=list)
-    """As aggregated discovery lists them; the last that were heard of."""
+    """As aggregated discovery lists them; from the last successful probe."""
     openapi_url: str = ''
     """`serverRelativeURL` of its OpenAPI v3 document, if it has one."""
 
@@ -52,6 +53,8 @@ class Aggregator:
         self._cache = cache
         self.transport = transport
         self.generation = 0
+        self.outages: Counter[tuple[str, str]] = Counter()
+        """How often this server marked an APIService unavailable, by name and reason."""
         self._changes = -1
         self._remotes: dict[tuple[str, str], Remote] = {}
 

@@ -44,9 +44,13 @@ class Authentication:
 
 
 def build(
-    config: ApiConfig, env: Env, cache: Cache, note_use: Callable[[dict[str, Any]], Awaitable[None]]
+    config: ApiConfig,
+    env: Env,
+    cache: Cache,
+    note_use: Callable[[dict[str, Any]], Awaitable[None]],
+    note_expiry: Callable[[float], None],
 ) -> Authentication:
-    """note_use: hears of Secrets whose token is shown.
+    """note_use is called with each Secret whose token is used, note_expiry with the seconds left to a certificate.
 
     Raises BadKey, BadTokenFile, BadRemote and OSError, each naming the file.
     """
@@ -68,7 +72,7 @@ def build(
         remotes.append(from_kubeconfig(config.authentication_token_webhook_config_file, env))
         known.append(WebhookTokens(remotes[-1], env))
     bearer = Bearer(known, tokens.audiences)
-    peers = Peers(env, config.requestheader_client_ca_file)
+    peers = Peers(env, config.requestheader_client_ca_file, note_expiry)
     asked: list[Authenticator] = []
     if config.requestheader_client_ca_file is not None:
         asked.append(FrontProxy(peers, config.requestheader_allowed_names))

@@ -8,6 +8,7 @@ Source: apiserver pkg/authentication/request/{x509,headerrequest}.
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import dataclass
 from datetime import datetime
 from pathlib import Path
@@ -41,7 +42,8 @@ class Peer:
 class Peers:
     """Reads client certificates, once each."""
 
-    def __init__(self, env: Env, proxy_ca: Path | None = None) -> None:
+    def __init__(self, env: Env, proxy_ca: Path | None, note_expiry: Callable[[float], None]) -> None:
+        self._note_expiry = note_expiry
         self._env = env
         self._proxy_ca = proxy_ca
         self._proxy_authorities()
@@ -59,7 +61,9 @@ class Peers:
             if len(self._known) >= PEERS_MAX:
                 self._known.pop(next(iter(self._known)))
             peer = self._known[der] = self._read(x509.load_der_x509_certificate(der))
-        if peer.expires <= self._env.clock.wall():
+        left_s = (peer.expires - self._env.clock.wall()).total_seconds()
+        self._note_expiry(left_s)
+        if left_s <= 0:
             raise Unauthorized
         return peer
 

@@ -7,10 +7,9 @@ health), so that a flood of ordinary requests never looks like dead nodes or los
 from __future__ import annotations
 
 from kapi.authn.user import MASTERS, User
-from kapi.errors import TooManyRequests
+from kapi.flow.levels import Refused
 from kapi.requestinfo import RequestInfo
 
-RETRY_AFTER_S = 1
 _READS = frozenset({'get', 'list', 'watch', 'head'})
 EXEMPT_PATHS = ('/healthz', '/livez', '/readyz')
 EXEMPT_RESOURCES = frozenset({'leases'})
@@ -35,16 +34,10 @@ class InFlight:
         self.counts = {'readOnly': 0, 'mutating': 0}
 
     def enter(self, info: RequestInfo) -> str:
-        """The counter that was raised, for `leave`. Raises TooManyRequests."""
+        """The counter that was raised, for `leave`. Raises Refused."""
         kind = 'readOnly' if info.verb in _READS else 'mutating'
         if self.counts[kind] >= self.limits[kind]:
-            cause = {
-                'reason': 'concurrency-limit',
-                'message': f'the limit is {self.limits[kind]} {kind} requests at once',
-            }
-            raise TooManyRequests(
-                'Too many requests, please try again later.', retry_after_s=RETRY_AFTER_S, causes=[cause]
-            )
+            raise Refused('concurrency-limit', f'the limit is {self.limits[kind]} {kind} requests at once')
         self.counts[kind] += 1
         return kind
 

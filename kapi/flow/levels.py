@@ -222,7 +222,7 @@ class Level:
 
 
 class Refused(TooManyRequests):
-    """The level is full. `reason` is upstream's metric label; `limit` explains the refusal to the client."""
+    """The server is full. `reason` is upstream's metric label; `limit` explains the refusal to the client."""
 
     def __init__(self, reason: str, limit: str) -> None:
         super().__init__(

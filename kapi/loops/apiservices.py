@@ -201,6 +201,8 @@ class ApiServices:
             set_condition(obj, 'Available', health.status, now, reason=health.reason, message=health.message)
 
         await self._own.change_status(KIND, entry.obj, change)
+        if health.status == 'False':
+            self._aggregator.outages[name, health.reason] += 1
 
 
 def _failed(url: str, why: str) -> str:

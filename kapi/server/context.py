@@ -62,6 +62,7 @@ class Context:
     admitted: bool = False
     """Whether the request has passed authentication and flow control."""
     seat: Seat | None = None
+    queued_s: float = 0.0
     on_exit: list[Callable[[], None]] = field(default_factory=list)
 
     @property

@@ -18,9 +18,11 @@ from kapi.authn.user import ANONYMOUS, AUTHENTICATED, MASTERS, UNAUTHENTICATED, 
 from kapi.authz.union import Attributes, Decision, forbidden
 from kapi.errors import ApiError, BadRequest, DeadlineExceeded, Forbidden, Unauthorized, UnknownPath, known
 from kapi.flow import inflight, work
+from kapi.flow.levels import Refused
 from kapi.registry.catalog import key_prefix
 from kapi.registry.options import text
 from kapi.server import audit, negotiation
+from kapi.server.accounting import account, count_long_running
 from kapi.server.context import Context, Reply
 from kapi.server.dispatch import dispatch
 from kapi.server.listener import Connection
@@ -33,10 +35,8 @@ log = structlog.get_logger('kapi.request')
 Stage = Callable[[Context], Awaitable[None]]
 EXTRA = 'impersonate-extra-'
 REFUSED = 'refused'
-"""The flow, for reading, of connections of which nobody knows whose they are."""
+"""The flow under which connections without a known user are read."""
 _WIDE = frozenset({'list', 'watch', 'deletecollection'})
-SLOW_REQUEST_S = 1.0
-"""Slower requests are logged at info level."""
 
 
 async def deadline(ctx: Context) -> None:
@@ -59,7 +59,7 @@ def go_duration(value: str) -> float:
 
 
 async def authenticate(ctx: Context) -> None:
-    """Client certificate, then tokens; nobody known is anonymous. Raises Unauthorized."""
+    """Client certificate, then tokens; a request without credentials is anonymous. Raises Unauthorized."""
     try:
         ctx.user = await ctx.server.authn.authenticate(ctx.raw)
     except Unauthorized:
@@ -89,7 +89,9 @@ async def fairness(ctx: Context) -> None:
             # Probes are exempt for everybody, so they may begin at any time, but are not all read at once.
             ctx.raw.protocol.flow = '' if MASTERS in ctx.user.groups else ticket.flow
         if not inflight.exempt(info, ctx.user):
+            arrived = ctx.server.env.clock.monotonic()
             ctx.seat = await fair.enter(ticket, _width(ctx, ticket.level.width_max))
+            ctx.queued_s = ctx.server.env.clock.monotonic() - arrived
             ctx.on_exit.append(ctx.seat.leave)
     ctx.admitted = True
 
@@ -117,9 +119,9 @@ async def impersonate(ctx: Context) -> None:
         if groups or extras or 'Impersonate-Uid' in headers:
             raise BadRequest('requested impersonation without impersonating a user')
         return
-    account = name.split(':') if name.startswith('system:serviceaccount:') else []
-    if len(account) == 4:
-        await _may_impersonate(ctx, '', 'serviceaccounts', account[3], namespace=account[2])
+    parts = name.split(':') if name.startswith('system:serviceaccount:') else []
+    if len(parts) == 4:
+        await _may_impersonate(ctx, '', 'serviceaccounts', parts[3], namespace=parts[2])
     else:
         await _may_impersonate(ctx, '', 'users', name)
     if uid := headers.get('Impersonate-Uid', ''):
@@ -200,6 +202,7 @@ PIPELINE: tuple[Stage, ...] = (
     in_flight_limit,
     authorize,
     negotiate,
+    count_long_running,
     dispatch,
 )
 
@@ -222,7 +225,7 @@ async def serve(ctx: Context) -> web.StreamResponse:
     """Answer one request, whatever happens."""
     clock = ctx.server.env.clock
     begun = clock.monotonic()
-    crashed = False
+    crashed = terminated = False
     try:
         await run_stages(ctx)
         reply = ctx.reply
@@ -230,6 +233,7 @@ async def serve(ctx: Context) -> web.StreamResponse:
     except UnknownPath:
         reply = not_found_text()
     except ApiError as e:
+        terminated = isinstance(e, Refused | DeadlineExceeded)
         reply = error_reply(e)
     except (ConnectionResetError, asyncio.CancelledError):
         audit.left(ctx)
@@ -239,8 +243,7 @@ async def serve(ctx: Context) -> web.StreamResponse:
         if crashed:
             log.error('request crashed', path=ctx.info.path, method=ctx.raw.method, exc_info=e)
         reply = error_reply(e)
-    took = clock.monotonic() - begun
-    _account(ctx, reply, took)
+    account(ctx, reply.status, clock.monotonic() - begun, terminated=terminated)
     audit.answered(ctx, reply, crashed=crashed)
     if not ctx.admitted:
         await _refuse(ctx)
@@ -248,18 +251,7 @@ async def serve(ctx: Context) -> web.StreamResponse:
 
 
 async def _refuse(ctx: Context) -> None:
-    """Let others have their turn before a client is told, for it may ask again at once; read few of those a turn."""
+    """Let other requests run before a refusal is sent, because the client may retry at once."""
     if isinstance(ctx.raw.protocol, Connection):
         ctx.raw.protocol.flow = ctx.raw.protocol.flow or REFUSED
     await ctx.server.fairness.turns.refusals.turn()
-
-
-def _account(ctx: Context, reply: Reply | web.StreamResponse, took: float) -> None:
-    info = ctx.info
-    if ctx.kind is not None and not info.long_running:
-        scope = 'namespace' if info.namespace else 'cluster'
-        labels = (info.verb.upper(), info.group, info.version, info.plural, info.subresource, scope)
-        ctx.server.metrics.observe(labels, reply.status, took)
-    if took > SLOW_REQUEST_S and not info.long_running:
-        log.info('request was slow', path=info.path, verb=info.verb, code=reply.status, took_ms=round(took * 1000),
-                 user=ctx.user.name, request=ctx.audit_id)  # fmt: skip

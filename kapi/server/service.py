@@ -42,7 +42,7 @@ from kapi.registry.store import Registry
 from kapi.server.context import Context, Reply
 from kapi.server.discovery import Discovery
 from kapi.server.kubelet import Kubelets
-from kapi.server.metrics import Metrics
+from kapi.server.metrics import Metrics, StateCollector
 from kapi.server.openapi import OpenApi
 from kapi.server.pipeline import serve
 from kapi.server.respond import error_reply, finish
@@ -61,6 +61,7 @@ class ApiServer(Services):
     def __init__(self, config: ApiConfig, env: Env, storage: Storage) -> None:
         self.config = config
         self.env = env
+        self.metrics = Metrics()
         self.cache = Cache(storage, env)
         self.catalog = Catalog((*kinds.KINDS, *kinds.GOVERNING, *kinds.VIRTUAL))
         self.schemas = Schemas()
@@ -69,7 +70,9 @@ class ApiServer(Services):
         self._access = from_kubeconfig(access, env) if access is not None else None
         webhook = (WebhookAuthorizer(self._access, env),) if self._access is not None else ()
         self.authz = Authorizers((Masters(), NodeAuthorizer(self.cache), Components(), self.rbac, *webhook))
-        self.authentication = authentication(config, env, self.cache, lambda secret: note_use(self.own, secret))
+        self.authentication = authentication(
+            config, env, self.cache, lambda secret: note_use(self.own, secret), self.metrics.certificate_expiry.observe
+        )
         self.authn = self.authentication.union
         self.tokens = self.authentication.tokens
         self.webhooks = WebhookClient(self.cache, env)
@@ -93,10 +96,6 @@ class ApiServer(Services):
         self.fairness = Fairness(self.cache, reads_max + writes_max, env.clock.monotonic)
         rotation = Rotation(config.audit_log_maxsize * 2**20, config.audit_log_maxbackup)
         self.audit_log = audit_log(config.audit_policy_file, config.audit_log_path, env, rotation)
-        self.metrics = Metrics()
-        self.metrics.registry.register(FlowCollector(self.fairness))
-        for kind in self.in_flight.counts:
-            self.metrics.inflight.labels(kind).set_function(partial(self.in_flight.counts.__getitem__, kind))
         self.streams = 0
         self.kubelets = Kubelets(config, env)
         self.figures = Figures(self.kubelets.summary, env.clock)
@@ -105,6 +104,8 @@ class ApiServer(Services):
         self.aggregator = Aggregator(self.cache, self.transport)
         self.discovery = Discovery(self.catalog, self.aggregator, subresources_of)
         self.openapi = OpenApi(self.catalog, self.schemas, self.aggregator)
+        self.metrics.registry.register(FlowCollector(self.fairness))
+        self.metrics.registry.register(StateCollector(self.cache, self.catalog, self.in_flight, self.aggregator))
         self.live_checks = {'ping': _ping}
         self.ready_checks = {'ping': _ping, 'storage': self._storage_check, 'watch-cache': self._cache_check}
         self._bootstrapped = False

@@ -18,7 +18,14 @@ from kclient.api import Client
 from kclient.errors import ApiError, Conflict, Forbidden, NotFound, ServerFailed, Timeout, TooManyRequests, Unavailable
 from kclient.events import EventRecorder
 from kclient.informer import Informer, strip_managed_fields
-from kcontrol.figures import PREEMPTION_ATTEMPTS, PREEMPTION_VICTIMS, SCHEDULE_ATTEMPTS, SCHEDULE_S
+from kcontrol.figures import (
+    ALGORITHM_S,
+    POD_SCHEDULING_S,
+    PREEMPTION_ATTEMPTS,
+    PREEMPTION_VICTIMS,
+    SCHEDULE_ATTEMPTS,
+    SCHEDULE_S,
+)
 from kcontrol.kinds import (
     CSIDRIVERS,
     CSISTORAGECAPACITIES,
@@ -168,6 +175,11 @@ class Scheduler:
         figures = self._metrics.figures
         figures.count(SCHEDULE_ATTEMPTS, *labels)
         figures.observe(SCHEDULE_S, seconds, *labels)
+        figures.observe(ALGORITHM_S, seconds)
+        entry = self.core.queue.last_popped
+        if isinstance(decision, Bind) and entry is not None and entry.pod.uid == decision.pod.uid:
+            attempts = str(entry.attempts) if entry.attempts < 15 else '15+'  # upstream's bound on the label
+            figures.observe(POD_SCHEDULING_S, self._env.clock.monotonic() - entry.first_tried_at, attempts)
         if isinstance(decision, Failure) and decision.victims:
             figures.count(PREEMPTION_ATTEMPTS)
             figures.observe(PREEMPTION_VICTIMS, len(decision.victims))

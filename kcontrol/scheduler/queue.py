@@ -35,6 +35,7 @@ class Entry:
     pod: PodInfo
     place: Place = Place.ACTIVE
     attempts: int = 0
+    first_tried_at: float = 0.0
     tried_at: float = 0.0
     rejected_by: frozenset[str] = frozenset()
     turn: int = 0
@@ -52,6 +53,7 @@ class SchedulingQueue:
         self._active: list[tuple[int, int, str]] = []
         self._backoff: list[tuple[float, int, str]] = []
         self._turns = 0
+        self.last_popped: Entry | None = None
         self._in_flight: set[str] = set()
 
     def __len__(self) -> int:
@@ -103,6 +105,9 @@ class SchedulingQueue:
             entry.place = Place.IN_FLIGHT
             entry.attempts += 1
             entry.tried_at = self._now()
+            if entry.attempts == 1:
+                entry.first_tried_at = entry.tried_at
+            self.last_popped = entry
             entry.missed.clear()
             self._in_flight.add(uid)
             return entry.pod

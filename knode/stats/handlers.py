@@ -7,12 +7,11 @@ from collections import Counter
 from typing import Any
 
 from aiohttp import web
-from prometheus_client import PlatformCollector, ProcessCollector
 from prometheus_client.registry import Collector as Exposed
 
 from kcore.env import Env
 from kcore.meta import quantity
-from kcore.metrics import CONTENT_TYPE, CollectorRegistry, render
+from kcore.metrics import CONTENT_TYPE, CollectorRegistry, describe_process, render
 from knode.config import NodeConfig, shutdown_phases
 from knode.pods.host import Host
 from knode.pods.state import PodState
@@ -40,8 +39,7 @@ class StatsHandlers:
         self.registry = host.metrics.registry
         self.registry.register(agent)
         self.registry.register(SpaceMetrics(latest, lambda: self._disks.latest))
-        ProcessCollector(registry=self.registry)
-        PlatformCollector(registry=self.registry)
+        describe_process(self.registry)
         self._registries = {
             AGENT: self.registry,
             '/metrics/resource': _registry(ResourceMetrics(latest)),

@@ -84,8 +84,6 @@ async def watch(ctx: Context, kind: Kind) -> web.StreamResponse:
     if kind.conversion is not None:
         initial = await _converted(kind.conversion, selection, initial)
     response = _opened(ctx, watcher)
-    gauge = ctx.server.metrics.longrunning.labels('WATCH', kind.resource.plural)
-    gauge.inc()
     try:
         audit.started(ctx, response.status)
         await response.prepare(ctx.raw)
@@ -102,7 +100,6 @@ async def watch(ctx: Context, kind: Kind) -> web.StreamResponse:
     except (ConnectionResetError, Overflow):
         pass  # the client left, or was too slow and starts again
     finally:
-        gauge.dec()
         if watcher is not None:
             ctx.server.cache.unsubscribe(prefix, scope, watcher)
     return response.socket if isinstance(response, Messages) else response
@@ -239,7 +236,8 @@ class _Stream:
 
     async def _follow(self) -> None:
         view, render, sent = self.view.name, self.view.render, self.ctx.server.metrics.watch_events
-        count = sent.labels(self.kind.resource.plural)
+        resource = self.kind.resource
+        count = sent.labels(resource.group, resource.version, resource.kind)
         write, take, time = self.response.write, self.watcher.take, self.loop.time
         transport, cache = self.ctx.raw.transport, self.ctx.server.cache
         while not cache.closing:

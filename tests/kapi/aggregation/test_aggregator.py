@@ -159,6 +159,9 @@ async def test_a_certificate_that_is_not_the_services_is_refused(aggregated: Any
     assert (await aggregated.patch(f'{SERVICES}/v1alpha1.wardle.example.com', change)).status == 200
     found = await available(aggregated, 'False')
     assert found['reason'] == 'FailedDiscoveryCheck'
+    metrics, name = (await aggregated.get('/metrics')).text, 'name="v1alpha1.wardle.example.com"'
+    assert f'aggregator_unavailable_apiservice{{{name}}} 1.0' in metrics
+    assert f'aggregator_unavailable_apiservice_total{{{name},reason="FailedDiscoveryCheck"}} 1.0' in metrics
 
 
 async def test_aggregated_servers_can_read_whom_to_trust(aggregated: Any) -> None:

@@ -1,0 +1,52 @@
+"""Labels of the request metrics. The expected values are those that kube-apiserver 1.33.4 exports."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from prometheus_client.parser import text_string_to_metric_families
+
+MAPS = '/api/v1/namespaces/default/configmaps'
+
+
+async def series(api: Any, name: str, *labels: str) -> dict[tuple[str, ...], float]:
+    lines = [line for line in (await api.get('/metrics')).text.splitlines() if line.startswith(name + '{')]
+    samples = (s for family in text_string_to_metric_families('\n'.join(lines)) for s in family.samples)
+    return {tuple(s.labels[label] for label in labels): s.value for s in samples}
+
+
+async def test_requests_have_upstreams_verbs_and_scopes(api: Any) -> None:
+    obj = {'apiVersion': 'v1', 'kind': 'ConfigMap', 'metadata': {'name': 'a'}}
+    await api.post(f'{MAPS}?dryRun=All', obj)
+    await api.patch(f'{MAPS}/a?fieldManager=m', obj, 'apply-patch')
+    await api.put(f'{MAPS}/a', obj)
+    await api.patch(f'{MAPS}/a', {})
+    for path in (f'{MAPS}/a', MAPS, '/api/v1/configmaps', '/api/v1/namespaces/default/pods/x/log', f'{MAPS}/a/made-up'):
+        await api.get(path)
+    await api.delete(MAPS)
+    counted = await series(api, 'apiserver_request_total', 'verb', 'scope', 'subresource', 'dry_run', 'code')
+    assert counted == {
+        ('POST', 'resource', '', 'All', '201'): 1,
+        ('APPLY', 'resource', '', '', '201'): 1,
+        ('PUT', 'resource', '', '', '200'): 1,
+        ('PATCH', 'resource', '', '', '200'): 1,
+        ('GET', 'resource', '', '', '200'): 1,
+        ('LIST', 'namespace', '', '', '200'): 1,
+        ('LIST', 'cluster', '', '', '200'): 1,
+        ('CONNECT', 'resource', 'log', '', '404'): 1,
+        ('GET', '', '', '', '404'): 1,
+        ('DELETE', 'namespace', '', '', '200'): 1,
+    }
+    buckets = await series(api, 'apiserver_request_sli_duration_seconds_bucket', 'verb', 'scope', 'le')
+    assert {(*key[:2], le) for key in counted for le in ('1.0', '5.0', '30.0')} <= buckets.keys()
+
+
+async def test_rejections_open_watches_objects_and_certificates_are_counted(world: Any, api: Any) -> None:
+    world.server.in_flight.limits['mutating'] = 0
+    await api.post(MAPS, {})
+    assert await series(api, 'apiserver_request_terminations_total', 'resource', 'code') == {('configmaps', '429'): 1}
+    async with api.watch(f'{MAPS}?watch=1'):
+        assert await series(api, 'apiserver_longrunning_requests', 'verb', 'scope') == {('WATCH', 'namespace'): 1}
+    assert (await series(api, 'apiserver_storage_objects', 'resource'))['namespaces',] == 4
+    left = await series(api, 'apiserver_client_certificate_expiration_seconds_bucket', 'le')
+    assert (left['43200.0',], left['86400.0',]) == (0, 6), 'the certificate of these six requests ends in a day'
