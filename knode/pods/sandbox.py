@@ -13,7 +13,8 @@ from knode.pods.pulls import Pulls
 from knode.pods.state import PodState
 from knode.runtime.driver import Handle, Sandbox
 from knode.volumes import etc
-from knode.volumes.manager import Volumes, in_memory
+from knode.volumes.manager import Volumes
+from knode.volumes.types.empty_dir import in_memory
 
 
 class Sandboxes:

@@ -19,7 +19,7 @@ from knode.pods.model import containers_of
 from knode.pods.state import PodState
 from knode.runtime.shim import host
 from knode.volumes import claims
-from knode.volumes.manager import in_memory
+from knode.volumes.types.empty_dir import in_memory
 
 Obj = Mapping[str, Any]
 KEPT_S = 60.0

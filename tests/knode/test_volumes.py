@@ -5,8 +5,10 @@ from __future__ import annotations
 import asyncio
 import errno
 import os
+import re
 import shutil
 from datetime import timedelta
+from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
@@ -23,6 +25,7 @@ from knode.volumes import payload
 from knode.volumes.manager import Volumes
 from knode.volumes.memory import LINK, Memory, discard
 from knode.volumes.payload import File
+from knode.volumes.types.table import TYPES
 from tests.knode.virtual_node import VirtualNode
 
 
@@ -181,10 +184,20 @@ async def test_mode_0_of_an_item_is_not_the_default_mode(volumes, make_pod):
         {'configMap': {'name': 'one', 'items': [{'key': 'k', 'path': 'a', 'mode': 0}]}},
         {'downwardAPI': {'items': [{'fieldRef': {'fieldPath': 'metadata.name'}, 'path': 'b', 'mode': 0}]}},
     ]
-    assert await volumes.files(make_pod(), {'projected': {'sources': sources}}) == {
-        'a': File(b'1', 0),
-        'b': File(b'p', 0),
-    }
+    await volumes.set_up(make_pod(volumes=[{'name': 'v', 'projected': {'sources': sources}}]))
+    assert [(volumes.path('v') / name).stat().st_mode & 0o777 for name in 'ab'] == [0, 0]
+
+
+async def test_the_volume_type_of_the_manual_works(volumes, make_pod, monkeypatch):
+    page = (Path(__file__).parents[2] / 'docs' / 'adding-a.md').read_text().partition('Adding a volume type')[2]
+    module, line = re.findall(r'```python\n(.*?)```', page, re.DOTALL)[:2]
+    monkeypatch.setattr('knode.volumes.manager.TYPES', types := dict(TYPES))
+    exec(module + line, {'TYPES': types})
+    source = {'driver': 'example.com/files', 'options': {'greeting': 'hello'}}
+    await volumes.set_up(make_pod(volumes=[{'name': 'v', 'flexVolume': source}]))
+    assert content(volumes.path('v')) == {'greeting': 'hello'}
+    with pytest.raises(VolumeError, match='unknown driver other'):
+        await volumes.set_up(make_pod(volumes=[{'name': 'w', 'flexVolume': {'driver': 'other'}}]))
 
 
 async def test_what_cannot_change_is_not_followed_nor_what_nobody_reads_any_more(volumes, make_pod):

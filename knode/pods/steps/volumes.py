@@ -15,7 +15,8 @@ from knode.pods.state import PodState
 from knode.pods.steps.step import Container, Described, Note
 from knode.runtime.driver import ContainerSpec, Mount
 from knode.runtime.shim.mounts import MountError, open_beneath
-from knode.volumes.manager import CONTENT_KINDS, in_memory
+from knode.volumes.types.content import CONTENT_KINDS
+from knode.volumes.types.empty_dir import in_memory
 
 log = structlog.get_logger('knode.volumes')
 

@@ -1,0 +1,1 @@
+"""The types of volumes, one file each; `table` lists them."""
