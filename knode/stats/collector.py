@@ -128,7 +128,7 @@ class Collector:
         total = together([c.use for c in containers], now.at, meters.retired_ns)
         return PodUse(
             target.namespace, target.name, target.uid, target.start_time,
-            sorted(containers, key=lambda c: c.name), total,
+            sorted(containers, key=lambda c: c.name), total, target.handle.pid if target.handle.own_network else 0,
         )  # fmt: skip
 
 

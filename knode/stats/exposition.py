@@ -15,7 +15,7 @@ from prometheus_client.registry import Collector as Exposed
 
 from knode.stats.disks import Found, PodSpace, Space
 from knode.stats.model import NS, Snapshot, Use
-from knode.stats.network import interfaces
+from knode.stats.network import interfaces, of_pod
 
 Latest = Callable[[], Snapshot | None]
 Family = CounterMetricFamily | GaugeMetricFamily
@@ -84,7 +84,7 @@ class CadvisorMetrics(Exposed):
         yield from (cores, memory, error)
         if snapshot is not None:
             yield from _cadvisor(list(_tree(snapshot)))
-            yield from _network(snapshot.node.at.timestamp())
+            yield from _network(snapshot)
             if (found := self._disks()) is not None:
                 yield from _disk(snapshot, found)
 
@@ -129,16 +129,18 @@ _WAYS = (
 )  # fmt: skip
 
 
-def _network(moment: float) -> Iterator[Family]:
-    """Of the node alone: its pods have no network of their own."""
-    found = interfaces()
+def _network(snapshot: Snapshot) -> Iterator[Family]:
+    """Of the node, and of pods with their own network."""
+    moment, found = snapshot.node.at.timestamp(), [(('', '/', '', '', '', ''), i) for i in interfaces()]
+    for p in snapshot.pods:
+        found += [(('', f'/kubepods/pod{p.uid}', '', '', p.namespace, p.name), i) for i in of_pod(p.network_pid)]
     for way, short in (('receive', 'rx'), ('transmit', 'tx')):
         for what, words in _WAYS:
             text = f'Cumulative count of {words} {"received" if way == "receive" else "transmitted"}'
             family = _counter(f'container_network_{way}_{what}', text, (*CADVISOR, 'interface'))
-            for i in found:
+            for labels, i in found:
                 value = getattr(i, f'{short}_{what.removeprefix("packets_")}')
-                family.add_metric(('', '/', '', '', '', '', i.name), value, timestamp=moment)
+                family.add_metric((*labels, i.name), value, timestamp=moment)
             yield family
 
 

@@ -66,7 +66,7 @@ class StatsHandlers:
         assert snapshot is not None
         document = summary(snapshot, self._config.name, self._collector.capacity_bytes)
         if request.query.get('only_cpu_and_memory') != 'true':
-            document = with_disks(document, await self._disks.look())
+            document = with_disks(document, await self._disks.look(), snapshot.pods)
         return web.json_response(document)
 
     def _counts(self) -> Counts:

@@ -77,6 +77,8 @@ class PodUse:
     containers: Sequence[ContainerUse]
     use: Use
     """Its containers together, with those that have ended."""
+    network_pid: int = 0
+    """A process in the pod's own network namespace; 0: the pod has none."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,4 +1,4 @@
-"""Counters of this machine's network interfaces, from /proc/net/dev. Pods have none: they share the node's network."""
+"""Counters of the network interfaces of this machine and of pods, from /proc/net/dev."""
 
 from __future__ import annotations
 
@@ -27,6 +27,14 @@ def interfaces() -> list[Interface]:
     found = parse(host.read_file('/proc/net/dev').decode())
     default = default_route(host.read_file('/proc/net/route').decode())
     return sorted(found, key=lambda i: i.name != default)
+
+
+def of_pod(pid: int) -> list[Interface]:
+    """pid: `PodUse.network_pid`."""
+    try:
+        return [i for i in parse(host.read_file(f'/proc/{pid}/net/dev').decode()) if i.name == 'eth0'] if pid else []
+    except OSError:  # the pod has just ended
+        return []
 
 
 def parse(text: str) -> list[Interface]:

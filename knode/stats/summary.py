@@ -5,7 +5,7 @@ One field is ours: `cpu.windowSeconds` says what `usageNanoCores` is the average
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime
 from typing import Any
 
@@ -15,7 +15,7 @@ from kcore.meta.times import format_time
 from knode.runtime.shim import host
 from knode.stats.disks import Found, PodSpace, Space
 from knode.stats.model import NS, ContainerUse, PodUse, Snapshot, Use
-from knode.stats.network import Interface, interfaces
+from knode.stats.network import Interface, interfaces, of_pod
 
 Obj = dict[str, Any]
 
@@ -34,19 +34,21 @@ def summary(snapshot: Snapshot, node_name: str, capacity_bytes: int) -> Obj:
     }  # fmt: skip
 
 
-def with_disks(document: Obj, found: Found) -> Obj:
+def with_disks(document: Obj, found: Found, pods: Sequence[PodUse] = ()) -> Obj:
     """The document with file systems, network and process ids."""
     disk = _space(found.node, found.at)
-    network = interfaces()
     node = {
         **document['node'], 'fs': disk, 'runtime': {'imageFs': disk, 'containerFs': disk},
-        'rlimit': _processes(found.at),
+        'rlimit': _processes(found.at), **_network(interfaces(), found.at),
     }  # fmt: skip
-    if network:
-        node['network'] = {
-            'time': format_time(found.at), **_interface(network[0]), 'interfaces': [_interface(i) for i in network],
-        }  # fmt: skip
-    return {**document, 'node': node, 'pods': [_on_disk(pod, found) for pod in document['pods']]}
+    networks = {pod.uid: _network(of_pod(pod.network_pid), found.at) for pod in pods}
+    whole = [_on_disk(pod, found) | networks.get(pod['podRef']['uid'], {}) for pod in document['pods']]
+    return {**document, 'node': node, 'pods': whole}
+
+
+def _network(found: Sequence[Interface], at: datetime) -> Obj:
+    listed = [_interface(i) for i in found]
+    return {'network': {'time': format_time(at), **listed[0], 'interfaces': listed}} if listed else {}
 
 
 def _on_disk(pod: Obj, found: Found) -> Obj:
