@@ -91,7 +91,7 @@ class _Outcomes:
         self.found: dict[str, str] = {}
 
     def pytest_collection_modifyitems(self, items: list[pytest.Function]) -> None:
-        items[:] = [item for item in items if 'cluster' in item.fixturenames]
+        items[:] = [item for item in items if 'cluster' in item.fixturenames and item.get_closest_marker('conformance')]
 
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
         place = report.nodeid.partition('[')[0]

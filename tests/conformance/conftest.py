@@ -28,7 +28,7 @@ KUBECTL_TIMEOUT_S = 60
 WITH_IMAGES = os.environ.get('CONFORMANCE_RUNTIME') == 'oci'
 """Set by `scripts/conformance.py --runtime oci`: pods run images of a registry, and no stand-ins."""
 IMAGES = {
-    'busybox': 'busybox', 'alpine': 'busybox', 'agnhost': 'agnhost',
+    'busybox': 'busybox', 'alpine': 'busybox', 'agnhost': 'agnhost', 'python': 'python',
     'registry.k8s.io/e2e-test-images/agnhost:2.53': 'agnhost',
 }  # fmt: skip
 

@@ -114,7 +114,7 @@ async def says(world: World, pod: str, text: str, **query: str) -> str:
         async with asyncio.timeout(WITHIN_S):
             while text not in log:
                 log = await world.logs(pod, **query)
-                await asyncio.sleep(0.05)
+                await asyncio.sleep(0 if text in log else 0.2)
     except TimeoutError:
         raise AssertionError(f'{pod} never said {text!r}: {log[-2000:]}') from None
     return log

@@ -239,7 +239,7 @@ async def managed_hosts(world: World, name: str) -> None:
 @scenario('DNS should provide /etc/hosts entries for the cluster')
 async def names_of_the_pod(world: World, name: str) -> None:
     script = f'getent hosts h.{name}.{world.namespace}.svc.cluster.local; getent hosts h; hostname'
-    text = await world.output(name, 'sh', '-c', script, hostname='h', subdomain=name)
+    text = await world.output(name, 'sh', '-c', script, image='python', hostname='h', subdomain=name)
     address = (await world.client.get(PODS, name, world.namespace))['status']['podIP']
     lines = text.splitlines()
     assert [line.split()[0] for line in lines[:2]] == [address, address]

@@ -129,12 +129,13 @@ scenario('ReplicationController should serve a basic image on each replica with 
 
 
 DISCOVER = """
-import json, ssl, sys, urllib.request, jwt
+import json, os, ssl, urllib.request, jwt
 folder = '/var/run/secrets/kubernetes.io/serviceaccount/'
 token = open('/t/token').read()
 tls = ssl.create_default_context(cafile=folder + 'ca.crt')
+server = 'https://{KUBERNETES_SERVICE_HOST}:{KUBERNETES_SERVICE_PORT}'.format(**os.environ)
 def read(path):
-    request = urllib.request.Request(sys.argv[1] + path, headers={'Authorization': 'Bearer ' + open(folder + 'token').read()})
+    request = urllib.request.Request(server + path, headers={'Authorization': 'Bearer ' + open(folder + 'token').read()})
     return json.load(urllib.request.urlopen(request, context=tls))
 about = read('/.well-known/openid-configuration')
 keys = jwt.PyJWKSet.from_dict(read('/openid/v1/jwks'))
@@ -149,9 +150,7 @@ async def the_issuer_is_discovered(world: World, name: str) -> None:
     token = {'serviceAccountToken': {'path': 'token', 'audience': 'oidc-discovery-test'}}
     volumes = [{'name': 't', 'projected': {'sources': [token]}}]
     mounts = {'volumeMounts': [{'name': 't', 'mountPath': '/t'}]}
-    await world.create(
-        name, sys.executable, '-c', DISCOVER, world.client.config.servers[0], container=mounts, volumes=volumes
-    )
+    await world.create(name, sys.executable, '-c', DISCOVER, image='python', container=mounts, volumes=volumes)
     await says(world, name, f'verified system:serviceaccount:{world.namespace}:default')
 
 

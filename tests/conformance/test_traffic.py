@@ -166,7 +166,8 @@ async def one_host_port_of_three_pods(world: World, name: str) -> None:
     pods = [f'{name}{n}' for n in range(len(places))]
     for pod, (ip, protocol, to) in zip(pods, places, strict=True):
         ports = [{'containerPort': to, 'hostPort': number, 'hostIP': ip, 'protocol': protocol}]
-        [by] = await serve(world, pod, ports=ports)
+        await serve(world, pod, ports=ports)
+    [by] = await serve(world, name, hostNetwork=True)  # as upstream: 127.0.0.1 is the node's
     for pod, (ip, protocol, _) in zip(pods, places, strict=True):
         way = 'udp' if protocol == 'UDP' else 'http'
         await until(lambda i=ip, w=way: dial(by, i, number, 1, w), lambda found, pod=pod: found == [f'{pod}-0'])
@@ -287,7 +288,7 @@ for row in sys.argv[1:]:
 
 async def told(world: World, name: str, rows: dict[str, str], **spec: Any) -> None:
     """A pod's resolver has these answers, sooner or later. rows: `TYPE name` → records."""
-    await world.create(name, sys.executable, '-c', ASK, *rows, **spec)
+    await world.create(name, sys.executable, '-c', ASK, *rows, image='python', **spec)
     for question, answer in rows.items():
         await says(world, name, f'{question} {answer}\n')
 
@@ -349,7 +350,9 @@ async def names_of_external_services(world: World, name: str) -> None:
 
 async def _name(world: World, full: str, pod: str) -> str:
     """What a pod that asks once is told."""
-    line = await world.output(f'{pod}-{world.client.env.new_uid()[:8]}', sys.executable, '-c', ASK, f'CNAME {full}')
+    line = await world.output(
+        f'{pod}-{world.client.env.new_uid()[:8]}', sys.executable, '-c', ASK, f'CNAME {full}', image='python'
+    )
     return line.split()[-1]
 
 

@@ -25,6 +25,7 @@ def user(request):
 def machine(user, registry, tmp_path_factory, port_bases):  # noqa: F811
     made = LocalCluster(tmp_path_factory.mktemp(user) / 'cluster', next(port_bases))
     made.prefix = ORDINARY if user == 'ordinary' and os.geteuid() == 0 else ()
+    made.settings['KNODE_STATS_PERIOD_S'] = '1'
     made.printed = made.up('--stores', '1', '--image-sources', 'catalogue,registry').stderr
     yield made
     made.down()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 import pty
 import subprocess
@@ -196,3 +197,31 @@ async def test_an_entry_point_below_an_init_gets_the_user_that_it_switches_to(po
     assert pods.sh('p', 'grep Uid /proc/$(pidof redis-server)/status').split()[1] == '999'
     if pods.single_user:
         assert 'one user id' in await pods.event('SingleUser')
+
+
+async def test_a_program_of_the_machine_with_another_user_may_enter_its_directory(pods):
+    found = await pods.script(
+        'id -u; cd "$PWD" && cd && echo entered', image='host:/bin/sh', **secured(runAsUser=65534)
+    )
+    assert found == ['65534', 'entered']
+
+
+async def test_a_container_reads_its_limit_from_its_control_group_and_does_not_swap(pods):
+    if 'enforced by control groups' not in pods.machine.printed:
+        pytest.skip('no control group is delegated to this user')
+    script = 'cd /sys/fs/cgroup; cat memory.max memory.swap.max memory/memory.limit_in_bytes memory/*.swappiness 2>&-'
+    assert await pods.script(script, container={'resources': {'limits': {'memory': '32Mi'}}}) == [str(32 << 20), '0']
+
+
+async def test_the_summary_has_memory_processes_and_network_of_a_pod(pods):
+    pod = await pods.idle()
+    path = f'/api/v1/nodes/{pod["spec"]["nodeName"]}/proxy/stats/summary'
+
+    def sampled():
+        listed = json.loads(pods.kubectl('get', '--raw', path))['pods']
+        return [p for p in listed if p['podRef']['uid'] == pod['metadata']['uid'] and p['containers']]
+
+    [found] = await poll_until(sampled, 60)
+    assert found['memory']['workingSetBytes'] > 0
+    assert found['process_stats']['process_count'] > 0
+    assert found['network']['name'] == 'eth0'

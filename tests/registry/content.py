@@ -30,6 +30,7 @@ class Entry:
     link: str = ''
     device: tuple[int, int] = (0, 0)
     pax: Mapping[str, str] = field(default_factory=dict)
+    mtime: int = 0
 
 
 def directory(name: str, **more: Any) -> Entry:
@@ -48,6 +49,7 @@ def tar(entries: Sequence[Entry]) -> bytes:
             info.type, info.mode, info.uid, info.gid, info.linkname = e.kind, e.mode, e.uid, e.gid, e.link
             info.size, info.pax_headers = len(e.data), dict(e.pax)
             info.devmajor, info.devminor = e.device
+            info.mtime = e.mtime
             archive.addfile(info, io.BytesIO(e.data))
     return packed.getvalue()
 

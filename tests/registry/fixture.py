@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Iterator, Mapping
 
 import pytest
@@ -30,7 +31,7 @@ class LocalRegistry(RegistryServer):
             layers, config = RECIPES[recipe]()
             self.content.image(reference.name.partition('/')[2], reference.tag, layers, config=config, packing='zstd')
         url = f'http://{self.address}'
-        mirrors = ','.join({f'{reference.host}={url}' for reference in references})
+        mirrors = json.dumps({reference.host: url for reference in references})
         return {'KUBELING_IMAGE_SOURCES': 'registry', 'KNODE_REGISTRY_MIRRORS': mirrors, 'HTTPS_PROXY': url}
 
 

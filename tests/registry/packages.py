@@ -13,7 +13,7 @@ from pathlib import Path
 from tests.registry.content import Entry
 
 _LIBRARY = re.compile(r'(?:=> )?(/\S+) \(0x')
-SKIPPED = frozenset(('__pycache__', 'test', 'idlelib', 'ensurepip', 'lib2to3', 'tkinter', 'bitcode', 'llvmjit.so'))
+SKIPPED = frozenset(('test', 'idlelib', 'ensurepip', 'lib2to3', 'tkinter', 'bitcode', 'llvmjit.so'))
 
 
 def files(*paths: str) -> Iterator[Entry]:
@@ -30,7 +30,7 @@ def files(*paths: str) -> Iterator[Entry]:
             yield Entry(path[1:], kind=tarfile.DIRTYPE)
             continue
         data = Path(path).read_bytes()
-        yield Entry(path[1:], data, mode=stat.S_IMODE(os.stat(path).st_mode))
+        yield Entry(path[1:], data, mode=stat.S_IMODE(os.stat(path).st_mode), mtime=int(os.stat(path).st_mtime))
         if data.startswith(b'\x7fELF'):
             waiting += _libraries(path)
 

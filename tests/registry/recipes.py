@@ -7,6 +7,8 @@ from __future__ import annotations
 
 import functools
 import subprocess
+import sys
+import sysconfig
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
@@ -135,10 +137,18 @@ def agnhost() -> Recipe:
     return [_base(), python, ours], {'Entrypoint': entry, 'Cmd': ['pause'], 'Env': [PATH]}
 
 
+def python() -> Recipe:
+    """Debian's Python at the path of the tests' own, with the libraries that scripts of conformance tests import."""
+    site = Path(sysconfig.get_path('purelib'))
+    libraries = [str(path) for name in ('jwt', 'cryptography', '_cffi_backend*', 'dns') for path in site.glob(name)]
+    own = [*_program('/usr/bin/getent', *libraries), link(sys.executable[1:], '/usr/bin/python3.11')]
+    return [*agnhost()[0][:2], own], {'Cmd': ['python3.11'], 'Env': [PATH, f'PYTHONPATH={site}']}
+
+
 def _program(*paths: str) -> list[Entry]:
     return without(files(*paths), _base())
 
 
 RECIPES: Mapping[str, Callable[[], Recipe]] = {
-    'busybox': busybox, 'nginx': nginx, 'redis': redis, 'postgres': postgres, 'agnhost': agnhost,
+    'busybox': busybox, 'nginx': nginx, 'redis': redis, 'postgres': postgres, 'agnhost': agnhost, 'python': python,
 }  # fmt: skip

@@ -1,0 +1,34 @@
+"""A machine whose kernel gives no namespaces says so."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.conformance.pods import open_world
+from tests.containers.conftest import Pods
+from tests.e2e.conftest import LocalCluster
+
+pytestmark = pytest.mark.e2e
+
+WITHOUT_NAMESPACES = (
+    'unshare', '--map-user=4242', '--map-group=4242', '--keep-caps', 'sh', '-c',
+    'echo 0 > /proc/sys/user/max_user_namespaces && exec setpriv --inh-caps=-all --ambient-caps=-all "$@"', '-',
+)  # fmt: skip
+"""The limit belongs to the new user namespace, not to the machine."""
+
+
+async def test_up_prints_the_remedy_and_pods_get_events(registry, tmp_path, port_bases):
+    machine = LocalCluster(tmp_path / 'cluster', next(port_bases))
+    machine.prefix = WITHOUT_NAMESPACES
+    machine.printed = machine.up('--stores', '1', '--nodes', '1', '--image-sources', 'catalogue,registry').stderr
+    try:
+        assert 'sysctl -w user.max_user_namespaces=' in machine.printed
+        async with open_world(machine) as world:
+            pods = Pods(world, machine, registry)
+            assert await world.output('stand-in', 'echo', 'ran') == 'ran\n'
+            assert 'no user namespace' in await pods.event('SharedNetwork')
+            assert 'processes of the machine' in await pods.event('SharedProcesses')
+            await pods.create('real', 'true')
+            assert 'the kernel gives user 4242 no user namespace' in await pods.event('Failed')
+    finally:
+        machine.down()
