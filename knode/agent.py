@@ -30,6 +30,7 @@ from knode.capabilities import encoded, table
 from knode.config import NodeConfig
 from knode.eviction.manager import EvictionManager
 from knode.images.collector import GcPolicy, ImageCollector
+from knode.images.handlers import ImageHandlers
 from knode.images.settings import open_images
 from knode.machine import short_hash
 from knode.netns.networks import PodNetworks
@@ -146,7 +147,7 @@ class Agent:
         self._workers = workers = Workers()
         self._collector = collector = Collector(config, env, workers.states)
         self._garbage = ImageCollector(
-            env, images, GcPolicy.of(config), in_use=workers.images_in_use, metrics=metrics, said=warn
+            env, images, GcPolicy.of(config), in_use=self._images_in_use, metrics=metrics, warn=warn
         )
         self._eviction = EvictionManager(
             config, env, workers.values, collector, metrics=metrics, tell=keeper.set_pressure,
@@ -174,7 +175,7 @@ class Agent:
                 await driver.prepare()
             rows = table(self._drivers[DEFAULT].capabilities, self._images.refusal, self._env.disk)
             keeper.annotations[CAPABILITIES] = encoded(rows)
-            await server.start()
+            await server.start(*ImageHandlers(self._images, self._images_in_use).routes())
             keeper.port = server.port
             log.info('agent serves', node=config.name, address=keeper.address, port=server.port)
             working = start_detached('agent', self._work(ready))
@@ -192,6 +193,9 @@ class Agent:
             await server.close()
             for driver in self._drivers.values():
                 await driver.close()
+
+    def _images_in_use(self) -> set[str] | None:
+        return self._manager.images_in_use()
 
     async def _shut_down(self, phases: Mapping[int, float]) -> None:
         self._metrics.shutdown_began(self._env.clock.wall().timestamp())

@@ -53,8 +53,8 @@ class NodeServer:
         self._servers = contextlib.AsyncExitStack()
         self.port = 0
 
-    async def start(self) -> None:
-        """Raises OSError when the address is taken or a certificate cannot be read."""
+    async def start(self, *routes: web.RouteDef) -> None:
+        """routes: more authorized routes. Raises OSError when the address is taken or a certificate is unreadable."""
         config = self._config
         if config.healthz_listen:
             health = web.Application()
@@ -73,6 +73,7 @@ class NodeServer:
         app.router.add_get('/runningpods', self._running_pods)
         app.router.add_post('/checkpoint/{namespace}/{pod}/{container}', self._checkpoint)
         NodeLogs(self._env, self._workers).add_routes(app.router)
+        app.router.add_routes(routes)
         StreamHandlers(self._workers).add_routes(app.router)
         self.port = await self._listen(app, config.listen, self._tls())
 

@@ -1,1 +1,1 @@
-"""Images: what `image:` means on a node without a container registry, and the programs behind the named ones."""
+"""Images: OCI images, Python environments, host programs, and the stand-ins for well-known names."""

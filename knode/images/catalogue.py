@@ -1,7 +1,7 @@
-"""Images that are nothing but programs of this machine.
+"""Images that are programs of this machine.
 
 `host:/path` is a program, `py://module:function` a Python function run by this interpreter in a process of its own.
-The names of common images can stand for the nearest thing that a machine has, where no registry is to be asked.
+A stand-in is a local program that replaces a well-known image when no registry is used.
 """
 
 from __future__ import annotations
@@ -19,7 +19,9 @@ from knode.images.registry.reference import parse
 DEFAULT_PATH = '/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin'
 RUN_PY = str(Path(__file__).with_name('run.py'))
 
-_PYTHON = re.compile(r'py://([A-Za-z_][\w.]*):([A-Za-z_]\w*)')
+_TAG = r'(?::\w[\w.-]{0,127})?(?:@sha256:[0-9a-f]{64})?'
+"""Charts append a tag or a digest to every image."""
+_PYTHON = re.compile(rf'py://([A-Za-z_][\w.]*):([A-Za-z_]\w*){_TAG}')
 _WELL_KNOWN_REPOS = frozenset({
     'docker.io/library', 'public.ecr.aws/docker/library', 'registry.k8s.io', 'registry.k8s.io/e2e-test-images',
     'k8s.gcr.io', 'gcr.io/google-containers', 'gcr.io/google_containers', 'gcr.io/google-samples',
@@ -38,7 +40,7 @@ class Image:
     cmd: tuple[str, ...] = ()
     env: Mapping[str, str] = field(default_factory=dict)
     size_bytes: int = 0
-    """What is part of this program, or of the host, has no size."""
+    """0 for host programs and stand-ins."""
     layers: tuple[str, ...] = ()
     """Directories that make up its root file system, the topmost first; none: it sees the machine's own files."""
     user: str = ''
@@ -48,15 +50,7 @@ class Image:
     volumes: tuple[str, ...] = ()
     """Paths of its VOLUME instructions."""
     digest: str = ''
-    """Of what the registry has under its name; the id of a container's image in its status is made of it."""
-
-
-@dataclass(frozen=True, slots=True)
-class ListedImage:
-    """As the node's status has it."""
-
-    names: tuple[str, ...]
-    size_bytes: int
+    """Digest of the manifest or index in the registry."""
 
 
 def _python(target: str) -> tuple[str, ...]:
@@ -77,7 +71,7 @@ NAMED: Mapping[str, tuple[tuple[str, ...], tuple[str, ...]]] = {
     **dict.fromkeys(('pause', 'pause-amd64'), (_python('knode.images.pause:main'), ())),
     'agnhost': (_python('knode.images.agnhost:main'), ('pause',)),
 }
-"""Short name → (entrypoint, default arguments); tags are accepted and mean nothing here."""
+"""Short name → (entrypoint, default arguments); tags are ignored."""
 
 
 def is_program(reference: str) -> bool:
@@ -86,13 +80,11 @@ def is_program(reference: str) -> bool:
 
 
 def program(reference: str) -> Image:
-    """Raises InvalidImageName, and ImageError where there is none."""
+    """Raises InvalidImageName, and ImageError if the file does not exist."""
     if reference.startswith('host:'):
-        path = reference.removeprefix('host:')
-        if not os.path.isabs(path):
+        if not reference.startswith('host:/'):
             raise InvalidImageName(f'Failed to apply default image tag "{reference}": host: needs an absolute path')
-        if not os.path.exists(path):
-            raise ImageError(f'image "{reference}" not found: no such file on this node')
+        path = existing_path(reference)
         return Image(reference, f'host://{path}', (path,))
     found = _PYTHON.fullmatch(reference)
     if found is None:
@@ -101,7 +93,7 @@ def program(reference: str) -> Image:
 
 
 def stand_in(reference: str) -> Image | None:
-    """What this machine has in the place of a well-known image. Raises InvalidImageName."""
+    """The stand-in for a well-known image, if there is one. Raises InvalidImageName."""
     repository, _, name = parse(reference).name.rpartition('/')
     if repository not in _WELL_KNOWN_REPOS or name not in NAMED:
         return None
@@ -109,11 +101,16 @@ def stand_in(reference: str) -> Image | None:
     return Image(reference, f'catalogue://{name}', entrypoint, cmd)
 
 
-def listed() -> list[ListedImage]:
-    return [ListedImage((f'docker.io/library/{name}:latest', name), 0) for name in sorted(NAMED)]
+def existing_path(reference: str) -> str:
+    """The file of a `host:` or `venv:` image. A tag is ignored unless it is part of the name. Raises ImageError."""
+    path = reference.partition(':')[2]
+    for candidate in (path, re.sub(f'{_TAG}$', '', path)):
+        if os.path.exists(candidate):
+            return candidate
+    raise ImageError(f'image "{reference}" not found: no such file on this node')
 
 
 def host_environment() -> dict[str, str]:
-    """The few variables of the agent's own that a program cannot do without."""
+    """The variables that host programs inherit from the agent."""
     kept = {k: v for k in ('PATH', 'LANG', 'LC_ALL', 'TZ') if (v := os.environ.get(k))}
     return {'PATH': DEFAULT_PATH, **kept}

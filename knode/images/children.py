@@ -1,34 +1,59 @@
-"""Programs that work on images, each run to its end."""
+"""Runs a helper program (the unpacker, pip, a credential helper) and collects its output."""
 
 from __future__ import annotations
 
 import asyncio
 import os
 import signal
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import dataclass
 from tempfile import TemporaryFile
+from typing import IO
 
 from kcore.env import Env
 from kcore.tasks import start_detached
 
-SAID_BYTES_MAX = 1 << 16
+OUTPUT_BYTES_MAX = 1 << 16
 
 
-async def run(env: Env, argv: Sequence[str], environment: Mapping[str, str] | None = None) -> tuple[int, str]:
-    """Exit code and the end of what was printed. Cancelling kills the program."""
-    with TemporaryFile() as said:
-        process = await env.processes.spawn(argv, env=environment or {}, stdout=said, stderr=said)
-        ending = start_detached(argv[0], process.wait())
+@dataclass(frozen=True, slots=True)
+class Finished:
+    """Exit code, and the last OUTPUT_BYTES_MAX bytes of each stream."""
+
+    code: int
+    stdout: str
+    stderr: str
+
+    @property
+    def failure(self) -> str:
+        last_line = (self.stderr or self.stdout).rpartition('\n')[2]
+        return f'exit code {self.code}: {last_line}'
+
+
+async def run(env: Env, argv: Sequence[str], *, stdin: bytes = b'', pass_fds: Sequence[int] = ()) -> Finished:
+    """Cancelling kills the program and its children. Raises OSError."""
+    with _buffer() as source, _buffer() as stdout, _buffer() as stderr:
+        os.pwrite(source.fileno(), stdin, 0)
+        process = await env.processes.spawn(
+            argv, env=dict(os.environ), stdin=source, stdout=stdout, stderr=stderr, pass_fds=pass_fds, new_session=True
+        )
+        exited = start_detached(argv[0], process.wait())
         try:
-            await asyncio.shield(ending)
+            await asyncio.shield(exited)
         finally:
-            if not ending.done():
-                process.signal(signal.SIGKILL)
-                await ending
-        size = os.fstat(said.fileno()).st_size
-        text = os.pread(said.fileno(), SAID_BYTES_MAX, max(0, size - SAID_BYTES_MAX))
-    return ending.result(), text.decode(errors='replace').strip()
+            if not exited.done():
+                with suppress(ProcessLookupError):
+                    os.killpg(process.pid, signal.SIGKILL)
+                await exited
+        return Finished(exited.result(), _tail(stdout), _tail(stderr))
 
 
-def last_line(text: str) -> str:
-    return text.rpartition('\n')[2]
+def _buffer() -> IO[bytes]:
+    """A file in memory, where Python has them: it works on a full disk and keeps credentials off the disk."""
+    return os.fdopen(os.memfd_create('output'), 'r+b') if hasattr(os, 'memfd_create') else TemporaryFile()
+
+
+def _tail(file: IO[bytes]) -> str:
+    offset = max(0, os.fstat(file.fileno()).st_size - OUTPUT_BYTES_MAX)
+    return os.pread(file.fileno(), OUTPUT_BYTES_MAX, offset).decode(errors='replace').strip()

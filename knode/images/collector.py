@@ -1,7 +1,7 @@
 """Removes images that no container uses when the disk is nearly full.
 
-Every five minutes, and before pods are evicted for the disk's sake: those unused for longest go first, and none that
-was in use within the last two minutes. Source: pkg/kubelet/images/image_gc_manager.go.
+Runs every five minutes, and before pods are evicted for disk pressure. The least recently used images go first.
+Source: pkg/kubelet/images/image_gc_manager.go.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ import structlog
 from kcore.env import Env
 from knode.config import NodeConfig
 from knode.errors import ImageError, ImageGcFailed, os_text
-from knode.images.store import ImageStore
+from knode.images.store import ImageStore, InUse, Kept
 from knode.pods.metrics import KubeletMetrics
 
 log = structlog.get_logger('knode.images')
@@ -31,13 +31,13 @@ EVERYTHING = 1 << 62
 @dataclass(frozen=True, slots=True)
 class GcPolicy:
     high_percent: int
-    """From this use of the disk on images are removed; 100: never."""
+    """Disk usage at which collection starts; 100 turns it off."""
     low_percent: int
-    """Until its use is down to this."""
+    """Disk usage at which it stops."""
     minimum_age_s: float
     """An image that was in use more recently stays."""
     maximum_age_s: float = 0.0
-    """One that was last in use longer ago goes, however much room there is; 0: it stays."""
+    """An image that is unused for longer is removed at any disk usage; 0 turns this off."""
 
     @classmethod
     def of(cls, config: NodeConfig) -> GcPolicy:
@@ -48,17 +48,14 @@ class GcPolicy:
 
 
 def excess(available: int, capacity: int, policy: GcPolicy) -> int:
-    """Bytes to free; 0: the disk is not that full."""
+    """Bytes to free."""
     if policy.high_percent == 100 or 100 - available * 100 // capacity < policy.high_percent:
         return 0
     return max(0, capacity * (100 - policy.low_percent) // 100 - available)
 
 
 class ImageCollector:
-    """
-    in_use:  ids of the images of all containers that are here, whether they run or have ended.
-    said:    takes reason and text of a warning about the node.
-    """
+    """warn: emits a Warning event for the node, given a reason and a message."""
 
     def __init__(
         self,
@@ -66,14 +63,14 @@ class ImageCollector:
         store: ImageStore,
         policy: GcPolicy,
         *,
-        in_use: Callable[[], set[str]],
+        in_use: InUse,
         metrics: KubeletMetrics,
-        said: Callable[[str, str], None],
+        warn: Callable[[str, str], None],
     ) -> None:
         self._env, self._store, self._policy = env, store, policy
-        self._in_use, self._metrics, self._said = in_use, metrics, said
+        self._in_use, self._metrics, self._warn = in_use, metrics, warn
         self._failed = False
-        """The last look was in vain."""
+        """The previous collection failed."""
         self.disk: Callable[[Path], tuple[int, int]] = _disk
 
     async def run(self) -> NoReturn:
@@ -82,60 +79,61 @@ class ImageCollector:
             await self.look()
 
     async def look(self) -> None:
-        """Tells the node of a failure that is not the first in a row."""
+        """Collect once. Consecutive failures emit ImageGCFailed."""
         try:
             await self._collect()
         except ImageGcFailed as e:
             log.warning('image garbage collection failed', err=str(e), again=self._failed)
             if self._failed:
-                self._said('ImageGCFailed', str(e))
+                self._warn('ImageGCFailed', str(e))
             self._failed = True
         else:
             self._failed = False
 
     async def _collect(self) -> None:
-        """Where there is no image there is nothing to say: the disk is full of something else."""
-        if not self._store.kept():
-            return
-        available, capacity = self.disk(self._store.root)
+        """A full disk without collectable images is not reported: something else has filled it."""
+        collectable = any(not image.pinned for image in self._store.kept())
+        available, capacity = self.disk(self._store.directory)
         if not capacity:
-            raise self._complaint('InvalidDiskCapacity', 'invalid capacity 0 on image filesystem')
+            raise self._failure('InvalidDiskCapacity', 'invalid capacity 0 on image filesystem')
         wanted = excess(available, capacity, self._policy)
-        if not wanted and not self._policy.maximum_age_s:
-            return
-        if (freed := await self.free(wanted)) < wanted:
-            raise self._complaint(
+        if (freed := await self.free(wanted)) < wanted and collectable:
+            raise self._failure(
                 'FreeDiskSpaceFailed',
                 f'Failed to garbage collect required amount of images. Attempted to free {wanted} bytes, '
                 f'but only found {freed} bytes eligible to free.',
             )
 
-    def _complaint(self, reason: str, text: str) -> ImageGcFailed:
-        self._said(reason, text)
+    def _failure(self, reason: str, text: str) -> ImageGcFailed:
+        self._warn(reason, text)
         return ImageGcFailed(text)
 
     async def free(self, wanted: int = EVERYTHING) -> int:
-        """Remove unused images until so many bytes are free, and those that are too old. Returns how many are.
+        """Remove expired images, and unused ones until `wanted` bytes are freed. Returns the bytes freed.
 
-        Raises ImageGcFailed when some could not be removed; the others are.
+        Raises ImageGcFailed at the end if some could not be removed.
         """
         freed, errors = 0, []
-        now = self._env.clock.wall().timestamp()
-        in_use = self._in_use()
-        for image in sorted(self._store.kept(), key=lambda image: (image.used_s, image.id)):
-            if in_use & {image.id, *image.names}:
-                self._store.touch(image.id)
+        try:
+            freed += await self._store.sweep() if wanted else 0
+        except (OSError, ImageError) as e:
+            errors.append(_text(e))
+        candidates = self._candidates()
+        for image_id in list(candidates):
+            if (image := candidates.get(image_id)) is None:
                 continue
-            age, most = now - image.used_s, self._policy.maximum_age_s
-            too_old = bool(most) and age > most
-            if too_old or (freed < wanted and age >= self._policy.minimum_age_s):
+            age = self._env.clock.wall().timestamp() - self._store.last_used(image)
+            expired = 0 < self._policy.maximum_age_s < age
+            if expired or (freed < wanted and age >= self._policy.minimum_age_s):
                 try:
-                    size = await self._store.remove(image.id)
+                    size = await self._store.remove(image)
                 except (OSError, ImageError) as e:
-                    errors.append(f'{image.id}: {os_text(e) if isinstance(e, OSError) else e}')
+                    errors.append(f'{image.id}: {_text(e)}')
                     continue
+                finally:
+                    candidates = self._candidates()  # pods may have started in the meantime
                 log.info('image removed', image=image.id, bytes=size)
-                self._metrics.image_collected('age' if too_old else 'space')
+                self._metrics.image_collected('age' if expired else 'space')
                 freed += size
         if errors:
             why = ', '.join(errors)
@@ -144,8 +142,22 @@ class ImageCollector:
             )
         return freed
 
+    def _candidates(self) -> dict[str, Kept]:
+        """The images that may be removed, by id, the least recently used first. Notes the use of the others."""
+        in_use = self._in_use()
+        if in_use is None:
+            return {}
+        for image_id in in_use:
+            self._store.touch(image_id)
+        unused = [image for image in self._store.kept() if not image.pinned and image.ids.isdisjoint(in_use)]
+        return {image.id: image for image in sorted(unused, key=lambda i: (self._store.last_used(i), i.id))}
 
-def _disk(root: Path) -> tuple[int, int]:
-    """(bytes available, bytes in all)."""
-    files = os.statvfs(root)
+
+def _text(error: OSError | ImageError) -> str:
+    return os_text(error) if isinstance(error, OSError) else str(error)
+
+
+def _disk(directory: Path) -> tuple[int, int]:
+    """Available and total bytes. The directory is created with the first image."""
+    files = os.statvfs(next(path for path in (directory, *directory.parents) if path.exists()))
     return files.f_bavail * files.f_frsize, files.f_blocks * files.f_frsize

@@ -1,8 +1,8 @@
-"""How the servers behind named images end: at once, whatever their threads are doing.
+"""Makes a stand-in server exit at once on a signal, whatever its threads are doing.
 
-A Python handler runs when the main thread comes back to it: a signal that arrives just before `accept` is entered
-would wait for the next connection. The byte that the interpreter's own handler writes does not, and a thread waits for
-it. It leaves without an exception, which would meet the others anywhere; what they have said is flushed with each line.
+A Python signal handler runs only when the main thread returns to the interpreter, so a signal that arrives just before
+`accept` would wait for the next connection. A thread reads the wakeup descriptor instead and calls `os._exit`.
+No output is lost, because the servers flush each line.
 """
 
 from __future__ import annotations
@@ -14,14 +14,14 @@ from threading import Thread
 
 def end_at(*numbers: signal.Signals, saying: str = '') -> None:
     """Exit with 0 at any of these signals."""
-    told, tell = os.pipe()
-    os.set_blocking(tell, False)
-    signal.set_wakeup_fd(tell)
+    reader, writer = os.pipe()
+    os.set_blocking(writer, False)
+    signal.set_wakeup_fd(writer)
     for number in numbers:
         signal.signal(number, lambda *_: None)
 
     def leave() -> None:
-        while os.read(told, 1)[0] not in numbers:
+        while os.read(reader, 1)[0] not in numbers:
             pass
         os.write(1, saying.encode())
         os._exit(0)

@@ -1,7 +1,8 @@
-"""Environments that are built from Python requirements when they are first asked for.
+"""`venv:/path/requirements.txt` images: virtual environments that are built on first use.
 
-`venv:/path/requirements.txt` is a virtual environment with what that file asks for; its Python is the entry point. It
-is built once for each content of the file and shared by all pods; building it is what pulling is elsewhere.
+<shared>/<name>               the environment, built once for all nodes that share this directory
+<shared>/<name>/nodes/<id>    one file for each node that has the image; the last node removes the environment
+<root>/<name>                 a node's symbolic link to it; release 0.1 built the environment itself here
 """
 
 from __future__ import annotations
@@ -17,136 +18,146 @@ from pathlib import Path
 import structlog
 
 from kcore.env import Env
-from kcore.tasks import start_detached, stop
-from knode.errors import ImageError, InvalidImageName
+from knode.errors import ImageError, InvalidImageName, os_text
 from knode.eviction.disk import usage
-from knode.images.catalogue import Image, ListedImage, host_environment
-from knode.images.children import last_line, run
+from knode.images.catalogue import Image, existing_path, host_environment
+from knode.images.children import run
+from knode.images.layers.lock import held
 
 log = structlog.get_logger('knode.images')
 
 SCHEME = 'venv:'
+ID_PREFIX = 'venv://'
 BUILD_TIMEOUT_S = 600.0
 READY = 'ready'
-"""File in an environment that is complete, with its size in bytes; one without it is built again."""
+"""Marks a complete environment and holds its size in bytes."""
+NODES = 'nodes'
+ENTRY_PY = str(Path(__file__).with_name('venv_entry.py'))
 
 
 class Environments:
-    def __init__(self, env: Env, root: Path) -> None:
-        self._env, self.root = env, root
-        self._used: dict[str, float] = {}
-        """Wall seconds at which environments were last asked for, by directory name."""
+    def __init__(self, env: Env, root: Path, shared: Path) -> None:
+        self._env, self._root, self._shared = env, root, shared
+        self._node = _short_hash(os.fsencode(root))
         self._broken: set[str] = set()
-        """Directories that could not be removed whole."""
-        self._builds: dict[str, asyncio.Task[None]] = {}
+        """Environments whose removal failed part-way."""
 
     def find(self, reference: str) -> Image | None:
-        """None: it has to be built first. Raises InvalidImageName and ImageError."""
-        home = self._home(reference)
-        if not self._env.disk.exists(home / READY):
+        """None if it has to be built first. Raises InvalidImageName and ImageError."""
+        name = self._name(_requirements(reference))
+        if not self._env.disk.exists(self._root / name / READY):
             return None
-        self.touch(home.name)
-        path = f'{home / "bin"}:{host_environment()["PATH"]}'
-        python = str(home / 'bin' / 'python')
-        environment = {'VIRTUAL_ENV': str(home), 'PATH': path}
-        return Image(reference, self.id_of(home.name), (python,), env=environment, size_bytes=self._size(home))
+        home = (self._root / name).resolve()
+        variables = {'VIRTUAL_ENV': str(home), 'PATH': f'{home / "bin"}:{host_environment()["PATH"]}'}
+        entrypoint = (str(home / 'bin' / 'python'), '-I', '-S', ENTRY_PY)
+        return Image(reference, f'{ID_PREFIX}{name}', entrypoint, env=variables, size_bytes=self._size(name))
 
-    def _home(self, reference: str) -> Path:
-        file = Path(reference.removeprefix(SCHEME))
-        if not file.is_absolute():
-            text = 'venv: needs the absolute path of a requirements file'
-            raise InvalidImageName(f'Failed to apply default image tag "{reference}": {text}')
-        if not self._env.disk.exists(file):
-            raise ImageError(f'image "{reference}" not found: no such file on this node')
-        # Requirements may name files beside them: the place counts as well as the content.
-        essence = b'\0'.join((sys.version.encode(), os.fsencode(file), self._env.disk.read(file)))
-        return self.root / hashlib.sha256(essence).hexdigest()[:16]
-
-    def _size(self, home: Path) -> int:
-        return int(self._env.disk.read(home / READY) or 0)
-
-    @staticmethod
-    def id_of(name: str) -> str:
-        return f'venv://{name}'
-
-    def touch(self, name: str) -> None:
-        self._used[name] = self._env.clock.wall().timestamp()
-
-    def built(self) -> dict[str, float]:
-        """When each environment was last in use, in wall seconds; one of an earlier agent is new to this one.
-
-        What is left of one that could not be removed has never been in use.
-        """
-        found = dict.fromkeys(self._broken, 0.0)
-        for name in self._env.disk.listdir(self.root):
-            if self._env.disk.exists(self.root / name / READY):
-                if name not in self._used:
-                    self.touch(name)
-                found[name] = self._used[name]
-        return found
-
-    async def remove(self, name: str) -> int:
-        """An environment that nobody uses. Returns the bytes that it took. Raises OSError."""
-        self._used.pop(name, None)
-        self._broken.add(name)
-        size: int = await self._env.disk.offload(_remove, self.root / name)
-        self._broken.discard(name)
-        return size
+    def built(self) -> dict[str, int]:
+        """Size in bytes by name."""
+        disk = self._env.disk
+        ready = [name for name in disk.listdir(self._root) if disk.exists(self._root / name / READY)]
+        return dict.fromkeys(self._broken, 0) | {name: self._size(name) for name in ready}
 
     async def build(self, reference: str) -> Image:
-        """Of an image that `find` has not found. Raises ImageError."""
-        home = self._home(reference)
-        build = self._builds.get(home.name)
-        if build is None or build.done():
-            build = self._builds[home.name] = start_detached(f'build {reference}', self._build(reference, home))
-        await asyncio.shield(build)
-        found = self.find(reference)
-        if found is None:
-            raise ImageError(f'{reference} was changed while it was built')
-        return found
+        """Build the environment, or wait for the node that is building it. Raises ImageError."""
+        requirements = _requirements(reference)
+        name, disk = self._name(requirements), self._env.disk
+        home, link = self._shared / name, self._root / name
+        try:
+            disk.mkdir(self._root)
+            disk.mkdir(self._shared)
+            async with held(self._shared / 'lock', name) as lock:
+                if not disk.exists(link / READY):
+                    if not disk.exists(home / READY):
+                        await self._build(requirements, home, lock)
+                    disk.mkdir(home / NODES)
+                    disk.replace(home / NODES / self._node, b'')
+                    await disk.offload(_remove, link)
+                    link.symlink_to(home)
+                    self._broken.discard(name)
+        except OSError as e:
+            raise ImageError(os_text(e)) from e
+        image = self.find(reference)
+        if image is None:
+            raise ImageError(f'{requirements} changed during the build')
+        return image
 
-    async def _build(self, reference: str, home: Path) -> None:
-        self._env.disk.mkdir(self.root)
-        self._broken.discard(home.name)
-        await self._env.disk.offload(shutil.rmtree, home, True)
-        python, wanted = str(home / 'bin' / 'python'), reference.removeprefix(SCHEME)
-        install = ['install', '--no-input', '--disable-pip-version-check', '--requirement', wanted]
-        steps = ([sys.executable, '-m', 'venv', str(home)], [python, '-m', 'pip', *install])
-        if importlib.util.find_spec('pip') is not None:  # ours can fill it; giving it one of its own takes seconds
-            steps = (
-                [sys.executable, '-m', 'venv', '--without-pip', str(home)],
-                [sys.executable, '-m', 'pip', '--python', python, *install],
-            )
-        log.info('environment is being built', image=reference, directory=home.name)
-        for argv in steps:
-            try:
+    async def remove(self, name: str) -> int:
+        """Remove an environment that no container of this node uses. Returns the bytes freed. Raises OSError."""
+        disk, home, link = self._env.disk, self._shared / name, self._root / name
+        self._broken.add(name)
+        (link if link.is_symlink() else link / READY).unlink(missing_ok=True)  # before another container can find it
+        freed = await disk.offload(_remove, link) if disk.exists(link) else 0
+        if disk.exists(home):
+            async with held(self._shared / 'lock', name):
+                if not link.is_symlink():  # else a pod has asked for it again
+                    disk.remove(home / NODES / self._node)
+                if not disk.listdir(home / NODES):
+                    freed += await disk.offload(_remove, home)
+        self._broken.discard(name)
+        return freed
+
+    async def _build(self, requirements: Path, home: Path, lock: int) -> None:
+        """pip inherits the lock: if the agent is killed, the next build waits until that pip has exited."""
+        disk = self._env.disk
+        log.info('building environment', requirements=str(requirements), directory=home.name)
+        await disk.offload(_remove, home)
+        try:
+            for argv in _commands(requirements, home):
                 async with asyncio.timeout(BUILD_TIMEOUT_S):
-                    code, said = await run(self._env, argv, os.environ)
-            except TimeoutError:
-                raise ImageError(f'not built within {BUILD_TIMEOUT_S:g} s') from None
-            if code:
-                raise ImageError(f'{argv[2]}: exit code {code}: {last_line(said)}')
-        size, _ = await self._env.disk.offload(usage, home)
-        self._env.disk.replace(home / READY, str(size).encode())
+                    done = await run(self._env, argv, pass_fds=[lock])
+                if done.code:
+                    raise ImageError(f'{argv[2]}: {done.failure}')
+            size, _ = await disk.offload(usage, home)
+            disk.replace(home / READY, str(size).encode())
+        except TimeoutError:
+            raise ImageError(f'not built within {BUILD_TIMEOUT_S:g} s') from None
+        finally:
+            if not disk.exists(home / READY):
+                await disk.offload(_remove, home)
 
-    def listed(self) -> list[ListedImage]:
-        return [
-            ListedImage((self.id_of(home),), self._size(self.root / home))
-            for home in self._env.disk.listdir(self.root)
-            if self._env.disk.exists(self.root / home / READY)
-        ]
+    def _name(self, requirements: Path) -> str:
+        """The path is part of the name, because requirements can refer to files beside them."""
+        try:
+            content = self._env.disk.read(requirements)
+        except OSError as e:
+            raise ImageError(os_text(e)) from e
+        return _short_hash(b'\0'.join((sys.version.encode(), os.fsencode(requirements), content)))
 
-    async def close(self) -> None:
-        for build in self._builds.values():
-            if not build.done():
-                await stop(build)
+    def _size(self, name: str) -> int:
+        return int(self._env.disk.read(self._root / name / READY) or 0)
+
+
+def _requirements(reference: str) -> Path:
+    if not os.path.isabs(reference.removeprefix(SCHEME)):
+        text = 'venv: needs the absolute path of a requirements file'
+        raise InvalidImageName(f'Failed to apply default image tag "{reference}": {text}')
+    return Path(existing_path(reference))
+
+
+def _commands(requirements: Path, home: Path) -> list[list[str]]:
+    """The agent's pip is used if there is one: installing pip into the environment takes seconds."""
+    python = str(home / 'bin' / 'python')
+    install = ['install', '--no-input', '--disable-pip-version-check', '--requirement', str(requirements)]
+    if importlib.util.find_spec('pip') is None:
+        return [[sys.executable, '-m', 'venv', str(home)], [python, '-m', 'pip', *install]]
+    return [
+        [sys.executable, '-m', 'venv', '--without-pip', str(home)],
+        [sys.executable, '-m', 'pip', '--python', python, *install],
+    ]
+
+
+def _short_hash(data: bytes) -> str:
+    return hashlib.sha256(data).hexdigest()[:16]
 
 
 def _remove(home: Path) -> int:
-    """Blocking. Not ready any more before anything of it is gone."""
+    """Remove an environment or a link to one. Blocks. Returns the bytes freed."""
+    if home.is_symlink() or not home.exists():
+        home.unlink(missing_ok=True)
+        return 0
     (home / READY).unlink(missing_ok=True)
     size, _ = usage(home)
-    if home.exists():
-        shutil.rmtree(home)
-    home.with_name(f'{home.name}.log').unlink(missing_ok=True)  # agents before this one wrote it
+    shutil.rmtree(home)
+    home.with_name(f'{home.name}.log').unlink(missing_ok=True)  # written by release 0.1
     return size

@@ -1,7 +1,8 @@
-"""From the node's settings to its images."""
+"""Builds the image store from the node's settings."""
 
 from __future__ import annotations
 
+import os
 from pathlib import Path
 
 from kcore.env import Env
@@ -13,12 +14,11 @@ from knode.machine import architecture
 
 
 def open_images(config: NodeConfig, env: Env) -> ImageStore:
-    registry = None
-    if 'registry' in config.image_sources:
-        root = (config.image_dir or config.data_dir / 'layers').absolute()
-        hosts = Hosts.of(config.registry_mirrors, config.insecure_registries)
-        registry = RegistryImages(env, Place(root, config.name, architecture(), hosts, Path.home()))
+    shared = (config.image_dir or config.data_dir / 'layers').absolute()
+    hosts = Hosts.of(config.registry_mirrors, config.insecure_registries)
+    docker_config = Path(os.environ.get('DOCKER_CONFIG') or os.path.expanduser('~/.docker'))
+    registry = RegistryImages(env, Place(shared, config.name, architecture(), hosts, docker_config))
     at_once = 1 if config.serialize_image_pulls else config.max_parallel_image_pulls
     return ImageStore(
-        env, config.data_dir / 'images', registry=registry, sources=config.image_sources, at_once=at_once
-    )  # fmt: skip
+        env, config.data_dir / 'images', registry=registry, sources=config.image_sources, at_once=at_once, shared=shared
+    )

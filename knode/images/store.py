@@ -1,184 +1,228 @@
-"""What `image:` means on this node: a program of the machine, a Python environment, an image of a registry, or what
-stands in for one.
+"""Resolves `image:` on this node to a host program, a Python environment, an OCI image or a stand-in.
 
-A registry's image is looked for first, last or not at all, as the node's settings say. Where it comes first, its
-stand-in runs only while the registry cannot be reached at all, or the kernel refuses; the pod is told.
+An OCI image that is on the node always wins over a stand-in. If the registry is the first source, a stand-in runs only
+when the registry is unreachable or the kernel cannot run OCI images.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Collection
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 from typing import Any, Literal
 
 import structlog
 
 from kcore.env import Env
-from kcore.tasks import start_detached, stop
+from kcore.tasks import start_detached
 from knode.errors import ImageError
 from knode.images import catalogue
 from knode.images.catalogue import NAMED, Image
-from knode.images.environments import SCHEME, Environments
+from knode.images.environments import ID_PREFIX, SCHEME, Environments
 from knode.images.registry.images import RegistryImages
+from knode.images.registry.installer import Progress
 from knode.images.registry.keyring import Keyring
-from knode.images.registry.puller import Progress
 from knode.images.registry.reference import parse
 
 log = structlog.get_logger('knode.images')
 
 Source = Literal['registry', 'catalogue']
+InUse = Callable[[], Collection[str] | None]
+"""Returns the `Image.id`s that the node's pods use, or None while a restarted agent is still recovering its pods."""
 LISTED_MAX = 50
-"""Images named in the node's status, as many as a kubelet names by default."""
+"""Images in the node's status. This is the kubelet's default."""
 
 
-async def _nothing() -> Keyring:
+async def _no_logins() -> Keyring:
     return Keyring()
 
 
 @dataclass(frozen=True, slots=True)
 class Secrets:
-    """What a pod may show to registries. Pods with the same names and the same image share a pull."""
+    """A pod's image pull secrets. Pods with the same secrets and the same image share a pull."""
 
     namespace: str = ''
     names: tuple[str, ...] = ()
-    read: Callable[[], Awaitable[Keyring]] = field(default=_nothing, compare=False)
+    read: Callable[[], Awaitable[Keyring]] = field(default=_no_logins, compare=False)
 
 
 @dataclass(frozen=True, slots=True)
 class Kept:
-    """An image that takes space."""
+    """An image that takes disk space."""
 
     id: str
-    names: frozenset[str]
-    """What containers' records may call it beside its id."""
-    used_s: float
-    """Wall second of its last use."""
+    size_bytes: int
+    tags: tuple[str, ...] = ()
+    digests: tuple[str, ...] = ()
+    pinned: bool = False
+    """Garbage collection skips it."""
+
+    @property
+    def ids(self) -> set[str]:
+        """Every `Image.id` that refers to it."""
+        return {self.id, *self.digests}
 
 
-@dataclass(slots=True)
+@dataclass(slots=True, eq=False)
 class Pull:
-    """One that is under way, or over. Times are monotonic seconds."""
+    """A pull or a build. Times are monotonic seconds."""
 
+    reference: str
     asked_s: float
     began_s: float = 0.0
-    """When its turn came; 0: it still waits."""
+    """0 while it waits for another pull."""
     ended_s: float = 0.0
     progress: Progress = field(default_factory=Progress)
     notice: str = ''
-    """Why it is not the real image."""
+    """Why the result is a stand-in."""
+    waiters: int = 0
     task: asyncio.Task[Image] = field(init=False)
+
+    def release(self) -> None:
+        """Stop waiting. The last waiter cancels the pull."""
+        self.waiters -= 1
+        if not self.waiters:
+            self.task.cancel()
+
+    def status(self) -> str:
+        if self.reference.startswith(SCHEME):
+            return 'installing the requirements'
+        if not self.began_s:
+            return 'waiting for another pull'
+        return str(self.progress) if self.progress.total else 'waiting for the registry'
 
 
 class ImageStore:
     def __init__(
         self, env: Env, root: Path, *, registry: RegistryImages | None = None,
-        sources: tuple[Source, ...] = ('catalogue',), at_once: int = 1,
+        sources: tuple[Source, ...] = ('catalogue',), at_once: int = 1, shared: Path | None = None,
     ) -> None:  # fmt: skip
-        """at_once:  most pulls from registries; 0: any number."""
-        self._env, self.root, self._sources = env, root, sources
-        self.environments = Environments(env, root)
+        """root:     this node's own directory.
+        at_once:  limit of concurrent pulls from registries; 0 for no limit.
+        shared:   the directory that holds the images, if it is not `root`.
+        """
+        self._env, self._sources, self.directory = env, sources, shared or root
+        self.environments = Environments(env, root, self.directory / 'environments')
         self.registry = registry
         self._turns = asyncio.Semaphore(at_once or 1_000_000)
-        self._pulls: dict[tuple[str, Secrets], Pull] = {}
+        self._pulls: dict[Pull, tuple[str, Secrets, bool]] = {}
+        self._used: dict[str, float] = {}
+        """Wall second of the last use, by `Image.id`."""
 
     async def prepare(self) -> None:
-        if self.registry is not None:
+        if self.registry is not None and ('registry' in self._sources or self.registry.records.all()):
             await self.registry.prepare()
             log.info('images', sources=self._sources, refusal=self.registry.refusal)
 
     @property
     def refusal(self) -> str:
-        """Why no image of a registry runs here; empty: they do."""
-        return self.registry.refusal if self.registry is not None else 'its settings name no registry'
+        """Why this node pulls no images from registries; empty if it does."""
+        if self.registry is None or 'registry' not in self._sources:
+            return 'its settings name no registry'
+        return self.registry.refusal
 
     async def close(self) -> None:
-        for pull in list(self._pulls.values()):
-            await stop(pull.task)
-        await self.environments.close()
+        if tasks := [pull.task for pull in self._pulls]:
+            for task in tasks:
+                task.cancel()
+            await asyncio.wait(tasks)
         if self.registry is not None:
             await self.registry.close()
 
     def find(self, reference: str) -> Image | None:
-        """None: it has to be pulled first. Raises InvalidImageName and ImageError."""
+        """None if it has to be pulled first. Raises InvalidImageName and ImageError."""
         if catalogue.is_program(reference):
             return catalogue.program(reference)
         if reference.startswith(SCHEME):
             return self.environments.find(reference)
-        if self._sources[0] == 'catalogue' and (found := catalogue.stand_in(reference)) is not None:
-            return found
-        if self.registry is not None:
-            return self.registry.find(parse(reference))
+        if self.registry is not None and (image := self.registry.find(parse(reference))):
+            return image
+        if self._sources[0] == 'catalogue' and (image := catalogue.stand_in(reference)):
+            return image
+        if 'registry' in self._sources:
+            return None
         raise ImageError(
-            f'image "{reference}" not found: this node asks no registry (--image-sources); use host:/path, '
-            f'py://module:function or one of {", ".join(sorted(NAMED))}'
+            f'image "{reference}" not found: this node asks no registry (--image-sources); use `kctl image load`, '
+            f'host:/path, py://module:function or one of {", ".join(sorted(NAMED))}'
         )
 
     def is_pulled(self, reference: str) -> bool:
-        """Whether a registry says what the name stands for now."""
-        own = catalogue.is_program(reference) or reference.startswith(SCHEME)
-        return self.registry is not None and not own and (
-            self._sources[0] == 'registry' or catalogue.stand_in(reference) is None
-        )  # fmt: skip
+        """Whether `imagePullPolicy: Always` contacts a registry for this name."""
+        if 'registry' not in self._sources or catalogue.is_program(reference) or reference.startswith(SCHEME):
+            return False
+        return self._sources[0] == 'registry' or catalogue.stand_in(reference) is None
 
-    def pull(self, reference: str, secrets: Secrets = Secrets()) -> Pull:
-        """Of an image that has to be pulled; it ends with ImageError when that fails."""
-        key = reference, secrets
-        pull = self._pulls.get(key)
+    def pull(self, reference: str, secrets: Secrets = Secrets(), *, stand_in: bool = True) -> Pull:
+        """Start a pull, or join an equal one. Its task raises ImageError. Call `release` to stop waiting for it."""
+        key = reference, secrets, stand_in
+        pull = next((pull for pull, other in self._pulls.items() if other == key and pull.waiters), None)
         if pull is None:
-            pull = self._pulls[key] = Pull(self._env.clock.monotonic())
-            pull.task = start_detached(f'pull {reference}', self._pull(pull, reference, secrets))
-            pull.task.add_done_callback(lambda _: self._pulls.pop(key))
+            pull = Pull(reference, self._env.clock.monotonic())
+            pull.task = start_detached(f'pull {reference}', self._pull(pull, secrets, stand_in))
+            pull.task.add_done_callback(partial(self._pulls.pop, pull))
+            self._pulls[pull] = key
+        pull.waiters += 1
         return pull
 
-    async def _pull(self, pull: Pull, reference: str, secrets: Secrets) -> Image:
+    async def _pull(self, pull: Pull, secrets: Secrets, may_stand_in: bool) -> Image:
         try:
-            if reference.startswith(SCHEME):
-                pull.began_s = self._env.clock.monotonic()
-                return await self.environments.build(reference)
-            async with self._turns:
-                pull.began_s = self._env.clock.monotonic()
-                return await self._fetch(pull, reference, secrets)
+            if pull.reference.startswith(SCHEME):
+                pull.began_s = pull.asked_s
+                image = await self.environments.build(pull.reference)
+            else:
+                image = await self._fetch(pull, secrets, may_stand_in and 'catalogue' in self._sources)
         finally:
             pull.ended_s = self._env.clock.monotonic()
+        self.touch(image.id)
+        return image
 
-    async def _fetch(self, pull: Pull, reference: str, secrets: Secrets) -> Image:
-        assert self.registry is not None
-        parsed = parse(reference)
-        stand_in = catalogue.stand_in(reference) if 'catalogue' in self._sources else None
-        if stand_in is not None and (why := await self.registry.why_not(parsed)):
-            log.warning('a stand-in runs in the place of an image', image=reference, why=why)
-            pull.notice = why
+    async def _fetch(self, pull: Pull, secrets: Secrets, may_stand_in: bool) -> Image:
+        if self.registry is None or 'registry' not in self._sources:
+            raise ImageError('this node asks no registry (--image-sources)')
+        reference = parse(pull.reference)
+        stand_in = catalogue.stand_in(pull.reference) if may_stand_in else None
+        if stand_in is not None and (why := await self.registry.why_not(reference)):
+            log.warning('using a stand-in', image=pull.reference, why=why)
+            pull.began_s, pull.notice = pull.asked_s, why
             return stand_in
-        return await self.registry.pull(parsed, await secrets.read(), pull.progress)
+        async with self._turns:
+            pull.began_s = self._env.clock.monotonic()
+            return await self.registry.pull(reference, await secrets.read(), pull.progress)
 
     def kept(self) -> list[Kept]:
-        """What takes space here."""
-        found = [Kept(f'{SCHEME}//{name}', frozenset(), at) for name, at in self.environments.built().items()]
-        if self.registry is not None:
-            used = self.registry.used()
-            found += [Kept(image.id, frozenset(image.digests), used[image.id]) for image in self.registry.all()]
-        return found
+        images = [Kept(f'{ID_PREFIX}{name}', size) for name, size in self.environments.built().items()]
+        stored = self.registry.records.all() if self.registry is not None else ()
+        return images + [Kept(i.id, i.size_bytes, i.tags, i.digests, pinned=i.loaded and bool(i.tags)) for i in stored]
 
     def touch(self, image_id: str) -> None:
-        owner, name = self._owner(image_id)
-        owner.touch(name)
+        self._used[image_id] = self._env.clock.wall().timestamp()
 
-    async def remove(self, image_id: str) -> int:
-        """An image that nobody uses. Returns the bytes that are free again. Raises OSError, ImageError."""
-        owner, name = self._owner(image_id)
-        return await owner.remove(name)
+    def last_used(self, image: Kept) -> float:
+        """In wall seconds. An image from before the agent's start counts as used when it is first seen."""
+        if image.ids.isdisjoint(self._used):
+            self.touch(image.id)
+        return max(self._used.get(image_id, 0.0) for image_id in image.ids)
 
-    def _owner(self, image_id: str) -> tuple[Environments | RegistryImages, str]:
-        if image_id.startswith(SCHEME) or self.registry is None:
-            return self.environments, image_id.removeprefix(f'{SCHEME}//')
-        return self.registry, image_id
+    async def remove(self, image: Kept) -> int:
+        """Remove an image that no container uses. Returns the bytes freed. Raises OSError, ImageError."""
+        if self.registry is None or image.id.startswith(ID_PREFIX):
+            freed = await self.environments.remove(image.id.removeprefix(ID_PREFIX))
+        else:
+            freed = await self.registry.remove(image.id)
+        for image_id in image.ids:
+            self._used.pop(image_id, None)
+        return freed
+
+    async def sweep(self) -> int:
+        """Remove what failed pulls left behind. Returns the bytes freed. Raises OSError, ImageError."""
+        return await self.registry.sweep() if self.registry is not None else 0
 
     def listed(self) -> list[dict[str, Any]]:
-        """For the node's status: names and sizes, the largest first."""
-        found = [*self.environments.listed(), *(self.registry.listed() if self.registry is not None else ())]
-        found.sort(key=lambda image: -image.size_bytes)
+        """`status.images` of the node, the largest first."""
+        images = [([*image.digests, *image.tags] or [image.id], image.size_bytes) for image in self.kept()]
+        images.sort(key=lambda image: -image[1])
         if self._sources[0] == 'catalogue':
-            found += catalogue.listed()
-        return [{'names': list(image.names), 'sizeBytes': image.size_bytes} for image in found[:LISTED_MAX]]
+            images += [([f'docker.io/library/{name}:latest', name], 0) for name in sorted(NAMED)]
+        return [{'names': names, 'sizeBytes': size} for names, size in images[:LISTED_MAX]]

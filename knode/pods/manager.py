@@ -89,6 +89,12 @@ class PodManager:
             await worker.reporter.begun.wait()
         await self._statuses.sent({w.state.uid for w in self._old})
 
+    def images_in_use(self) -> set[str] | None:
+        """None until the pods of an earlier agent are recovered: their containers run, but are not known yet."""
+        if not self._adopted.is_set() or not all(worker.reporter.begun.is_set() for worker in self._old):
+            return None
+        return self._workers.images_in_use().union(*(worker.images() for worker in self._workers.values()))
+
     async def terminate(self, verdict: Verdict, phases: Mapping[int, float]) -> None:
         """End every pod and return once the API has been told that each of them has ended.
 

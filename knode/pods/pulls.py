@@ -1,4 +1,4 @@
-"""Image pulls of one pod: what `imagePullPolicy` and a missing image lead to, with the back-off that users know.
+"""Image pulls of one pod: pull policies, events and back-off.
 
 A failed pull shows ErrImagePull first, then ImagePullBackOff until the next try. An image that is here is used without
 asking whether the pod might pull it, as in Kubernetes 1.33 (KubeletEnsureSecretPulledImages is off there).
@@ -29,26 +29,33 @@ PULL_BASE_S = 10.0
 PULL_CAP_S = 300.0
 RETRY_AFTER_MAX_S = 3600.0
 """Longest pause that a registry can impose."""
-FIRST_NEWS_S = 10.0
-"""A pull that takes longer is told with its progress: after this time, twice, four times …"""
+FIRST_REPORT_S = 10.0
+"""A long pull emits a progress event after this time, and again each time its duration has doubled."""
 ERR_IMAGE_PULL_S = 1.0
 """How long ErrImagePull is shown before ImagePullBackOff takes its place."""
-MB = 1_000_000
 
 Say = Callable[[str, str, str], None]
 
 
 class Pulls:
     def __init__(self, host: Host, pulled: Callable[[str], None]) -> None:
-        """pulled: called with a container's name when what it waited for is there, or will not come."""
+        """pulled: called with a container's name when its pull has ended."""
         self._host, self._pulled = host, pulled
         self._failed: dict[tuple[str, str], tuple[Backoff, float, str]] = {}
-        """Of failed pulls: their pauses, the end of the present one in wall seconds, why."""
+        """Failed pulls: the back-off, its end in wall seconds, and the error."""
         self._under_way: dict[tuple[str, str], Pull] = {}
-        self._news: dict[tuple[str, str], float] = {}
-        """Seconds after its begin at which a pull is told next."""
+        self._report_at: dict[tuple[str, str], float] = {}
+        """The duration at which each pull emits its next progress event."""
         self.seconds = 0.0
-        """What all pulls took."""
+        """Total duration of the pod's pulls."""
+        self.resolved: dict[str, str] = {}
+        """The latest `Image.id` of each container."""
+
+    def release(self, container: str | None = None) -> None:
+        """Stop waiting for the pulls of one container, or of all. A pull without waiters is cancelled."""
+        for key in [key for key in self._under_way if container in {None, key[0]}]:
+            self._under_way.pop(key).release()
+            del self._report_at[key]
 
     def image(self, pod: Obj, action: Start, now: float) -> Image | Wait:
         """The image, or why the container waits. now: wall seconds."""
@@ -61,19 +68,19 @@ class Pulls:
         try:
             if (pull := self._under_way.get(key)) is not None:
                 return self._follow(key, pull, now, say)
+            self.release(name)  # the container's image may have been changed during a pull
             if policy != 'Always' or not self._host.images.is_pulled(reference):
                 found = self._host.images.find(reference)
                 if found is not None:
-                    self._failed.pop(key, None)
                     self._say_present(reference, found, policy, say)
-                    return found
+                    return self._use(key, found)
             if policy != 'Never':
                 return self._back_off(key, now, say) or self._start(key, pod, now, say)
         except InvalidImageName as e:
             say('Warning', 'InspectFailed', str(e))
             say('Warning', 'Failed', 'Error: InvalidImageName')
             return Wait('InvalidImageName', str(e), now + PULL_CAP_S)
-        except ImageError as e:  # there is nobody to pull it from
+        except ImageError as e:  # it cannot be pulled
             if policy != 'Never':
                 return self._back_off(key, now, say) or self._fail(key, e, now, say, asked=False)
         message = f'Container image "{reference}" is not present with pull policy of Never'
@@ -82,7 +89,7 @@ class Pulls:
         return Wait('ErrImageNeverPull', message, now + PULL_BASE_S)
 
     def _say_present(self, reference: str, image: Image, policy: str | None, say: Say) -> None:
-        """What is no image of a registry counts as pulled at once."""
+        """With policy Always, an image without a registry counts as pulled in no time."""
         if policy == 'Always':
             self._host.metrics.image_pulled(0.0, image.size_bytes)
             say('Normal', 'Pulled', _pulled(reference, 0.0, 0.0, image))
@@ -104,42 +111,41 @@ class Pulls:
         secrets = Secrets(pod['metadata']['namespace'] if names else '', names, partial(self._keyring, pod))
         pull = self._under_way[key] = self._host.images.pull(key[1], secrets)
         pull.task.add_done_callback(lambda _: self._pulled(key[0]))
-        self._news[key] = FIRST_NEWS_S
-        return Wait('ContainerCreating', '', now + FIRST_NEWS_S)
+        self._report_at[key] = FIRST_REPORT_S
+        return Wait('ContainerCreating', '', now + FIRST_REPORT_S)
 
     def _follow(self, key: tuple[str, str], pull: Pull, now: float, say: Say) -> Image | Wait:
         if not pull.task.done():
-            return self._tell_progress(key, pull, now, say)
-        del self._under_way[key], self._news[key]
+            return self._report_progress(key, pull, now, say)
+        self.release(key[0])
         waited = pull.ended_s - pull.asked_s
         self.seconds += waited
         try:
             image = pull.task.result()
         except ImageError as e:
             return self._fail(key, e, now, say)
-        self._failed.pop(key, None)
         if pull.notice:
             say('Warning', 'ImageStandIn', f'This node runs a stand-in for image "{key[1]}": {pull.notice}')
         self._host.metrics.image_pulled(waited, image.size_bytes)
         say('Normal', 'Pulled', _pulled(key[1], pull.ended_s - pull.began_s, waited, image))
+        return self._use(key, image)
+
+    def _use(self, key: tuple[str, str], image: Image) -> Image:
+        self._failed.pop(key, None)
+        self.resolved[key[0]] = image.id
+        self._host.images.touch(image.id)
         return image
 
-    def _tell_progress(self, key: tuple[str, str], pull: Pull, now: float, say: Say) -> Wait:
-        took, done = self._host.env.clock.monotonic() - pull.asked_s, pull.progress
-        text = f'Pulling image "{key[1]}": '
-        if not pull.began_s:
-            text += 'waiting for another pull'
-        elif done.total:
-            text += f'{done.done // MB} of {done.total // MB} MB, {done.unpacked} of {done.layers} layers unpacked'
-        else:
-            text += 'waiting for the registry'
-        if took >= self._news[key]:
+    def _report_progress(self, key: tuple[str, str], pull: Pull, now: float, say: Say) -> Wait:
+        took = self._host.env.clock.monotonic() - pull.asked_s
+        text = f'Pulling image "{key[1]}": {pull.status()}'
+        if took >= self._report_at[key]:
             say('Normal', 'Pulling', text)
-            self._news[key] *= 2
-        return Wait('ContainerCreating', text, now + self._news[key] - took)
+            self._report_at[key] *= 2
+        return Wait('ContainerCreating', text, now + self._report_at[key] - took)
 
     def _fail(self, key: tuple[str, str], error: ImageError, now: float, say: Say, *, asked: bool = True) -> Wait:
-        """asked: a registry was, and the pod has heard of it."""
+        """asked: the Pulling event has already been emitted."""
         fresh = Backoff(PULL_BASE_S, PULL_CAP_S, self._host.env.rng, jitter=0.0)
         backoff, *_ = self._failed.get(key, (fresh,))
         pause = error.retry_after_s if isinstance(error, RegistryRefused) else 0.0
@@ -153,7 +159,7 @@ class Pulls:
     # --- pull secrets
 
     async def look_for_secrets(self, pod: Obj) -> None:
-        """Tell of those that are missing."""
+        """Emit an event if pull secrets are missing."""
         _, missing = await self._secrets(pod)
         if missing:
             names = ', '.join(missing)
@@ -167,7 +173,7 @@ class Pulls:
         return of_secrets(found)
 
     async def _secrets(self, pod: Obj) -> tuple[list[Mapping[str, Any]], list[str]]:
-        """Those that are there, and the names of the others."""
+        """The existing pull secrets, and the names of the missing ones."""
         found, missing = list[Mapping[str, Any]](), list[str]()
         for name in [ref['name'] for ref in pod['spec'].get('imagePullSecrets') or () if ref.get('name')]:
             try:

@@ -116,6 +116,10 @@ class PodWorker:
         finally:
             self.listeners.discard(turned)
 
+    def images(self) -> set[str]:
+        """Ids of the images given to this pod, including those of containers that have not started yet."""
+        return set(self._pulls.resolved.values())
+
     def _pulled(self, container: str) -> None:
         self.state.waits.pop(container, None)
         self.wake()
@@ -250,6 +254,7 @@ class PodWorker:
     def release(self) -> None:
         """Let go of what the worker follows, however it ended."""
         self.reporter.begun.set()
+        self._pulls.release()
         self._volumes.release()
 
     def _notify(self) -> None:

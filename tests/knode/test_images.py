@@ -20,6 +20,7 @@ from kcore.sim import World as SimWorld
 from knode.errors import ImageError, InvalidImageName
 from knode.images.catalogue import host_environment
 from knode.images.collector import GcPolicy, ImageCollector, excess
+from knode.images.environments import ENTRY_PY
 from knode.images.store import ImageStore
 from knode.pods.metrics import KubeletMetrics
 from tests.knode.virtual_node import InlineDisk
@@ -67,6 +68,66 @@ async def test_an_environment_is_built_once_and_has_what_was_required(store, tmp
 def test_requirements_have_to_be_there(store, reference, error):
     with pytest.raises(error):
         store.find(reference)
+
+
+@pytest.fixture
+def build_by(tmp_path, monkeypatch):
+    """Replaces pip by a shell script, and returns an image name."""
+
+    def use(script):
+        monkeypatch.setattr(
+            'knode.images.environments._commands', lambda _, home: [['sh', '-c', f'mkdir {home}; {script}']]
+        )
+        (tmp_path / 'requirements.txt').touch()
+        return f'venv:{tmp_path}/requirements.txt'
+
+    return use
+
+
+async def test_nodes_share_one_build_and_the_last_of_them_removes_it(env, tmp_path, build_by):
+    reference = build_by(f'echo built >> {tmp_path}/log')
+    a, b = (ImageStore(env, tmp_path / name, shared=tmp_path / 'shared') for name in 'ab')
+    first, second = await asyncio.gather(a.pull(reference).task, b.pull(reference).task)
+    assert (first, (tmp_path / 'log').read_text()) == (second, 'built\n')
+    assert a.find(f'{reference}:1.2.3').id == first.id
+    assert await a.remove(*a.kept()) == 0
+    assert (a.find(reference), b.find(reference)) == (None, second)
+    await b.remove(*b.kept())
+    assert not os.path.exists(first.env['VIRTUAL_ENV'])
+
+
+async def test_a_build_without_waiters_ends_with_its_processes_and_files(store, tmp_path, build_by):
+    os.mkfifo(tmp_path / 'alive')
+    pull = store.pull(build_by(f'sleep 999 > {tmp_path}/alive & wait'))
+    with await asyncio.to_thread(open, tmp_path / 'alive') as alive:
+        pull.release()
+        assert await asyncio.to_thread(alive.read) == ''
+    await asyncio.wait([pull.task])
+    assert os.listdir(store.directory / 'environments') == ['lock']
+
+
+@pytest.mark.parametrize(
+    ('args', 'runs'),
+    [
+        *((args, 'python') for args in (['-m', 'script'], ['script.py'], ['plain'], ['./marked'], ['package'])),
+        *((args, 'command') for args in (['tool'], ['bin/tool'], ['/bin/sh', '-c', 'tool'])),
+    ],
+)
+def test_args_of_an_environment_are_a_command_or_arguments_of_its_python(tmp_path, args, runs):
+    files = dict.fromkeys(('script.py', 'plain', 'package/__main__.py', 'tool/data'), 'print("python")')
+    files |= {'marked': '#!/other/python\nprint("python")', 'bin/tool': '#!/bin/sh\necho command'}
+    for name, text in files.items():
+        (tmp_path / name).parent.mkdir(exist_ok=True)
+        (tmp_path / name).write_text(text)
+        (tmp_path / name).chmod(0o755)
+    argv = [sys.executable, '-I', '-S', ENTRY_PY, *args]
+    assert subprocess.check_output(argv, cwd=tmp_path, env={'PATH': f'{tmp_path}/bin'}, text=True) == f'{runs}\n'
+
+
+@pytest.mark.parametrize('name', ['host:/bin/sh', 'py://a.b:main'])
+@pytest.mark.parametrize('suffix', [':1.2.3', f':v1@sha256:{"a" * 64}'])
+def test_the_tag_that_a_chart_appends_to_a_program_is_ignored(store, name, suffix):
+    assert store.find(name + suffix).entrypoint == store.find(name).entrypoint
 
 
 def test_the_catalogue_is_listed_by_the_names_that_people_use(store):
@@ -145,7 +206,7 @@ class Garbage:
         self.in_use, self.said, self.metrics = set(), [], KubeletMetrics()
         self.collector = ImageCollector(
             self.env, self.store, GcPolicy(85, 80, 120, maximum_age_s), in_use=lambda: self.in_use,
-            metrics=self.metrics, said=lambda reason, text: self.said.append((reason, text)),
+            metrics=self.metrics, warn=lambda reason, text: self.said.append((reason, text)),
         )  # fmt: skip
 
     def full(self, missing):
@@ -161,7 +222,7 @@ def test_of_unused_images_those_unused_for_longest_go_until_there_is_room(tmp_pa
         g.in_use = {'venv://d'}
         for name in ('c', 'a', 'b'):
             await asyncio.sleep(10)
-            g.store.environments.touch(name)
+            g.store.touch(f'venv://{name}')
         await asyncio.sleep(125)
         assert await g.collector.free(1 << 20) >= 1 << 20
 
@@ -174,9 +235,9 @@ def test_an_image_that_was_in_use_a_moment_ago_stays_and_the_node_says_what_was_
     g = Garbage(tmp_path, 'a', 'b')
 
     async def script():
-        g.store.environments.built()
+        await g.collector.free(0)
         await asyncio.sleep(100)
-        g.store.environments.touch('b')
+        g.store.touch('venv://b')
         await asyncio.sleep(30)
         g.full(15 * GIB)
         await g.collector.look()
@@ -236,7 +297,7 @@ def test_an_image_that_cannot_be_removed_is_told_and_tried_again_and_the_others_
         rmtree(path, *rest)
 
     async def script():
-        g.store.environments.built()
+        await g.collector.free(0)
         await asyncio.sleep(200)
         g.full(15 * GIB)
         await g.collector.look()
@@ -257,3 +318,21 @@ def test_a_full_disk_without_any_environment_is_not_the_fault_of_images(tmp_path
     g.full(20 * GIB)
     g.world.run(g.collector.look())
     assert g.said == []
+
+
+def test_an_image_that_a_pod_takes_during_a_collection_stays(tmp_path):
+    g = Garbage(tmp_path, 'a', 'b')
+    remove = g.store.remove
+
+    async def slowly(image):
+        g.in_use = {'venv://b'}
+        return await remove(image)
+
+    async def script():
+        await g.collector.free(0)
+        await asyncio.sleep(200)
+        await g.collector.free()
+
+    g.store.remove = slowly
+    g.world.run(script())
+    assert set(g.store.environments.built()) == {'b'}

@@ -37,7 +37,7 @@ class FakeRegistry:
         progress.total, progress.layers = 100_000_000, 4
         for _ in range(10):
             await asyncio.sleep(self.took_s / 10)
-            progress.came(10_000_000)
+            progress.add(10_000_000)
         if self.answers and (answer := self.answers.pop(0)):
             raise answer
         self.here[str(reference)] = Image(str(reference), f'{reference.name}@sha256:1', ('x',), size_bytes=7)
@@ -215,3 +215,33 @@ def test_a_stand_in_that_is_asked_for_counts_as_pulled_at_once(make_node):
 )
 def test_durations_read_as_they_do_in_go(seconds, text):
     assert duration(seconds) == text
+
+
+@pytest.mark.parametrize(('deleted', 'finished'), [('p', True), ('pq', False)])
+def test_a_pull_ends_with_the_last_pod_that_waits_for_it(make_node, deleted, finished):
+    registry = FakeRegistry(100.0)
+    node = make_node(registry)
+
+    async def script():
+        for name in 'pq':
+            node.create(name, **pod())
+        await asyncio.sleep(10)
+        for name in deleted:
+            node.delete(name)
+        await asyncio.sleep(200)
+
+    node.run(script)
+    assert (len(registry.pulls), bool(registry.here)) == (1, finished)
+
+
+def test_an_image_is_in_use_before_its_container_starts_and_unknown_before_recovery(make_node):
+    node = make_node(FakeRegistry())
+    assert node.manager.images_in_use() is None
+
+    async def script():
+        node.create('p', **pod(envFrom=[{'configMapRef': {'name': 'missing'}}]))
+        await asyncio.sleep(10)
+        assert waiting(node)['reason'] == 'CreateContainerConfigError'
+        assert node.manager.images_in_use() == {'docker.io/library/app@sha256:1'}
+
+    node.run(script)

@@ -12,8 +12,9 @@ from kcore.env import Env
 from knode.images.layers.store import LayerStore
 from knode.images.registry.client import Web
 from knode.images.registry.hosts import Hosts
+from knode.images.registry.installer import Installer, Progress
 from knode.images.registry.keyring import Keyring
-from knode.images.registry.puller import Progress, Puller
+from knode.images.registry.puller import Puller
 from knode.images.registry.records import Records
 from knode.images.registry.reference import parse
 from knode.userns import Ids
@@ -45,7 +46,7 @@ class Node:
         self.records = Records(env, self.root, self.name)
         self.records.load()
         self.http = aiohttp.ClientSession(auto_decompress=False)
-        self.puller = Puller(Web(env, self.hosts, self.http), self.store, self.records, 'amd64')
+        self.puller = Puller(Web(env, self.hosts, self.http), Installer(self.store, self.records), 'amd64')
         return self
 
     async def __aexit__(self, *_):

@@ -54,6 +54,13 @@ def tar(entries: Sequence[Entry]) -> bytes:
     return packed.getvalue()
 
 
+def header(name: str, size: int = 0, kind: bytes = tarfile.REGTYPE) -> bytes:
+    """A tar header without its content."""
+    info = tarfile.TarInfo(name)
+    info.size, info.type = size, kind
+    return info.tobuf(tarfile.GNU_FORMAT)
+
+
 def zstd(data: bytes) -> bytes:
     try:
         from compression import zstd as module

@@ -6,12 +6,13 @@ import base64
 import json
 import re
 import threading
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import Any, Self
 from urllib.parse import parse_qs, urlsplit
 
-from tests.registry.content import Content
+from tests.registry.content import Content, digest_of
 
 _PATH = re.compile(r'/v2/(?P<name>.+)/(?P<kind>manifests|blobs)/(?P<target>[^/]+)')
 
@@ -39,6 +40,8 @@ class RegistryServer:
         self.content, self.manners = content or Content(), Manners()
         self.requests: list[tuple[str, dict[str, str]]] = []
         """Path and headers of each."""
+        self.serving_blob: Callable[[str], object] = lambda digest: None
+        """Called before each blob is sent. A test can block in it."""
         self._http = ThreadingHTTPServer(('127.0.0.1', port), _Handler)
         self._http.daemon_threads = True
         self._http.registry = self  # type: ignore[attr-defined]
@@ -64,6 +67,7 @@ class RegistryServer:
 
 class _Handler(BaseHTTPRequestHandler):
     protocol_version = 'HTTP/1.1'
+    disable_nagle_algorithm = True
 
     @property
     def registry(self) -> RegistryServer:
@@ -94,9 +98,16 @@ class _Handler(BaseHTTPRequestHandler):
         media_type, text = registry.content.manifests.get((found['name'], found['target']), ('', b''))
         if not text:
             return self._answer(404, b'{"errors":[{"code":"MANIFEST_UNKNOWN","message":"manifest unknown"}]}')
-        return self._answer(200, text, {'Content-Type': media_type})
+        return self._answer(200, text, {'Content-Type': media_type, 'Docker-Content-Digest': digest_of(text)})
 
     do_HEAD = do_GET
+
+    def do_POST(self) -> None:
+        """Exchanges a refresh token, which is the password of the login."""
+        form = parse_qs(self.rfile.read(int(self.headers['Content-Length'])).decode())
+        if (form['grant_type'], form['refresh_token']) != (['refresh_token'], [self.registry.manners.login[1]]):
+            return self._answer(401, b'{}')
+        return self._answer(200, b'{"access_token": "letmein"}')
 
     def _welcome(self) -> bool:
         shown, manners = self.headers.get('Authorization', ''), self.registry.manners
@@ -110,6 +121,7 @@ class _Handler(BaseHTTPRequestHandler):
         return self._answer(200, json.dumps({'token': 'letmein', 'expires_in': 300}).encode())
 
     def _blob(self, digest: str) -> None:
+        self.registry.serving_blob(digest)
         manners, data = self.registry.manners, self.registry.content.blobs.get(digest)
         if data is None:
             return self._answer(404, b'{}')

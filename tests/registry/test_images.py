@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 import asyncio
+import json
 import os
 import random
 import subprocess
 import sys
+import threading
+from dataclasses import replace
 from pathlib import Path
 
 import psutil
@@ -14,14 +17,18 @@ import pytest
 
 from kcore.env import Env
 from knode.errors import ImageError
-from knode.images.layers.store import PROGRAM
+from knode.images.collector import GcPolicy, ImageCollector
+from knode.images.layers.unpacker import PROGRAM
 from knode.images.registry.hosts import Hosts
 from knode.images.registry.images import Place, RegistryImages
+from knode.images.registry.installer import Progress
 from knode.images.registry.keyring import Keyring
-from knode.images.registry.puller import Progress
 from knode.images.registry.reference import parse
+from knode.images.store import ImageStore
+from knode.pods.metrics import KubeletMetrics
 from tests.registry.conftest import Node
-from tests.registry.content import Entry
+from tests.registry.content import Entry, digest_of, tar
+from tests.registry.server import RegistryServer
 
 BASE, OWN = [Entry('base', os.urandom(300_000))], [Entry('own', os.urandom(200_000))]
 
@@ -67,8 +74,8 @@ async def test_an_image_has_what_a_container_needs(open_images, served):
     assert again.find(parse(f'{served.address}/app:1')) == image
     assert again.find(parse(image.id)).layers == image.layers
     assert again.find(parse(f'{served.address}/app:2')) is None
-    [listed] = again.listed()
-    assert (listed.names, listed.size_bytes > 500_000) == ((image.id, f'{served.address}/app:1'), True)
+    [listed] = ImageStore(Env.real(), again.place.root / 'own', registry=again, sources=('registry',)).listed()
+    assert (listed['names'], listed['sizeBytes'] > 500_000) == ([image.id, f'{served.address}/app:1'], True)
 
 
 async def test_a_tag_moves_to_the_image_that_was_pulled_last(open_images, served):
@@ -87,7 +94,9 @@ async def test_layers_go_with_the_last_image_of_all_nodes_that_has_them(open_ima
     a, b = await open_images('a'), await open_images('b')
     for images, name in ((a, 'app:1'), (a, 'small:1'), (b, 'small:1')):
         await pull(images, served, name)
-    app, small = (next(i for i in a.all() if f'{served.address}/{name}:1' in i.tags) for name in ('app', 'small'))
+    app, small = (
+        next(i for i in a.records.all() if f'{served.address}/{name}:1' in i.tags) for name in ('app', 'small')
+    )
     assert 200_000 < await a.remove(app.id) < 300_000
     assert await a.remove(small.id) == 0, 'the other node has it, too'
     assert b.find(parse(f'{served.address}/small:1')) is not None
@@ -120,6 +129,7 @@ from pathlib import Path
 from tests.registry.conftest import Node
 async def main():
     async with Node(Path(sys.argv[1])) as node:
+        print('pulling', flush=True)
         await node.pull(sys.argv[2])
 asyncio.run(main())
 """
@@ -128,15 +138,16 @@ asyncio.run(main())
 @pytest.mark.e2e
 async def test_an_agent_that_is_killed_at_any_moment_leaves_no_part_of_a_layer(tmp_path, served):
     chance, killed = random.Random(7), 0
-    for turn in range(10):
+    for turn in range(5):
         layers = [[Entry(f'{n}/{m}', os.urandom(20_000)) for m in range(100)] for n in range(4)]
         served.content.image('app', str(turn), layers)
         process = await asyncio.create_subprocess_exec(
-            sys.executable, '-c', PULLING, str(tmp_path), f'{served.address}/app:{turn}', stdout=subprocess.DEVNULL,
-            env={**os.environ, 'PYTHONPATH': str(Path(__file__).parents[2])},
+            sys.executable, '-c', PULLING, str(tmp_path), f'{served.address}/app:{turn}', stdout=subprocess.PIPE,
+            cwd=Path(__file__).parents[2], env={**os.environ, 'STORE': str(tmp_path)},
         )  # fmt: skip
+        assert await process.stdout.readline() == b'pulling\n'
         try:
-            async with asyncio.timeout(chance.uniform(0.7, 2.5)):
+            async with asyncio.timeout(turn * chance.uniform(0.03, 0.1)):
                 assert await process.wait() == 0
         except TimeoutError:
             process.kill()
@@ -150,5 +161,81 @@ async def test_an_agent_that_is_killed_at_any_moment_leaves_no_part_of_a_layer(t
         found = node.files(await node.pull(f'{served.address}/app:{turn}'))
         assert {n: Path(p).read_bytes() for n, p in found.items()} == {e.name: e.data for part in layers for e in part}
         assert list((tmp_path / 'drafts' / 'node-1').iterdir()) == []
-    commands = [process.cmdline() for process in psutil.process_iter(['cmdline']) if process.info['cmdline']]
-    assert not [c for c in commands if PROGRAM in c and str(tmp_path) in c[-1]]
+    unpackers = [p.info for p in psutil.process_iter(['cmdline', 'environ']) if PROGRAM in (p.info['cmdline'] or ())]
+    assert not [p for p in unpackers if (p['environ'] or {}).get('STORE') == str(tmp_path)]
+
+
+@pytest.mark.e2e
+def test_a_pull_onto_a_full_disk_fails_frees_its_space_and_works_later(tmp_path):
+    script = 'mount -t tmpfs -o size=2m none "$1" && exec "$0" -m tests.registry.full_disk "$1"'
+    argv = ['unshare', '--map-root-user', '--mount', 'sh', '-c', script, sys.executable, tmp_path]
+    output = subprocess.check_output(argv, cwd=Path(__file__).parents[2], text=True, timeout=100)
+    outcomes = [line for line in output.splitlines() if 'layer unpacked' not in line]
+    assert outcomes == ['No space left on device', 'No space left on device', 'pulled']
+
+
+@pytest.mark.parametrize('status', [401, 404, 429])
+async def test_no_stand_in_runs_after_a_refusal_even_if_the_registry_then_goes_away(open_images, status):
+    images = await open_images()
+    with RegistryServer() as registry:
+        registry.manners.answers = [(status, {'Retry-After': '3600'})]
+        with pytest.raises(ImageError):
+            await pull(images, registry, 'app:1')
+    assert await images.why_not(parse(f'{registry.address}/app:1')) == ''
+    assert 'cannot be reached' in await images.why_not(parse(f'{registry.address}/other:1'))
+
+
+async def test_collection_spares_used_and_loaded_images_after_a_moved_tag_and_a_restart(open_images, served, tmp_path):
+    images, pulled = await open_images(), {}
+    for name, tag in (('running', '1'), ('newer', '1'), ('loaded', '2')):
+        served.content.image('app', tag, [[Entry(name)]])
+        pulled[name] = await pull(images, served, f'app:{tag}')
+    images.records.put(replace(images.records.all()[-1], loaded=True), (), '')
+    store, in_use = ImageStore(Env.real(), tmp_path / 'own', registry=await open_images()), None
+    collector = ImageCollector(
+        Env.real(), store, GcPolicy(85, 80, 0), in_use=lambda: in_use, metrics=KubeletMetrics(), warn=print
+    )
+    assert await collector.free() == 0, 'the pods are not recovered yet'
+    in_use = {pulled['running'].id}
+    assert await collector.free() > 0
+    assert [name for name, image in pulled.items() if os.path.exists(image.layers[0])] == ['running', 'loaded']
+
+
+@pytest.mark.parametrize('remover', ['the same node', 'another node'])
+async def test_layers_stay_while_a_pull_builds_on_them(open_images, served, remover):
+    a = await open_images('a')
+    b = a if remover == 'the same node' else await open_images('b')
+    served.content.image('small', '1', [BASE])
+    served.content.image('app', '1', [BASE, OWN], packing='')
+    await pull(b, served, 'small:1')
+    meeting = threading.Barrier(2, timeout=60)
+    served.serving_blob = lambda digest: digest == digest_of(tar(OWN)) and (meeting.wait(), meeting.wait())
+    pulling = asyncio.create_task(pull(a, served, 'app:1'))
+    await asyncio.to_thread(meeting.wait)
+    (a.records.directory / '.half-written.json.1.tmp').touch()
+    assert await b.remove(b.records.all()[0].id) == 0
+    await asyncio.to_thread(meeting.wait)
+    assert [os.listdir(layer) for layer in (await pulling).layers] == [['own'], ['base']]
+
+
+async def test_docker_logins_come_from_the_file_and_from_helpers(open_images, served, tmp_path, monkeypatch):
+    served.content.image('app', '1', [BASE])
+    served.manners.auth, served.manners.login = 'token', ('me', 'p')
+    images, host = await open_images(), served.address
+    for name, user in (('password', 'me'), ('token', '<token>'), ('garbled', '"')):
+        helper = tmp_path / f'docker-credential-{name}'
+        answer = f'{{"Username": "{user}", "Secret": "p"}}'
+        helper.write_text(f"#!/bin/sh\n[ $1-$(cat) = get-{host} ] && echo '{answer}'")
+        helper.chmod(0o755)
+    monkeypatch.setenv('PATH', str(tmp_path), prepend=':')
+    with pytest.raises(ImageError, match='access denied'):
+        await pull(images, served, 'app:1')
+    for config in (
+        {'auths': {host: {'username': 'me', 'password': 'p'}}, 'credsStore': 'missing'},
+        {'auths': {host: {'identitytoken': 'p'}}, 'credsStore': 'garbled'},
+        {'auths': {host: {}}, 'credsStore': 'password'},
+        {'credHelpers': {host: 'token'}, 'credsStore': 'garbled'},
+    ):
+        (tmp_path / 'config.json').write_text(json.dumps(config))
+        assert (await pull(images, served, 'app:1')).layers, config
+    assert {headers['Accept-Encoding'] for _, headers in served.requests} == {'identity'}

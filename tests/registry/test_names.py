@@ -7,10 +7,9 @@ import json
 
 import pytest
 
-from kcore.env import Env
 from knode.errors import InvalidImageName
 from knode.images.registry.hosts import Hosts, proxy_of
-from knode.images.registry.keyring import Login, of_config, of_machine, of_secrets
+from knode.images.registry.keyring import Login, of_config, of_secrets
 from knode.images.registry.reference import parse
 from knode.images.registry.tokens import Challenge, challenges
 
@@ -103,13 +102,6 @@ def test_both_kinds_of_pull_secrets_count_and_damaged_ones_do_not():
         secret('opaque', '.dockercfg', {'a.io': auth('opaque', 'p')}),
     ]
     assert of_secrets(secrets).logins('a.io/x') == (Login('old', 'p'), Login('new', 'p'))
-
-
-def test_what_docker_login_wrote_counts_too(tmp_path):
-    assert of_machine(Env.real(), tmp_path).logins('a.io/x') == ()
-    (tmp_path / '.docker').mkdir()
-    (tmp_path / '.docker' / 'config.json').write_text(json.dumps({'auths': {'a.io': auth('me', 'p')}}))
-    assert of_machine(Env.real(), tmp_path).logins('a.io/x') == (Login('me', 'p'),)
 
 
 def test_mirrors_come_first_and_only_local_and_named_hosts_do_without_tls():

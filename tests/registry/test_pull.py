@@ -12,8 +12,8 @@ import pytest
 
 from knode.errors import ImageError, RegistryRefused, RegistryUnreachable
 from knode.images.registry.hosts import Hosts
+from knode.images.registry.installer import Progress
 from knode.images.registry.keyring import Keyring, Login
-from knode.images.registry.puller import Progress
 from tests.registry.conftest import Node
 from tests.registry.content import DOCKER_MANIFEST, Entry, digest_of
 from tests.registry.server import RegistryServer
@@ -37,7 +37,7 @@ async def test_an_image_is_pulled_once_and_its_layers_are_shared(node, served, p
     before = len(served.asked('blobs'))
     assert await node.pull(f'{served.address}/app:1') == image
     await node.pull(f'{served.address}/app:2')
-    assert len(served.asked('blobs')) == before + 3, 'two configurations and one new layer'
+    assert len(served.asked('blobs')) == before + 2, 'the configuration and the layer that are new'
     assert not list((node.store.root / 'blobs').iterdir())
 
 
@@ -173,9 +173,11 @@ async def test_a_mirror_is_asked_first_and_the_registry_where_it_fails(tmp_path,
         (lambda m: m['layers'][0].update(digest='md5:1'), 'without a sha256 digest'),
         (lambda m: m['layers'][0].update(size=-1), 'without a size'),
         (lambda m: m['layers'].pop(), 'different numbers of layers'),
-        (lambda m: m.update(layers=m['layers'] * 64), '128 layers; 127 are the most'),
+        (lambda m: m.update(layers=m['layers'] * 64), '128 layers; a container needs 1 to 127'),
+        (lambda m: m.update(layers=[]), 'has 0 layers'),
+        (lambda m: m['layers'][0].update(size=1 << 60), 'no space left on device: 1152921504606846976 bytes'),
         (lambda m: m.update(schemaVersion=1), 'schema 1'),
-        (lambda m: m.pop('layers'), 'no container image'),
+        (lambda m: m.pop('layers'), 'not a container image'),
     ],
 )
 async def test_a_manifest_that_lies_is_refused(node, served, change, why):

@@ -12,9 +12,10 @@ from pathlib import Path
 import pytest
 
 from knode.errors import ImageError
+from knode.images.layers.store import Layer
 from knode.images.layers.tree import remove
 from knode.userns import Ids
-from tests.registry.content import Entry, directory, link, tar
+from tests.registry.content import Entry, digest_of, directory, header, link, tar, zstd
 
 
 def hard(name, target):
@@ -93,8 +94,9 @@ async def test_nothing_is_written_outside_of_the_store(any_node, served, tmp_pat
     inside = directory(away)  # where the links lead within the image
     await unpacked(any_node, served, [inside, *low], high, packing=packing)
     assert list(outside.iterdir()) == []
+    (outside / 'secret').touch()
     with pytest.raises(ImageError, match='No such file'):
-        await unpacked(any_node, served, [inside, hard('secret', '/etc/shadow')])
+        await unpacked(any_node, served, [inside, hard('secret', f'{outside}/secret')])
 
 
 async def test_device_nodes_are_left_out(any_node, served):
@@ -110,22 +112,21 @@ async def test_marks_of_the_overlay_itself_are_not_taken_over(any_node, served):
     assert os.listxattr(root / 'd') == []
 
 
-def header(name, size=0, kind=b'0'):
-    info = tarfile.TarInfo(name)
-    info.size, info.type = size, kind
-    return info.tobuf(tarfile.GNU_FORMAT)
-
-
 SPARSE = header('huge', 1 << 40, tarfile.GNUTYPE_SPARSE) + bytes(1024)
 HOSTILE = {
-    'endless zeros': (gzip.compress(header('big', 1 << 40) + bytes(1 << 24), 1), 'far larger than its packed size'),
-    'zeros behind the end': (gzip.compress(bytes(1 << 24), 1), 'far larger than its packed size'),
-    'many entries': (gzip.compress(header('d/') * 3000, 1), 'the layer has more than 10.. entries'),
+    'a huge file': (gzip.compress(header('big', 1 << 40) + bytes(1 << 20), 1), 'unpacks to 1099511628288 bytes'),
+    'endless gzip': (gzip.compress(bytes(1 << 20)) * 1000, '16777216 bytes follow the end'),
+    'endless zstd': (zstd(header('a', 1 << 20) + bytes(1 << 20)) * 1000, 'the limit for its packed size'),
+    'many entries': (gzip.compress(header('d/') * 3000, 1), 'the layer has more than 1... entries'),
+    'many unlisted directories': (tar([Entry(f'{n}/' * 600 + 'f') for n in range(3)]), 'more than 1... entries'),
+    'a file as the root': (header('a/..'), 'replaces the root directory'),
+    'a whiteout of the parent': (header('a/b/.wh...'), 'whiteout names no file'),
+    'a loop of links': (tar([link('a', 'a'), Entry('a/f')]), '/a: File exists'),
     'a huge header': (header('x', 1 << 30, b'x') + bytes(1 << 21), 'has a header of 1073741824 bytes'),
     'a sparse file': (SPARSE, 'sparse file'),
-    'no archive': (b'hello' * 1000, 'no tar archive'),
-    'half an archive': (tar([Entry('a', bytes(5000))])[:2000], 'ends in the middle'),
-    'half a stream': (gzip.compress(tar([Entry('a', os.urandom(1 << 16))]))[:-5000], 'ends in the middle'),
+    'no archive': (b'hello' * 1000, 'not a tar archive'),
+    'half an archive': (tar([Entry('a', bytes(5000))])[:2000], 'truncated'),
+    'half a stream': (gzip.compress(tar([Entry('a', os.urandom(1 << 16))]))[:-5000], 'truncated'),
     'a damaged stream': (b'\x1f\x8b\x08\0' + b'x' * 100, 'cannot be decompressed'),
     'a negative size': (header('x', -5), 'negative size'),
     'a wrong digest': (tar([Entry('a')]), 'the unpacked layer is sha256:'),
@@ -135,8 +136,8 @@ HOSTILE = {
 @pytest.mark.parametrize('name', HOSTILE)
 async def test_a_hostile_layer_is_refused_and_leaves_nothing(any_node, served, name, monkeypatch):
     data, why = HOSTILE[name]
-    monkeypatch.setattr('knode.images.layers.store.BYTES_FREE', 1 << 22)
-    monkeypatch.setattr('knode.images.layers.store.ENTRIES_FREE', 1000)
+    monkeypatch.setattr('knode.images.layers.limits.BYTES_FREE', 1 << 22)
+    monkeypatch.setattr('knode.images.layers.limits.ENTRIES_FREE', 1000)
     served.content.image('x', '1', [b'an honest layer'], packing='')
     layer = served.content.blob(data, '')
     media_type, text = served.content.manifests['x', '1']
@@ -167,3 +168,27 @@ def test_a_removal_that_was_interrupted_is_taken_up_again(tmp_path):
     assert remove(str(root)) >= 5000
     assert remove(str(root)) == 0
     assert list(tmp_path.iterdir()) == []
+
+
+async def test_an_opaque_marker_keeps_new_files_in_unlisted_directories(node, served):
+    files, _ = await unpacked(node, served, [Entry('d/sub/old')], [Entry('d/sub/new'), Entry('d/.wh..wh..opq')])
+    assert list(files) == ['d/sub/new']
+
+
+async def test_the_127th_layer_is_unpacked(node, tmp_path):
+    below = tuple(digest_of(bytes(n)) for n in range(126))
+    for chain in below:
+        node.store.path(chain).mkdir(parents=True)
+    (node.store.path(below[-1]) / 'lowest').write_text('seen')
+    (tmp_path / 'blob').write_bytes(data := tar([hard('top', 'lowest')]))
+    await node.store.unpack(Layer(digest_of(data), digest_of(data), below), tmp_path / 'blob')
+    assert (node.store.path(digest_of(data)) / 'top').read_text() == 'seen'
+
+
+async def test_other_users_cannot_reach_set_uid_files_even_in_a_store_that_was_open(node, served):
+    for path in (node.store.root, *node.store.root.rglob('*')):
+        path.chmod(0o755)
+    await node.store.prepare()
+    _, [root] = await unpacked(node, served, [directory('..'), Entry('su', mode=0o4755)])
+    closed = (root.parent, root.parent.parent, node.store.root / 'drafts' / node.name)
+    assert [stat.S_IMODE(path.stat().st_mode) for path in (root, *closed)] == [0o755, 0o700, 0o700, 0o700]

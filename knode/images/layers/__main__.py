@@ -1,6 +1,6 @@
-"""The program that unpacks and removes layers: `python …/layers REQUEST`, the request and the answer in JSON.
+"""The unpacker: unpacks or removes layers. Reads one JSON request from standard input and prints one JSON result.
 
-A process of its own for each, since it takes other user ids, a mount namespace, a root directory and a bound on memory.
+It is a separate process because it changes its user ids, mount namespace, root directory and memory limit.
 """
 
 from __future__ import annotations
@@ -25,52 +25,59 @@ from knode.images.layers.tar import TarReader
 from knode.images.layers.tree import remove
 
 MEMORY_BYTES_MAX = 512 << 20
-"""Of address space; Python itself takes some 50 MiB of it."""
+"""Limit of the address space. Python itself takes about 50 MiB."""
+PATH_CHARS_SHOWN = 200
 PR_SET_PDEATHSIG = 1
 
 
 def main() -> int:
-    request = json.loads(sys.argv[1])
+    request = json.load(sys.stdin.buffer)
+    sys.path += request['import_path']  # for zstd, wherever the agent has it from
     try:
         resource.setrlimit(resource.RLIMIT_AS, (MEMORY_BYTES_MAX, MEMORY_BYTES_MAX))
         userns.enter(userns.Ids(request['ids']))
-        # The agent that waits for the answer may be killed; without privileges taken since, the wish would be lost.
-        ctypes.CDLL(None).prctl(PR_SET_PDEATHSIG, signal.SIGKILL)
-        answer = OPERATIONS[request['do']](request)
-    except (LayerError, RecursionError, MemoryError) as e:
-        answer = {'refused': str(e) or 'the layer takes too much memory'}
+        ctypes.CDLL(None).prctl(PR_SET_PDEATHSIG, signal.SIGKILL)  # a change of ids would clear it
+        result = OPERATIONS[request['operation']](request)
+    except LayerError as e:
+        result = {'refused': str(e)}
+    except MemoryError:
+        result = {'refused': f'the layer needs more than {MEMORY_BYTES_MAX >> 20} MiB of memory to unpack'}
+    except RecursionError:
+        result = {'refused': f'the layer nests directories about {sys.getrecursionlimit()} deep, which is the limit'}
     except OSError as e:
-        answer = {'failed': f'{os.fsdecode(e.filename)}: {e.strerror}' if e.filename else e.strerror or str(e)}
-    print(json.dumps(answer), flush=True)
+        path = os.fsencode(e.filename or '').decode(errors='replace')[:PATH_CHARS_SHOWN]
+        result = {'errno': e.errno, 'message': f'{path}: {e.strerror}' if path else e.strerror or str(e)}
+    print(json.dumps(result), flush=True)
     return 0
 
 
 def unpack(request: dict[str, Any]) -> dict[str, Any]:
-    """The layer in `blob` into `draft`/fs, seen through the layers `below`, all relative to `store`."""
+    """Unpack `blob` into `draft`, on top of the layers `below`, which are in the directory `layers`."""
+    draft = os.open(request['draft'], os.O_RDONLY | os.O_DIRECTORY)
     with open(request['blob'], 'rb') as packed:
         stream = LayerStream(packed, request['bytes_max'])
-        os.chdir(request['store'])
-        outside = os.open('.', os.O_PATH | os.O_DIRECTORY | os.O_CLOEXEC)
+        os.chdir(request['layers'])
         overlay.enter(request['draft'], request['below'])
         reader = TarReader(stream)
         applied = Applier(request['ids'] != userns.Ids.SINGLE, request['entries_max']).apply(reader)
         reader.drain()
     if stream.diff_id != request['diff_id']:
         raise LayerError(f'the unpacked layer is {stream.diff_id} instead of {request["diff_id"]}')
-    os.fchdir(outside)
-    remove(f'{request["draft"]}/{overlay.WORK}')  # the kernel leaves files in it that only this process may remove
+    os.fchdir(draft)
+    remove(overlay.WORK)
+    overlay.sync(draft)
     return asdict(applied)
 
 
 def delete(request: dict[str, Any]) -> dict[str, Any]:
-    """Whole trees, with files of every user of theirs."""
     return {'bytes': sum(remove(path) for path in request['paths'])}
 
 
 def probe(request: dict[str, Any]) -> dict[str, Any]:
-    """Whether layers can be stacked in this directory: by doing it."""
-    os.chdir(request['store'])
-    overlay.enter(request['draft'], [request['below']])
+    """Mount an overlay in `draft` and write to it."""
+    os.chdir(request['draft'])
+    os.makedirs(f'below/{overlay.FILES}')
+    overlay.enter('.', ['below'])
     os.mkdir('works')
     return {}
 

@@ -1,6 +1,7 @@
-"""Applies a layer's entries to the root directory of this process, which is the image as the layers below made it.
+"""Applies a layer's entries to the root directory of this process, which shows the layers below.
 
-Nothing leads out: the process is in a chroot without /proc. Source: containerd's archive/tar.go, the OCI layer format.
+No path or link can lead outside, because the process is in a chroot without /proc.
+Source: containerd's archive/tar.go, the OCI layer format.
 """
 
 from __future__ import annotations
@@ -17,19 +18,19 @@ WHITEOUT, OPAQUE, AUFS = b'.wh.', b'.wh..wh..opq', b'.wh..wh.'
 BLOCK_BYTES = 4096
 KEPT_XATTRS = (b'user.', b'security.capability')
 OVERLAY_XATTRS = b'user.overlay.'
-"""Would tell the kernel to look for a directory elsewhere."""
+"""Dropped, because they control overlayfs itself."""
 
 
 @dataclass(slots=True)
 class Applied:
-    """What came of a layer."""
+    """Statistics of an unpacked layer."""
 
     entries: int = 0
     bytes: int = 0
-    """On disk, about."""
+    """Approximate disk usage."""
     devices: int = 0
-    """Left out: every container gets the devices it may use."""
-    strangers: int = 0
+    """Device nodes, which are skipped. The runtime provides /dev."""
+    unmapped: int = 0
     """Entries whose owner this node has no id for; they belong to root."""
 
 
@@ -41,24 +42,23 @@ class Applier:
     entries_max: int
     done: Applied = field(default_factory=Applied)
     _made: set[bytes] = field(default_factory=set)
+    """Paths of this layer, with their parents."""
+    _emptied: set[bytes] = field(default_factory=set)
     _directories: dict[bytes, float] = field(default_factory=dict)
-    """With their times, which are set last: every new entry changes them."""
+    """Modification times. They are set last, because every new entry changes them."""
     _parent: bytes = b''
-    """The one that was last found to be there."""
+    """The most recent parent directory, which is known to exist."""
 
     def apply(self, reader: tar.TarReader) -> Applied:
         """Raises LayerError, OSError."""
-        os.umask(0)
         for entry in reader:
-            self.done.entries += 1
-            self.done.bytes += BLOCK_BYTES + entry.size // BLOCK_BYTES * BLOCK_BYTES
-            if self.done.entries > self.entries_max:
-                raise LayerError(f'the layer has more than {self.entries_max} entries, which its size does not explain')
+            self._count(entry.size)
             path = os.path.normpath(b'/' + entry.name).replace(b'//', b'/')
             parent, base = os.path.split(path)
+            if not base and entry.kind != tar.DIRECTORY:
+                raise LayerError('an entry replaces the root directory')
             if parent != self._parent:
-                os.makedirs(parent, 0o755, exist_ok=True)
-                self._parent = parent
+                self._make_parents(parent)
             if base.startswith(WHITEOUT):
                 self._remove(parent, base)
             else:
@@ -69,15 +69,40 @@ class Applier:
                 _set_time(path, mtime)
         return self.done
 
+    def _count(self, size: int) -> None:
+        self.done.entries += 1
+        self.done.bytes += BLOCK_BYTES + size // BLOCK_BYTES * BLOCK_BYTES
+        if self.done.entries > self.entries_max:
+            raise LayerError(f'the layer has more than {self.entries_max} entries, the limit for its packed size')
+
+    def _make_parents(self, directory: bytes) -> None:
+        """Directories that the archive does not list count as entries, too."""
+        self._parent = path = directory
+        while path not in self._made:
+            self._made.add(path)
+            path = os.path.dirname(path)
+        missing = []
+        while not os.path.isdir(directory):
+            self._count(0)
+            missing.append(directory)
+            directory = os.path.dirname(directory)
+        for path in reversed(missing):
+            os.mkdir(path, 0o755)
+
     def _remove(self, parent: bytes, base: bytes) -> None:
         if base == OPAQUE:
             self._empty(parent)
+        elif base.removeprefix(WHITEOUT) in {b'', b'.', b'..'}:
+            raise LayerError('a whiteout names no file')
         elif not base.startswith(AUFS):
             _delete(os.path.join(parent, base.removeprefix(WHITEOUT)))
         self._parent = b''
 
     def _empty(self, directory: bytes) -> None:
-        """Of everything that is not of this layer: the mark may come after its new entries."""
+        """Remove what lower layers put there. The opaque marker may follow this layer's own entries."""
+        if directory in self._emptied:
+            return
+        self._emptied.add(directory)
         for entry in list(os.scandir(directory)):
             if entry.path not in self._made:
                 _delete(entry.path)
@@ -95,7 +120,7 @@ class Applier:
             self._parent = b''
             self._create(path, entry, reader)
         if entry.kind != tar.HARD_LINK:
-            self._dress(path, entry)
+            self._set_metadata(path, entry)
 
     def _create(self, path: bytes, entry: tar.Entry, reader: tar.TarReader) -> None:
         """Raises FileExistsError before anything of the entry is read."""
@@ -120,15 +145,15 @@ class Applier:
             case _:
                 raise LayerError(f'the layer has an entry of unknown kind {entry.kind!r}')
 
-    def _dress(self, path: bytes, entry: tar.Entry) -> None:
-        """Owner, mode, attributes and time, in the order in which none undoes another."""
+    def _set_metadata(self, path: bytes, entry: tar.Entry) -> None:
+        """The owner comes first, because chown clears set-uid bits and file capabilities."""
         if self.own:
             try:
                 os.chown(path, entry.uid, entry.gid, follow_symlinks=False)
             except OSError as e:
                 if e.errno not in {errno.EINVAL, errno.EOVERFLOW}:
                     raise
-                self.done.strangers += 1
+                self.done.unmapped += 1
         if entry.kind == tar.LINK:
             return
         os.chmod(path, entry.mode)
@@ -146,7 +171,7 @@ def _write(file: int, data: bytes) -> None:
 
 
 def _set_xattr(path: bytes, name: bytes, value: bytes) -> None:
-    """Where the kernel or the file system has none, programs do without, as in other runtimes."""
+    """Unsupported attributes are skipped, as in other runtimes."""
     try:
         os.setxattr(path, name, value, follow_symlinks=False)
     except OSError as e:
@@ -155,13 +180,13 @@ def _set_xattr(path: bytes, name: bytes, value: bytes) -> None:
 
 
 def _set_time(path: bytes, mtime: float) -> None:
-    """Times beyond what the file system can say are cut."""
+    """The time is clamped to the file system's range."""
     seconds = min(max(mtime, 0.0), 2.0**33)
     os.utime(path, (seconds, seconds), follow_symlinks=False)
 
 
 def _delete(path: bytes) -> None:
-    """A file or a whole tree; one that is not there is fine."""
+    """Remove a file or a tree, if it exists."""
     if os.path.isdir(path) and not os.path.islink(path):
         shutil.rmtree(path)
     elif os.path.lexists(path):

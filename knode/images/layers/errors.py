@@ -4,4 +4,4 @@ from __future__ import annotations
 
 
 class LayerError(Exception):
-    """The layer is damaged, hostile or too large; the text is for people."""
+    """The layer is damaged, hostile or too large."""

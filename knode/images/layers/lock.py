@@ -1,4 +1,4 @@
-"""Locks between the agents of one machine: a byte of a common file for each name, free when its process ends."""
+"""Named locks between the agents of one machine. Each is a byte of a common file, released when its holder exits."""
 
 from __future__ import annotations
 
@@ -16,13 +16,13 @@ from knode.inotify import IN_CLOSE_WRITE, DirectoryWatch
 
 F_OFD_SETLK = 37
 """A lock of the open file, not of the process: it also holds between two tasks."""
-LOOK_S = 1.0
-"""The notice of a killed holder can come a moment before its lock is free."""
+POLL_S = 1.0
+"""Polling interval. The inotify event for a killed holder can arrive before its lock is released."""
 
 
 @asynccontextmanager
-async def held(file: Path, name: str) -> AsyncIterator[None]:
-    """Waits for others that hold this name. Raises OSError."""
+async def held(file: Path, name: str) -> AsyncIterator[int]:
+    """Wait for the lock and yield its descriptor. Raises OSError."""
     place = int.from_bytes(hashlib.sha256(name.encode()).digest()[:7])
     fd = os.open(file, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
     try:
@@ -30,10 +30,10 @@ async def held(file: Path, name: str) -> AsyncIterator[None]:
             with DirectoryWatch(file, IN_CLOSE_WRITE) as watch:
                 while not _take(fd, place):
                     with suppress(TimeoutError):
-                        async with asyncio.timeout(LOOK_S):
+                        async with asyncio.timeout(POLL_S):
                             await watch.changed.wait()
                     watch.changed.clear()
-        yield
+        yield fd
     finally:
         os.close(fd)
 

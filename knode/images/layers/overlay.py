@@ -1,42 +1,50 @@
-"""Makes a stack of layers the root directory of this process, with a directory on top that takes what is written."""
+"""Makes a stack of layers the root directory of this process, with a writable directory on top."""
 
 from __future__ import annotations
 
 import ctypes
+import errno
 import os
+import sys
 from collections.abc import Sequence
 
 CLONE_NEWNS, MS_REC, MS_PRIVATE = 0x00020000, 16384, 1 << 18
 FILES, WORK, ROOT = 'fs', 'work', 'root'
-"""In a draft: what becomes the layer, the kernel's own directory, where the stack is mounted."""
+"""Directories of a draft: the new layer, overlayfs's work directory, the mount point."""
 OPTIONS_BYTES_MAX = 4095
 """The kernel takes one page; relative names leave room for 127 layers, the most that any builder makes."""
 
 _libc = ctypes.CDLL(None, use_errno=True)
 
 
-def options(draft: str, below: Sequence[str]) -> str:
-    """`userxattr`: marks of removed things are readable with and without privilege, so each may use the layers.
-
-    below: the topmost layer first.
-    """
-    stack = ':'.join(f'{layer}/{FILES}' for layer in below)
-    return f'userxattr,lowerdir={stack},upperdir={draft}/{FILES},workdir={draft}/{WORK}'
-
-
 def enter(draft: str, below: Sequence[str]) -> None:
-    """Relative to the working directory. Raises OSError."""
-    if not below:
-        os.chroot(f'{draft}/{FILES}')
-    else:
-        _check(_libc.unshare(CLONE_NEWNS), 'mount namespace')
-        _mount('none', '/', '', MS_REC | MS_PRIVATE, '')
-        text = options(draft, below)
-        if len(text) > OPTIONS_BYTES_MAX:
-            raise OSError(0, f'{len(below)} layers are more than the kernel can stack')
-        _mount('overlay', f'{draft}/{ROOT}', 'overlay', 0, text)
-        os.chroot(f'{draft}/{ROOT}')
+    """below: layer directories relative to the working directory, the topmost first. Raises OSError."""
+    os.umask(0)
+    os.mkdir(f'{draft}/{FILES}', 0o755)
+    if below:
+        _stack(draft, below)
+    sys.meta_path.clear()  # a lazy import after the chroot would run code from the image
+    os.chroot(f'{draft}/{ROOT if below else FILES}')
     os.chdir('/')
+
+
+def sync(directory: int) -> None:
+    """Write a directory's file system to disk. One call costs far less than an fsync for each file."""
+    _check(_libc.syncfs(directory), 'syncfs')
+
+
+def _stack(draft: str, below: Sequence[str]) -> None:
+    """`userxattr` lets unprivileged mounts read the layer. `volatile` omits syncs, which the caller does once."""
+    for name in (WORK, ROOT):
+        os.mkdir(f'{draft}/{name}', 0o700)
+    _check(_libc.unshare(CLONE_NEWNS), 'mount namespace')
+    _mount('none', '/', '', MS_REC | MS_PRIVATE, '')
+    top = f'/proc/self/fd/{os.open(draft, os.O_PATH)}'  # short, and without commas
+    lower = ':'.join(f'{layer}/{FILES}' for layer in below)
+    options = f'userxattr,volatile,lowerdir={lower},upperdir={top}/{FILES},workdir={top}/{WORK}'
+    if len(options) > OPTIONS_BYTES_MAX:
+        raise OSError(errno.E2BIG, f'{len(below)} layers are more than the kernel can stack')
+    _mount('overlay', f'{draft}/{ROOT}', 'overlay', 0, options)
 
 
 def _mount(source: str, target: str, kind: str, flags: int, data: str) -> None:

@@ -1,21 +1,27 @@
-"""The tar stream of a layer: decompressed, hashed and held to a size."""
+"""Decompresses a tar stream, hashes it and limits its size."""
 
 from __future__ import annotations
 
 import hashlib
+import re
 import sys
 import zlib
+from collections.abc import Callable
 from importlib import import_module
-from typing import BinaryIO, Protocol
+from typing import IO, Protocol
 
 from knode.images.layers.errors import LayerError
 
 CHUNK_BYTES = 1 << 18
-GZIP, ZSTD = b'\x1f\x8b\x08', b'\x28\xb5\x2f\xfd'
+INPUT_BYTES = 1 << 16
+MAGIC_BYTES = 4
+_GZIP = re.compile(rb'\x1f\x8b\x08')
+_ZSTD = re.compile(rb'\x28\xb5\x2f\xfd|[\x50-\x5f]\x2a\x4d\x18')
+"""A data frame or a skippable frame (RFC 8878)."""
 
 
 class Decompressor(Protocol):
-    """What those of gzip and zstd have in common."""
+    """Decompresses one gzip member or one zstd frame."""
 
     @property
     def eof(self) -> bool: ...
@@ -30,59 +36,69 @@ class Decompressor(Protocol):
 
 
 class LayerStream:
-    """The compression is found by the first bytes: media types are often wrong about it."""
+    """Detects the compression from the first bytes, because media types are often wrong about it."""
 
-    def __init__(self, packed: BinaryIO, bytes_max: int) -> None:
-        """bytes_max: of what comes out. A small file can hold an endless stream."""
-        self._packed, self._left = packed, bytes_max
+    def __init__(self, packed: IO[bytes], bytes_max: int) -> None:
+        """bytes_max: limit of the decompressed size."""
+        self._packed, self._bytes_max = packed, bytes_max
         self._hash = hashlib.sha256()
-        self._given = packed.read(CHUNK_BYTES)
-        self._kind = next((kind for kind in (GZIP, ZSTD) if self._given.startswith(kind)), b'')
-        self._unpacker = self._open() if self._kind else None
+        self._input = packed.read(INPUT_BYTES)
+        self._magic = _ZSTD if _ZSTD.match(self._input) else _GZIP
+        self._new, self._error = _zstd() if self._magic is _ZSTD else (_Gzip, zlib.error)
+        self._member: Decompressor | None = None
+        self.compressed = bool(self._magic.match(self._input))
+        self.position = 0
+        """Bytes returned so far."""
 
     @property
     def diff_id(self) -> str:
-        """Of what has been read so far."""
+        """Digest of the bytes returned so far."""
         return f'sha256:{self._hash.hexdigest()}'
 
-    def read(self, size: int) -> bytes:
-        """At most so many bytes; none only at the end. Raises LayerError."""
-        data = self._unpacked(size) if self._unpacker is not None else self._take() or self._packed.read(size)
-        self._left -= len(data)
-        if self._left < 0:
-            raise LayerError('the layer is far larger than its packed size explains')
+    def read(self) -> bytes:
+        """The next chunk, which is empty only at the end. Raises LayerError."""
+        data = self._decompress() if self.compressed else self._take()
+        self.position += len(data)
+        self.check_size(self.position)
         self._hash.update(data)
         return data
 
-    def _unpacked(self, size: int) -> bytes:
-        while True:
-            assert self._unpacker is not None
-            if self._unpacker.eof:  # a file may have several members, and zeros behind the last one
-                self._given = (self._unpacker.unused_data or self._take()) + self._packed.read(CHUNK_BYTES)
-                if not self._given.startswith(self._kind):
-                    return b''
-                self._unpacker = self._open()
-            elif self._unpacker.needs_input and not self._given:
-                self._given = self._packed.read(CHUNK_BYTES)
-                if not self._given:
-                    raise LayerError('the layer ends in the middle')
+    def check_size(self, size: int) -> None:
+        """Raises LayerError if the stream may not become that long."""
+        if size > self._bytes_max:
+            raise LayerError(
+                f'the archive unpacks to {size} bytes or more; the limit for its packed size is {self._bytes_max}'
+            )
+
+    def _decompress(self) -> bytes:
+        while member := self._member or self._next_member():
+            packed = b''
+            if member.needs_input and not (packed := self._take()):
+                raise LayerError('the archive is truncated')
             try:
-                data = self._unpacker.decompress(self._take() if self._unpacker.needs_input else b'', size)
-            except (zlib.error, ValueError, OSError) as e:
-                raise LayerError(f'the layer cannot be decompressed: {e}') from e
+                data = member.decompress(packed, CHUNK_BYTES)
+            except self._error as e:
+                raise LayerError(f'the archive cannot be decompressed: {e}') from e
+            if member.eof:
+                self._member, self._input = None, member.unused_data
             if data:
                 return data
+        return b''
+
+    def _next_member(self) -> Decompressor | None:
+        """eStargz and zstd:chunked layers have one member per file. Padding may follow the last one."""
+        if len(self._input) < MAGIC_BYTES:
+            self._input += self._packed.read(INPUT_BYTES)
+        self._member = self._new() if self._magic.match(self._input) else None
+        return self._member
 
     def _take(self) -> bytes:
-        given, self._given = self._given, b''
-        return given
-
-    def _open(self) -> Decompressor:
-        return _Gzip() if self._kind == GZIP else _zstd()
+        data, self._input = self._input, b''
+        return data or self._packed.read(INPUT_BYTES)
 
 
 class _Gzip:
-    """`zlib` with the interface of the newer modules."""
+    """Adapts `zlib` to `Decompressor`."""
 
     def __init__(self) -> None:
         self._zlib = zlib.decompressobj(wbits=31)
@@ -103,8 +119,6 @@ class _Gzip:
         return self._zlib.decompress(self._zlib.unconsumed_tail or data, max_length)
 
 
-def _zstd() -> Decompressor:
-    """Part of Python from 3.14 on."""
+def _zstd() -> tuple[Callable[[], Decompressor], type[Exception]]:
     module = import_module('compression.zstd' if sys.version_info >= (3, 14) else 'backports.zstd')
-    found: Decompressor = module.ZstdDecompressor()
-    return found
+    return module.ZstdDecompressor, module.ZstdError

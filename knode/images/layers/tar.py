@@ -1,20 +1,29 @@
 """Reads a tar stream entry by entry: ustar, PAX and GNU's long names.
 
 `tarfile` keeps every entry in memory and searches headers with expressions that a hostile header makes quadratic.
-Sparse files are refused: what writes images does not make them. Source: tar(5) of libarchive, archive/tar of Go.
+Sparse files are refused: image builders do not write them. Source: tar(5) of libarchive, archive/tar of Go.
 """
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 
 from knode.images.layers.errors import LayerError
-from knode.images.layers.stream import CHUNK_BYTES, LayerStream
+from knode.images.layers.stream import LayerStream
 
 BLOCK = 512
 HEADER_BYTES_MAX = 1 << 20
-"""Of a PAX header or a long name, which are held in memory."""
+"""Limit of a PAX header or a long name, which are held in memory."""
+HEADERS_MAX = 8
+"""Limit of such headers before one entry."""
+RECORDS_MAX, RECORDS_PER_ENTRY = 10_000, 32
+"""An archive may have so many PAX records, and so many more for each entry."""
+PATH_BYTES_MAX = 4095
+TRAILER_BYTES_MAX = 16 << 20
+"""Limit of the padding after the last entry."""
+ID_MAX = 2**32 - 1
 FILE, HARD_LINK, LINK, CHARACTER, DEVICE, DIRECTORY, FIFO = b'0', b'1', b'2', b'3', b'4', b'5', b'6'
 _PAX, _GLOBAL_PAX, _LONG_NAME, _LONG_LINK = b'x', b'g', b'L', b'K'
 _XATTR = b'SCHILY.xattr.'
@@ -41,26 +50,39 @@ class TarReader:
         self._stream = stream
         self._buffer, self._at = b'', 0
         self._left = self._padding = 0
-        """Of the present entry's content."""
+        """Unread bytes of the current entry."""
+
+    @property
+    def offset(self) -> int:
+        """Position of the next unread byte in the uncompressed archive."""
+        return self._stream.position - len(self._buffer) + self._at
 
     def __iter__(self) -> Iterator[Entry]:
-        more: dict[bytes, bytes] = {}
+        extended: dict[bytes, bytes] = {}
+        headers, records_left = 0, RECORDS_MAX
         while (header := self._header()) is not None:
             entry = _entry(header)
-            if entry.kind in {_PAX, _LONG_NAME, _LONG_LINK, _GLOBAL_PAX}:
-                text = self._text(entry.size)
-                if entry.kind == _PAX:
-                    more |= _records(text)
-                elif entry.kind != _GLOBAL_PAX:
-                    more[b'path' if entry.kind == _LONG_NAME else b'linkpath'] = text.rstrip(b'\0')
+            if entry.kind not in {_PAX, _LONG_NAME, _LONG_LINK, _GLOBAL_PAX}:
+                _extend(entry, extended)
+                _validate(entry)
+                extended, headers, records_left = {}, 0, records_left + RECORDS_PER_ENTRY
+                entry.size = 0 if entry.kind in _NO_SIZE else entry.size
+                self._expect(entry.size)
+                yield entry
                 continue
-            _complete(entry, more)
-            more = {}
-            self._expect(0 if entry.kind in _NO_SIZE else entry.size)
-            yield entry
+            if (headers := headers + 1) > HEADERS_MAX:
+                raise LayerError(f'an entry has more than {HEADERS_MAX} extended headers')
+            text = self._text(entry.size)
+            if entry.kind == _PAX:
+                records = list(_records(text))
+                if (records_left := records_left - len(records)) < 0:
+                    raise LayerError(f'the archive has more than {RECORDS_PER_ENTRY} PAX records per entry')
+                extended.update(records)
+            elif entry.kind != _GLOBAL_PAX:
+                extended[b'path' if entry.kind == _LONG_NAME else b'linkpath'] = _text_of(text)
 
     def content(self) -> Iterator[bytes]:
-        """What is left of the present entry's, in pieces."""
+        """The unread content of the current entry, in chunks."""
         while self._left:
             piece = self._some(self._left)
             self._left -= len(piece)
@@ -68,34 +90,39 @@ class TarReader:
 
     def drain(self) -> None:
         """Read what follows the last entry: it is part of the layer's hash."""
-        while self._stream.read(CHUNK_BYTES):
-            pass
+        end = self.offset
+        while self._stream.read():
+            if self._stream.position - end > TRAILER_BYTES_MAX:
+                raise LayerError(f'more than {TRAILER_BYTES_MAX} bytes follow the end of the archive')
 
     def _expect(self, size: int) -> None:
+        if size < 0:
+            raise LayerError('an entry has a negative size')
+        self._stream.check_size(self.offset + size)
         self._left, self._padding = size, -size % BLOCK
 
     def _header(self) -> bytes | None:
-        """The next block that is no zeros; None at the end."""
+        """The next header block, or None at the end. Some builders omit the final padding."""
         for _ in self.content():
             pass
-        self._exactly(self._padding)
+        self._exactly(self._padding, at_end=True)
         self._padding = 0
         block = self._exactly(BLOCK, at_end=True)
         if not block or not block.strip(b'\0'):
             return None
         stated = _number(block[148:156])
         if sum(block) - sum(block[148:156]) + 8 * ord(' ') != stated:
-            raise LayerError('the layer is no tar archive, or damaged')
+            raise LayerError('not a tar archive, or a damaged one')
         return block
 
     def _text(self, size: int) -> bytes:
         if size > HEADER_BYTES_MAX:
-            raise LayerError(f'the layer has a header of {size} bytes')
+            raise LayerError(f'an entry has a header of {size} bytes; the limit is {HEADER_BYTES_MAX}')
         self._expect(size)
         return b''.join(self.content())
 
     def _exactly(self, size: int, *, at_end: bool = False) -> bytes:
-        """at_end: there may be nothing left."""
+        """at_end: the stream may end here."""
         if len(self._buffer) - self._at >= size:  # nearly always
             piece = self._buffer[self._at : self._at + size]
             self._at += size
@@ -110,9 +137,9 @@ class TarReader:
 
     def _some(self, most: int, *, at_end: bool = False) -> bytes:
         if self._at == len(self._buffer):
-            self._buffer, self._at = self._stream.read(CHUNK_BYTES), 0
+            self._buffer, self._at = self._stream.read(), 0
             if not self._buffer and not at_end:
-                raise LayerError('the layer ends in the middle')
+                raise LayerError('the archive is truncated')
         piece = self._buffer[self._at : self._at + most]
         self._at += len(piece)
         return piece
@@ -127,15 +154,13 @@ def _entry(block: bytes) -> Entry:
     mode, uid, gid, size, mtime = (
         _number(block[a:b]) for a, b in ((100, 108), (108, 116), (116, 124), (124, 136), (136, 148))
     )
-    if size < 0:
-        raise LayerError('the layer has an entry of negative size')
     return Entry(name, kind, mode & 0o7777, uid, gid, mtime, size, _text_of(block[157:257]))
 
 
-def _complete(entry: Entry, more: dict[bytes, bytes]) -> None:
-    """Take over what headers of its own say of an entry."""
+def _extend(entry: Entry, more: dict[bytes, bytes]) -> None:
+    """Apply the values of extended headers."""
     if entry.kind == b'S' or any(key.startswith(b'GNU.sparse.') for key in more):
-        raise LayerError('the layer has a sparse file, which is not supported')
+        raise LayerError('the archive has a sparse file, which is not supported')
     if not more:
         return
     entry.name, entry.link = more.get(b'path', entry.name), more.get(b'linkpath', entry.link)
@@ -145,22 +170,34 @@ def _complete(entry: Entry, more: dict[bytes, bytes]) -> None:
         )
         entry.mtime = float(more.get(b'mtime', entry.mtime))
     except ValueError:
-        raise LayerError('the layer has a damaged PAX header') from None
+        raise LayerError('an entry has a damaged PAX header') from None
     entry.xattrs = {key.removeprefix(_XATTR): value for key, value in more.items() if key.startswith(_XATTR)}
 
 
-def _records(text: bytes) -> dict[bytes, bytes]:
+def _validate(entry: Entry) -> None:
+    """Refuse values that no system call accepts."""
+    for name in (entry.name, entry.link, *entry.xattrs):
+        if len(name) > PATH_BYTES_MAX:
+            raise LayerError(f'an entry has a name of {len(name)} bytes; the limit is {PATH_BYTES_MAX}')
+        if b'\0' in name:
+            raise LayerError('an entry has a name with a NUL byte')
+    if not (0 <= entry.uid <= ID_MAX and 0 <= entry.gid <= ID_MAX):
+        raise LayerError(f'an entry has an owner outside 0 to {ID_MAX}')
+    if math.isnan(entry.mtime):
+        raise LayerError('an entry has an invalid time')
+
+
+def _records(text: bytes) -> Iterator[tuple[bytes, bytes]]:
     """Lines of `LENGTH KEY=VALUE`, where the length counts the whole line."""
-    found, at = dict[bytes, bytes](), 0
+    at = 0
     while at < len(text) and text[at]:
         digits = text[at : at + 8].partition(b' ')[0]
         length = int(digits) if digits.isdigit() else 0
         key, equals, value = text[at + len(digits) + 1 : at + length].partition(b'=')
         if not equals or not value.endswith(b'\n'):
-            raise LayerError('the layer has a damaged PAX header')
-        found[key] = value[:-1]
+            raise LayerError('an entry has a damaged PAX header')
+        yield key, value[:-1]
         at += length
-    return found
 
 
 def _text_of(field_: bytes) -> bytes:
@@ -168,11 +205,11 @@ def _text_of(field_: bytes) -> bytes:
 
 
 def _number(field_: bytes) -> int:
-    """Octal text, or binary where that had no room."""
+    """Octal text, or base 256 for large values."""
     if field_[0] & 0x80:
         return int.from_bytes(bytes((field_[0] & 0x7F, *field_[1:])), signed=False) if field_[0] == 0x80 else -1
     text = field_.strip(b' \0')
     try:
         return int(text, 8) if text else 0
     except ValueError:
-        raise LayerError('the layer is no tar archive, or damaged') from None
+        raise LayerError('not a tar archive, or a damaged one') from None

@@ -8,9 +8,9 @@ MOVED = '.removed-'
 
 
 def remove(root: str) -> int:
-    """Returns the bytes that become free; a root that is not there is fine.
+    """Returns the bytes freed. A missing root is ignored.
 
-    Directories are first moved to the top: a path may be longer than any call takes, and a tree deeper than any stack.
+    Directories are first moved to the top: paths can exceed PATH_MAX, and the depth can exceed the recursion limit.
     """
     if not os.path.isdir(root) or os.path.islink(root):
         return 0

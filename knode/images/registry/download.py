@@ -1,9 +1,10 @@
-"""Downloads a blob into a file, goes on where an earlier attempt ended, and believes only its digest."""
+"""Downloads a blob into a file, resumes after interruptions, and verifies the digest."""
 
 from __future__ import annotations
 
 import hashlib
 import os
+import shutil
 from collections.abc import Callable
 from pathlib import Path
 
@@ -19,11 +20,11 @@ log = structlog.get_logger('knode.images')
 
 CHUNK_BYTES = 1 << 20
 INTERRUPTIONS_MAX = 5
-"""In a row without a single byte."""
+"""Consecutive interruptions without progress."""
 
 
 class Partial:
-    """What there is of a blob. Its methods block: they are for a thread."""
+    """The downloaded part of a blob. Opening it reads the whole file."""
 
     def __init__(self, path: Path) -> None:
         self._file = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
@@ -53,47 +54,55 @@ class Partial:
         os.close(self._file)
 
 
-async def download(env: Env, repository: Repository, blob: Descriptor, path: Path, came: Callable[[int], None]) -> None:
-    """came: hears how many bytes more there are. Raises ImageError."""
+async def download(
+    env: Env, repository: Repository, blob: Descriptor, path: Path, report: Callable[[int], None]
+) -> None:
+    """report: called with the size of each chunk. Raises ImageError, OSError."""
     partial: Partial = await env.disk.offload(Partial, path)
-    came(min(partial.size, blob.size))
-    vain = 0
+    report(min(partial.size, blob.size))
+    stalls, furthest = 0, partial.size
     try:
         if partial.size > blob.size:
             partial.restart()
+        check_room(path.parent, blob.size - partial.size)
         while partial.size < blob.size:
-            before = partial.size
             try:
-                await _continue(env, repository, blob, partial, came)
+                await _continue(env, repository, blob, partial, report)
             except (aiohttp.ClientError, TimeoutError) as e:
-                vain = 0 if partial.size > before else vain + 1
+                stalls, furthest = (0, partial.size) if partial.size > furthest else (stalls + 1, furthest)
                 log.info('download interrupted', blob=blob.digest, at=partial.size, err=str(e) or type(e).__name__)
-                if vain == INTERRUPTIONS_MAX:
-                    raise RegistryUnreachable(f'the download of {blob.digest} broke off: {e}') from e
+                if stalls == INTERRUPTIONS_MAX:
+                    raise RegistryUnreachable(f'the download of {blob.digest} was interrupted: {e}') from e
         if partial.digest != blob.digest:
             raise ImageError(f'the downloaded blob is {partial.digest} instead of {blob.digest}')
     except ImageError as e:
         busy = isinstance(e, RegistryUnreachable) or (isinstance(e, RegistryRefused) and e.status in BUSY)
-        if not busy:  # what is there is wrong: the next attempt must not build on it
-            partial.restart()
+        if not busy:  # the next attempt must not resume bad data
+            env.disk.remove(path)
         raise
     finally:
         partial.close()
 
 
+def check_room(directory: Path, size: int) -> None:
+    """Raises ImageError instead of filling the disk, which the cluster's store may share."""
+    if size > (free := shutil.disk_usage(directory).free):
+        raise ImageError(f'no space left on device: {size} bytes are needed and {free} are free')
+
+
 async def _continue(
-    env: Env, repository: Repository, blob: Descriptor, partial: Partial, came: Callable[[int], None]
+    env: Env, repository: Repository, blob: Descriptor, partial: Partial, report: Callable[[int], None]
 ) -> None:
-    """One request for what is missing."""
+    """Request the rest of the blob."""
     headers = {'Range': f'bytes={partial.size}-'} if partial.size else {}
-    answer = await repository.get(f'blobs/{blob.digest}', headers)
+    answer = await repository.request('GET', f'blobs/{blob.digest}', headers)
     try:
-        if partial.size and answer.status != 206:  # the server gives it whole or not at all
-            came(-partial.size)
+        if partial.size and answer.status != 206:  # the server ignores Range
+            report(-partial.size)
             partial.restart()
         async for data in answer.content.iter_chunked(CHUNK_BYTES):
-            await env.disk.offload(partial.add, data)
-            came(len(data))
+            partial.add(data)  # in a thread, the write could outlast a cancellation and hit a closed descriptor
+            report(len(data))
             if partial.size > blob.size:
                 raise ImageError(f'the blob {blob.digest} is larger than the {blob.size} bytes that the manifest names')
         if partial.size < blob.size:

@@ -1,4 +1,4 @@
-"""Where a registry's host name leads: mirrors first, plain HTTP only where it is allowed, and through which proxy."""
+"""The endpoints of a registry: its mirrors, whether plain HTTP is allowed, and the proxy."""
 
 from __future__ import annotations
 
@@ -19,9 +19,9 @@ class Endpoint:
     url: URL
     """A mirror's path comes before the repository's name."""
     host: str
-    """Whose credentials are used: a mirror never gets those of the registry it stands for."""
+    """Selects the credentials. A mirror never receives those of the mirrored registry."""
     stands_for: str = ''
-    """The registry that a mirror is asked about."""
+    """The mirrored registry."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,7 +30,7 @@ class Hosts:
 
     mirrors: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
     insecure: frozenset[str] = frozenset()
-    """Hosts (with their port, if any) that are spoken to without TLS."""
+    """Hosts (with their port, if any) that use plain HTTP."""
 
     @classmethod
     def of(cls, mirrors: Mapping[str, str], insecure: Iterable[str]) -> Hosts:
@@ -56,7 +56,7 @@ def is_local(host: str) -> bool:
 
 
 def proxy_of(url: URL) -> str | None:
-    """As HTTP_PROXY, HTTPS_PROXY and NO_PROXY say; never for this machine itself."""
+    """The proxy from HTTP_PROXY, HTTPS_PROXY and NO_PROXY. Loopback addresses never use one."""
     host = url.host or ''
     if is_local(host) or proxy_bypass(host):
         return None

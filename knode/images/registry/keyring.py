@@ -1,4 +1,4 @@
-"""Credentials for registries, and which of them fit an image: pull secrets first, then docker's own configuration.
+"""Registry credentials, and how they are matched to image names.
 
 Source: pkg/credentialprovider (keyring.go, config.go).
 """
@@ -11,19 +11,19 @@ import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
-from pathlib import Path
 from typing import Any
 
 import orjson
 import structlog
 
-from kcore.env import Env
 from knode.images.registry.reference import DOCKER_HUB
 
 log = structlog.get_logger('knode.images')
 
 HUB_KEY = 'index.docker.io'
-"""Where `docker login` without a host files its credentials."""
+"""Where `docker login` without a host stores its credentials."""
+TOKEN_USER = '<token>'  # noqa: S105 — a user name
+"""Marks a login whose password is an OAuth refresh token."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,7 +50,7 @@ class Keyring:
 
 
 def of_config(auths: Any) -> Keyring:
-    """The `auths` of a config.json, or a whole .dockercfg. Entries that make no sense are left out."""
+    """The `auths` of a config.json, or a whole .dockercfg. Malformed entries are skipped."""
     if not isinstance(auths, Mapping):
         return Keyring()
     found = [(_key(str(where)), login) for where, entry in auths.items() if (login := _login(entry)) is not None]
@@ -58,7 +58,7 @@ def of_config(auths: Any) -> Keyring:
 
 
 def of_secrets(secrets: Iterable[Mapping[str, Any]]) -> Keyring:
-    """Of Secrets of the types kubernetes.io/dockerconfigjson and kubernetes.io/dockercfg."""
+    """The logins in Secrets of the types kubernetes.io/dockerconfigjson and kubernetes.io/dockercfg."""
     keys = {'kubernetes.io/dockerconfigjson': '.dockerconfigjson', 'kubernetes.io/dockercfg': '.dockercfg'}
     whole = Keyring()
     for secret in secrets:
@@ -66,7 +66,7 @@ def of_secrets(secrets: Iterable[Mapping[str, Any]]) -> Keyring:
         try:
             config = orjson.loads(base64.b64decode((secret.get('data') or {}).get(key) or b'e30='))
         except (ValueError, binascii.Error):
-            log.warning('image pull secret is no docker configuration', secret=secret['metadata']['name'])
+            log.warning('image pull secret is not a docker configuration', secret=secret['metadata']['name'])
             continue
         if key == '.dockerconfigjson':
             config = config.get('auths') if isinstance(config, Mapping) else None
@@ -74,18 +74,11 @@ def of_secrets(secrets: Iterable[Mapping[str, Any]]) -> Keyring:
     return whole
 
 
-def of_machine(env: Env, home: Path) -> Keyring:
-    """What `docker login` of the agent's user wrote."""
-    try:
-        config = orjson.loads(env.disk.read(home / '.docker' / 'config.json'))
-    except (OSError, ValueError):
-        return Keyring()
-    return of_config(config.get('auths') if isinstance(config, Mapping) else None)
-
-
 def _login(entry: Any) -> Login | None:
     if not isinstance(entry, Mapping):
         return None
+    if token := entry.get('identitytoken'):
+        return Login(TOKEN_USER, str(token))
     if auth := entry.get('auth'):
         try:
             username, colon, password = base64.b64decode(_padded(str(auth))).decode().partition(':')
@@ -107,7 +100,7 @@ def _key(where: str) -> str:
 
 
 def _matches(key: str, name: str) -> bool:
-    """Globs hold for parts of the host; port and path are literal, and the path is a prefix."""
+    """Globs apply to parts of the host; port and path are literal, and the path is a prefix."""
     (key_host, _, key_path), (host, _, path) = key.partition('/'), name.partition('/')
     (key_host, _, key_port), (host, _, port) = key_host.partition(':'), host.partition(':')
     patterns, parts = key_host.split('.'), host.split('.')

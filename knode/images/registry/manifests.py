@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -14,9 +14,11 @@ from knode.errors import ImageError
 
 INDEXES = ('application/vnd.oci.image.index.v1+json', 'application/vnd.docker.distribution.manifest.list.v2+json')
 MANIFESTS = ('application/vnd.oci.image.manifest.v1+json', 'application/vnd.docker.distribution.manifest.v2+json')
+CONFIGS = ('application/vnd.oci.image.config.v1+json', 'application/vnd.docker.container.image.v1+json')
 ACCEPTED = ', '.join((*INDEXES, *MANIFESTS))
 MANIFEST_BYTES_MAX = 4 << 20
 LAYERS_MAX = 127
+INDEX_DEPTH_MAX = 4
 _DIGEST = re.compile(r'sha256:[0-9a-f]{64}')
 
 Obj = Mapping[str, Any]
@@ -24,7 +26,7 @@ Obj = Mapping[str, Any]
 
 @dataclass(frozen=True, slots=True)
 class Descriptor:
-    """What a manifest says of a blob."""
+    """A reference to a blob."""
 
     digest: str
     size: int
@@ -45,7 +47,6 @@ class Descriptor:
 class Manifest:
     """One platform's image. Layers: the lowest first."""
 
-    digest: str
     config: Descriptor
     layers: tuple[Descriptor, ...]
 
@@ -79,64 +80,80 @@ def decode(data: bytes, what: str) -> Obj:
     try:
         found = orjson.loads(data)
     except ValueError as e:
-        raise ImageError(f'the {what} is no JSON: {e}') from None
+        raise ImageError(f'the {what} is not JSON: {e}') from None
     if not isinstance(found, dict):
-        raise ImageError(f'the {what} is no JSON object')
+        raise ImageError(f'the {what} is not a JSON object')
     return found
 
 
+def section(document: Obj, key: str) -> Obj:
+    """An object within a document; empty if it is missing or of another type."""
+    value = document.get(key)
+    return value if isinstance(value, Mapping) else {}
+
+
+def entries(index: Obj) -> list[Obj]:
+    """The entries of an index. Lower processor variants come first, because every processor runs them."""
+    listed = index.get('manifests')
+    objects = [entry for entry in listed if isinstance(entry, Mapping)] if isinstance(listed, list) else []
+    return sorted(objects, key=lambda entry: str(section(entry, 'platform').get('variant') or ''))
+
+
 def is_index(document: Obj) -> bool:
-    """By what it has: the media type is optional."""
+    """Decided by the fields, because the media type is optional."""
     return 'manifests' in document and 'layers' not in document
 
 
 def choose(index: Obj, architecture: str) -> Descriptor:
-    """The manifest for this platform. Of several variants the plainest, which every processor has.
-
-    Raises ImageError in containerd's words.
-    """
-    found, others = list[tuple[str, Obj]](), set[str]()
-    for entry in index.get('manifests') or ():
-        platform = entry.get('platform') or {} if isinstance(entry, Mapping) else {}
-        name = f'{platform.get("os")}/{platform.get("architecture")}'
-        if name == f'linux/{architecture}':
-            found.append((str(platform.get('variant') or ''), entry))
-        elif platform.get('os') not in {None, 'unknown'}:
-            others.add(name)
-    if not found:
-        raise wrong_platform(sorted(others), architecture)
-    return Descriptor.of(min(found, key=lambda f: f[0])[1])
+    """The entry for this platform, else one that names no platform. Raises ImageError."""
+    by_platform: dict[str, Obj] = {}
+    for entry in entries(index):
+        by_platform.setdefault(_platform(section(entry, 'platform')), entry)
+    chosen = by_platform.get(f'linux/{architecture}') or by_platform.get('')
+    if chosen is None:
+        raise wrong_platform(by_platform, architecture)
+    return Descriptor.of(chosen)
 
 
-def wrong_platform(has: Sequence[str], architecture: str) -> ImageError:
+def check_runnable(image: ImageConfig, layers: int, architecture: str) -> None:
+    """layers: the number of layers in the manifest. Raises ImageError."""
+    if image.platform != f'linux/{architecture}':
+        raise wrong_platform([image.platform], architecture)
+    if not 1 <= layers <= LAYERS_MAX:
+        raise ImageError(f'the image has {layers} layers; a container needs 1 to {LAYERS_MAX}')
+    if len(image.diff_ids) != layers:
+        raise ImageError('the manifest and the configuration of the image name different numbers of layers')
+
+
+def wrong_platform(platforms: Iterable[str], architecture: str) -> ImageError:
+    has = sorted(set(platforms) - {'', 'unknown/unknown'})  # the latter marks attestations
     why = f'this node is linux/{architecture}, the image is for {", ".join(has) or "no platform"}'
     return ImageError(f'no match for platform in manifest: not found ({why})')
 
 
-def manifest(document: Obj, digest: str) -> Manifest:
+def manifest(document: Obj) -> Manifest:
     """Raises ImageError."""
     if document.get('schemaVersion') == 1:
         raise ImageError('the image has a manifest of schema 1, which is no longer supported: please rebuild it')
     layers = document.get('layers')
     if not isinstance(layers, list):
-        raise ImageError('this is no container image: its manifest has no layers')
-    if len(layers) > LAYERS_MAX:
-        raise ImageError(f'the image has {len(layers)} layers; {LAYERS_MAX} are the most that a container can have')
-    return Manifest(digest, Descriptor.of(document.get('config')), tuple(Descriptor.of(layer) for layer in layers))
+        raise ImageError('this is not a container image: its manifest has no layers')
+    return Manifest(Descriptor.of(document.get('config')), tuple(Descriptor.of(layer) for layer in layers))
 
 
-def config(document: Obj) -> ImageConfig:
+def config(text: bytes) -> ImageConfig:
     """Raises ImageError."""
-    diff_ids = (document.get('rootfs') or {}).get('diff_ids')
+    document = decode(text, 'configuration')
+    diff_ids = section(document, 'rootfs').get('diff_ids')
     if not isinstance(diff_ids, list) or not all(_DIGEST.fullmatch(str(d)) for d in diff_ids):
-        raise ImageError('this is no container image: its configuration names no layers')
-    of = document.get('config') or {}
+        raise ImageError('this is not a container image: its configuration names no layers')
+    of = section(document, 'config')
     return ImageConfig(
         tuple(diff_ids),
-        f'{document.get("os")}/{document.get("architecture")}',
+        _platform(document),
         entrypoint=_texts(of.get('Entrypoint')),
         cmd=_texts(of.get('Cmd')),
-        env=dict(text.partition('=')[::2] for text in _texts(of.get('Env'))),
+        env=dict(pair.partition('=')[::2] for pair in _texts(of.get('Env'))),
         cwd=str(of.get('WorkingDir') or ''),
         user=str(of.get('User') or ''),
         stop_signal=str(of.get('StopSignal') or ''),
@@ -145,11 +162,15 @@ def config(document: Obj) -> ImageConfig:
 
 
 def chain_ids(diff_ids: Sequence[str]) -> tuple[str, ...]:
-    """Names of layers together with all below them: what a layer removes or follows depends on those."""
+    """Identify each layer together with the layers below it, on which its unpacked form depends."""
     chain: list[str] = []
     for diff_id in diff_ids:
         chain.append(digest_of(f'{chain[-1]} {diff_id}'.encode()) if chain else diff_id)
     return tuple(chain)
+
+
+def _platform(document: Obj) -> str:
+    return f'{document["os"]}/{document.get("architecture")}' if document.get('os') else ''
 
 
 def _texts(found: Any) -> tuple[str, ...]:

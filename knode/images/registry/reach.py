@@ -1,4 +1,4 @@
-"""Whether a registry can be reached at all: found out within a second, and remembered for a while."""
+"""Decides within a second whether a registry is reachable, and remembers a failure for a minute."""
 
 from __future__ import annotations
 
@@ -16,28 +16,29 @@ REMEMBERED_S = 60.0
 class Reach:
     def __init__(self, env: Env, hosts: Hosts) -> None:
         self._env, self._hosts = env, hosts
-        self._silent: dict[str, tuple[float, str]] = {}
-        """Host → until when it counts as out of reach, and why."""
+        self._unreachable: dict[str, tuple[float, str]] = {}
+        """Expiry and reason of the last failure, by host."""
 
     async def why_not(self, host: str) -> str:
-        """Empty when a connection to one of its addresses, or to the proxy before it, can be made."""
-        until, why = self._silent.get(host, (0.0, ''))
+        """Empty if a mirror, the registry or its proxy accepts a connection. They are tried in this order."""
+        until, why = self._unreachable.get(host, (0.0, ''))
         if self._env.clock.monotonic() < until:
             return why
-        found = await asyncio.gather(*map(self._try, self._hosts.endpoints(host)))
-        if not all(found):
-            self._silent.pop(host, None)
-            return ''
-        self._silent[host] = self._env.clock.monotonic() + REMEMBERED_S, found[-1]
-        return found[-1]
+        endpoints, deadline = self._hosts.endpoints(host), self._env.clock.monotonic() + DECIDE_S
+        for tried, endpoint in enumerate(endpoints):
+            why = await self._try(endpoint, (deadline - self._env.clock.monotonic()) / (len(endpoints) - tried))
+            if not why:
+                return ''
+        self._unreachable[host] = self._env.clock.monotonic() + REMEMBERED_S, why
+        return why
 
-    async def _try(self, endpoint: Endpoint) -> str:
+    async def _try(self, endpoint: Endpoint, timeout_s: float) -> str:
         url = URL(proxy_of(endpoint.url) or endpoint.url)
         host, port = url.host or '', url.port or 443
         try:
-            async with asyncio.timeout(DECIDE_S):
+            async with asyncio.timeout(timeout_s):
                 transport, _ = await self._env.net.connect(asyncio.Protocol, host, port)
         except (OSError, TimeoutError) as e:
-            return f'registry {endpoint.host} cannot be reached: {e or "no answer"}'
+            return f'registry {endpoint.host} cannot be reached: {str(e) or "no answer"}'
         transport.close()
         return ''

@@ -1,6 +1,6 @@
 """Image references: `nginx` means `docker.io/library/nginx:latest`.
 
-Source: distribution/reference (normalize.go, regexp.go), whose words the errors use.
+Source: distribution/reference (normalize.go, regexp.go), also for the error messages.
 """
 
 from __future__ import annotations
@@ -40,8 +40,13 @@ class Reference:
 
     @property
     def target(self) -> str:
-        """What a registry is asked for: a digest wins over a tag."""
+        """The tag or digest to request. A digest wins over a tag."""
         return self.digest or self.tag
+
+    @property
+    def key(self) -> str:
+        """The name under which a node records the image."""
+        return f'{self.name}@{self.digest}' if self.digest else str(self)
 
     def __str__(self) -> str:
         return f'{self.name}{self.tag and ":" + self.tag}{self.digest and "@" + self.digest}'

@@ -1,4 +1,4 @@
-"""What a registry asks for when it answers 401, and the token that another server gives for it.
+"""Parses the authentication challenges of a registry.
 
 Source: distribution/distribution docs/spec/auth/token.md, RFC 6750, RFC 7617.
 """
@@ -19,7 +19,7 @@ _PARAMETER = re.compile(r'([A-Za-z_]+)\s*=\s*(?:"([^"]*)"|([^\s,"]+))')
 @dataclass(frozen=True, slots=True)
 class Challenge:
     scheme: str
-    """In small letters: `bearer`, `basic`."""
+    """Lower case: `bearer`, `basic`."""
     realm: str = ''
     service: str = ''
     scope: str = ''
@@ -27,7 +27,7 @@ class Challenge:
 
 
 def challenges(headers: Iterable[str]) -> list[Challenge]:
-    """Of the values of WWW-Authenticate."""
+    """Parse the values of WWW-Authenticate."""
     found = []
     for header in headers:
         starts = list(_SCHEME.finditer(header))

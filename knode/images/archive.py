@@ -1,0 +1,192 @@
+"""Reads images from the output of `docker save` or an OCI layout: a directory, or a plain, gzip or zstd tar archive.
+
+Nothing is extracted by name, so an archive cannot write anywhere. The node verifies each layer when it unpacks it.
+Source: opencontainers/image-spec image-layout.md; Docker's image specification 1.2 for manifest.json.
+"""
+
+from __future__ import annotations
+
+import os
+import posixpath
+import shutil
+import stat
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager
+from dataclasses import dataclass
+from functools import cache, partial
+from pathlib import Path
+from tempfile import TemporaryFile
+from typing import IO
+
+import orjson
+
+from knode.errors import ImageError
+from knode.images.layers import limits, tar
+from knode.images.layers.errors import LayerError
+from knode.images.layers.stream import CHUNK_BYTES, LayerStream
+from knode.images.registry import manifests
+from knode.images.registry.manifests import Descriptor, ImageConfig, Obj
+
+ENTRIES_MAX = 20_000
+DOCUMENTS_MAX, DOCUMENTS_BYTES_MAX = 2_000, 32 << 20
+"""Limits of all the manifests and configurations that are read from one archive."""
+
+
+@dataclass(frozen=True, slots=True)
+class Member:
+    """A file of the archive, as a byte range of an open file."""
+
+    file: IO[bytes]
+    offset: int
+    size: int
+
+    def chunks(self) -> Iterator[bytes]:
+        for at in range(0, self.size, CHUNK_BYTES):
+            wanted = min(CHUNK_BYTES, self.size - at)
+            chunk = os.pread(self.file.fileno(), wanted, self.offset + at)
+            if len(chunk) < wanted:
+                raise ImageError('the archive changed while it was read')
+            yield chunk
+
+
+@dataclass(frozen=True, slots=True)
+class ArchivedImage:
+    """One platform of one image."""
+
+    names: tuple[str, ...]
+    digest: str
+    """Digest of the manifest or index. Docker's older format has none."""
+    config_text: bytes
+    config: ImageConfig
+    layers: tuple[Member, ...]
+
+
+Lookup = Callable[[str], Member | None]
+
+
+@contextmanager
+def open_archive(source: Path | IO[bytes]) -> Iterator[list[ArchivedImage]]:
+    """The images, whose layers can be read until the block ends. Raises ImageError, OSError."""
+    with ExitStack() as stack:
+        lookup: Lookup
+        if isinstance(source, Path) and source.is_dir():
+            lookup = cache(partial(_file_in, source.resolve(), stack))
+        else:
+            file = stack.enter_context(source.open('rb')) if isinstance(source, Path) else source
+            try:
+                lookup = _members(file, stack).get
+            except LayerError as e:
+                raise ImageError(str(e)) from e
+        yield _Contents(lookup).images()
+
+
+def _file_in(directory: Path, stack: ExitStack, name: str) -> Member | None:
+    path = directory / name
+    if not os.path.isfile(path) or not path.resolve().is_relative_to(directory):
+        return None
+    return Member(stack.enter_context(path.open('rb')), 0, path.stat().st_size)
+
+
+def _members(file: IO[bytes], stack: ExitStack) -> dict[str, Member]:
+    """Index a tar archive. A pipe or a compressed archive is copied to a temporary file."""
+    if not stat.S_ISREG(os.fstat(file.fileno()).st_mode):
+        pipe, file = file, stack.enter_context(TemporaryFile())  # noqa: SIM115 — the stack closes it
+        shutil.copyfileobj(pipe, file)
+    file.seek(0)
+    stream = LayerStream(file, limits.bytes_max(os.fstat(file.fileno()).st_size))
+    plain = stack.enter_context(TemporaryFile()) if stream.compressed else file  # noqa: SIM115
+    reader, members, links = tar.TarReader(stream), dict[str, Member](), dict[str, str]()
+    for count, entry in enumerate(reader):
+        if count == ENTRIES_MAX:
+            raise ImageError(f'the archive has more than {ENTRIES_MAX} entries')
+        name = posixpath.normpath(os.fsdecode(entry.name))
+        if entry.kind == tar.FILE:
+            members[name] = Member(plain, plain.tell() if stream.compressed else reader.offset, entry.size)
+            if stream.compressed:
+                plain.writelines(reader.content())
+                plain.flush()
+        elif entry.kind in {tar.LINK, tar.HARD_LINK}:  # `docker save` links layers that occur twice
+            base = posixpath.dirname(name) if entry.kind == tar.LINK else ''
+            links[name] = posixpath.normpath(posixpath.join(base, os.fsdecode(entry.link)))
+    return members | {name: members[target] for name, target in links.items() if target in members}
+
+
+@dataclass
+class _Contents:
+    lookup: Lookup
+    documents: int = 0
+    documents_bytes: int = 0
+
+    def images(self) -> list[ArchivedImage]:
+        """Docker 25 and later write both formats. Only the OCI layout has digests and several platforms."""
+        images: list[ArchivedImage] = []
+        if self.lookup('index.json'):
+            for entry in manifests.entries(manifests.decode(self._read('index.json'), 'index')):
+                images += self._oci(entry, _names(entry), Descriptor.of(entry).digest, 0)
+        if not images and self.lookup('manifest.json'):
+            images = self._docker()
+        if not images:
+            raise ImageError('no image found: expected the output of `docker save` or an OCI layout')
+        return images
+
+    def _docker(self) -> list[ArchivedImage]:
+        try:
+            listed = [
+                (tuple(map(str, entry.get('RepoTags') or ())), str(entry['Config']), list(map(str, entry['Layers'])))
+                for entry in orjson.loads(self._read('manifest.json'))
+            ]
+        except (ValueError, KeyError, TypeError, AttributeError):
+            raise ImageError('manifest.json is not a list of images with Config and Layers') from None
+        return [self._image(names, '', self._read(config), layers) for names, config, layers in listed]
+
+    def _oci(self, entry: Obj, names: tuple[str, ...], digest: str, depth: int) -> Iterator[ArchivedImage]:
+        """Skips artifacts such as signatures, and the platforms of an index that were not saved."""
+        if depth > manifests.INDEX_DEPTH_MAX:
+            raise ImageError(f'indexes are nested more than {manifests.INDEX_DEPTH_MAX} deep')
+        if depth and not self.lookup(_path(Descriptor.of(entry))):
+            return
+        document = manifests.decode(self._verified(Descriptor.of(entry)), 'manifest')
+        if manifests.is_index(document):
+            for child in manifests.entries(document):
+                yield from self._oci(child, names, digest, depth + 1)
+            return
+        manifest = manifests.manifest(document)
+        layers = [_path(layer) for layer in manifest.layers]
+        if manifest.config.media_type in manifests.CONFIGS and (not depth or all(map(self.lookup, layers))):
+            yield self._image(names, digest, self._verified(manifest.config), layers)
+
+    def _image(self, names: tuple[str, ...], digest: str, config: bytes, layers: list[str]) -> ArchivedImage:
+        return ArchivedImage(names, digest, config, manifests.config(config), tuple(map(self._member, layers)))
+
+    def _verified(self, blob: Descriptor) -> bytes:
+        text = self._read(_path(blob))
+        if manifests.digest_of(text) != blob.digest:
+            raise ImageError(f'{_path(blob)} has the digest {manifests.digest_of(text)}')
+        return text
+
+    def _read(self, name: str) -> bytes:
+        member = self._member(name)
+        if member.size > manifests.MANIFEST_BYTES_MAX:
+            raise ImageError(f'{name} has {member.size} bytes; the limit is {manifests.MANIFEST_BYTES_MAX}')
+        self.documents += 1
+        self.documents_bytes += member.size
+        if self.documents > DOCUMENTS_MAX or self.documents_bytes > DOCUMENTS_BYTES_MAX:
+            raise ImageError(f'the archive has more than {DOCUMENTS_MAX} or {DOCUMENTS_BYTES_MAX} bytes of manifests')
+        return b''.join(member.chunks())
+
+    def _member(self, name: str) -> Member:
+        member = self.lookup(posixpath.normpath(name))
+        if member is None:
+            raise ImageError(f'the archive has no file {name!r}')
+        return member
+
+
+def _path(blob: Descriptor) -> str:
+    return f'blobs/{blob.digest.replace(":", "/")}'
+
+
+def _names(entry: Obj) -> tuple[str, ...]:
+    """The standard annotation often holds only a tag, which is not a usable name."""
+    annotations = manifests.section(entry, 'annotations')
+    name = str(annotations.get('io.containerd.image.name') or annotations.get('org.opencontainers.image.ref.name'))
+    return (name,) if ':' in name or '/' in name else ()

@@ -1,0 +1,110 @@
+"""Adds an image to the store: fetches its missing layers in parallel, unpacks them in order, and records it.
+
+Agents that share a store lock each layer, so only one of them fetches it.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+from kcore.env import is_full
+from kcore.tasks import causes, start
+from knode.errors import ImageError
+from knode.images.layers.store import RECORDS, Layer, LayerStore
+from knode.images.registry.records import Records, StoredImage
+from knode.images.registry.reference import Reference
+
+MB = 1_000_000
+
+
+@dataclass(slots=True)
+class Progress:
+    """Packed bytes and layer counts of one pull or load. Layers that were already present do not count."""
+
+    total: int = 0
+    done: int = 0
+    layers: int = 0
+    unpacked: int = 0
+
+    def add(self, count: int) -> None:
+        self.done += count
+
+    def __str__(self) -> str:
+        return f'{self.done // MB} of {self.total // MB} MB, {self.unpacked} of {self.layers} layers unpacked'
+
+
+@dataclass(frozen=True, slots=True)
+class Incoming:
+    """An image in a registry or an upload."""
+
+    image: StoredImage
+    references: Sequence[Reference]
+    digest: str
+    sizes: Sequence[int]
+    """Packed size of each layer."""
+    fetch: Callable[[int], Awaitable[Path]]
+    """Returns a file with the packed layer of that index. The installer removes it."""
+
+
+@dataclass(frozen=True, slots=True)
+class Installer:
+    store: LayerStore
+    records: Records
+
+    async def install(self, incoming: Incoming, progress: Progress) -> StoredImage:
+        """Raises ImageError and OSError. Partial work stays for the next attempt, unless it has filled the disk."""
+        try:
+            async with self.store.lock(RECORDS):
+                lease = self.records.lease(incoming.image)
+            try:
+                await self._add_layers(incoming, progress)
+                async with self.store.lock(RECORDS):
+                    return self.records.put(incoming.image, incoming.references, incoming.digest)
+            finally:
+                lease.unlink()
+        except OSError as e:
+            if is_full(e):
+                await self.sweep()
+            raise
+
+    async def sweep(self) -> int:
+        """Remove the layers that no node needs. Returns the bytes freed."""
+        return await self.store.sweep(self.records.chains_in_use)
+
+    def missing(self, chain: Sequence[str]) -> list[int]:
+        """Indexes of the layers that the store does not have."""
+        return [index for index, layer in enumerate(chain) if not self.store.has(layer)]
+
+    async def _add_layers(self, incoming: Incoming, progress: Progress) -> None:
+        missing = self.missing(incoming.image.chain)
+        progress.layers, progress.total = len(missing), sum(incoming.sizes[index] for index in missing)
+        try:
+            async with asyncio.TaskGroup() as group:
+                below: asyncio.Task[None] | None = None
+                for index in missing:
+                    below = start(group, f'layer {index}', self._add_layer(incoming, index, below, progress))
+        except ExceptionGroup as e:
+            raise causes(e)[0] from e
+
+    async def _add_layer(
+        self, incoming: Incoming, index: int, below: asyncio.Task[None] | None, progress: Progress
+    ) -> None:
+        chain = incoming.image.chain
+        layer = Layer(chain[index], incoming.image.config.diff_ids[index], chain[:index][::-1])
+        async with self.store.lock(layer.chain):
+            if self.store.has(layer.chain):  # another pull was first
+                progress.add(incoming.sizes[index])
+            else:
+                blob = await incoming.fetch(index)
+                if below is not None:
+                    await below
+                try:
+                    await self.store.unpack(layer, blob)
+                except ImageError as e:
+                    raise ImageError(f'failed to extract layer {layer.diff_id}: {e}') from e
+                finally:
+                    blob.unlink()
+        progress.unpacked += 1
