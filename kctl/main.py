@@ -36,6 +36,7 @@ VERBS = {
     'expose': 'kctl.verbs.expose:command',
     'get': 'kctl.verbs.get:command',
     'help': 'kctl.verbs.help:command',
+    'image': 'kctl.verbs.image:command',
     'label': 'kctl.verbs.label:command',
     'logs': 'kctl.verbs.logs:command',
     'patch': 'kctl.verbs.patch:command',

@@ -97,12 +97,16 @@ class Http:
         raise Unreachable(f'{method} {path}: the server closed the connection')
 
     def stream(
-        self, path: str, params: Mapping[str, Any] | None = None, headers: Mapping[str, str] | None = None
+        self,
+        path: str,
+        params: Mapping[str, Any] | None = None,
+        headers: Mapping[str, str] | None = None,
+        body: Any = None,
     ) -> Iterator[bytes]:
-        """Chunks as they arrive, until the server ends the answer."""
-        connection = self._open()
+        """Chunks as they arrive, until the server ends the answer. With a body the request is a POST."""
+        connection, method = self._open(), 'GET' if body is None else 'POST'
         try:
-            response = self._send(connection, 'GET', self._url(path, params), None, headers)
+            response = self._send(connection, method, self._url(path, params), body, headers)
             if response.status >= 400:
                 raise Refused(_status(response, response.read()))
             if connection.sock is not None:
@@ -110,14 +114,16 @@ class Http:
             while chunk := response.read1(65_536):
                 yield chunk
         except (http.client.HTTPException, ConnectionError, TimeoutError) as e:
-            raise Unreachable(f'GET {path}: {e or type(e).__name__}') from None
+            raise Unreachable(f'{method} {path}: {e or type(e).__name__}') from None
         finally:
             connection.close()
 
-    def lines(self, path: str, params: Mapping[str, Any] | None = None, *, accept: str = JSON) -> Iterator[bytes]:
+    def lines(
+        self, path: str, params: Mapping[str, Any] | None = None, *, accept: str = JSON, body: Any = None
+    ) -> Iterator[bytes]:
         """The stream cut at newlines (watch frames)."""
         rest = b''
-        for chunk in self.stream(path, params, {'Accept': accept}):
+        for chunk in self.stream(path, params, {'Accept': accept}, body):
             *whole, rest = (rest + chunk).split(b'\n')
             yield from (line for line in whole if line.strip())
 
@@ -129,12 +135,16 @@ class Http:
         body: Any,
         headers: Mapping[str, str] | None,
     ) -> http.client.HTTPResponse:
-        data = body if body is None or isinstance(body, bytes) else json.dumps(body).encode()
-        content = {'Content-Type': JSON, 'Content-Length': str(len(data))} if data is not None else {}
+        chunked = isinstance(body, Iterator)
+        data = body if body is None or chunked or isinstance(body, bytes) else json.dumps(body).encode()
+        if chunked:
+            content = {'Content-Type': 'application/octet-stream', 'Transfer-Encoding': 'chunked'}
+        else:
+            content = {'Content-Type': JSON, 'Content-Length': str(len(data))} if data is not None else {}
         connection.putrequest(method, url, skip_accept_encoding=True)
         for name, value in (*self.headers, *{**content, **(headers or {})}.items()):
             connection.putheader(name, value)
-        connection.endheaders(data)
+        connection.endheaders(data, encode_chunked=chunked)
         return connection.getresponse()
 
     def _connection(self) -> http.client.HTTPConnection:

@@ -1,0 +1,234 @@
+"""`kctl image load | ls | pull | rm`: the images on a cluster's nodes. The server is `knode.images.handlers`."""
+
+from __future__ import annotations
+
+import json
+import sys
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from dataclasses import dataclass, replace
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+import click
+
+from kcore.env import RealClock
+from kctl.printers import aligned, to_json
+from kctl.verbs.lib.errors import CliError, Refused, Unreachable
+from kctl.verbs.lib.http import Http
+from kctl.verbs.lib.session import Session, Verb, say, warn, with_session
+from knode.errors import ImageError, os_text
+from knode.images.archive import ArchivedImage, open_archive
+from knode.images.registry.manifests import wrong_platform
+from knode.images.registry.reference import parse
+
+Obj = dict[str, Any]
+MB = 1_000_000
+TERMINAL_PERIOD_S, LOG_PERIOD_S = 0.1, 2.0
+NODES = click.option('--node', 'nodes', multiple=True, help='Only this node; may be repeated. Default: all nodes.')
+
+
+@dataclass(frozen=True, slots=True)
+class Node:
+    http: Http
+    name: str
+    architecture: str
+
+    @property
+    def path(self) -> str:
+        return f'/api/v1/nodes/{self.name}/proxy/images'
+
+
+@click.group('image')
+def command() -> None:
+    """Load, list, pull and remove the images on the nodes of a Kubeling cluster."""
+
+
+@command.command(cls=Verb)
+@with_session
+@click.argument('archive', default='-')
+@click.option('--name', help='Name for the image, instead of the names in the archive.')
+@NODES
+def load(session: Session, archive: str, name: str | None, nodes: Sequence[str]) -> int:
+    """Load the output of `docker save` or an OCI layout: a file, a directory, or standard input."""
+    if archive == '-' and sys.stdin.isatty():
+        raise CliError('name an archive, or pipe one in: docker save app:1 | kctl image load')
+    targets = _nodes(session, nodes)
+    try:
+        with open_archive(sys.stdin.buffer if archive == '-' else Path(archive)) as images:
+            return max(_each(targets, partial(_load, platforms)) for platforms in _by_name(images, name))
+    except ImageError as e:
+        raise CliError(f'{"standard input" if archive == "-" else archive}: {e}') from None
+    except OSError as e:
+        raise CliError(os_text(e)) from None
+
+
+@command.command(cls=Verb)
+@with_session
+@click.option('-o', '--output', type=click.Choice(['json']), help='Output format.')
+@NODES
+def ls(session: Session, output: str | None, nodes: Sequence[str]) -> int:
+    """List the images that take disk space."""
+    found: dict[tuple[str, str], Obj] = {}
+
+    def collect(node: Node) -> None:
+        for image in node.http.get(node.path)['items']:
+            for name in image['tags'] or image['digests'][:1] or ['<none>']:
+                empty = {'name': name, 'id': image['id'], 'sizeBytes': image['size_bytes'], 'inUse': False, 'nodes': []}
+                item = found.setdefault((name, image['id']), empty)
+                item['inUse'] |= image['in_use']
+                item['nodes'].append(node.name)
+
+    code = _each(_nodes(session, nodes), collect)
+    items = [found[key] for key in sorted(found)]
+    if output:
+        say(to_json({'items': items}))
+    elif items:
+        say(aligned([('IMAGE', 'ID', 'SIZE', 'IN-USE', 'NODES'), *map(_row, items)]))
+    else:
+        warn('No images found.')
+    return code
+
+
+@command.command(cls=Verb)
+@with_session
+@click.argument('images', nargs=-1, required=True)
+@NODES
+def pull(session: Session, images: Sequence[str], nodes: Sequence[str]) -> int:
+    """Pull images from their registries, or build `venv:` images."""
+    targets = _nodes(session, nodes)
+    return max(_each(targets, partial(_pull, image)) for image in images)
+
+
+@command.command(cls=Verb)
+@with_session
+@click.argument('images', nargs=-1, required=True)
+@NODES
+def rm(session: Session, images: Sequence[str], nodes: Sequence[str]) -> int:
+    """Remove images by name or id. An image that a pod uses is not removed from any node."""
+    targets = _nodes(session, nodes)
+    return max(_remove(image, targets) for image in images)
+
+
+def _nodes(session: Session, names: Sequence[str]) -> list[Node]:
+    http = session.http
+    found = [http.get(f'/api/v1/nodes/{name}') for name in names] or http.get('/api/v1/nodes')['items']
+    if not found:
+        raise CliError('the cluster has no nodes')
+    return [Node(http, n['metadata']['name'], n['status'].get('nodeInfo', {}).get('architecture', '')) for n in found]
+
+
+def _each(nodes: Sequence[Node], action: Callable[[Node], None]) -> int:
+    """One node after another, so that nodes with a shared store transfer each layer once. Returns the exit code."""
+    code = 0
+    for node in nodes:
+        try:
+            action(node)
+        except (ImageError, Refused, Unreachable) as e:
+            warn(f'error: {node.name}: {e}')
+            code = 1
+    return code
+
+
+def _row(item: Obj) -> tuple[str, ...]:
+    short = item['id'].partition('sha256:')[2][:12] or item['id']
+    size = f'{item["sizeBytes"] / MB:.1f}MB'
+    return item['name'], short, size, 'yes' if item['inUse'] else 'no', ','.join(item['nodes'])
+
+
+def _by_name(images: Sequence[ArchivedImage], name: str | None) -> list[list[ArchivedImage]]:
+    """The platforms of each image, with full names."""
+    if name:
+        distinct = {(image.config.platform, image.digest or image.config_text) for image in images}
+        if len(distinct) > len({platform for platform, _ in distinct}):
+            raise ImageError('--name needs an archive with a single image')
+        images = [replace(image, names=(name,)) for image in images]
+    groups: dict[tuple[str, ...], list[ArchivedImage]] = {}
+    for image in images:
+        names = tuple(str(parse(text)) for text in image.names)
+        groups.setdefault(names, []).append(replace(image, names=names))
+    if groups.pop((), None):
+        if not groups:
+            raise ImageError('the image has no name; give it one with --name')
+        warn('Warning: images without a name are skipped')
+    if any(text.endswith(':latest') for names in groups for text in names):
+        warn('Warning: pods pull a :latest image from its registry unless imagePullPolicy is IfNotPresent or Never')
+    return list(groups.values())
+
+
+def _load(platforms: Sequence[ArchivedImage], node: Node) -> None:
+    image = next((image for image in platforms if image.config.platform == f'linux/{node.architecture}'), None)
+    if image is None:
+        raise wrong_platform([image.config.platform for image in platforms], node.architecture)
+    missing = node.http.call('POST', f'{node.path}/missing', body=image.config_text)['missing']
+    layers = [layer for index, layer in enumerate(image.layers) if index in missing]
+    upload = {
+        'config': image.config_text.decode(), 'names': image.names, 'digest': image.digest,
+        'sizes': [layer.size for layer in image.layers], 'sent': missing,
+    }  # fmt: skip
+    header, progress = json.dumps(upload).encode(), _Progress(f'{node.name}: {image.names[0]}')
+
+    def body() -> Iterator[bytes]:
+        yield header
+        sent, total = 0, sum(layer.size for layer in layers)
+        for chunk in (chunk for layer in layers for chunk in layer.chunks()):
+            yield chunk
+            sent += len(chunk)
+            progress.show(f'{sent // MB} of {total // MB} MB sent')
+
+    progress.follow(node.http.lines(f'{node.path}/load', {'header': len(header)}, body=body()))
+    say(f'{node.name}: loaded {", ".join(image.names)} ({len(layers)} of {len(image.layers)} layers sent)')
+
+
+def _pull(image: str, node: Node) -> None:
+    _Progress(f'{node.name}: {image}').follow(node.http.lines(f'{node.path}/pull', {'image': image}, body=b''))
+    say(f'{node.name}: pulled {image}')
+
+
+def _remove(image: str, nodes: Sequence[Node]) -> int:
+    holders = []
+
+    def check(node: Node) -> None:
+        try:
+            node.http.call('DELETE', node.path, {'image': image, 'dryRun': True})
+            holders.append(node)
+        except Refused as e:
+            if e.code != 404:
+                raise
+
+    def remove(node: Node) -> None:
+        say(f'{node.name}: {node.http.call("DELETE", node.path, {"image": image})["result"]} {image}')
+
+    if _each(nodes, check):
+        return 1
+    if not holders:
+        warn(f'error: image "{image}" not found')
+        return 1
+    return _each(holders, remove)
+
+
+class _Progress:
+    """Progress on standard error. A terminal gets one line that is overwritten, a log a line every few seconds."""
+
+    def __init__(self, title: str) -> None:
+        self._title, self._clock, self._terminal = title, RealClock(), sys.stderr.isatty()
+        self._shown_s, self._text = self._clock.monotonic(), ''
+
+    def show(self, text: str) -> None:
+        now = self._clock.monotonic()
+        if text != self._text and now - self._shown_s >= (TERMINAL_PERIOD_S if self._terminal else LOG_PERIOD_S):
+            self._shown_s, self._text = now, text
+            print(f'{self._title}: {text}', end='\x1b[K\r' if self._terminal else '\n', file=sys.stderr, flush=True)
+
+    def follow(self, lines: Iterable[bytes]) -> None:
+        """Show a node's progress to the end. Raises ImageError if it reports a failure."""
+        message: Obj = {}
+        try:
+            for message in map(json.loads, lines):
+                if 'progress' in message:
+                    self.show(message['progress'])
+        finally:
+            if self._terminal:
+                print('\x1b[K', end='', file=sys.stderr, flush=True)
+        if 'id' not in message:
+            raise ImageError(message.get('error', 'the node closed the connection'))
