@@ -16,6 +16,7 @@ from kcore.env import Env
 from kctl.local import claims, clusters
 from kctl.local.clusters import SUPERVISOR
 from kctl.local.components import Component, Plan
+from kctl.local.images import parse_sources
 from kctl.local.layout import (
     APIS_MAX,
     DNS_PORT,
@@ -29,7 +30,6 @@ from kctl.local.layout import (
 )
 from kctl.local.stopping import stop_leftovers
 
-SOURCES = frozenset(('registry', 'catalogue'))
 NAME = re.compile(r'[a-z](?:[-a-z0-9]{0,48}[a-z0-9])?')
 """Of a cluster."""
 
@@ -44,6 +44,8 @@ def shape(
     machines: int | None = None,
     name: str | None = None,
     image_sources: str | None = None,
+    registry_mirrors: tuple[str, ...] | None = None,
+    insecure_registries: tuple[str, ...] | None = None,
 ) -> Layout:
     """The layout to start: what the flags say, else what ran here before, else the defaults.
 
@@ -68,18 +70,13 @@ def shape(
             )
     wanted = replace(
         base, stores=stores or base.stores, port_base=port_base or base.port_base, name=name or base.name,
-        image_sources=base.image_sources if image_sources is None else _sources(image_sources),
+        image_sources=base.image_sources if image_sources is None else parse_sources(image_sources),
+        registry_mirrors=base.registry_mirrors if registry_mirrors is None else registry_mirrors,
+        insecure_registries=base.insecure_registries if insecure_registries is None else insecure_registries,
     )  # fmt: skip
     if machines is not None:
         return replace(wanted, nodes=machines, apis=min(machines, APIS_MAX), managers=machines)
     return replace(wanted, nodes=base.nodes if nodes is None else nodes, apis=1, managers=2)
-
-
-def _sources(text: str) -> tuple[str, ...]:
-    found = tuple(part.strip() for part in text.split(','))
-    if not set(found) <= SOURCES or len(set(found)) != len(found):
-        raise ClusterError(f'--image-sources must be registry, catalogue or both with a comma between, not {text!r}.')
-    return found
 
 
 def check_ports(layout: Layout, components: Iterable[Component]) -> None:

@@ -16,6 +16,7 @@ from kcore import process
 from kcore.config import Config
 from kcore.env import Env
 from kcore.tls import Identity
+from kctl.local.images import node_flags
 from kctl.local.layout import DNS_PORT, HEALTHZ_PORT, LOCALHOST, Layout, Role, join
 from kctl.local.pki import Authority, Leaf, kubeconfig
 
@@ -253,7 +254,7 @@ class Plan:
             'pod-manifest-path': str(lay.manifests(n)),
             'cluster-dns': lay.cluster_dns,
             'dns-listen': join((lay.node_address(n), lay.agent_port(DNS_PORT))),
-            'image-sources': ','.join(lay.image_sources),
+            **node_flags(lay.image_sources, lay.registry_mirrors, lay.insecure_registries),
             'image-dir': str(lay.data / 'images'),
         }
 

@@ -24,7 +24,7 @@ share theirs. After 32 hundreds it is the same again: `claims.py` sees to it tha
 from __future__ import annotations
 
 import re
-from dataclasses import dataclass, replace
+from dataclasses import asdict, dataclass, replace
 from ipaddress import IPv4Address, IPv4Network
 from pathlib import Path
 from typing import Any, Literal
@@ -50,9 +50,9 @@ ADDRESSES = {'pods': 64, 'services': 96, 'nodes': 128, 'joined nodes': 160, 'loa
 PORTS = {'api': range(3, 12), 'store': range(21, 30), 'store http': range(41, 50), 'manager': range(61, 80)}
 """Owner → ports of LOCALHOST above the cluster's port base."""
 
-NEW_SOURCES = ('catalogue',)
+NEW_SOURCES = ('registry', 'catalogue')
 """Where the images of a new cluster come from."""
-OLD_SOURCES = ('catalogue',)
+OLD_SOURCES = ('catalogue', 'registry')
 """Of a cluster whose file names none, as commit 7cb9d41 wrote it."""
 
 Role = Literal['store', 'api', 'manager', 'node']
@@ -75,6 +75,8 @@ class Layout:
     name: str = ''
     """As `up --name` gave it."""
     image_sources: tuple[str, ...] = NEW_SOURCES
+    registry_mirrors: tuple[str, ...] = ()
+    insecure_registries: tuple[str, ...] = ()
     agent_ports: int = 0
     """The first of the ports that agents have instead of AGENT_PORTS, where those are taken."""
 
@@ -191,8 +193,7 @@ class Layout:
         return self.data / 'run' / f'{component}.pid'
 
     def save(self, env: Env) -> None:
-        kept = ('stores', 'nodes', 'apis', 'managers', 'port_base', 'members', 'name', 'image_sources', 'agent_ports')
-        shape = {k: getattr(self, k) for k in kept}
+        shape = {name: value for name, value in asdict(self).items() if name != 'data'}
         env.disk.replace(self.data / 'cluster.json', orjson.dumps(shape, option=orjson.OPT_INDENT_2))
 
     @staticmethod
@@ -204,7 +205,7 @@ class Layout:
             return None
         try:
             shape: dict[str, Any] = orjson.loads(text)
-            lists = {'members': (), 'image_sources': OLD_SOURCES}
+            lists = {'members': (), 'image_sources': OLD_SOURCES, 'registry_mirrors': (), 'insecure_registries': ()}
             return Layout(data, **shape | {k: tuple(shape.get(k, default)) for k, default in lists.items()})
         except (ValueError, TypeError) as e:
             raise ClusterError(f'{data / "cluster.json"} is damaged ({e}); mend or delete it.') from e

@@ -8,12 +8,14 @@ import ipaddress
 import socket
 import sys
 from pathlib import Path
+from typing import Any
 from urllib.parse import urlsplit
 
 import click
 
 from kcore.env import Env
-from kctl.local.layout import ADDRESSES, DNS_PORT
+from kctl.local.images import image_options, node_flags, parse_sources
+from kctl.local.layout import ADDRESSES, DNS_PORT, NEW_SOURCES, OLD_SOURCES, ClusterError
 from kctl.verbs.lib.errors import CliError
 
 TOKEN_VARIABLE = 'KUBELING_JOIN_TOKEN'  # noqa: S105 — a name
@@ -44,9 +46,10 @@ JOINED_BLOCK = ipaddress.IPv4Network(f'127.{ADDRESSES["joined nodes"]}.0.0/11')
 @click.option(
     '--cluster-dns', default='', help='Address of the Service kube-system/kube-dns, where pods ask for names.'
 )
+@image_options
 def command(
     *, servers: str, token: str, token_file: Path | None, name: str, data_dir: Path, listen: str, labels: str,
-    cluster_dns: str,
+    cluster_dns: str, **images: Any,
 ) -> int:  # fmt: skip
     """Join a cluster and run its pods on this machine, until interrupted."""
     from kcore import process  # noqa: PLC0415 — the agent is much to import
@@ -68,7 +71,7 @@ def command(
     config = NodeConfig.load(
         ['--name', name, '--kubeconfig', str(credentials.kubeconfig), '--data-dir', str(data_dir), '--listen', where,
          '--tls-cert', str(certificate), '--tls-key', str(key), '--client-ca', str(credentials.authority),
-         '--labels', labels, *names(cluster_dns, where)],
+         '--labels', labels, *names(cluster_dns, where), *image_flags(data_dir, env, **images)],
         prog='kctl agent',
     )  # fmt: skip
     return process.main('knode', agent.joined(credentials), config)
@@ -79,6 +82,22 @@ def names(cluster_dns: str, where: str) -> list[str]:
     if not cluster_dns:
         return []
     return ['--cluster-dns', cluster_dns, '--dns-listen', f'{where.rpartition(":")[0]}:{DNS_PORT}']
+
+
+def image_flags(
+    data_dir: Path, env: Env, *, image_sources: str | None, registry_mirrors: tuple[str, ...] | None,
+    insecure_registries: tuple[str, ...] | None,
+) -> list[str]:  # fmt: skip
+    """A node keeps its sources. One that has run without them is from release 0.1. Raises CliError."""
+    file = data_dir / 'image-sources'
+    default = ','.join(OLD_SOURCES if env.disk.exists(data_dir / 'pods') else NEW_SOURCES)
+    text = image_sources or (env.disk.read(file).decode() if env.disk.exists(file) else default)
+    try:
+        flags = node_flags(parse_sources(text), registry_mirrors or (), insecure_registries or ())
+    except ClusterError as e:
+        raise CliError(str(e)) from None
+    env.disk.replace(file, text.encode())
+    return [f'--{name}={value}' for name, value in flags.items()]
 
 
 def join_token(token: str, file: Path | None, env: Env) -> str:

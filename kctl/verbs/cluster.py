@@ -5,10 +5,12 @@ from __future__ import annotations
 import asyncio
 import os
 from pathlib import Path
+from typing import Any
 
 import click
 
 from kcore.env import Env
+from kctl.local.images import image_options
 from kctl.local.layout import ClusterError, Layout
 from kctl.verbs import cluster_end
 from kctl.verbs.lib.clusters import DATA_DIR, Verbs, loaded, one_line_errors
@@ -23,27 +25,18 @@ for _verb in (cluster_end.list_, cluster_end.down, cluster_end.delete):
     command.add_command(_verb)
 
 
-IMAGE_SOURCES = click.option(
-    '--image-sources',
-    envvar='KUBELING_IMAGE_SOURCES',
-    help='Where images come from, in this order: registry, catalogue (stand-ins, as registry,catalogue).',
-)
-
-
 @command.command()
 @DATA_DIR
 @click.option('--name', help='Name in kubeconfigs: the context is kubeling-NAME. Default: the directory.')
 @click.option('--stores', type=int, help='Store members (odd; 3 unless the data directory says otherwise).')
 @click.option('--nodes', type=int, help='Node agents (2).')
 @click.option('--port-base', type=int, help='First port; the API server listens on PORT_BASE+3 (6440).')
-@IMAGE_SOURCES
+@image_options
 @click.option('--example', help='Run an example, such as hello, and wait until it is Available.')
 @click.option('--with-parent', is_flag=True, help='The cluster ends with the process that runs this command.')
 @click.option('--merge-kubeconfig', is_flag=True, help='Add the context to ~/.kube/config and make it the current one.')
 @one_line_errors
-def up(
-    data_dir: Path, example: str | None, *, with_parent: bool, merge_kubeconfig: bool, **wishes: int | str | None
-) -> None:
+def up(data_dir: Path, example: str | None, *, with_parent: bool, merge_kubeconfig: bool, **wishes: Any) -> None:
     """Start the cluster and wait until it serves; does nothing when it already runs."""
     from kctl.local import cluster, clusters, hints, launch, lock, merging  # noqa: PLC0415 — few verbs pay
     from kctl.local import up as starting  # noqa: PLC0415
@@ -52,7 +45,7 @@ def up(
 
     env = Env.real()
     progress = Progress(env)
-    layout = cluster.shape(data_dir.resolve(), env, **wishes)  # type: ignore[arg-type]
+    layout = cluster.shape(data_dir.resolve(), env, **wishes)
     owner = os.pidfd_open(os.getppid()) if with_parent else None
     with lock.exclusive(layout, env, progress.say) as held:
         running = clusters.of(layout, env).get(clusters.SUPERVISOR)
@@ -83,16 +76,14 @@ def up(
 @click.argument('machine', type=click.IntRange(1, 3))
 @DATA_DIR
 @click.option('--port-base', type=int, help='First port (6440).')
-@IMAGE_SOURCES
+@image_options
 @one_line_errors
-def server(machine: int, data_dir: Path, port_base: int | None, image_sources: str | None) -> None:
+def server(machine: int, data_dir: Path, port_base: int | None, **images: Any) -> None:
     """Run machine 1, 2 or 3 of a three-machine cluster in this terminal: store, API server, controllers, node."""
     from kctl.local import cluster, hints, launch  # noqa: PLC0415 — `kctl version` must not pay for it
 
     env = Env.real()
-    layout = cluster.shape(
-        data_dir.resolve(), env, stores=3, nodes=None, port_base=port_base, machines=3, image_sources=image_sources
-    )
+    layout = cluster.shape(data_dir.resolve(), env, stores=3, nodes=None, port_base=port_base, machines=3, **images)
     began = env.clock.monotonic()
 
     def report(what: str, component: str, detail: str) -> None:

@@ -15,8 +15,10 @@ from kcore.env import Env
 from kctl.local import claims
 from kctl.local.cluster import check_ports, prepare, shape
 from kctl.local.components import Component, Plan
+from kctl.local.images import node_flags
 from kctl.local.layout import ADDRESSES, PORTS, ClusterError, Layout
 from kctl.local.places import choose
+from kctl.verbs.agent import image_flags
 from knode.proxy.gate import may_reach
 
 ENV = Env.real()
@@ -91,7 +93,28 @@ def test_the_sources_of_images_are_kept_and_may_change(tmp_path: Path) -> None:
 def test_a_directory_written_by_7cb9d41_keeps_its_meaning_of_image_names(tmp_path: Path) -> None:
     shape = '{"stores": 3, "nodes": 2, "apis": 1, "managers": 2, "port_base": 6440, "members": []}'
     (tmp_path / 'cluster.json').write_text(shape)
-    assert start(tmp_path).image_sources[0] == 'catalogue'
+    assert start(tmp_path).image_sources == ('catalogue', 'registry')
+    assert start(tmp_path / 'new').image_sources == ('registry', 'catalogue')
+
+
+def test_mirrors_and_plain_registries_are_kept_until_they_are_cleared(tmp_path: Path) -> None:
+    mirrors = ('http://a.test', 'r.test=https://b.test/r', 'https://c.test')
+    start(tmp_path, registry_mirrors=mirrors, insecure_registries=('d.test:5000',)).save(ENV)
+    kept = start(tmp_path)
+    assert node_flags((), kept.registry_mirrors, kept.insecure_registries) == {
+        'registry-mirrors': 'docker.io=http://a.test https://c.test,r.test=https://b.test/r',
+        'insecure-registries': 'd.test:5000',
+    }
+    assert start(tmp_path, registry_mirrors=()).registry_mirrors == ()
+
+
+def test_a_joined_node_keeps_the_image_sources_of_its_first_start(tmp_path: Path) -> None:
+    unset = dict.fromkeys(('image_sources', 'registry_mirrors', 'insecure_registries'))
+    for _ in range(2):
+        assert image_flags(tmp_path, ENV, **unset) == ['--image-sources=registry,catalogue']
+        (tmp_path / 'pods').mkdir(exist_ok=True)
+    (tmp_path / 'image-sources').unlink()
+    assert image_flags(tmp_path, ENV, **unset) == ['--image-sources=catalogue,registry']
 
 
 @pytest.mark.parametrize(('flag', 'value'), [('stores', 5), ('port_base', 9000)])
