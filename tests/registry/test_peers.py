@@ -1,0 +1,56 @@
+"""Against other implementations: Debian's docker-registry serves an image, and skopeo pushes and exports it."""
+
+from __future__ import annotations
+
+import re
+import shutil
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from knode.errors import RegistryRefused
+from knode.images.archive import open_archive
+from tests.registry.archives import docker_save
+from tests.registry.content import Entry, tar
+
+pytestmark = [
+    pytest.mark.e2e,
+    pytest.mark.skipif(not all(map(shutil.which, ('docker-registry', 'skopeo'))), reason='needs both programs'),
+]
+LAYERS = [Entry('a', b'one'), Entry('gone')], [Entry('b', b'two'), Entry('.wh.gone')]
+
+
+@pytest.fixture
+def address(tmp_path):
+    config = tmp_path / 'registry.yaml'
+    storage = f'{{filesystem: {{rootdirectory: {tmp_path}/registry}}}}'
+    config.write_text(f'{{version: 0.1, storage: {storage}, http: {{addr: "127.0.0.1:0"}}}}')
+    argv = ['docker-registry', 'serve', config]
+    with subprocess.Popen(argv, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True) as server:
+        try:
+            yield next(found[1] for line in server.stderr if (found := re.search(r'listening on ([\d.:]+)', line)))
+        finally:
+            server.kill()
+
+
+def copy(tmp_path, *target):
+    (tmp_path / 'in.tar').write_bytes(tar(docker_save(['app:1'], LAYERS, Cmd=['run'])))
+    argv = ['skopeo', '--insecure-policy', 'copy', '-q', f'docker-archive:{tmp_path}/in.tar', *target]
+    subprocess.run(argv, check=True, timeout=60)
+
+
+async def test_an_image_is_pulled_from_docker_registry(node, address, tmp_path):
+    copy(tmp_path, '--dest-tls-verify=false', '--dest-no-creds', f'docker://{address}/me/app:1')
+    image = await node.pull(f'{address}/me/app:1')
+    assert {name: Path(path).read_bytes() for name, path in node.files(image).items()} == {'a': b'one', 'b': b'two'}
+    assert await node.pull(image.digests[0]) == image
+    with pytest.raises(RegistryRefused, match='not found'):
+        await node.pull(f'{address}/me/app:2')
+
+
+@pytest.mark.parametrize('form', ['docker-archive', 'oci-archive', 'oci'])
+def test_an_archive_written_by_skopeo_is_read(tmp_path, form):
+    copy(tmp_path, f'{form}:{tmp_path}/out:example.test/app:1')
+    with open_archive(tmp_path / 'out') as [image]:
+        assert (image.names, image.config.cmd, len(image.layers)) == (('example.test/app:1',), ('run',), 2)
