@@ -192,6 +192,9 @@ class Member:
             raise Stopped('this member is starting')
         node = self.node.status()
         backend = self.fsm.engine.backend
+        alarms = self.space.alarms
+        if node.log_full and not self.space.disk_full:
+            alarms = ['DISK_FULL', *alarms]
         return {
             'version': __version__,
             'cluster': self.config.cluster,
@@ -218,7 +221,7 @@ class Member:
             'db_bytes': backend.size_bytes,
             'db_used_bytes': backend.used_bytes,
             'quota_bytes': self.space.quota_bytes,
-            'alarms': self.space.alarms + (['CORRUPT'] if self.verifier.corrupt else []),
+            'alarms': alarms + (['CORRUPT'] if self.verifier.corrupt else []),
         }
 
     # -- events --------------------------------------------------------------------------------------------------

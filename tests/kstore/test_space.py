@@ -20,6 +20,7 @@ from kstore.engine.layers import Engine, Table
 from kstore.errors import Corrupt, NoSpace
 from kstore.member.space import Space
 from kstore.model import Do
+from tests.sim.kstore.store_world import StoreWorld
 
 Stores = Callable[..., Awaitable[Any]]
 
@@ -214,3 +215,22 @@ async def test_a_flush_takes_as_few_turns_as_it_must_to_keep_up_with_those_who_w
         await engine.flush(1)
         assert 0 < turns <= most
     engine.close()
+
+
+def test_a_full_log_raises_the_alarm_until_there_is_space():
+    sim = StoreWorld(2, members=1, faults=())
+    sim.deadline_s = 60.0
+
+    async def main() -> None:
+        sim.start(sim.machines[0])
+        disk = sim.machines[0].host.disk
+        async with sim.client() as client:
+            await client.put(b'/a', b'1')
+            disk.capacity = disk.used
+            waiting = asyncio.create_task(client.put(b'/a', b'2'))
+            await alarms(client, ['DISK_FULL'])
+            disk.capacity = None
+            assert (await waiting).revision == 3
+            await alarms(client, [])
+
+    sim.world.run(main())
