@@ -48,7 +48,7 @@ def test_a_wrong_name_is_found(name: str) -> None:
 
 
 def test_each_path_has_few_stations_and_each_names_a_function() -> None:
-    paths = [section for section in TEXT.split('\n## ') if section.startswith('The path of')]
+    paths = [section for section in TEXT.split('\n## ') if re.search(r'\n1\. `\S+\.py: ', section)]
     assert paths
     for section in paths:
         stations = re.split(r'\n\d+\. ', section)[1:]
