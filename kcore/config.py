@@ -7,12 +7,14 @@ help. Precedence: flag, environment variable (`<PREFIX>_FIELD`), default.
 from __future__ import annotations
 
 import argparse
+import contextlib
 import ipaddress
+import json
 import sys
 from collections.abc import Sequence
 from typing import Annotated, Any, Self, TypeVar
 
-from pydantic import AfterValidator, ValidationError
+from pydantic import AfterValidator, ValidationError, ValidationInfo, field_validator
 from pydantic_settings import BaseSettings, SettingsConfigDict
 
 from kcore.log import Level
@@ -48,9 +50,16 @@ def split_address(value: str) -> tuple[str, int]:
 
 
 class Config(BaseSettings):
-    model_config = SettingsConfigDict(frozen=True, extra='forbid', nested_model_default_partial_update=False)
+    model_config = SettingsConfigDict(
+        frozen=True, extra='forbid', nested_model_default_partial_update=False, enable_decoding=False
+    )
 
     log_level: Level = 'info'
+
+    @field_validator('*', mode='before')
+    @classmethod
+    def _from_text(cls, value: Any, info: ValidationInfo) -> Any:
+        return _parse(cls, info.field_name or '', value)
 
     @classmethod
     def load(cls, argv: Sequence[str] | None = None, *, prog: str) -> Self:
@@ -65,7 +74,7 @@ class Config(BaseSettings):
                 parser.add_argument(flag, default=argparse.SUPPRESS, metavar=name.upper(), help=text)
         given = vars(parser.parse_args(argv))
         try:
-            return cls(**{k: _parse(cls, k, v) for k, v in given.items()})
+            return cls(**given)
         except ValidationError as e:
             for line in explain(e):
                 print(f'{prog}: {line}', file=sys.stderr)
@@ -82,10 +91,13 @@ def explain(e: ValidationError) -> list[str]:
 
 
 def _parse(cls: type[Config], name: str, value: Any) -> Any:
-    """Comma lists for tuple fields, `a=b` lists for dict fields; everything else goes to pydantic as text."""
+    """Comma lists for tuple fields, `a=b` lists for dict fields, or JSON for both; pydantic reads the rest."""
     kind = str(cls.model_fields[name].annotation)
     if not isinstance(value, str):
         return value
+    if kind.startswith(('tuple[', 'dict[')) and value.lstrip().startswith(('[', '{')):
+        with contextlib.suppress(ValueError):  # `[::1]:80` is no JSON
+            return json.loads(value)
     if kind.startswith('tuple['):
         return tuple(part.strip() for part in value.split(',') if part.strip())
     if kind.startswith('dict['):

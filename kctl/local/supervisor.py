@@ -15,6 +15,7 @@ import gc
 import os
 import selectors
 import signal
+import traceback
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -163,9 +164,14 @@ class Supervisor:
         parent = os.getpid()
         pid = os.fork()
         if pid == 0:
-            die_with_parent(parent)
-            call_oneself(child.component.name, self.layout.data)
-            os._exit(become(child.component, self.layout, ready, gate, self.kept))
+            try:
+                die_with_parent(parent)
+                call_oneself(child.component.name, self.layout.data)
+                os._exit(become(child.component, self.layout, ready, gate, self.kept))
+            except Exception:
+                traceback.print_exc()
+            finally:  # the child must not unwind into the supervisor's clean-up
+                os._exit(1)
         os.close(ready)
         self._selector.register(child.readiness, selectors.EVENT_READ, child)
         child.pid, child.started, child.restart_at = pid, self.env.clock.monotonic(), None

@@ -66,3 +66,11 @@ def test_an_unknown_flag_is_refused(capsys: pytest.CaptureFixture[str]) -> None:
 def test_settings_are_frozen() -> None:
     with pytest.raises(ValueError, match='frozen'):
         load('--id', '1').id = 2  # type: ignore[misc]
+
+
+@pytest.mark.parametrize(('servers', 'peers'), [('[::1]:1,b', '1=x'), ('["[::1]:1", "b"]', '{"1": "x"}')])
+def test_variables_take_lists_as_flags_do_and_as_json(monkeypatch, servers, peers):
+    monkeypatch.setenv('EXAMPLE_SERVERS', servers)
+    monkeypatch.setenv('EXAMPLE_PEERS', peers)
+    found = load('--id', '1')
+    assert (found.servers, found.peers) == (('[::1]:1', 'b'), {1: 'x'})
