@@ -54,7 +54,9 @@ class World:
                     yield event.object
 
     async def phase(self, name: str, phase: str) -> Obj:
-        return await self.until(name, lambda p: p['status'].get('phase') == phase)
+        pod = await self.until(name, lambda p: p['status'].get('phase') in {phase, 'Succeeded', 'Failed'})
+        assert pod['status']['phase'] == phase, (pod['status'], await self.logs(name))
+        return pod
 
     async def running(self, name: str) -> Obj:
         return await self.until(name, lambda p: 'running' in (first(p).get('state') or {}))

@@ -194,13 +194,13 @@ BLACKBOX = '[sig-node] Container Runtime blackbox test on terminated container s
             ),
         ),
         pytest.param(
-            'printf OK > $KUBELING_TERMINATION_LOG', 'FallbackToLogsOnError', 'Succeeded', 'OK',
+            'printf OK > /dev/termination-log', 'FallbackToLogsOnError', 'Succeeded', 'OK',
             marks=conformance(
                 BLACKBOX + 'from file when pod succeeds and TerminationMessagePolicy FallbackToLogsOnError is set [NodeConformance] [Conformance]'
             ),
         ),
         pytest.param(
-            'printf OK > /dev/termination-log', 'File', 'Succeeded', 'OK',
+            'printf OK > $KUBELING_TERMINATION_LOG', 'File', 'Succeeded', 'OK',
         ),
         pytest.param(
             'printf DONE', 'FallbackToLogsOnError', 'Succeeded', None,

@@ -114,13 +114,13 @@ def prctl(option: int, value: int, answer: int = 0) -> bool:
     return bool(_prctl is not None and _prctl(option, value, 0, 0, 0) == answer)
 
 
-_BOUNDING = [number for number in range(64) if prctl(PR_CAPBSET_READ, number, 1)]
-"""Asked once: 42 system calls."""
+_CAPABILITIES = [n for n in range(64) if prctl(PR_CAPBSET_READ, n, 1) or prctl(PR_CAPBSET_READ, n, 0)]
+"""All that the kernel knows: a new user namespace also brings those that the agent lacks."""
 
 
 def bound_capabilities(kept: list[int]) -> None:
     """Drop every other capability from the bounding set: no later `exec` can bring it back."""
-    for number in _BOUNDING:
+    for number in _CAPABILITIES:
         if number not in kept and not prctl(PR_CAPBSET_DROP, number):
             raise OSError(ctypes.get_errno(), f'capability {number} cannot be dropped')
 
