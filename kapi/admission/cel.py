@@ -1,71 +1,105 @@
-"""CEL in admission: match conditions of webhooks, and policies. Compiled once, evaluated against JSON.
-
-Functions of Kubernetes' own (lists, strings, quantities) are shared with the rules of custom resources.
-"""
+"""CEL in admission: the expressions of one policy, or the match conditions of one webhook, on one request."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from typing import TYPE_CHECKING, Any
+import base64
+from collections.abc import Iterable, Iterator, Mapping
+from typing import Any
 
-from kapi.admission.celauthz import VARIABLE, Decisions, Undecided
-from kapi.cel.engine import compiled, engine
-
-if TYPE_CHECKING:
-    from cel import Program
+from kapi.admission.celauthz import Decisions
+from kapi.cel.engine import Budget, OverBudget
+from kapi.cel.lexer import CompileError
+from kapi.cel.library.times import Duration, Timestamp
+from kapi.cel.values import EvalError, Maybe, type_name
+from kcore.meta.objects import Obj
 
 EXPRESSION_BYTES_MAX = 16 * 1024
-"""A longer expression does not compile."""
-PROGRAMS_MAX = 2_048
-"""Compiled expressions kept; the oldest goes first."""
+"""A longer expression is refused with its policy or webhook."""
 
 
 class CelError(Exception):
-    """An expression that does not compile, or does not evaluate; the text is for the client."""
+    """An expression failed; the text is for the client."""
 
 
-class Expressions:
-    """A bounded cache of programs."""
+class Scope:
+    """The names and the cost budget that the expressions share. Its methods raise CelError and Undecided."""
 
-    def __init__(self) -> None:
-        self._programs: dict[str, Program] = {}
+    def __init__(self, names: Mapping[str, Any], decisions: Decisions, variables: Iterable[Obj] = ()) -> None:
+        self._budget = Budget()
+        given = {**names, **decisions.names()}
+        self._names = {**given, 'variables': _Variables(variables, given, self._budget)}
 
-    def compile(self, text: str) -> Program:
-        """Raises CelError."""
-        found = self._programs.get(text)
-        if found is not None:
-            return found
-        if len(text.encode()) > EXPRESSION_BYTES_MAX:
-            raise CelError(f'compilation failed: the expression exceeds {EXPRESSION_BYTES_MAX} bytes')
+    def value(self, text: str) -> Any:
+        """As JSON that shares nothing with the inputs."""
         try:
-            program = compiled(text)
-        except Exception as e:
+            return _json(self._budget.evaluate(text, self._names))
+        except CompileError as e:
             raise CelError(f'compilation failed: {e}') from None
-        if len(self._programs) >= PROGRAMS_MAX:
-            self._programs.pop(next(iter(self._programs)))
-        self._programs[text] = program
-        return program
+        except (EvalError, OverBudget) as e:
+            raise CelError(f"expression '{text}' resulted in error: {e}") from None
 
-    def evaluate(self, text: str, variables: Mapping[str, Any], decisions: Decisions | None = None) -> Any:
-        """`decisions` answers what the expression asks of `authorizer`. Raises CelError, Undecided."""
-        program = self.compile(text)
-        library, functions = engine()
-        names = dict(variables)
-        asks = decisions is not None and VARIABLE in program.variables()
-        if asks:
-            assert decisions is not None
-            names[VARIABLE], functions = decisions.value, {**functions, **decisions.functions}
-        try:
-            return program.execute(library.Context(variables=names, functions=functions))
-        except Exception as e:
-            if asks and decisions is not None and decisions.pending is not None:
-                raise Undecided from None
-            missing = f'no such key: {e.args[0]}' if isinstance(e, KeyError) and e.args else str(e)
-            raise CelError(f"expression '{text}' resulted in error: {missing}") from None
-
-    def truth(self, text: str, variables: Mapping[str, Any], decisions: Decisions | None = None) -> bool:
-        """Raises CelError, also for what is not a boolean; Undecided."""
-        found = self.evaluate(text, variables, decisions)
+    def truth(self, text: str) -> bool:
+        found = self.value(text)
         if not isinstance(found, bool):
             raise CelError(f"expression '{text}' must evaluate to bool")
         return found
+
+    def message(self, rule: Obj) -> str:
+        if rule.get('messageExpression'):
+            try:
+                found = self.value(rule['messageExpression'])
+            except CelError:
+                found = None
+            if isinstance(found, str) and found.strip() and '\n' not in found:
+                return found
+        return rule.get('message') or f'failed expression: {rule["expression"].strip()}'
+
+
+class _Variables(Mapping[str, Any]):
+    """The variables of a policy. Each is evaluated once, at its first use."""
+
+    cel_type = 'map'
+
+    def __init__(self, declared: Iterable[Obj], names: Mapping[str, Any], budget: Budget) -> None:
+        self._texts: dict[str, str] = {v['name']: v['expression'] for v in declared}
+        self._names, self._budget = names, budget
+        self._results: Obj = {}
+
+    def __getitem__(self, name: str) -> Any:
+        if name not in self._results:
+            self._results[name] = EvalError(f'variable "{name}" refers to itself')
+            try:
+                self._results[name] = self._budget.evaluate(self._texts[name], {**self._names, 'variables': self})
+            except EvalError as e:
+                self._results[name] = EvalError(f'composited variable "{name}" fails to evaluate: {e}')
+        if isinstance(result := self._results[name], EvalError):
+            raise result
+        return result
+
+    def __contains__(self, name: object) -> bool:
+        return name in self._texts
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(self._texts)
+
+    def __len__(self) -> int:
+        return len(self._texts)
+
+
+def _json(value: Any) -> Any:
+    match value:
+        case None | bool() | str() | float():
+            return value
+        case int():
+            return int(value)
+        case list():
+            return list(map(_json, value))
+        case Mapping():
+            return {str(key): _json(item) for key, item in value.items()}
+        case Maybe():
+            return _json(value.value)
+        case bytes():
+            return base64.b64encode(value).decode()
+        case Timestamp() | Duration():
+            return str(value)
+    raise EvalError(f'a value of type {type_name(type(value))} is no JSON')

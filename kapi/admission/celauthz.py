@@ -1,28 +1,23 @@
-"""CEL's `authorizer`: expressions ask what the requester may do, `authorizer.group('').resource('pods').check('get')`.
+"""Answers the questions that expressions put to `authorizer`.
 
-The evaluator knows only JSON-like values, so an authorizer, a check and a decision are maps with one private key. And
-it cannot wait: an expression that needs a decision which nobody has made yet ends with `pending` set, the decision is
-made, and the expression runs again. Source: apiserver pkg/cel/library/authz.go.
+An evaluation cannot wait. When it needs a decision that has not been made, it ends with Undecided; then the
+authorizers are asked, and it runs again.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
-from functools import cached_property
-from typing import Any, TypeVar
+from collections.abc import Callable, Sequence
+from typing import TypeVar
 
 from kapi.admission.chain import Attributes
 from kapi.authn.user import AUTHENTICATED, User
 from kapi.authz import union
+from kapi.cel.library.authorizer import Authorizer, Check, Decision, ResourceCheck
 from kapi.errors import Forbidden
-from kcore.meta.selectors import SelectorError, parse_field_selector
 
-Obj = dict[str, Any]
 T = TypeVar('T')
-VARIABLE = 'authorizer'
 DECISIONS_MAX = 100
 """Different questions that the expressions of one write may ask."""
-_AUTHORIZER, _GROUP, _PATH, _CHECK, _DECISION = '@authorizer', '@group', '@path', '@check', '@decision'
 
 
 class Undecided(Exception):
@@ -30,61 +25,31 @@ class Undecided(Exception):
 
 
 class Decisions:
-    """What the requester of one write may do, as far as somebody asked."""
+    """The decisions made for one write."""
 
     def __init__(self, authz: union.Union, a: Attributes) -> None:
         self._authz, self._a = authz, a
-        self._made: dict[union.Attributes, Obj] = {}
+        self._made: dict[union.Attributes, Decision] = {}
         self.pending: union.Attributes | None = None
 
-    @cached_property
-    def functions(self) -> Mapping[str, Callable[..., Any]]:
-        """What expressions may call; made when the first one asks, because nearly no write meets one."""
-        return {
-            'group': lambda v, name: {_GROUP: (*_of(v, _AUTHORIZER), name)},
-            'resource': self._resource,
-            'path': lambda v, path: {_PATH: (*_of(v, _AUTHORIZER), _full(path))},
-            'serviceAccount': self._account,
-            'subresource': lambda v, text: _with(v, subresource=text),
-            'namespace': lambda v, text: _with(v, namespace=text),
-            'name': lambda v, text: _with(v, name=text),
-            'fieldSelector': lambda v, text: _with(v, field_selector=_fields(text)),
-            'labelSelector': lambda v, _text: _with(v),  # no authorizer of ours judges by labels
-            'check': self._check,
-            'allowed': lambda v: _of(v, _DECISION)['allowed'],
-            'reason': lambda v: _of(v, _DECISION)['reason'],
-            'errored': lambda v: bool(_of(v, _DECISION)['error']),
-            'error': lambda v: _of(v, _DECISION)['error'],
-        }
-
-    @property
-    def value(self) -> Obj:
-        """The variable."""
+    def names(self) -> dict[str, Check]:
+        """The variables of expressions."""
         a, r = self._a, self._a.asked.resource
-        own = {
-            'group': r.group, 'resource': r.plural, 'subresource': a.subresource, 'namespace': a.namespace,
-            'name': a.name,
-        }  # fmt: skip
-        return {_AUTHORIZER: [None], 'requestResource': {_CHECK: {'account': None, **own}}}
+        own = ResourceCheck(
+            self._decide,
+            group=r.group,
+            resource=r.plural,
+            subresource=a.subresource,
+            namespace=a.namespace,
+            name=a.name,
+        )
+        return {'authorizer': Authorizer(self._decide), 'authorizer.requestResource': own}
 
-    @staticmethod
-    def _account(value: Obj, namespace: str, name: str) -> Obj:
-        _of(value, _AUTHORIZER)
-        return {_AUTHORIZER: [[namespace, name]]}
-
-    @staticmethod
-    def _resource(value: Obj, name: str) -> Obj:
-        account, group = _of(value, _GROUP)
-        return {_CHECK: {'account': account, 'group': group, 'resource': name}}
-
-    def _check(self, value: Obj, verb: str) -> Obj:
-        if _PATH in value:
-            account, path = value[_PATH]
-            asked = {'account': account, 'path': path}
-        else:
-            asked = dict(_of(value, _CHECK))
-        user = self._user(asked.pop('account'))
-        question = union.Attributes(user, verb, version='*' if asked.get('resource') else '', **asked)
+    def _decide(self, c: Check, verb: str) -> Decision:
+        question = union.Attributes(
+            self._user(c.account), verb, version='*' if c.resource else '', group=c.group, resource=c.resource,
+            subresource=c.subresource, namespace=c.namespace, name=c.name, path=c.path, field_selector=c.field_selector,
+        )  # fmt: skip
         made = self._made.get(question)
         if made is None:
             self.pending = question
@@ -100,10 +65,9 @@ class Decisions:
         try:
             decision = await self._authz.decide(question)
         except (OSError, TimeoutError) as e:
-            self._made[question] = {_DECISION: {'allowed': False, 'reason': '', 'error': str(e) or type(e).__name__}}
-            return
-        found = {'allowed': decision.verdict == 'allow', 'reason': decision.reason, 'error': ''}
-        self._made[question] = {_DECISION: found}
+            self._made[question] = Decision(False, error=str(e) or type(e).__name__)
+        else:
+            self._made[question] = Decision(decision.verdict == 'allow', decision.reason)
 
     def _user(self, account: Sequence[str] | None) -> User:
         """The requester, or the service account with this namespace and name."""
@@ -125,27 +89,3 @@ class Decisions:
                 a.annotations.clear()
                 a.annotations.update(noted)
                 await self.settle()
-
-
-def _of(value: Any, key: str) -> Any:
-    if not isinstance(value, Mapping) or key not in value:
-        raise TypeError('no such overload')
-    return value[key]
-
-
-def _with(value: Obj, **more: str) -> Obj:
-    return {_CHECK: {**_of(value, _CHECK), **more}}
-
-
-def _full(path: str) -> str:
-    if not path:
-        raise ValueError('path must not be empty')
-    return path
-
-
-def _fields(text: str) -> str:
-    try:
-        parse_field_selector(text)
-    except SelectorError:
-        return ''  # upstream asks without a selector that it cannot read
-    return text

@@ -5,12 +5,11 @@ Source: apiserver pkg/admission/plugin/policy/{generic,validating,mutating}.
 
 from __future__ import annotations
 
-import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any
 
-from kapi.admission.cel import CelError, Expressions
+from kapi.admission.cel import CelError, Scope
 from kapi.admission.celauthz import Decisions
 from kapi.admission.chain import Attributes
 from kapi.admission.matching import CONFIGURATION_GROUP, Selection, cel_request
@@ -23,7 +22,6 @@ from kcore.meta.selectors import from_label_selector
 
 Obj = dict[str, Any]
 CODES = {'Unauthorized': 401, 'Forbidden': 403, 'Invalid': 422, 'RequestEntityTooLarge': 413}
-_VARIABLE = re.compile(r'\bvariables\.([A-Za-z_][A-Za-z0-9_]*)')
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,9 +54,8 @@ class Bound:
 class Policies:
     """The policies of one kind and their bindings, in the order of the bindings' names."""
 
-    def __init__(self, cache: Cache, expressions: Expressions, find: Find, kind: str, selection: Selection) -> None:
+    def __init__(self, cache: Cache, find: Find, kind: str, selection: Selection) -> None:
         self._cache = cache
-        self._expressions = expressions
         self._find = find
         self._kind = kind
         stem = f'/registry/{CONFIGURATION_GROUP}/{kind.lower().removesuffix("policy")}'
@@ -79,10 +76,10 @@ class Policies:
     def scopes(self, a: Attributes, bound: Bound, decisions: Decisions) -> Iterator[Scope]:
         """One for each set of parameters whose conditions hold. Raises CelError, Undecided."""
         for params in self._params(a, bound.rules.get('paramKind'), bound.spec.get('paramRef')):
-            scope = Scope(self._expressions, bound.rules, {
+            scope = Scope({
                 'object': a.obj, 'oldObject': a.old, 'request': cel_request(a), 'params': params,
-                'namespaceObject': self._selection.namespace(a.namespace), 'jsonpatch': {},
-            }, decisions)  # fmt: skip
+                'namespaceObject': self._selection.namespace(a.namespace),
+            }, decisions, bound.rules.get('variables') or ())  # fmt: skip
             if all(scope.truth(c.get('expression') or '') for c in bound.rules.get('matchConditions') or ()):
                 yield scope
 
@@ -109,41 +106,6 @@ class Policies:
         if not chosen and ref.get('parameterNotFoundAction') != 'Allow':
             raise CelError('no params found for policy binding with `Deny` parameterNotFoundAction')
         yield from chosen
-
-
-class Scope:
-    """The names of one evaluation; `variables` are computed when an expression first asks for them."""
-
-    def __init__(self, expressions: Expressions, rules: Obj, names: Mapping[str, Any], decisions: Decisions) -> None:
-        self._decisions = decisions
-        self._expressions = expressions
-        self._texts = {v['name']: v['expression'] for v in rules.get('variables') or ()}
-        self._names = dict(names)
-        self._values: Obj = {}
-
-    def value(self, text: str) -> Any:
-        """Raises CelError."""
-        for name in _VARIABLE.findall(text):
-            if name in self._texts and name not in self._values:
-                own = self._texts.pop(name)  # taken out first, so that a circle ends as an unknown name
-                self._values[name] = self.value(own)
-        return self._expressions.evaluate(text, {**self._names, 'variables': self._values}, self._decisions)
-
-    def truth(self, text: str) -> bool:
-        found = self.value(text)
-        if not isinstance(found, bool):
-            raise CelError(f"expression '{text}' must evaluate to bool")
-        return found
-
-    def message(self, rule: Obj) -> str:
-        if rule.get('messageExpression'):
-            try:
-                found = self.value(rule['messageExpression'])
-            except CelError:
-                found = None
-            if isinstance(found, str) and found.strip() and '\n' not in found:
-                return found
-        return rule.get('message') or f'failed expression: {rule["expression"].strip()}'
 
 
 def denial(a: Attributes, why: str, reason: str) -> ApiError:

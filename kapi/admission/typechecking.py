@@ -33,7 +33,8 @@ REQUEST = _object(
 )  # fmt: skip
 """The `request` variable."""
 UNTYPED: Mapping[str, Type] = {
-    **dict.fromkeys(('object', 'oldObject', 'params', 'namespaceObject', 'authorizer'), DYN),
+    **dict.fromkeys(('object', 'oldObject', 'params', 'namespaceObject'), DYN),
+    'authorizer': Type('Authorizer'), 'authorizer.requestResource': Type('ResourceCheck'),
     'request': type_of(REQUEST),
 }  # fmt: skip
 """The variables of a policy where nothing is known of what it judges."""

@@ -1,58 +1,49 @@
-"""What is wrong with an expression's types, in cel-go's words: unknown fields, names and functions, wrong operands.
+"""Finds unknown names, fields and functions, and operands of the wrong type. The messages are cel-go's.
 
-A modest checker: what it does not know (most functions' results, untyped JSON) is `dyn`, and nothing is wrong with
-that. So it may miss a mistake, and must not invent one. Source: cel-go checker/checker.go, apiserver pkg/cel/openapi.
+What the checker cannot infer is `dyn`, which fits everywhere. So it may miss a mistake, but must not report a false
+one. Source: cel-go checker/checker.go, cel/validator.go; apiserver pkg/cel/openapi.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections import ChainMap
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 
-from kapi.cel.engine import engine
-from kapi.cel.names import NATIVE, escape
-from kapi.cel.parser import Expr, NotParsed, parse
+from kapi.cel.lexer import CompileError, located
+from kapi.cel.library import FUNCTIONS, result_type, strings, times
+from kapi.cel.library.table import succeeds
+from kapi.cel.names import unescape
+from kapi.cel.parser import Expr, TooDeep, parse
+from kapi.cel.values import TYPE_NAMES
 from kcore.meta.schema import Node
 
 
 @dataclass(frozen=True)
 class Type:
-    """`name` as cel-go shows it; `of`: a list's element, or a map's key and value; `node`: an object's fields."""
-
     name: str
     of: tuple[Type, ...] = ()
-    node: Node | None = field(default=None, compare=False)
+    """The element of a list or an optional, or a map's key and value."""
+    fields: Callable[[str], Type | None] | None = field(default=None, compare=False)
+    """Looks up a field of an object."""
 
     def __str__(self) -> str:
         return f'{self.name}({", ".join(map(str, self.of))})' if self.of else self.name
 
 
-DYN, BOOL, INT, UINT, DOUBLE, STRING, BYTES, NULL, TIMESTAMP, DURATION = map(
-    Type, ('dyn', 'bool', 'int', 'uint', 'double', 'string', 'bytes', 'null_type', 'timestamp', 'duration')
-)
-NUMBERS = frozenset({INT, UINT, DOUBLE})
-ORDERED = frozenset({BOOL, STRING, BYTES, TIMESTAMP, DURATION})
-_LITERALS = {t.name: t for t in (BOOL, INT, UINT, DOUBLE, STRING, BYTES, NULL)}
-_SCALARS: Mapping[str, Type] = {
-    'string': STRING, 'int32': INT, 'int64': INT, 'number': DOUBLE, 'boolean': BOOL, 'time': TIMESTAMP,
-    'micro-time': TIMESTAMP, 'bytes': BYTES,
+DYN, BOOL, INT, STRING, NULL = map(Type, ('dyn', 'bool', 'int', 'string', 'null_type'))
+OPTIONAL = 'optional_type'
+_PARAMETERS = {'list': (DYN,), OPTIONAL: (DYN,), 'map': (DYN, DYN)}
+_SCALARS = {
+    'string': 'string', 'int32': 'int', 'int64': 'int', 'number': 'double', 'boolean': 'bool', 'time': 'timestamp',
+    'micro-time': 'timestamp', 'bytes': 'bytes',
 }  # fmt: skip
 """Quantities and int-or-string are `dyn`."""
-_TEXT = frozenset({'startsWith', 'endsWith', 'contains', 'matches'})
-_CONVERSIONS: Mapping[str, Type] = {
-    'int': INT, 'uint': UINT, 'double': DOUBLE, 'string': STRING, 'bool': BOOL, 'bytes': BYTES, 'size': INT,
-    'timestamp': TIMESTAMP, 'duration': DURATION,
+_LITERAL_ARGUMENTS: Mapping[str, Callable[[str], object]] = {
+    'duration': times.duration, 'timestamp': times.timestamp, 'matches': strings.regex, 'find': strings.regex,
+    'findAll': strings.regex,
 }  # fmt: skip
-_TYPE_NAMES = frozenset({*_CONVERSIONS, 'list', 'map', 'null_type', 'type', 'dyn'})
-AUTHORIZER_FUNCTIONS = frozenset(
-    (
-        'group', 'resource', 'path', 'serviceAccount', 'subresource', 'namespace', 'name', 'fieldSelector',
-        'labelSelector', 'check', 'allowed', 'reason', 'errored', 'error',
-    )
-)  # fmt: skip
-NAMESPACES = frozenset({'sets', 'math', 'lists', 'strings', 'base64', 'optional', 'format'})
-"""What stands before the dot of a function that is no method."""
-EXTRA_FUNCTIONS = frozenset({'has', 'format', 'optMap', 'optFlatMap', *AUTHORIZER_FUNCTIONS})
+"""Functions whose last argument is checked when it is a string literal."""
 
 
 def type_of(node: Node | None) -> Type:
@@ -60,182 +51,135 @@ def type_of(node: Node | None) -> Type:
         return DYN
     match node.type:
         case 'object' if node.fields and not node.preserve_unknown:
-            return Type('object', node=node)
+            return Type('object', fields=lambda name: type_of(node.fields[name]) if name in node.fields else None)
         case 'array':
-            return Type('list', (type_of_element(node),))
+            return Type('list', (type_of(node.items),))
         case 'map':
-            return Type('map', (STRING, type_of_element(node)))
-    return _SCALARS.get(node.type, DYN)
-
-
-def type_of_element(node: Node) -> Type:
-    return type_of(node.items)
+            return Type('map', (STRING, type_of(node.items)))
+    return Type(_SCALARS.get(node.type, 'dyn'))
 
 
 class Checker:
-    """The mistakes of one expression. `names` are its variables; `variables` those of the policy's own."""
+    """The type and the mistakes of one expression. `variables` are those that a policy declares."""
 
     def __init__(self, text: str, names: Mapping[str, Type], variables: Mapping[str, Type] | None = None) -> None:
         self._text = text
-        self._scopes: list[Mapping[str, Type]] = [names]
-        self._variables = variables
+        self._names = ChainMap(dict(names))
+        if variables is not None:
+            self._names['variables'] = Type('object', fields=variables.get)
         self.mistakes: list[str] = []
+        self.type = DYN
         try:
             self.type = self._of(parse(text))
-        except (NotParsed, RecursionError):
-            self.type = DYN  # the evaluator has its say on syntax
+        except CompileError as e:
+            self.mistakes.append(str(e))
+        except RecursionError:
+            self.mistakes.append(str(TooDeep()))
 
     def _wrong(self, e: Expr, why: str) -> Type:
-        line, column = self._text.count('\n', 0, e.column), e.column - (self._text.rfind('\n', 0, e.column) + 1)
-        shown = self._text.split('\n')[line]
-        self.mistakes.append(f'ERROR: <input>:{line + 1}:{column + 1}: {why}\n | {shown}\n | {"." * column}^')
+        self.mistakes.append(located(self._text, e.offset, why))
         return DYN
 
-    def _overload(self, e: Expr, shown: str, given: list[Type]) -> Type:
-        return self._wrong(e, f"found no matching overload for '{shown}' applied to '({', '.join(map(str, given))})'")
-
-    def _of(self, e: Expr) -> Type:
-        match e.kind:
-            case 'literal':
-                return _LITERALS[e.word]
-            case 'name':
-                return self._name(e)
-            case 'select':
-                return self._select(e)
-            case 'has':
-                self._select(e)
-                return BOOL
-            case 'operator':
-                return self._operator(e, [self._of(p) for p in e.parts])
-            case 'choice':
-                return self._choice(e)
-            case 'index':
-                return self._index(e)
-            case 'loop':
-                return self._loop(e)
-            case 'list':
-                return Type('list', (_common([self._of(p) for p in e.parts]),))
-            case 'map':
-                types = [self._of(p) for p in e.parts]
-                return Type('map', (_common(types[::2]), _common(types[1::2])))
-        return self._call(e)
-
-    def _name(self, e: Expr) -> Type:
-        for scope in reversed(self._scopes):
-            if e.word in scope:
-                return scope[e.word]
-        if e.word in _TYPE_NAMES or e.word in NATIVE or e.word == 'variables':
-            return DYN
+    def _undeclared(self, e: Expr) -> Type:
         return self._wrong(e, f"undeclared reference to '{e.word}' (in container '')")
 
-    def _select(self, e: Expr) -> Type:
-        (on,) = e.parts
-        if on.kind == 'name' and on.word == 'variables' and self._variables is not None:
-            found = self._variables.get(e.word)
-            return found if found is not None else self._wrong(e, f"undefined field '{e.word}'")
-        kind = self._of(on)
-        if kind.node is not None:
-            fields = {escape(k): v for k, v in kind.node.fields.items()}
-            if e.word in fields:
-                return type_of(fields[e.word])
-            return self._wrong(e, f"undefined field '{e.word}'")
-        if kind.name == 'map':
-            return kind.of[1]
-        if kind is DYN or kind == DYN:
-            return DYN
-        return self._wrong(e, f"type '{kind}' does not support field selection")
+    def _no_overload(self, e: Expr, given: list[Type]) -> Type:
+        receiver, rest = (f'{given[0]}.', given[1:]) if e.kind == 'method' else ('', given)
+        applied = f'{receiver}({", ".join(map(str, rest))})'
+        return self._wrong(e, f"found no matching overload for '{e.function}' applied to '{applied}'")
 
-    def _choice(self, e: Expr) -> Type:
-        condition, good, bad = (self._of(p) for p in e.parts)
-        if condition not in {BOOL, DYN} or not _fits(good, bad):
-            return self._overload(e, e.word, [condition, good, bad])
-        return _common([good, bad])
+    def _of(self, e: Expr) -> Type:
+        if e.kind == 'loop':
+            return self._loop(e)
+        given = list(map(self._of, e.parts))
+        match e.kind:
+            case 'literal':
+                return Type(e.word)
+            case 'name':
+                return self._names.get(e.word) or (Type('type') if e.word in TYPE_NAMES else self._undeclared(e))
+            case 'select' | 'has' | 'index':
+                on = _unwrapped(given[0])
+                found = self._index(e, on, given[1]) if e.kind == 'index' else self._select(e, on)
+                optional = e.optional or given[0].name == OPTIONAL
+                return BOOL if e.kind == 'has' else Type(OPTIONAL, (found,)) if optional else found
+            case 'choice':
+                fine = given[0] in {BOOL, DYN} and _fits(*given[1:])
+                return _common(given[1:]) if fine else self._no_overload(e, given)
+            case 'item':
+                return Type('item', (*given[:-1], _unwrapped(given[-1]) if e.optional else given[-1]))
+            case 'list' | 'map':
+                columns = range(len(_PARAMETERS[e.kind]))
+                return DYN if e.word else Type(e.kind, tuple(_common([t.of[i] for t in given]) for i in columns))
+        return self._call(e, given)
 
-    def _index(self, e: Expr) -> Type:
-        on, by = (self._of(p) for p in e.parts)
-        if on.name == 'list' and by in {INT, DYN, UINT, DOUBLE}:
-            return on.of[0]
-        if on.name == 'map' and _fits(on.of[0], by):
+    def _select(self, e: Expr, on: Type) -> Type:
+        if on.fields is not None:
+            return on.fields(unescape(e.word)) or self._wrong(e, f"undefined field '{e.word}'")
+        if on.name == 'map':
             return on.of[1]
-        return DYN if on == DYN else self._overload(e, '_[_]', [on, by])
+        return DYN if on == DYN else self._wrong(e, f"type '{on}' does not support field selection")
+
+    def _index(self, e: Expr, on: Type, key: Type) -> Type:
+        if (on.name == 'list' and _fits(INT, key)) or (on.name == 'map' and _fits(on.of[0], key)):
+            return on.of[-1]
+        return DYN if on == DYN else self._no_overload(e, [on, key])
 
     def _loop(self, e: Expr) -> Type:
         over = self._of(e.parts[0])
-        if over.name not in {'list', 'map', 'dyn'}:
+        if over != DYN and over.name not in ({OPTIONAL} if e.word.startswith('opt') else {'list', 'map'}):
             why = f"expression of type '{over}' cannot be range of a comprehension (must be list, map, or dynamic)"
             return self._wrong(e.parts[0], why)
-        self._scopes.append({e.bound: over.of[0] if over.of else DYN})
-        results = [self._of(p) for p in e.parts[1:]]
-        self._scopes.pop()
-        if e.word == 'map':
-            return Type('list', (results[-1],))
-        return over if e.word == 'filter' else BOOL
-
-    def _operator(self, e: Expr, given: list[Type]) -> Type:
-        if len(given) == 1:
-            good = BOOL if e.word == '!' else given[0]
-            fine = given[0] in ({BOOL, DYN} if e.word == '!' else {*NUMBERS, DYN, DURATION})
-            return good if fine else self._overload(e, '!_' if e.word == '!' else '-_', given)
-        left, right = given
-        shown = f'_{e.word}_' if e.word != 'in' else '@in'
+        types = (INT, *over.of) if over.name == 'list' and len(e.bound) == 2 else over.of or (DYN, DYN)
+        self._names = self._names.new_child(dict(zip(e.bound, types, strict=False)))
+        *_, body = map(self._of, e.parts[1:])
+        self._names = self._names.parents
         match e.word:
-            case '&&' | '||':
-                fine, result = {left, right} <= {BOOL, DYN}, BOOL
-            case '==' | '!=':
-                fine, result = _fits(left, right), BOOL
-            case '<' | '<=' | '>' | '>=':
-                fine, result = _comparable(left, right), BOOL
-            case 'in':
-                fine, result = right == DYN or (bool(right.of) and _fits(left, right.of[0])), BOOL
-            case _:
-                return self._arithmetic(e, shown, left, right)
-        return result if fine else self._overload(e, shown, given)
+            case 'map' | 'transformList':
+                return Type('list', (body,))
+            case 'transformMap':
+                return Type('map', (types[0], body))
+            case 'optMap':
+                return Type(OPTIONAL, (body,))
+            case 'transformMapEntry' | 'optFlatMap':
+                return body
+        if body not in {BOOL, DYN}:
+            return self._wrong(e.parts[-1], f"expected type 'bool' but found '{body}'")
+        return Type('list', types[:1]) if e.word == 'filter' else BOOL
 
-    def _arithmetic(self, e: Expr, shown: str, left: Type, right: Type) -> Type:
-        if DYN in {left, right}:
-            return DYN
-        times = {TIMESTAMP, DURATION}
-        if e.word in '+-' and {left, right} <= times and (left, right) != (TIMESTAMP, TIMESTAMP):
-            return TIMESTAMP if TIMESTAMP in {left, right} else DURATION
-        if e.word == '-' and left == right == TIMESTAMP:
-            return DURATION
-        joined = e.word == '+' and (left in {STRING, BYTES} or left.name == 'list') and _fits(left, right)
-        counted = left == right and left in NUMBERS and not (e.word == '%' and left == DOUBLE)
-        return left if joined or counted else self._overload(e, shown, [left, right])
+    def _call(self, e: Expr, given: list[Type]) -> Type:
+        match e.word, given:
+            case '&&' | '||', _:
+                return BOOL if set(given) <= {BOOL, DYN} else self._no_overload(e, given)
+            case 'or' | 'orValue', [first, second] if first.name in {OPTIONAL, 'dyn'}:
+                found = first if e.word == 'or' else _unwrapped(first)
+                return _common([found, second]) if _fits(found, second) else self._no_overload(e, given)
+            case 'value', [only] if only.name == OPTIONAL:
+                return only.of[0]
+            case '==' | '!=', [left, right] if not _fits(left, right):
+                return self._no_overload(e, given)
+            case 'in', [item, container] if container.of and not _fits(item, container.of[0]):
+                return self._no_overload(e, given)
+        if e.function not in FUNCTIONS:
+            return self._undeclared(e)
+        result = result_type(e.function, [t.name for t in given], method=e.kind == 'method')
+        if result is None:
+            return self._no_overload(e, given)
+        check = _LITERAL_ARGUMENTS.get(e.word)
+        if check and isinstance(text := e.parts[-1].value, str) and not succeeds(check)(text):
+            return self._wrong(e.parts[-1], f'invalid {e.word} argument')
+        return Type(result, _PARAMETERS.get(result, ()))
 
-    def _call(self, e: Expr) -> Type:
-        name = e.word
-        if e.kind == 'method' and e.parts[0].kind == 'name' and e.parts[0].word in NAMESPACES:
-            for argument in e.parts[1:]:
-                self._of(argument)
-            return DYN
-        given = [self._of(p) for p in e.parts]
-        if name not in NATIVE and name not in engine()[1] and name not in EXTRA_FUNCTIONS:
-            return self._wrong(e, f"undeclared reference to '{name}' (in container '')")
-        if e.kind == 'method' and name in _TEXT:
-            if given[0] not in {STRING, DYN} or (len(given) == 2 and given[1] not in {STRING, DYN}):
-                rest = ', '.join(map(str, given[1:]))
-                why = f"found no matching overload for '{name}' applied to '{given[0]}.({rest})'"
-                return self._wrong(e, why)
-            return BOOL
-        if name == 'size' and given and given[0] not in {STRING, BYTES, DYN} and given[0].name not in {'list', 'map'}:
-            applied = f'{given[0]}.()' if e.kind == 'method' else f'({given[0]})'
-            return self._wrong(e, f"found no matching overload for 'size' applied to '{applied}'")
-        return _CONVERSIONS.get(name, DYN)
+
+def _unwrapped(t: Type) -> Type:
+    return t.of[0] if t.name == OPTIONAL else t
 
 
 def _common(types: list[Type]) -> Type:
-    return types[0] if types and all(t == types[0] and t.node is types[0].node for t in types) else DYN
+    """Objects of different schemas compare equal, so several of them have no common type."""
+    alike = len(types) == 1 or (len(set(types)) == 1 and 'object' not in str(types[0]))
+    return types[0] if alike else DYN
 
 
 def _fits(a: Type, b: Type) -> bool:
     """Whether two values may be of one type."""
-    if DYN in {a, b} or NULL in {a, b}:
-        return True
-    return a.name == b.name and all(_fits(x, y) for x, y in zip(a.of, b.of, strict=False))
-
-
-def _comparable(a: Type, b: Type) -> bool:
-    if DYN in {a, b}:
-        return True
-    return {a, b} <= NUMBERS or (a == b and a in ORDERED)
+    return bool({a, b} & {DYN, NULL}) or (a.name == b.name and all(map(_fits, a.of, b.of)))

@@ -1,4 +1,4 @@
-"""What an expression may cost at the worst, as upstream reckons it before it accepts a definition.
+"""What an expression may cost at the worst, as upstream estimates it before it accepts a definition.
 
 The figures decide which definitions exist, so they follow upstream's to the unit, quirks included: a value that was
 computed has the size of `self`. Source: cel-go checker/cost.go, apiserver pkg/cel/library/cost.go.
@@ -7,13 +7,14 @@ computed has the size of `self`. Source: cel-go checker/cost.go, apiserver pkg/c
 from __future__ import annotations
 
 import math
-import re
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import NamedTuple
 
 from kapi.cel.decls import DYN, STRING, Decl
-from kapi.cel.parser import Expr, NotParsed, TooDeep, parse
+from kapi.cel.library import result_type
+from kapi.cel.names import unescape
+from kapi.cel.parser import Expr, TooDeep, parse
 
 ENDLESS = 2**64 - 1
 """Where sums and products stop."""
@@ -21,22 +22,27 @@ _LIST_BASE, _MAP_BASE = 10, 30
 _TRAVERSE, _REGEX = 0.1, 0.25
 """Per character of a text, and of a pattern."""
 _LOOKS_LIKE_TEXT = ('string', 'bytes')
-_SCALARS = frozenset({'bool', 'double', 'duration', 'int', 'timestamp', 'uint'})
-_ESCAPES = re.compile(r'\\(?:x..|u.{4}|U.{8}|[0-3][0-7]{2}|.)|.', re.DOTALL)
+_SCALARS = frozenset(
+    {
+        'bool',
+        'double',
+        'duration',
+        'int',
+        'timestamp',
+        'uint',
+        'net.IP',
+        'net.CIDR',
+        'kubernetes.Quantity',
+        'kubernetes.Semver',
+        'kubernetes.NamedFormat',
+        'kubernetes.URL',
+    }
+)
 _LIST_SCANS = frozenset({'isSorted', 'sum', 'max', 'min', 'indexOf', 'lastIndexOf'})
 _TEXT_SCANS = frozenset({'lowerAscii', 'upperAscii', 'substring', 'trim'})
-_SETS = {'contains': 1, 'intersects': 1, 'equivalent': 2}
-_RESULTS = {
-    'size': 'int', 'int': 'int', 'uint': 'uint', 'double': 'double', 'string': 'string', 'bytes': 'bytes',
-    'bool': 'bool', 'timestamp': 'timestamp', 'duration': 'duration', 'isSorted': 'bool', 'indexOf': 'int',
-    'lastIndexOf': 'int', 'lowerAscii': 'string', 'upperAscii': 'string', 'substring': 'string', 'trim': 'string',
-    'replace': 'string', 'join': 'string', 'find': 'string', 'format': 'string', 'startsWith': 'bool',
-    'endsWith': 'bool', 'contains': 'bool', 'matches': 'bool', 'getHost': 'string', 'getHostname': 'string',
-    'getPort': 'string', 'getScheme': 'string', 'getEscapedPath': 'string', 'isURL': 'bool', 'isIP': 'bool',
-    'isCIDR': 'bool', 'isQuantity': 'bool', 'isSemver': 'bool', 'isInteger': 'bool', 'isGreaterThan': 'bool',
-    'isLessThan': 'bool', 'compareTo': 'int', 'asInteger': 'int', 'sign': 'int', 'hasValue': 'bool',
-}  # fmt: skip
-"""Types of results, where an estimate depends on them; every `get…` of a moment is an int."""
+_SETS = {'sets.contains': 1, 'sets.intersects': 1, 'sets.equivalent': 2}
+_FORMAT_PATTERN = 128
+"""Characters of the pattern that a named format counts as."""
 
 
 class Size(NamedTuple):
@@ -61,7 +67,7 @@ _LOST = Decl('lost')
 @dataclass(frozen=True, slots=True)
 class _Value:
     cost: int
-    """At the most, of coming by it."""
+    """The highest cost of computing it."""
     type: Decl
     computed: Size | None = None
     path: Decl | None = None
@@ -93,13 +99,11 @@ def _share(number: int, factor: float) -> int:
 
 
 def estimate(source: str, root: Decl) -> int:
-    """The most that an expression over `self` may cost. 0 for what only the evaluator can read."""
+    """The most that an expression over `self` may cost. Raises CompileError."""
     try:
         return _Estimate(root).of(parse(source)).cost
     except (TooDeep, RecursionError):
         return ENDLESS
-    except NotParsed:
-        return 0
 
 
 class _Estimate:
@@ -119,8 +123,10 @@ class _Estimate:
                 return _Value(self.of(e.parts[0]).cost, Decl('bool'))
             case 'list':
                 return self._list(e)
+            case 'item':
+                return self.of(e.parts[0])
             case 'map':
-                parts = [self.of(p) for p in e.parts]
+                parts = [self.of(p) for item in e.parts for p in item.parts]
                 kind = Decl('map', items=_common(parts[1::2]))
                 entries = len(parts) // 2
                 return _Value(_add(_MAP_BASE, *(p.cost for p in parts)), kind, Size(entries, entries))
@@ -130,6 +136,8 @@ class _Estimate:
                 return _Value(cost, _common([good, bad]), good.size | bad.size)
             case 'index':
                 return self._index(e)
+            case 'loop' if e.word in {'optMap', 'optFlatMap'}:
+                return self._optional_map(e)
             case 'loop':
                 return self._loop(e)
             case 'operator':
@@ -146,8 +154,8 @@ class _Estimate:
     def _select(self, e: Expr) -> _Value:
         on = self.of(e.parts[0])
         cost = _add(on.cost, 1) if on.type.kind in {'map', 'object'} else on.cost
-        below = on.type.fields.get(e.word) if on.type.kind == 'object' else on.type.items
-        return _Value(cost, below or DYN, path=self._step(on, lambda decl: decl.fields.get(e.word)))
+        below = on.type.fields.get(unescape(e.word)) if on.type.kind == 'object' else on.type.items
+        return _Value(cost, below or DYN, path=self._step(on, lambda decl: decl.fields.get(unescape(e.word))))
 
     def _step(self, on: _Value, pick: Callable[[Decl], Decl | None]) -> Decl:
         """The path one step on; from a computed value it begins anew."""
@@ -164,24 +172,32 @@ class _Estimate:
         on, by = (self.of(p) for p in e.parts)
         return _Value(_add(on.cost, by.cost, 1), on.type.items or DYN, path=self._step(on, lambda decl: decl.items))
 
+    def _bodies(self, e: Expr, variables: list[_Value]) -> list[_Value]:
+        self._bound += zip(e.bound, variables, strict=True)
+        bodies = [self.of(p) for p in e.parts[1:]]
+        del self._bound[-len(variables) :]
+        return bodies
+
+    def _optional_map(self, e: Expr) -> _Value:
+        given = self.of(e.parts[0])
+        [body] = self._bodies(e, [replace(given, cost=1)])
+        return replace(body, cost=_add(given.cost, body.cost, 3))
+
     def _loop(self, e: Expr) -> _Value:
         """A macro as the loop that it stands for: what each turn costs, and the result's own accesses."""
         over = self.of(e.parts[0])
+        element = value = _Value(1, over.type.items or DYN, path=self._step(over, lambda decl: decl.items))
+        key = _Value(1, Decl('int'))
         if over.type.kind == 'map':
-            key = self._step(over, lambda decl: STRING if decl.kind == 'map' else None)
-            element = _Value(1, STRING, path=key)
-        else:
-            element = _Value(1, over.type.items or DYN, path=self._step(over, lambda decl: decl.items))
-        self._bound.append((e.bound, element))
-        inner = [self.of(p) for p in e.parts[1:]]
-        self._bound.pop()
+            element = key = _Value(1, STRING, path=self._step(over, lambda d: STRING if d.kind == 'map' else None))
+        inner = self._bodies(e, [key, value] if len(e.bound) == 2 else [element])
         cost, result = inner[-1].cost, _Value(0, Decl('bool'))
         match e.word:
             case 'all':
                 turn, after = _add(cost, 3), 1
             case 'exists':
                 turn, after = _add(cost, 4), 1
-            case 'exists_one' | 'existsOne':
+            case 'existsOne':
                 turn, after = _add(cost, 2), 2
             case 'filter':
                 turn, after = _add(cost, 3 + _LIST_BASE), 1 + _LIST_BASE
@@ -189,12 +205,10 @@ class _Estimate:
             case _:
                 kept = inner[0].cost if len(inner) == 2 else 0
                 turn, after = _add(cost, kept, 2 + _LIST_BASE), 1 + _LIST_BASE
-                result = _Value(0, Decl('list', items=inner[-1].type), over.size)
+                result = _Value(0, Decl('map' if 'Map' in e.word else 'list', items=inner[-1].type), over.size)
         return _Value(_add(over.cost, _times(over.size.max, turn), after), result.type, result.computed or ONE)
 
     def _operator(self, e: Expr) -> _Value:
-        if e.word == '-' and len(e.parts) == 1 and e.parts[0].kind == 'literal':
-            return self.of(e.parts[0])
         given = [self.of(p) for p in e.parts]
         cost = _add(*(v.cost for v in given))
         kinds = {v.type.kind for v in given}
@@ -218,11 +232,15 @@ class _Estimate:
 
     def _call(self, e: Expr) -> _Value:
         receiver = e.parts[0] if e.kind == 'method' else None
-        if receiver is not None and receiver.kind == 'name' and receiver.word == 'sets':
-            a, b = (self.of(p) for p in e.parts[1:3])
-            own = _add(_share(_times(a.size.max, b.size.max), _SETS.get(e.word, 1)), 1)
+        if e.word in _SETS:
+            a, b = (self.of(p) for p in e.parts)
+            own = _add(_share(_times(a.size.max, b.size.max), _SETS[e.word]), 1)
             return _Value(_add(a.cost, b.cost, own), Decl('bool'))
         given = [self.of(p) for p in e.parts]
+        if e.word in {'value', 'orValue', 'or', 'optional.of', 'optional.ofNonZeroValue'}:  # as large as its content
+            return replace(given[0], cost=_add(1, *(v.cost for v in given)))
+        if e.word == 'optional.none':
+            return _Value(1, DYN, ONE)
         if e.word == 'dyn' and receiver is None and given:
             return _Value(_add(given[0].cost, 1), DYN, given[0].size)
         target = given[0] if receiver is not None else None
@@ -234,14 +252,13 @@ def _function(
     name: str, target: _Value | None, given: Sequence[_Value], parts: tuple[Expr, ...]
 ) -> tuple[int, Size | None, Decl]:
     """A function's own cost, and size and type of its result."""
-    result = 'int' if name.startswith('get') and name not in _RESULTS else _RESULTS.get(name, 'dyn')
-    kind = Decl(result)
+    kind = Decl(result_type(name, ['dyn'] * len(parts), method=target is not None) or 'dyn')
     if target is None:
         if name == 'url' and given:
             return given[0].scan(), given[0].size, kind
         return _conversion(name, given, kind)
     if name in _LIST_SCANS:
-        return _list_scan(target), None, kind
+        return _list_scan(target), None, (target.type.items or DYN) if kind == DYN else kind
     if name in _TEXT_SCANS:
         return target.scan(), target.size, kind
     match name:
@@ -257,12 +274,17 @@ def _function(
         case 'replace' if len(given) >= 2:
             return target.scan(2 * _TRAVERSE), _replaced(target.size, given[0].size, given[1].size), kind
         case 'split':
-            limit = int(parts[2].text, 0) if len(parts) > 2 and parts[2].word == 'int' and parts[2].text else None
-            size = Size(0, target.size.max if limit is None else limit)
+            limit = parts[2].value if len(parts) > 2 else None
+            size = Size(0, target.size.max if limit is None or limit < 0 else limit)
             return target.scan(2 * _TRAVERSE), size, Decl('list', items=STRING)
         case 'join':
             size = _joined(target, given)
             return _share(size.max, _TRAVERSE), size, kind
+        case 'validate' if given:
+            return _share(given[0].scan(), _FORMAT_PATTERN * _REGEX), None, kind
+        case 'containsIP' | 'containsCIDR' if given:
+            parsing = given[0].scan() if given[0].type.kind == 'string' else 0
+            return _add(4 if name == 'containsIP' else 7, parsing), None, kind
         case 'format':
             return target.scan(), None, kind
     return 1, None, kind
@@ -325,9 +347,4 @@ def _common(values: Sequence[_Value]) -> Decl:
 
 def _literal_size(e: Expr) -> Size:
     """Characters of a text, 1 of anything else."""
-    if e.word not in _LOOKS_LIKE_TEXT:
-        return ONE
-    prefix, quote = re.match(r'([rRbB]*)("{3}|\'{3}|"|\')', e.text).groups()  # type: ignore[union-attr]
-    body = e.text[len(prefix) + len(quote) : -len(quote)]
-    count = len(body) if 'r' in prefix.lower() else len(_ESCAPES.findall(body))
-    return Size(count, count)
+    return Size(len(e.value), len(e.value)) if e.word in _LOOKS_LIKE_TEXT else ONE

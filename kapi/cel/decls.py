@@ -8,7 +8,6 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-from kapi.cel.names import escape
 from kapi.schemas.structural import EMBEDDED, INT_OR_STRING, Props
 
 REQUEST_BYTES = 3 * 1024 * 1024
@@ -31,7 +30,6 @@ class Decl:
     items: Decl | None = None
     """Of a list or the values of a map."""
     fields: Mapping[str, Decl] = field(default_factory=dict)
-    """By escaped name."""
 
     @property
     def times_max(self) -> int:
@@ -87,7 +85,7 @@ def _object(props: Props, *, root: bool) -> Decl:
     found = {name: decl for name, below in named.items() if (decl := decl_of(below)) is not None}
     needed = [n for n in props.get('required') or () if n in found and named[n].get('default') is None]
     least = 2 + sum(len(n) + found[n].least + 4 for n in needed)
-    return Decl('object', least=least, fields={escape(n): decl for n, decl in found.items()})
+    return Decl('object', least=least, fields=found)
 
 
 def _string(props: Props) -> Decl:

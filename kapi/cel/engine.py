@@ -1,36 +1,275 @@
-"""The evaluator of CEL, loaded by the first expression, and how an expression becomes a program."""
+"""Evaluates expressions. Each node of the tree becomes a closure, which charges its cost as it runs.
+
+Source: the CEL language definition (evaluation); apiserver pkg/apis/cel/config.go for the limits.
+"""
 
 from __future__ import annotations
 
-from functools import cache
-from typing import TYPE_CHECKING, Any
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from dataclasses import dataclass
+from functools import lru_cache
+from typing import Any
 
-from kapi.cel.parser import NotParsed, renamed
+from kapi.cel.library import implementation
+from kapi.cel.library.operators import has_key
+from kapi.cel.names import unescape
+from kapi.cel.parser import EXPRESSIONS_KEPT, Expr, TooDeep, parse
+from kapi.cel.prices import PRICES
+from kapi.cel.values import NONE, TYPE_NAMES, EvalError, Maybe, NoOverload, UInt
 
-if TYPE_CHECKING:
-    from cel import Program
-
-OWN = {'string': '_string'}
-"""Functions that we call by other names, because the evaluator's own are not like cel-go's and come first."""
-
-
-@cache
-def engine() -> tuple[Any, dict[str, Any]]:
-    """The evaluator's module and the functions that expressions may call."""
-    import cel  # noqa: PLC0415 — takes a third of a second, and most servers never see an expression
-
-    from kapi.cel.functions import FUNCTIONS  # noqa: PLC0415
-
-    return cel, dict(FUNCTIONS)
+CALL_COST_MAX = 1_000_000
+"""Of one evaluation, in cel-go's units: 1 for an access or a simple call."""
+BUDGET = 10_000_000
+"""Of all rules on one object, or of all expressions of one policy."""
+_ABSENT = object()
 
 
-def compiled(source: str) -> Program:
-    """Raises ValueError with the compiler's words."""
-    program: Program = engine()[0].compile(source)
-    if not any(name in source for name in OWN):
-        return program
-    try:
-        ours = renamed(source, OWN)
-    except NotParsed:  # by ours alone: then it is the evaluator's affair
-        return program
-    return program if ours == source else engine()[0].compile(ours)
+class OverBudget(Exception):
+    """Ends an evaluation. No operator ignores it."""
+
+
+class Budget:
+    """The cost that a series of evaluations may still have."""
+
+    def __init__(self) -> None:
+        self.left = BUDGET
+
+    def evaluate(self, source: str, names: Mapping[str, Any]) -> Any:
+        """Raises CompileError, EvalError, OverBudget."""
+        allowed = min(self.left, CALL_COST_MAX)
+        frame = _Frame(dict(names), allowed)
+        try:
+            return _program(source)(frame)
+        except RecursionError:
+            raise TooDeep from None
+        except OverBudget:
+            if allowed == CALL_COST_MAX:
+                raise OverBudget(f'operation cancelled: actual cost limit exceeded ({CALL_COST_MAX})') from None
+            why = 'validation failed due to running out of cost budget, no further validation rules will be run'
+            raise OverBudget(f'{why} (the budget is {BUDGET})') from None
+        finally:
+            self.left -= allowed - frame.left
+
+
+@dataclass(slots=True)
+class _Frame:
+    names: dict[str, Any]
+    left: int
+
+
+Step = Callable[[_Frame], Any]
+
+
+@lru_cache(EXPRESSIONS_KEPT)
+def _program(source: str) -> Step:
+    return _compile(parse(source))
+
+
+def _compile(e: Expr) -> Step:
+    parts = list(map(_compile, e.parts))
+    match e.kind:
+        case 'literal':
+            return lambda _: e.value
+        case 'name':
+            return _name(e.word)
+        case 'select':
+            return _select(e.word, parts[0], optional=e.optional)
+        case 'has':
+            select = _select(e.word, parts[0], optional=True)
+            return lambda f: select(f).present
+        case 'index':
+            return _index(*parts, optional=e.optional)
+        case 'item':
+            return _item(parts, optional=e.optional)
+        case 'list':
+            return lambda f: [item[0] for part in parts if (item := part(f))]
+        case 'map':
+            return lambda f: _map(item for part in parts if (item := part(f)))
+        case 'choice':
+            condition, then, otherwise = parts
+            return lambda f: then(f) if _bool(condition(f)) else otherwise(f)
+        case 'loop':
+            return _loop(e, parts)
+        case 'operator' if e.word in {'&&', '||'}:
+            return lambda f: _decide(f, parts, decisive=e.word == '||')
+        case 'method' if e.word in {'or', 'orValue'} and len(parts) == 2:
+            return _fallback(*parts, unwrap=e.word == 'orValue')
+    return _call(e.function, parts)
+
+
+def _bool(value: Any) -> bool:
+    if not isinstance(value, bool):
+        raise NoOverload
+    return value
+
+
+def _maybe(value: Any) -> Maybe:
+    if not isinstance(value, Maybe):
+        raise NoOverload
+    return value
+
+
+def _name(name: str) -> Step:
+    default = TYPE_NAMES.get(name, _ABSENT)
+
+    def run(f: _Frame) -> Any:
+        f.left -= 1
+        value = f.names.get(name, default)
+        if value is _ABSENT:
+            raise EvalError(f'no such attribute(s): {name}')
+        return value
+
+    return run
+
+
+def _select(field: str, target: Step, *, optional: bool) -> Step:
+    unescaped = unescape(field)
+
+    def run(f: _Frame) -> Any:
+        f.left -= 1
+        on = target(f)
+        if type(on) is dict and field in on:
+            return Maybe(on[field]) if optional else on[field]
+        return _look_up(on, unescaped, optional=optional)
+
+    return run
+
+
+def _index(target: Step, key: Step, *, optional: bool) -> Step:
+    def run(f: _Frame) -> Any:
+        f.left -= 1
+        return _look_up(target(f), key(f), optional=optional)
+
+    return run
+
+
+def _look_up(on: Any, key: Any, *, optional: bool) -> Any:
+    if isinstance(on, Maybe):
+        return _look_up(on.value, key, optional=True) if on.present else NONE
+    if isinstance(on, list):
+        if type(key) not in {int, UInt} and not (type(key) is float and key.is_integer()):
+            raise NoOverload
+        key, present, complaint = int(key), 0 <= key < len(on), 'index out of bounds'
+    else:
+        present, complaint = isinstance(on, Mapping) and has_key(key, on), 'no such key'
+    if optional:
+        return Maybe(on[key]) if present else NONE
+    if not present:
+        raise EvalError(f'{complaint}: {key}')
+    return on[key]
+
+
+def _item(parts: list[Step], *, optional: bool) -> Step:
+    """Gives [value] or [key, value], or nothing for an optional item without a value."""
+
+    def run(f: _Frame) -> list[Any]:
+        f.left -= 1
+        item = [part(f) for part in parts]
+        if not optional:
+            return item
+        last = _maybe(item.pop())
+        return [*item, last.value] if last.present else []
+
+    return run
+
+
+def _map(entries: Iterable[Any]) -> dict[Any, Any]:
+    found = {}
+    for key, value in entries:
+        if not isinstance(key, str | int):
+            raise EvalError('unsupported key type')
+        if key in found:
+            raise EvalError(f'insert failed: key {key} already exists')
+        found[key] = value
+    return found
+
+
+def _fallback(first: Step, second: Step, *, unwrap: bool) -> Step:
+    def run(f: _Frame) -> Any:
+        maybe = _maybe(first(f))
+        if not maybe.present:
+            return second(f)
+        return maybe.value if unwrap else maybe
+
+    return run
+
+
+def _call(name: str, parts: list[Step]) -> Step:
+    price = PRICES.get(name)
+
+    def run(f: _Frame) -> Any:
+        given = [part(f) for part in parts]
+        function = implementation(name, *map(type, given))
+        f.left -= 1 if price is None else price(*given)
+        if f.left < 0:
+            raise OverBudget
+        return function(*given)
+
+    return run
+
+
+def _decide(f: _Frame, operands: Iterable[Step], *, decisive: bool) -> bool:
+    """Logical and, or logical or. An operand with the decisive value wins over errors before it."""
+    error = None
+    for operand in operands:
+        try:
+            if _bool(operand(f)) is decisive:
+                return decisive
+        except EvalError as e:
+            error = error or e
+    if error is not None:
+        raise error
+    return not decisive
+
+
+def _loop(e: Expr, parts: list[Step]) -> Step:
+    source, *filters, body = parts
+
+    def run(f: _Frame) -> Any:
+        over, outer = source(f), f.names
+        f.names = dict(outer)
+        try:
+            if e.word in {'optMap', 'optFlatMap'}:
+                f.names[e.bound[0]] = _maybe(over).value
+                return NONE if not over.present else Maybe(body(f)) if e.word == 'optMap' else _maybe(body(f))
+            rounds = _iterate(f, over, e.bound)
+            if filters:
+                rounds = (key for key in rounds if _bool(filters[0](f)))
+            return _fold(e.word, f, rounds, body)
+        finally:
+            f.names = outer
+
+    return run
+
+
+def _iterate(f: _Frame, over: Any, variables: tuple[str, ...]) -> Iterator[Any]:
+    """Sets the variables for each iteration and yields the first of them."""
+    if not isinstance(over, list | Mapping):
+        raise NoOverload
+    pairs = len(variables) == 2
+    for first in range(len(over)) if pairs and isinstance(over, list) else over:
+        f.left -= 2
+        if f.left < 0:
+            raise OverBudget
+        f.names[variables[0]] = first
+        if pairs:
+            f.names[variables[1]] = over[first]
+        yield first
+
+
+def _fold(macro: str, f: _Frame, rounds: Iterator[Any], body: Step) -> Any:
+    match macro:
+        case 'all' | 'exists':
+            return _decide(f, (body for _ in rounds), decisive=macro == 'exists')
+        case 'existsOne':
+            return sum(_bool(body(f)) for _ in rounds) == 1
+        case 'filter':
+            return [element for element in rounds if _bool(body(f))]
+        case 'transformMap':
+            return {key: body(f) for key in rounds}
+    results = [body(f) for _ in rounds]
+    if macro != 'transformMapEntry':
+        return results
+    if not all(isinstance(result, dict) for result in results):
+        raise NoOverload
+    return _map(entry for result in results for entry in result.items())

@@ -1,247 +1,225 @@
-"""A parser of CEL expressions, for type checks and estimates of cost: the evaluator shows no tree of its own.
+"""Parses an expression into the tree that the evaluator, the type checker and the cost estimate walk.
 
-Only what the evaluator compiled comes here, so mistakes of syntax are not told well. A node knows its column, counted
-from 0, where cel-go puts errors: an operator's own, the dot of a field, the parenthesis of a call.
-Source: the CEL language definition (grammar).
+Source: the CEL language definition (syntax); cel-go parser/macro.go, ext/comprehensions.go.
 """
 
 from __future__ import annotations
 
-import re
-from collections.abc import Mapping
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass
-from typing import Literal
+from functools import lru_cache
+from typing import Any, Literal
+
+from kapi.cel.lexer import CompileError, Token, Tokens
+from kapi.cel.library import FUNCTIONS
+from kapi.cel.names import unescape
+from kapi.cel.values import TYPE_NAMES, type_name
 
 Kind = Literal[
-    'literal', 'name', 'select', 'has', 'call', 'method', 'index', 'list', 'map', 'operator', 'choice', 'loop'
+    'literal', 'name', 'select', 'has', 'call', 'method', 'index', 'list', 'map', 'item', 'operator', 'choice', 'loop'
 ]
-MACROS = frozenset({'all', 'exists', 'exists_one', 'existsOne', 'map', 'filter'})
-DEPTH_MAX = 200
-_TOKEN = re.compile(
-    r"""(?P<space>(?:\s|//[^\n]*)+)
-      | (?P<text>[rRbB]{0,2}(?:\"{3}.*?\"{3}|'{3}.*?'{3}|"(?:[^"\\\n]|\\.)*"|'(?:[^'\\\n]|\\.)*'))
-      | (?P<double>\d+\.\d+(?:[eE][+-]?\d+)?|\d+[eE][+-]?\d+|\.\d+)
-      | (?P<uint>(?:0x[0-9a-fA-F]+|\d+)[uU])
-      | (?P<int>0x[0-9a-fA-F]+|\d+)
-      | (?P<name>`[^`]+`|[A-Za-z_]\w*)
-      | (?P<op>&&|\|\||[=!<>]=|[-+*/%!<>?:.,()\[\]{}])""",
-    re.VERBOSE | re.DOTALL,
-)
+DEPTH_MAX = 250
+"""Of the tree; cel-go's figure."""
+EXPRESSIONS_KEPT = 2_048
+_MACROS = {
+    **{(name, 1 + n): n for name in ('all', 'exists', 'exists_one', 'existsOne') for n in (1, 2)},
+    **dict.fromkeys((('map', 2), ('map', 3), ('filter', 2), ('optMap', 2), ('optFlatMap', 2)), 1),
+    **{(name, n): 2 for name in ('transformList', 'transformMap', 'transformMapEntry') for n in (3, 4)},
+}
+"""The number of variables, by name and number of arguments."""
 _BINARY = (('||',), ('&&',), ('==', '!=', '<', '<=', '>', '>=', 'in'), ('+', '-'), ('*', '/', '%'))
-"""Loosest first."""
-_LOGICAL = 2
-"""So many of them only join truths."""
-_LITERALS = {'true': 'bool', 'false': 'bool', 'null': 'null_type'}
+"""Lowest precedence first."""
+_CONSTANTS = {'true': True, 'false': False, 'null': None}
+_DOTTED_NAMES = frozenset({*TYPE_NAMES, 'authorizer.requestResource'})
 
 
-class NotParsed(ValueError):
-    """Not an expression that this parser knows."""
-
-
-class TooDeep(NotParsed):
-    """Nested, or chained, more often than anybody writes and than the walks over the tree can bear."""
+class TooDeep(CompileError):
+    def __init__(self) -> None:
+        super().__init__(f'expression recursion limit exceeded: {DEPTH_MAX} levels, or about 80 nested brackets')
 
 
 @dataclass(frozen=True, slots=True)
 class Expr:
-    """`word` is a name, a field, an operator, or a literal's type; `parts` are the operands, a receiver first."""
-
     kind: Kind
-    column: int
+    offset: int
+    """Where cel-go reports errors: at an operator, at the dot of a field, at the parenthesis of a call."""
     word: str = ''
+    """A name, field, function, operator or macro; the type of a literal or of an object literal."""
     parts: tuple[Expr, ...] = ()
-    bound: str = ''
-    """The variable of a loop."""
-    text: str = ''
-    """A literal as it is written."""
-
-
-class _Tokens:
-    def __init__(self, text: str) -> None:
-        self.found: list[tuple[str, str, int]] = []
-        at = 0
-        while at < len(text):
-            match = _TOKEN.match(text, at)
-            if match is None:
-                raise NotParsed(f'column {at + 1}')
-            if match.lastgroup != 'space':
-                self.found.append((str(match.lastgroup), match[0], at))
-            at = match.end()
-        self.found.append(('end', '', len(text)))
-        self.at = 0
-        self.depth = 0
+    """Operands, a receiver first. Lists and maps have items, whose parts are a value, or a key and a value."""
+    bound: tuple[str, ...] = ()
+    """The variables of a loop."""
+    value: Any = None
+    optional: bool = False
+    """Written with a question mark: `a.?b`, `a[?b]`, `[?a]`, `{?a: b}`."""
 
     @property
-    def next(self) -> tuple[str, str, int]:
-        return self.found[self.at]
+    def function(self) -> str:
+        """The name of a call or an operator in the library."""
+        if self.kind != 'operator':
+            return self.word
+        return '@in' if self.word == 'in' else f'_{self.word}_' if len(self.parts) == 2 else f'{self.word}_'
 
-    def take(self, *words: str) -> int | None:
-        """The column of the next token if it is one of these, which is then passed."""
-        kind, word, column = self.next
-        if word in words and kind in {'op', 'name'}:
-            self.at += 1
-            return column
-        return None
+    def levels(self) -> Iterator[list[Expr]]:
+        level = [self]
+        while level:
+            yield level
+            level = [part for e in level for part in e.parts]
 
-    def need(self, word: str) -> int:
-        column = self.take(word)
-        if column is None:
-            raise NotParsed(f'column {self.next[2] + 1}: {word} expected')
-        return column
-
-    def name(self) -> str:
-        kind, word, column = self.next
-        if kind != 'name':
-            raise NotParsed(f'column {column + 1}: a name expected')
-        self.at += 1
-        return word.strip('`')
+    def mentions(self, name: str) -> bool:
+        return any(e.kind == 'name' and e.word == name for level in self.levels() for e in level)
 
 
-def parse(text: str) -> Expr:
-    """Raises NotParsed, TooDeep."""
-    tokens = _Tokens(text)
+@lru_cache(EXPRESSIONS_KEPT)
+def parse(source: str) -> Expr:
+    """Raises CompileError."""
+    tokens = Tokens(source)
     try:
-        found = _choice(tokens)
+        tree = _choice(tokens)
     except RecursionError:
-        raise TooDeep('nested too deeply') from None
-    if tokens.next[0] != 'end':
-        raise NotParsed(f'column {tokens.next[2] + 1}')
-    return found
+        raise TooDeep from None
+    if tokens.next.kind != 'end':
+        raise tokens.mismatch('<EOF>')
+    if sum(1 for _ in tree.levels()) > DEPTH_MAX:
+        raise TooDeep
+    return tree
 
 
-def renamed(text: str, names: Mapping[str, str]) -> str:
-    """With calls of these functions, though not methods, under other names. Raises NotParsed."""
-    found = _Tokens(text).found
-    parts, at = [], 0
-    for before, (kind, word, column), after in zip([('', '', 0), *found], found, found[1:], strict=False):
-        if kind == 'name' and word in names and after[1] == '(' and before[1] != '.':
-            parts += [text[at:column], names[word]]
-            at = column + len(word)
-    return ''.join([*parts, text[at:]])
+def _choice(t: Tokens) -> Expr:
+    condition = _binary(t, 0)
+    if not (mark := t.take('?')):
+        return condition
+    then = _binary(t, 0)
+    t.need(':')
+    return Expr('choice', mark.offset, '_?_:_', (condition, then, _choice(t)))
 
 
-def _choice(t: _Tokens) -> Expr:
-    t.depth += 1
-    if t.depth > DEPTH_MAX:
-        raise TooDeep('nested too deeply')
-    found = _binary(t, 0)
-    if (column := t.take('?')) is not None:
-        good = _binary(t, 0)
-        t.need(':')
-        found = Expr('choice', column, '_?_:_', (found, good, _choice(t)))
-    t.depth -= 1
-    return found
-
-
-def _binary(t: _Tokens, level: int) -> Expr:
+def _binary(t: Tokens, level: int) -> Expr:
     if level == len(_BINARY):
         return _unary(t)
-    operands = [_binary(t, level + 1)]
-    between: list[tuple[str, int]] = []
-    while True:
-        word = t.next[1]
-        column = t.take(*_BINARY[level])
-        if column is None:
-            break
-        between.append((word, column))
+    operands, signs = [_binary(t, level + 1)], []
+    while sign := t.take(*_BINARY[level]):
+        signs.append(sign)
         operands.append(_binary(t, level + 1))
-    if level < _LOGICAL:
-        return _balanced(operands, between)
+    if signs and signs[0].text in {'&&', '||'}:
+        return _balanced(operands, signs)
     left = operands[0]
-    for (word, column), right in zip(between, operands[1:], strict=True):
-        left = Expr('operator', column, word, (left, right))
+    for sign, right in zip(signs, operands[1:], strict=True):
+        left = Expr('operator', sign.offset, sign.text, (left, right))
     return left
 
 
-def _balanced(operands: list[Expr], between: list[tuple[str, int]]) -> Expr:
-    """A long chain of `&&` or `||` as a flat tree, as cel-go builds it: the order of evaluation is the same."""
-    if len(operands) == 1:
+def _balanced(operands: list[Expr], signs: list[Token]) -> Expr:
+    """A chain of `&&` or `||` as a shallow tree with the same order of evaluation."""
+    if not signs:
         return operands[0]
     half = len(operands) // 2
-    word, column = between[half - 1]
-    parts = (_balanced(operands[:half], between[: half - 1]), _balanced(operands[half:], between[half:]))
-    return Expr('operator', column, word, parts)
+    parts = _balanced(operands[:half], signs[: half - 1]), _balanced(operands[half:], signs[half:])
+    return Expr('operator', signs[half - 1].offset, signs[0].text, parts)
 
 
-def _unary(t: _Tokens) -> Expr:
-    for word in ('!', '-'):
-        columns: list[int] = []
-        while (column := t.take(word)) is not None:
-            columns.append(column)
-        if columns:
-            operand = _unary(t)  # of the other sign, or none
-            return Expr('operator', columns[0], word, (operand,)) if len(columns) % 2 else operand
-    return _member(t, _primary(t))
+def _unary(t: Tokens) -> Expr:
+    if not (sign := t.take('!', '-')):
+        return _member(t, _primary(t))
+    odd = True
+    while t.take(sign.text):
+        odd = not odd
+    if odd and sign.text == '-' and t.next.kind in {'int', 'double'}:
+        return _member(t, _literal(sign.offset, t.literal('-')))
+    return Expr('operator', sign.offset, sign.text, (_unary(t),)) if odd else _unary(t)
 
 
-def _member(t: _Tokens, found: Expr) -> Expr:
-    while True:
-        if (dot := t.take('.')) is not None:
-            name = t.name()
-            if (paren := t.take('(')) is None:
-                found = Expr('select', dot, name, (found,))
-            else:
-                found = _method(found, name, paren, _arguments(t, ')'))
-        elif (column := t.take('[')) is not None:
-            index = _choice(t)
+def _member(t: Tokens, found: Expr) -> Expr:
+    while mark := t.take('.', '[', '{'):
+        if mark.text == '{':
+            found = _object(t, _dotted(found), mark.offset)
+            continue
+        optional = bool(t.take('?'))
+        if mark.text == '[':
+            found = Expr('index', mark.offset, '_[_]', (found, _choice(t)), optional=optional)
             t.need(']')
-            found = Expr('index', column, '_[_]', (found, index))
+            continue
+        name = t.name()
+        if not optional and (paren := t.take('(')):
+            found = _method(t, found, name, paren.offset)
+        elif not optional and (dotted := f'{_dotted(found)}.{name}') in _DOTTED_NAMES:
+            found = Expr('name', found.offset, dotted)
         else:
-            return found
+            found = Expr('select', mark.offset, name, (found,), optional=optional)
+    return found
 
 
-def _method(receiver: Expr, name: str, column: int, given: tuple[Expr, ...]) -> Expr:
-    if name in MACROS and len(given) >= 2 and given[0].kind == 'name':
-        return Expr('loop', column, name, (receiver, *given[1:]), given[0].word)
-    return Expr('method', column, name, (receiver, *given))
+def _dotted(e: Expr) -> str:
+    """`a.b.c`; it starts with no name when the expression is more than a path."""
+    return f'{_dotted(e.parts[0])}.{e.word}' if e.kind == 'select' else e.word if e.kind == 'name' else ''
 
 
-def _arguments(t: _Tokens, end: str) -> tuple[Expr, ...]:
-    found: list[Expr] = []
-    while t.take(end) is None:
-        found.append(_choice(t))
-        if t.take(',') is None:
+def _method(t: Tokens, receiver: Expr, name: str, offset: int) -> Expr:
+    given = _sequence(t, _choice, ')')
+    if receiver.kind == 'name' and (qualified := f'{receiver.word}.{name}') in FUNCTIONS:
+        return Expr('call', offset, qualified, given)
+    count = _MACROS.get((name, len(given)))
+    if count is None:
+        return Expr('method', offset, name, (receiver, *given))
+    bound = tuple(e.word for e in given[:count] if e.kind == 'name')
+    if len(set(bound)) != count:
+        raise t.error(given[0].offset, 'argument must be a simple name')
+    return Expr('loop', offset, name.replace('exists_one', 'existsOne'), (receiver, *given[count:]), bound)
+
+
+def _object(t: Tokens, name: str, offset: int) -> Expr:
+    """The object literals of mutating policies are maps."""
+    if name.partition('.')[0] not in {'Object', 'JSONPatch'}:
+        raise t.error(offset, f"undeclared reference to '{name}' (in container '')")
+    return Expr('map', offset, name, _items(t, '}', lambda t: _literal(t.next.offset, unescape(t.name()))))
+
+
+def _sequence(t: Tokens, element: Callable[[Tokens], Expr], end: str) -> tuple[Expr, ...]:
+    found = []
+    while not t.take(end):
+        found.append(element(t))
+        if not t.take(','):
             t.need(end)
             break
     return tuple(found)
 
 
-def _primary(t: _Tokens) -> Expr:
-    kind, word, column = t.next
-    if t.take('(') is not None:
+def _items(t: Tokens, end: str, key: Callable[[Tokens], Expr] | None = None) -> tuple[Expr, ...]:
+    def item(t: Tokens) -> Expr:
+        offset, optional, keys = t.next.offset, bool(t.take('?')), []
+        if key is not None:
+            keys.append(key(t))
+            t.need(':')
+        return Expr('item', offset, parts=(*keys, _choice(t)), optional=optional)
+
+    return _sequence(t, item, end)
+
+
+def _literal(offset: int, value: Any) -> Expr:
+    return Expr('literal', offset, type_name(type(value)), value=value)
+
+
+def _primary(t: Tokens) -> Expr:
+    offset = t.next.offset
+    if t.next.kind in {'int', 'uint', 'double', 'text'}:
+        return _literal(offset, t.literal())
+    if t.take('('):
         found = _choice(t)
         t.need(')')
         return found
-    if t.take('[') is not None:
-        return Expr('list', column, '', _arguments(t, ']'))
-    if t.take('{') is not None:
-        return _map(t, column)
-    if kind in {'int', 'uint', 'double'}:
-        t.at += 1
-        return Expr('literal', column, kind, text=word)
-    if kind == 'text':
-        t.at += 1
-        prefix = word[: min(word.find(q) for q in '"\'' if q in word)]
-        return Expr('literal', column, 'bytes' if 'b' in prefix.lower() else 'string', text=word)
+    if t.take('['):
+        return Expr('list', offset, parts=_items(t, ']'))
+    if t.take('{'):
+        return Expr('map', offset, parts=_items(t, '}', _choice))
     t.take('.')
     name = t.name()
-    if name in _LITERALS:
-        return Expr('literal', column, _LITERALS[name])
-    if (paren := t.take('(')) is None:
-        return Expr('name', column, name)
-    given = _arguments(t, ')')
-    if name == 'has' and len(given) == 1 and given[0].kind == 'select':
-        return Expr('has', given[0].column, given[0].word, given[0].parts)
-    return Expr('call', paren, name, given)
-
-
-def _map(t: _Tokens, column: int) -> Expr:
-    parts: list[Expr] = []
-    while t.take('}') is None:
-        parts.append(_choice(t))
-        t.need(':')
-        parts.append(_choice(t))
-        if t.take(',') is None:
-            t.need('}')
-            break
-    return Expr('map', column, '', tuple(parts))
+    if name in _CONSTANTS:
+        return _literal(offset, _CONSTANTS[name])
+    if not (paren := t.take('(')):
+        return Expr('name', offset, name)
+    given = _sequence(t, _choice, ')')
+    if name != 'has':
+        return Expr('call', paren.offset, name, given)
+    if len(given) != 1 or given[0].kind != 'select' or given[0].optional:
+        raise t.error(paren.offset, 'invalid argument to has() macro')
+    return Expr('has', given[0].offset, given[0].word, given[0].parts)

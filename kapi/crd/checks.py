@@ -9,7 +9,7 @@ import re
 from collections.abc import Iterator
 from typing import Any
 
-from kapi.crd.rules import RULES_WORD, RuleError, compile_rule, uncorrelatable
+from kapi.crd.rules import RULES_WORD, compile_rule, rule_mistakes, uncorrelatable
 from kapi.crd.values import MISSING, walk
 from kapi.registry.broken import duplicate, forbidden, invalid, not_supported, required, too_many
 from kapi.registry.strategy import Invalid
@@ -74,7 +74,7 @@ def _check(props: Props, at: str, depth: int, *, correlatable: bool) -> Iterator
     yield from _words(props, at)
     yield from _extensions(props, at)
     yield from _default(props, at)
-    yield from _rules(props, at, correlatable=correlatable)
+    yield from _rules(props, at, correlatable=correlatable, root=depth == 0)
     for word in _JUNCTORS:
         for i, part in enumerate(props.get(word) or ()):
             yield from _junctor(part, f'{at}.{word}[{i}]', props, depth + 1)
@@ -215,7 +215,7 @@ def _parent_path(at: str, key: str) -> str:
     return f'{base}.properties[{key}]'
 
 
-def _rules(props: Props, at: str, *, correlatable: bool) -> Iterator[Invalid]:
+def _rules(props: Props, at: str, *, correlatable: bool, root: bool) -> Iterator[Invalid]:
     for i, raw in enumerate(props.get(RULES_WORD) or ()):
         where = f'{at}.{RULES_WORD}[{i}]'
         source = raw.get('rule') or ''
@@ -229,11 +229,10 @@ def _rules(props: Props, at: str, *, correlatable: bool) -> Iterator[Invalid]:
         path = raw.get('fieldPath') or ''
         if path and _FIELD_PATH.sub('', path):
             yield invalid(f'{where}.fieldPath', path, 'fieldPath must be a valid path')
-        try:
-            rule = compile_rule(raw, props)
-        except RuleError as e:
-            yield invalid(f'{where}.rule', source, str(e))
+        if mistakes := list(rule_mistakes(raw, props, root=root)):
+            yield from (invalid(f'{where}.{key}', raw[key], why) for key, why in mistakes)
             continue
+        rule = compile_rule(raw)
         if rule.mentions_old and not correlatable:
             why = 'oldSelf cannot be used on the uncorrelatable portion of the schema'
             yield invalid(f'{where}.rule', source, why)

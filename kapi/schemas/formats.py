@@ -20,7 +20,9 @@ Check = Callable[[str], bool]
 _UUID = r'[0-9a-f]{8}-?[0-9a-f]{4}-?%s[0-9a-f]{3}-?%s[0-9a-f]{3}-?[0-9a-f]{12}'
 _DURATION = re.compile(r'[+-]?(\d+(\.\d*)?|\.\d+)(ns|us|µs|ms|s|m|h)')
 """One part of a Go duration."""
-_WORDY = re.compile(r'\d+\s*(ns|us|µs|ms|s|sec|secs|seconds?|m|min|mins|minutes?|h|hrs?|hours?|d|days?|w|wks?|weeks?)')
+_WORDY = re.compile(
+    r'(\d+)\s*(ns|us|µs|ms|s|sec|secs|seconds?|m|min|mins|minutes?|h|hrs?|hours?|d|days?|w|wks?|weeks?)'
+)
 
 
 def _pattern(text: str) -> Check:
@@ -44,6 +46,16 @@ def is_duration(value: str) -> bool:
     if value == '0' or _WORDY.fullmatch(value):
         return True
     return bool(value) and re.fullmatch(rf'[+-]?(?:{_DURATION.pattern[5:]})+', value) is not None
+
+
+def go_duration(value: str) -> str:
+    """A duration in Go's units: `2 days` is `48h`."""
+    if (found := _WORDY.fullmatch(value)) is None:
+        return value
+    count, unit = int(found[1]), found[2]
+    if hours := {'d': 24, 'w': 168}.get(unit[0]):
+        return f'{count * hours}h'
+    return f'{count}{unit if unit[1:] == "s" else unit[0]}'
 
 
 def _uri(value: str) -> bool:

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from kapi.admission.cel import Expressions
 from kapi.admission.chain import Chain
 from kapi.admission.matching import Equivalents, Selection
 from kapi.admission.plugins.certificates import CertificateRequests
@@ -66,7 +65,7 @@ class Needs:
 def chain(needs: Needs, switches: Switches) -> Chain:
     """Raises BadSetting, BadModule."""
     cache = needs.cache
-    authz, expressions = needs.authz, Expressions()
+    authz = needs.authz
     selection = Selection(cache, needs.equivalents)
     return Chain(switches.chosen((
         NamespaceLifecycle(cache),
@@ -87,15 +86,15 @@ def chain(needs: Needs, switches: Switches) -> Chain:
         OwnerReferences(authz, needs.find_kind),
         InProcess.load(switches.modules),
         MutatingPolicies(
-            cache, expressions, needs.find_kind, authz, conform=needs.conform, node=needs.node, selection=selection
+            cache, needs.find_kind, authz, conform=needs.conform, node=needs.node, selection=selection
         ),
         MutatingWebhooks(
-            cache, needs.env, needs.webhooks, expressions, authz, selection=selection, conform=needs.conform
+            cache, needs.env, needs.webhooks, authz, selection=selection, conform=needs.conform
         ),
         ValidatingPolicies(
-            cache, expressions, needs.find_kind, authz, selection=selection,
+            cache, needs.find_kind, authz, selection=selection,
             checking=TypeChecking(needs.find_resource, needs.node),
         ),
-        ValidatingWebhooks(cache, needs.env, needs.webhooks, expressions, authz, selection=selection),
+        ValidatingWebhooks(cache, needs.env, needs.webhooks, authz, selection=selection),
         ResourceQuota(cache, needs.env),
     )))  # fmt: skip

@@ -10,14 +10,13 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any
 
-from kapi.admission.cel import CelError, Expressions
+from kapi.admission.cel import CelError, Scope
 from kapi.admission.celauthz import Decisions, Undecided
-from kapi.admission.celobjects import plain
 from kapi.admission.chain import Attributes, Operation, Plugin
 from kapi.admission.matching import Selection, exempt
 from kapi.admission.plugins.owner_references import Find
 from kapi.admission.plugins.webhooks import Conform
-from kapi.admission.policies import Bound, Policies, Scope, denial
+from kapi.admission.policies import Bound, Policies, denial
 from kapi.admission.versions import seen_as, take_over
 from kapi.authz.union import Union
 from kapi.errors import ApiError
@@ -39,11 +38,11 @@ class MutatingPolicies(Plugin):
     operations: frozenset[Operation] = frozenset({'CREATE', 'UPDATE', 'CONNECT'})
 
     def __init__(
-        self, cache: Cache, expressions: Expressions, find: Find, authz: Union, *, conform: Conform,
+        self, cache: Cache, find: Find, authz: Union, *, conform: Conform,
         node: Callable[[Resource], Node], selection: Selection,
     ) -> None:  # fmt: skip
         self._authz = authz
-        self._policies = Policies(cache, expressions, find, self.name, selection)
+        self._policies = Policies(cache, find, self.name, selection)
         self._conform = conform
         self._node = node
 
@@ -92,10 +91,10 @@ class MutatingPolicies(Plugin):
         """Raises CelError, NotApplicable."""
         assert a.obj is not None
         if mutation.get('patchType') == 'JSONPatch':
-            operations = scope.value(plain((mutation.get('jsonPatch') or {}).get('expression') or ''))
+            operations = scope.value((mutation.get('jsonPatch') or {}).get('expression') or '')
             changed = _patched(a.obj, operations)
         else:
-            wanted = scope.value(plain((mutation.get('applyConfiguration') or {}).get('expression') or ''))
+            wanted = scope.value((mutation.get('applyConfiguration') or {}).get('expression') or '')
             changed = self._applied(a, wanted)
         try:
             changed = self._conform(a.body, changed)

@@ -12,13 +12,12 @@ from typing import Any
 
 import orjson
 
-from kapi.admission.cel import CelError, Expressions
+from kapi.admission.cel import EXPRESSION_BYTES_MAX, CelError, Scope
 from kapi.admission.celauthz import Decisions
-from kapi.admission.celobjects import plain
 from kapi.admission.chain import Attributes, Operation, Plugin
 from kapi.admission.matching import CONFIGURATION_GROUP, Selection, exempt
 from kapi.admission.plugins.owner_references import Find
-from kapi.admission.policies import Bound, Policies, Scope, denial
+from kapi.admission.policies import Bound, Policies, denial
 from kapi.admission.typechecking import UNTYPED, TypeChecking
 from kapi.admission.versions import seen_as
 from kapi.authz.union import Union
@@ -45,13 +44,12 @@ class ValidatingPolicies(Plugin):
     operations: frozenset[Operation] = frozenset({'CREATE', 'UPDATE', 'DELETE', 'CONNECT'})
 
     def __init__(
-        self, cache: Cache, expressions: Expressions, find: Find, authz: Union, *, checking: TypeChecking,
+        self, cache: Cache, find: Find, authz: Union, *, checking: TypeChecking,
         selection: Selection,
     ) -> None:  # fmt: skip
         self._checking = checking
         self._authz = authz
-        self._expressions = expressions
-        self._policies = Policies(cache, expressions, find, self.name, selection)
+        self._policies = Policies(cache, find, self.name, selection)
 
     async def mutate(self, a: Attributes) -> None:
         """Changes nothing but the status of policies themselves: what is wrong with their types."""
@@ -61,7 +59,7 @@ class ValidatingPolicies(Plugin):
     async def validate(self, a: Attributes) -> None:
         r = a.kind.resource
         if r.group == CONFIGURATION_GROUP and a.obj is not None:
-            self._check_syntax(a.kind.resource.kind, a.obj)
+            self._check_syntax(a.kind.resource.kind, a.obj, a.old or {})
         if exempt(a):
             return
         decisions = Decisions(self._authz, a)
@@ -77,21 +75,21 @@ class ValidatingPolicies(Plugin):
             if bound.rules.get('failurePolicy') != 'Ignore':
                 self._act(a, bound, Broken(str(e)))
 
-    def _check_syntax(self, kind: str, obj: Obj) -> None:
-        """Raises InvalidObject for expressions that do not compile."""
+    def _check_syntax(self, kind: str, obj: Obj, old: Obj) -> None:
+        """Raises InvalidObject for new expressions that do not compile."""
         broken = []
         declared = {v.get('name') or '': DYN for v in (obj.get('spec') or {}).get('variables') or ()}
+        stored = {text for _, text in _expressions(old)}
         for field, text in _expressions(obj):
-            try:
-                self._expressions.compile(plain(text))
-            except CelError as e:
-                broken.append(Invalid(field, f'Invalid value: "{text}": {e}'))
+            if text in stored:
                 continue
-            if kind == 'ValidatingAdmissionPolicy' or 'webhooks' in obj:
+            if len(text.encode()) > EXPRESSION_BYTES_MAX:
+                mistakes = [f'the expression exceeds {EXPRESSION_BYTES_MAX} bytes']
+            else:
                 message = field.endswith('messageExpression')
-                names = {k: v for k, v in UNTYPED.items() if not (message and k == 'authorizer')}
+                names = {k: v for k, v in UNTYPED.items() if not (message and k.startswith('authorizer'))}
                 mistakes = Checker(text, names, declared).mistakes
-                broken += [Invalid(field, f'Invalid value: "{text}": compilation failed: {m}') for m in mistakes]
+            broken += [Invalid(field, f'Invalid value: "{text}": compilation failed: {m}') for m in mistakes]
         if broken:
             raise InvalidObject(kind, CONFIGURATION_GROUP, obj['metadata'].get('name', ''), broken)
 

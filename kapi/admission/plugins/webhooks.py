@@ -16,7 +16,7 @@ from typing import Any
 import orjson
 import structlog
 
-from kapi.admission.cel import CelError, Expressions
+from kapi.admission.cel import CelError, Scope
 from kapi.admission.celauthz import Decisions
 from kapi.admission.chain import OPERATIONS, Attributes, Plugin
 from kapi.admission.matching import CONFIGURATION_GROUP, Selection, cel_request, exempt
@@ -63,13 +63,12 @@ class _Webhooks(Plugin):
     """As annotations name it."""
 
     def __init__(
-        self, cache: Cache, env: Env, client: WebhookClient, expressions: Expressions, authz: Union, *,
+        self, cache: Cache, env: Env, client: WebhookClient, authz: Union, *,
         selection: Selection,
     ) -> None:  # fmt: skip
         self._cache = cache
         self._env = env
         self._client = client
-        self._expressions = expressions
         self._selection = selection
         self._authz = authz
 
@@ -107,10 +106,10 @@ class _Webhooks(Plugin):
     def _conditions(self, hook: Hook, a: Attributes, decisions: Decisions) -> bool:
         """All must hold; one that is false wins over one that fails."""
         failed: CelError | None = None
-        variables = {'object': a.obj, 'oldObject': a.old, 'request': cel_request(a)}
+        scope = Scope({'object': a.obj, 'oldObject': a.old, 'request': cel_request(a)}, decisions)
         for condition in hook.spec['matchConditions']:
             try:
-                if not self._expressions.truth(condition.get('expression') or '', variables, decisions):
+                if not scope.truth(condition.get('expression') or ''):
                     return False
             except CelError as e:
                 failed = failed or e
@@ -165,10 +164,10 @@ class MutatingWebhooks(_Webhooks):
     kind = 'mutation'
 
     def __init__(
-        self, cache: Cache, env: Env, client: WebhookClient, expressions: Expressions, authz: Union, *,
+        self, cache: Cache, env: Env, client: WebhookClient, authz: Union, *,
         selection: Selection, conform: Conform,
     ) -> None:  # fmt: skip
-        super().__init__(cache, env, client, expressions, authz, selection=selection)
+        super().__init__(cache, env, client, authz, selection=selection)
         self._conform = conform
 
     async def mutate(self, a: Attributes) -> None:

@@ -126,7 +126,7 @@ def _stored(new: Obj) -> Iterator[Invalid]:
 
 
 def _versions(versions: list[Obj], before: list[Obj]) -> Iterator[Invalid]:
-    """`before` of an update: a schema that did not change may cost what it did."""
+    """`before` of an update: a schema that did not change is not checked again."""
     one_storage = 'must have exactly one version marked as storage version'
     if not versions:
         yield required('spec.versions', one_storage)
@@ -148,10 +148,10 @@ def _versions(versions: list[Obj], before: list[Obj]) -> Iterator[Invalid]:
             continue
         # Like upstream, whose internal form has one schema when all versions agree.
         where = 'spec.validation.openAPIV3Schema' if shared else f'{at}.schema.openAPIV3Schema'
-        if not shared or i == 0:
+        if (not shared or i == 0) and (name, schemas[i]) not in known:
             broken = list(check_schema(schemas[i], where))
             yield from broken
-            if not broken and (version.get('name'), schemas[i]) not in known:
+            if not broken:
                 yield from check_costs(schemas[i], where)
         yield from check_columns(version.get('additionalPrinterColumns'), f'{at}.additionalPrinterColumns')
         yield from check_subresources(version.get('subresources'), f'{at}.subresources')

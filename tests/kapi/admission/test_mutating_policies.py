@@ -6,9 +6,6 @@ from typing import Any
 
 import pytest
 
-from kapi.admission.cel import CelError
-from kapi.admission.celobjects import plain
-
 CORE = '/api/v1/namespaces/default'
 GROUP = '/apis/admissionregistration.k8s.io/v1'
 Obj = dict[str, Any]
@@ -123,23 +120,3 @@ async def test_a_policy_without_mutations_or_with_a_broken_one_is_not_accepted(a
         body = {'metadata': {'name': 'x'}, 'spec': {'matchConstraints': match, 'mutations': mutations}}
         refused = await api.post(path, body)
         assert (refused.status, field in refused.text) == (422, True), refused.text
-
-
-@pytest.mark.parametrize(('text', 'wanted'), [
-    ('Object{}', '{}'),
-    ('Object{a: 1}', '{"a": 1}'),
-    ('Object{a: Object.a{b: [Object.b{c: x ? y : z}], d: {"k": v}}}',
-     '{"a": {"b": [{"c": x ? y : z}], "d": {"k": v}}}'),
-    ('"Object{a: 1}" + \'JSONPatch{\'', '"Object{a: 1}" + \'JSONPatch{\''),
-    ('[JSONPatch{op: "add", path: f(a, b), value: {x: y}}]', '[{"op": "add", "path": f(a, b), "value": {x: y}}]'),
-    ('object.map(c, Object.x{n: c.name})', 'object.map(c, {"n": c.name})'),
-    ('Object{ // why: so\n a: 1}', '{   "a": 1}'),
-    ('has(object.Object) && {a: b} == c', 'has(object.Object) && {a: b} == c'),
-])  # fmt: skip
-def test_object_literals_become_maps(text: str, wanted: str):
-    assert plain(text) == wanted
-
-
-def test_optional_fields_are_refused():
-    with pytest.raises(CelError, match='optional'):
-        plain('Object{?a: b}')

@@ -4,15 +4,15 @@ from __future__ import annotations
 
 import pytest
 
-from kapi.cel.engine import compiled, engine
+from kapi.cel.engine import Budget
+from kapi.cel.values import EvalError
 
 AT = "timestamp('2009-02-13T23:31:30Z')"
 EVENING = "timestamp('2009-02-13T02:00:00Z')"
 
 
 def value(expression: str, **variables: object) -> object:
-    module, functions = engine()
-    return compiled(expression).execute(module.Context(variables=variables, functions=functions))
+    return Budget().evaluate(expression, variables)
 
 
 @pytest.mark.parametrize(
@@ -52,7 +52,7 @@ def test_a_value_becomes_the_text_that_cel_go_makes_of_it(expression, text):
         ("['string(1)'].map(string, string + string(string.size()))", ['string(1)9']),
     ],
 )  # fmt: skip
-def test_conversions_that_the_evaluator_lacks_are_there(expression, expected):
+def test_conversions_of_times_and_formats(expression, expected):
     assert value(expression) == expected
 
 
@@ -66,7 +66,7 @@ def test_conversions_that_the_evaluator_lacks_are_there(expression, expected):
     ],
 )  # fmt: skip
 def test_what_cannot_be_converted_is_an_error_that_says_so(expression, why):
-    with pytest.raises(RuntimeError, match=why):
+    with pytest.raises(EvalError, match=why):
         value(expression)
 
 

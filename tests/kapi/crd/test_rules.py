@@ -8,10 +8,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from kapi.crd import rules
+from kapi.crd.budget import check_costs
 from kapi.crd.checks import check_conversion, check_schema, check_selectable, check_subresources
 from kapi.crd.columns import columns_of, parse_path, results
-from kapi.crd.rules import Evaluation, RuleError, compile_rule, compile_tree
+from kapi.crd.rules import Evaluation, compile_tree, rule_mistakes
 from kapi.crd.values import MISSING, Values
 from kapi.schemas.structural import Structural
 from kcore.env import Env
@@ -69,7 +69,7 @@ def test_an_optional_old_value_is_for_rules_that_ask_for_it() -> None:
 
 def test_a_missing_key_refuses_instead_of_crashing() -> None:
     found = judged(ruled('self.min > 1'), {'spec': {}})
-    assert found == [('spec', 'Invalid value: "object": no such key: min evaluating rule: failed rule: self.min > 1')]
+    assert found == [('spec', 'Invalid value: "object": no such key: min evaluating rule: self.min > 1')]
 
 
 def test_what_did_not_change_is_not_judged_again() -> None:
@@ -80,7 +80,7 @@ def test_what_did_not_change_is_not_judged_again() -> None:
 
 
 def test_a_rule_that_would_take_too_long_is_not_run(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(rules, 'STEPS_MAX', 1000)
+    monkeypatch.setattr('kapi.cel.engine.BUDGET', 1000)
     props = ruled('self.items.all(a, self.items.all(b, a <= b || a >= b))')
     [(_, message)] = judged(props, {'spec': {'items': list(range(100))}})
     assert 'running out of cost budget' in message
@@ -113,19 +113,37 @@ def test_types_follow_the_schema() -> None:
     assert judged(props, new) == []
 
 
+@pytest.mark.parametrize(('schema', 'value', 'rule'), [
+    ({'type': 'array', 'items': INT, 'x-kubernetes-list-type': 'set'}, [1, 2], '[2, 1] == self && self + [1] == self'),
+    ({'type': 'array', 'items': INT}, [1, 2], 'self != [2, 1]'),
+    (fields(a={**STR, 'nullable': True}), {'a': None}, "!has(self.a) && self.?a.orValue('x') == 'x'"),
+    (fields(namespace=STR), {'namespace': 'n'}, 'self.namespace == self.__namespace__'),
+    ({**STR, 'format': 'date'}, '2026-02-03', 'self.getDate() == 3'),
+    ({**STR, 'format': 'byte'}, 'YQ==', "self == b'a'"),
+    ({**STR, 'format': 'duration'}, '2 days', "self == duration('48h')"),
+    ({**STR, 'maxLength': 9}, '1k', "quantity(self) == quantity('1000')"),
+    ({**STR, 'maxLength': 63}, 'a', '!format.dns1123Label().validate(self).hasValue()'),
+])  # fmt: skip
+def test_a_rule_is_accepted_and_sees_the_value_as_upstream_does(schema: Any, value: Any, rule: str) -> None:
+    props = fields(x={**schema, RULES: [{'rule': rule}, {'rule': f'!({rule})', 'message': 'negated'}]})
+    assert [*check_schema(props, ''), *check_costs(props, '')] == []
+    assert judged(props, {'x': value}) == [('x', f'Invalid value: "{schema["type"]}": negated')]
+
+
 @pytest.mark.parametrize(
     ('rule', 'text'),
     [
         ('self.min >', 'compilation failed: ERROR: <input>:1:11: Syntax error'),
+        ('self.min + 1', 'cel expression must evaluate to a bool'),
+        ('self.min == "1"', 'compilation failed: ERROR: <input>:1:10: found no matching overload'),
         ('self.nope > 1', "compilation failed: ERROR: <input>:1:5: undefined field 'nope'"),
-        ('other > 1', "compilation failed: ERROR: <input>: undeclared reference to 'other'"),
-        ('frobnicate(self.min)', "compilation failed: ERROR: <input>: undeclared reference to 'frobnicate'"),
+        ('other > 1', "compilation failed: ERROR: <input>:1:1: undeclared reference to 'other'"),
+        ('frobnicate(self.min)', "compilation failed: ERROR: <input>:1:11: undeclared reference to 'frobnicate'"),
     ],
 )
 def test_a_rule_that_cannot_hold_is_refused_with_its_definition(rule: str, text: str) -> None:
-    with pytest.raises(RuleError, match='compilation failed') as refusal:
-        compile_rule({'rule': rule}, fields(min=INT))
-    assert str(refusal.value).startswith(text)
+    [(_, why)] = rule_mistakes({'rule': rule}, fields(min=INT), root=False)
+    assert why.startswith(text)
 
 
 @pytest.mark.parametrize(

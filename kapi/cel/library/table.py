@@ -1,0 +1,24 @@
+"""What the modules of the library share."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from typing import Any
+
+from kapi.cel.values import EvalError
+
+Table = Mapping[str, Callable[..., Any]]
+"""Implementations by signature."""
+
+
+def succeeds(parse: Callable[..., object]) -> Callable[..., bool]:
+    """Makes `isURL` of `url`."""
+
+    def check(*arguments: Any) -> bool:
+        try:
+            parse(*arguments)
+        except EvalError:
+            return False
+        return True
+
+    return check

@@ -1,0 +1,124 @@
+"""CEL's values. JSON values stand for themselves; every other type is a class that has its name in `cel_type`."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Hashable, Iterable, Mapping
+from dataclasses import dataclass
+from typing import Any
+
+INT_MIN, INT_MAX, UINT_MAX = -(2**63), 2**63 - 1, 2**64 - 1
+_BUILT_IN = {
+    bool: 'bool', int: 'int', float: 'double', str: 'string', bytes: 'bytes', list: 'list', tuple: 'list', dict: 'map',
+    type(None): 'null_type',
+}  # fmt: skip
+
+
+class EvalError(Exception):
+    """An error at run time. `&&`, `||`, `all` and `exists` ignore it when another operand decides the result."""
+
+
+class NoOverload(EvalError):
+    def __init__(self) -> None:
+        super().__init__('no such overload')
+
+
+class UInt(int):
+    cel_type = 'uint'
+
+
+@dataclass(frozen=True, slots=True)
+class TypeValue:
+    """The result of `type(x)`."""
+
+    cel_type = 'type'
+    name: str
+
+
+@dataclass(frozen=True, slots=True)
+class Maybe:
+    """An optional value."""
+
+    cel_type = 'optional_type'
+    value: Any
+    present: bool = True
+
+
+NONE = Maybe(None, present=False)
+TYPE_NAMES: Mapping[str, TypeValue] = {
+    **{name: TypeValue(name) for name in (*_BUILT_IN.values(), 'uint', 'type', 'optional_type', 'net.IP', 'net.CIDR')},
+    'google.protobuf.Timestamp': TypeValue('timestamp'),
+    'google.protobuf.Duration': TypeValue('duration'),
+}
+"""Identifiers that stand for types."""
+
+
+class Unordered(list[Any]):  # noqa: PLW1641 — lists have no hash
+    """A list whose `x-kubernetes-list-type` is set or map. Source: apiserver pkg/cel/common/values.go."""
+
+    cel_type = 'list'
+
+    def __init__(self, items: Iterable[Any], keys: Iterable[str] = ()) -> None:
+        super().__init__(items)
+        self._keys = tuple(keys)
+
+    def __eq__(self, other: object) -> bool:
+        return isinstance(other, list) and Counter(map(identity, self)) == Counter(map(identity, other))
+
+    def __add__(self, other: list[Any]) -> Unordered:
+        """The union: an element of `other` replaces the one with its key."""
+        return Unordered({self._key(item): item for item in (*self, *other)}.values(), self._keys)
+
+    def _key(self, item: Any) -> Hashable:
+        return identity([item.get(k) for k in self._keys] if self._keys and isinstance(item, dict) else item)
+
+
+def type_name(python_type: Any) -> str:
+    return _BUILT_IN.get(python_type) or python_type.cel_type
+
+
+def equal(a: Any, b: Any) -> bool:
+    """As Python's `==`, except that a bool equals no number."""
+    if not a == b:  # noqa: SIM201 — Unordered defines only `==`
+        return False
+    if type(a) is type(b) is dict:
+        return all(equal(value, b[key]) for key, value in a.items())
+    if type(a) is type(b) is list:
+        return all(map(equal, a, b))
+    return (type(a) is bool) == (type(b) is bool)
+
+
+def identity(value: Any) -> Hashable:
+    """A key that is the same for equal values."""
+    match value:
+        case bool():
+            return bool, value
+        case Unordered():
+            return Unordered, frozenset(map(identity, value))
+        case list():
+            return tuple(map(identity, value))
+        case Mapping():
+            return frozenset((key, identity(item)) for key, item in value.items())
+        case Maybe():
+            return Maybe(identity(value.value), value.present)
+    hashable: Hashable = value
+    return hashable
+
+
+def int64(number: int) -> int:
+    if not INT_MIN <= number <= INT_MAX:
+        raise EvalError('integer overflow')
+    return int(number)
+
+
+def uint64(number: int) -> UInt:
+    if not 0 <= number <= UINT_MAX:
+        raise EvalError('unsigned integer overflow')
+    return UInt(number)
+
+
+def quotient(a: int, b: int) -> int:
+    """Rounded towards zero, as in Go."""
+    if not b:
+        raise EvalError('division by zero')
+    return a // b if (a < 0) == (b < 0) else -(-a // b)

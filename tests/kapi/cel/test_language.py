@@ -1,0 +1,114 @@
+"""The language and each library of Kubernetes 1.33: every expression passes the checker and the estimate, and holds."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from itertools import product
+
+import pytest
+
+from kapi.cel.checker import DYN, Checker
+from kapi.cel.cost import estimate
+from kapi.cel.decls import STRING
+from kapi.cel.engine import Budget, OverBudget
+from kapi.cel.library import FUNCTIONS
+from kapi.cel.prices import PRICES
+from kapi.cel.values import EvalError, type_name
+
+NAMES = {'o': {'a': {'b': 1}, 'list': [3, 4]}}
+TRUE = r"""
+'éé'.size() == 2 && size('😀') == 1 && size(b'é') == 2 && 'éx'.indexOf('x') == 1 && 'éx'.charAt(1) == 'x'
+'ÉA'.lowerAscii() == 'Éa' && 'éa'.upperAscii() == 'éA' && ' a\n'.trim() == 'a' && 'abc'.substring(1, 2) == 'b'
+'a,b,c'.split(',', 2) == ['a', 'b,c'] && 'ab'.split('') == ['a', 'b'] && ['a', 'b'].join('-') == 'a-b'
+'aaa'.replace('a', 'b', 2) == 'bba' && 'aba'.lastIndexOf('a', 1) == 0 && strings.quote('a"') == r'"a\""'
+!'٣'.matches(r'\d') && 'WARN'.matches('^(?i)warn$') && 'a1b22'.findAll('[0-9]+') == ['1', '22'] && 'a'.find('b') == ''
+-7 / 2 == -3 && -7 % 2 == -1 && 1 < 1.5 && dyn(1) == 1.0 && dyn(1) != true && [dyn(0)] != [false] && 1u + 1u == 2u
+(o.nope || true) && !(o.nope && false) && [0, 1].exists(n, 1 / n == 1) && (true ? 1 : o.nope) == 1
+type(1) == int && type(1u) != int && type(duration('1s')) == google.protobuf.Duration && type(ip('::1')) == net.IP
+o.?a.b.value() == 1 && o.?nope.b.orValue(2) == 2 && !o.list[?2].hasValue() && !has(o.?nope.b) && has(o.a.b)
+[?o.?nope, ?o.a.?b] == [1] && {?'k': o.?nope} == {} && o.?nope.or(optional.of(1)).orValue(o.nope) == 1
+o.?a.optMap(a, a.b + 1).value() == 2 && o.?a.optFlatMap(a, a.?c) == optional.none()
+optional.unwrap([optional.ofNonZeroValue(0), o.list.first()]) == [3] && [o.list.last()].unwrapOpt() == [4]
+o.list.all(i, n, n == i + 3) && o.a.exists(k, v, k == 'b' && v == 1) && o.list.existsOne(i, n, i == 0)
+o.list.transformList(i, n, i > 0, n * 2) == [8] && o.a.transformMap(k, v, v + 1) == {'b': 2}
+o.a.transformMapEntry(k, v, {v: k}) == {1: 'b'} && o.list.map(o, o > 3, o) == [4] && o.a.filter(k, true) == ['b']
+Object{a: Object.a{b: [1], ?c: o.?nope}} == {'a': {'b': [1]}} && jsonpatch.escapeKey('a/~') == 'a~1~0'
+o.list.isSorted() && o.list.sum() == 7 && o.list.min() == 3 && o.list.max() == 4 && [1, 1].lastIndexOf(1) == 1
+sets.contains([1, 2], [2]) && sets.equivalent([[1], [1]], [[1]]) && !sets.intersects([1], [2])
+duration('1ns') > duration('0') && string(timestamp(0) + duration('1ns')) == '1970-01-01T00:00:00.000000001Z'
+quantity('1k') == quantity('1000') && quantity('1Ki') in [quantity('1024')] && sign(quantity('-1m')) == -1
+quantity('1').add(quantity('500m')).sub(1).asApproximateFloat() == 0.5 && !quantity('99E').isInteger()
+quantity('2').compareTo(quantity('3')) == -1 && quantity('1k').asInteger() == 1000 && !isQuantity('1K')
+semver('1.0.0-a.2').isLessThan(semver('1.0.0-a.10')) && semver('1.0.0').isGreaterThan(semver('1.0.0-z'))
+semver('v01.2', true) == semver('1.2.0+b') && !isSemver('1.2') && semver('1.2.3').major() == 1
+semver('1.2.3').minor() == 2 && semver('1.2.3').patch() == 3 && !isSemver('1.0.0-01')
+ip.isCanonical('2001:db8::a') && !ip.isCanonical('2001:DB8::A') && !isIP('::ffff:1.2.3.4') && !isIP('fe80::1%a')
+ip('10.0.0.1').isGlobalUnicast() && ip('ff02::1').isLinkLocalMulticast() && ip('fe80::1').isLinkLocalUnicast()
+ip('::').isUnspecified() && ip('::1').isLoopback() && ip('::1').family() == 6 && string(ip('0::1')) == '::1'
+string(cidr('10.1.2.3/8').masked()) == '10.0.0.0/8' && cidr('10.1.2.3/8').ip() == ip('10.1.2.3')
+cidr('10.0.0.0/8').containsCIDR('10.1.0.0/16') && !cidr('::/0').containsIP('10.0.0.1') && !isCIDR('1.0.0.0/255.0.0.0')
+cidr('::/7').prefixLength() == 7 && !isURL('a/b') && !isURL('https://a:b/') && url('HTTP://a').getScheme() == 'http'
+[url('https://u@[::1]:80/')].all(u, u.getHost() == '[::1]:80' && u.getHostname() == '::1' && u.getPort() == '80')
+url('/a b').getEscapedPath() == '/a%20b' && url('/?a=1&a=2&b').getQuery() == {'a': ['1', '2'], 'b': ['']}
+format.dns1123Label().validate('a-').hasValue() && !format.dns1123LabelPrefix().validate('a-').hasValue()
+format.named('uuid').value().validate('x').value() == ['does not match the UUID format']
+!format.named('nope').hasValue() && format.named('qualifiedName') == optional.of(format.qualifiedName())
+math.greatest(1, 2) == 2 && math.bitNot(0) == -1 && math.round(-0.5) == -1.0 && base64.decode('YQ') == b'a'
+[[2], [1, 2]].flatten().distinct().sort().reverse().slice(0, 1) == [2] && lists.range(2).contains(1)
+""".strip().splitlines()
+
+
+@pytest.mark.parametrize('source', TRUE)
+def test_holds(source):
+    assert Checker(source, {'o': DYN}).mistakes == []
+    assert estimate(source, STRING) > 0
+    assert Budget().evaluate(source, NAMES) is True
+
+
+@pytest.mark.parametrize(('source', 'why'), [
+    ('9223372036854775807 + 1', 'integer overflow'), ('0u - 1u', 'unsigned integer overflow'),
+    ('1 / 0', 'division by zero'), ('o.list[-1]', 'index out of bounds: -1'), ('o.nope || false', 'no such key: nope'),
+    ('o.a.b + 1.0', 'no such overload'), ('o.?nope.value()', 'dereference'), ('[].min()', 'min called on empty list'),
+    ("int('1_0')", 'type conversion error'), ("duration('2000000h') + duration('2000000h')", 'overflow'),
+])  # fmt: skip
+def test_fails(source, why):
+    with pytest.raises(EvalError, match=why):
+        Budget().evaluate(source, NAMES)
+
+
+@pytest.mark.parametrize(('source', 'why'), [
+    ('', 'Syntax error'), ("'a", 'Syntax error'), (r"'\d'", 'invalid text literal'), ('9' * 20, 'invalid int literal'),
+    ('has(o)', 'invalid argument to has'), ('[1].all(1, true)', 'simple name'), ('Pod{}', 'undeclared reference'),
+    ("'a'.matches('(')", 'invalid matches argument'), ("duration('1d')", 'invalid duration argument'),
+    ("quantity('1') < quantity('2')", 'no matching overload'), ('(' * 999, 'recursion limit exceeded: 250'),
+])  # fmt: skip
+def test_does_not_compile(source, why):
+    [mistake] = Checker(source, {'o': DYN}).mistakes
+    assert why in mistake
+
+
+@pytest.mark.parametrize('source', [
+    "['a']" + '.map(s, s + s)' * 40, "['aa']" + ".map(s, s.replace('a', s))" * 9, 'lists.range(99999999999)',
+    '[lists.range(999)].all(l, l.all(a, l.all(b, true))) || true',
+])  # fmt: skip
+def test_an_expensive_expression_is_stopped(source):
+    with pytest.raises(OverBudget, match=r'actual cost limit exceeded \(1000000\)'):
+        Budget().evaluate(source, {})
+
+
+def test_no_function_fails_with_an_error_of_python():
+    samples = Budget().evaluate(
+        """[0, -1, 9223372036854775807, 1u, 1e308, 0.0 / 0.0, true, null, '', '%s%f(', '25:00', b'\\xff', [],
+        [1e308, 1e308], {'a': 1}, duration('1s'), timestamp('9999-12-31T23:59:59Z'), optional.none(), quantity('9E'),
+        ip('::1'), cidr('1.0.0.0/8'), format.uri(), format.datetime(), format.byte(), 'é', [[1], 'a']]""", {},
+    )  # fmt: skip
+    calls = 0
+    for name, overloads in FUNCTIONS.items():
+        for overload in overloads if name != 'lists.range' else ():
+            for given in (given for count in (1, 2) for given in product(samples, repeat=count)):
+                if overload.accepts([type_name(type(value)) for value in given]):
+                    with suppress(EvalError):
+                        PRICES.get(name, lambda *_: 1)(*given)
+                        overload.call(*given)
+                        calls += 1
+    assert calls > 1_000
