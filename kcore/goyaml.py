@@ -7,8 +7,10 @@ since YAML knows no pairs of surrogates. Source: sigs.k8s.io/yaml, goyaml.v2 (re
 
 from __future__ import annotations
 
+import base64
 import codecs
 import json
+import math
 import re
 from collections.abc import Iterator
 from typing import Any
@@ -29,15 +31,16 @@ _WHOLE = re.compile(r'[-+]?(?:0[bB][01]+|0[oO]?[0-7]+|0[xX][0-9a-fA-F]+|0|[1-9][
 _FLOAT = re.compile(r'[-+]?(?:\.[0-9]+|[0-9]+(?:\.[0-9]*)?)(?:[eE][-+]?[0-9]+)?')
 _QUOTED = re.compile(
     r'[-+]?[0-9][0-9_]*(?::[0-5]?[0-9])+(?:\.[0-9_]*)?|[-+]?\.(?:inf|Inf|INF|nan|NaN|NAN)'
+    r'|=|[-+]?0x[0-9a-fA-F_]+'
     r'|[0-9]{4}-[0-9]{1,2}-[0-9]{1,2}(?:(?:[Tt]| +)[0-9:.]+(?:[Zz]|[-+][0-9:]+)?)?'
 )
-"""Text here, something else to other readers: numbers to the base 60, infinity, dates."""
+"""Text here, something else to other readers: numbers to the base 60, infinity, `=`, long hexadecimals, dates."""
 _SPACE = re.compile(r'\s*')
 _NUMBER_BEGINS = frozenset('+-.0123456789')
 _WORD_BEGINS = frozenset(word[:1] for word in _WORDS)
 _BASES = {'b': 2, 'o': 8, 'x': 16}
-WHOLE_MAX = 1e21
-"""From here on JSON writes a float with an exponent."""
+_INTEGERS, _DIGITS_MAX = range(-(2**63), 2**64), 100
+"""Go reads a longer decimal as a float, and a longer hexadecimal or a float out of range as text."""
 
 
 def number(text: str) -> int | float | None:
@@ -45,13 +48,14 @@ def number(text: str) -> int | float | None:
     if text[:1] not in _NUMBER_BEGINS:
         return None
     plain = text if text[0] == '.' else text.replace('_', '')
-    if _WHOLE.fullmatch(plain):
+    if len(plain) <= _DIGITS_MAX and _WHOLE.fullmatch(plain):
         digits = plain.lstrip('+-')
         value = int(digits, _BASES.get(digits[1:2].lower(), 8) if digits[0] == '0' and len(digits) > 1 else 10)
-        return -value if plain[0] == '-' else value
-    if _FLOAT.fullmatch(plain):
-        value_ = float(plain)
-        return int(value_) if abs(value_) < WHOLE_MAX and value_.is_integer() else value_
+        value = -value if plain[0] == '-' else value
+        if value in _INTEGERS:
+            return value
+    if _FLOAT.fullmatch(plain) and math.isfinite(real := float(plain)):
+        return int(real) if real.is_integer() and int(real) in _INTEGERS else real
     return None
 
 
@@ -61,6 +65,20 @@ def tag_of(text: str) -> str:
         return _WORDS[text][0]
     value = number(text)
     return TEXT if value is None else f'{TAG}int' if isinstance(value, int) else f'{TAG}float'
+
+
+def scalar(tag: str, text: str) -> Any:
+    """The value of a scalar with this tag. Raises ValueError."""
+    kind = tag.removeprefix(TAG)
+    if kind in {'str', 'timestamp', 'merge'}:
+        return text
+    if kind == 'binary':
+        return base64.b64decode(text).decode(errors='replace')
+    if kind in {'int', 'float'} and (value := number(text)) is not None:
+        return value
+    if text in _WORDS and _WORDS[text][0] == tag:
+        return _WORDS[text][1]
+    raise ValueError(f'cannot make {tag} of {text[:100]!r}')
 
 
 class _Grammar:
@@ -83,32 +101,15 @@ class _Dumper(_Grammar, getattr(yaml, 'CSafeDumper', yaml.SafeDumper)):  # type:
         return True
 
 
-def _word(loader: Any, node: yaml.ScalarNode) -> Any:
-    return _WORDS[node.value][1]
+def _construct(loader: Any, node: yaml.ScalarNode) -> Any:
+    try:
+        return scalar(node.tag, loader.construct_scalar(node))
+    except ValueError as e:
+        raise yaml.constructor.ConstructorError(None, None, str(e), node.start_mark) from None
 
 
-def _number(loader: Any, node: yaml.ScalarNode) -> int | float:
-    value = number(node.value)
-    if value is None:  # a tag was written for something else
-        raise yaml.constructor.ConstructorError(
-            None, None, f'cannot decode {node.value!r} as a number', node.start_mark
-        )
-    return value
-
-
-def _text(loader: Any, node: yaml.ScalarNode) -> str:
-    return str(node.value)
-
-
-for _kind, _make in (
-    ('bool', _word),
-    ('null', _word),
-    ('int', _number),
-    ('float', _number),
-    ('timestamp', _text),
-    ('merge', _text),
-):
-    _Loader.add_constructor(f'{TAG}{_kind}', _make)
+for _kind in ('bool', 'null', 'int', 'float', 'timestamp', 'merge', 'binary'):
+    _Loader.add_constructor(f'{TAG}{_kind}', _construct)
 
 
 def _text_node(dumper: Any, text: str) -> Any:
@@ -118,7 +119,7 @@ def _text_node(dumper: Any, text: str) -> Any:
 
 
 def _float_node(dumper: Any, value: float) -> Any:
-    if value.is_integer() and abs(value) < WHOLE_MAX:
+    if value.is_integer() and int(value) in _INTEGERS:
         return dumper.represent_int(int(value))
     return dumper.represent_scalar(f'{TAG}float', repr(value))
 

@@ -8,7 +8,6 @@ from collections.abc import Iterable
 from typing import Any
 
 import orjson
-import yaml
 from aiohttp import HttpVersion11, web
 
 from kapi.errors import NotAcceptable, headers_of, to_status
@@ -19,6 +18,7 @@ from kapi.registry.options import flag, text
 from kapi.server.context import Context, Parts, Reply
 from kapi.server.negotiation import ACCEPTED, JSON, PARTIAL, YAML, Form
 from kapi.storage.entries import Entry
+from kcore import goyaml
 
 Obj = dict[str, Any]
 
@@ -36,7 +36,7 @@ _GZIP_WINDOW = 31
 
 def dump(obj: Any, form: Form) -> bytes:
     if form.media == YAML:
-        return yaml.dump(obj, Dumper=yaml.CSafeDumper, sort_keys=True, allow_unicode=True).encode()
+        return goyaml.dump(obj).encode()
     return orjson.dumps(obj)
 
 

@@ -2,36 +2,25 @@
 
 PyYAML's own composer is recursive C, which a deeply nested body brings down together with the process, and its
 constructors take half a minute for the megabytes that a body may have.
-Source of meaning: YAML 1.1 as PyYAML resolves it, but timestamps stay text. Texts of errors: sigs.k8s.io/yaml.
+Scalars follow Go's grammar (`kcore.goyaml`). Texts of errors: sigs.k8s.io/yaml.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+import json
+from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import Any
 
 import yaml
-from yaml.constructor import SafeConstructor
 
 from kapi.schemas.decode import MAX_DEPTH
+from kcore.goyaml import TAG, TEXT, scalar, tag_of
 
 NODES_MAX = 100_000
-"""Values of a document with its aliases written out; beyond it is an alias bomb, or more than anybody writes."""
+"""Values of a document with its aliases written out. JSON has no such limit."""
 
-_TAG = 'tag:yaml.org,2002:'
-_TEXT, _MERGE = f'{_TAG}str', f'{_TAG}merge'
-_PLAIN = {
-    first: [(tag, pattern) for tag, pattern in resolvers if tag != f'{_TAG}timestamp']
-    for first, resolvers in yaml.CSafeLoader.yaml_implicit_resolvers.items()
-}
-_constructor = SafeConstructor()
-_MAKE: dict[str, Callable[[yaml.ScalarNode], Any]] = {
-    f'{_TAG}bool': _constructor.construct_yaml_bool,
-    f'{_TAG}float': _constructor.construct_yaml_float,
-    f'{_TAG}int': _constructor.construct_yaml_int,
-    f'{_TAG}null': _constructor.construct_yaml_null,
-}
+_MERGE = f'{TAG}merge'
 
 
 class NotYaml(ValueError):
@@ -90,12 +79,12 @@ class _Document:
         text: str = event.value
         tag = event.tag
         if tag in {None, '!'}:
-            tag = _resolved(text) if event.implicit[0] else _TEXT
+            tag = tag_of(text) if event.implicit[0] else TEXT
         above = self._open[-1] if self._open else None
         if tag == _MERGE and above is not None and isinstance(above.value, dict) and not above.keyed:
             above.keyed = above.merges = True
             return
-        closed = _Closed(text if tag == _TEXT else _made(tag, text, event), 1, 1)
+        closed = _Closed(text if tag == TEXT else _made(tag, text, event), 1, 1)
         if event.anchor:
             self._anchors[event.anchor] = closed
         self._put(closed, event)
@@ -104,7 +93,7 @@ class _Document:
         if len(self._open) >= MAX_DEPTH:
             raise NotYaml(f'exceeded max depth of {MAX_DEPTH}')
         value: list[Any] | dict[Any, Any] = [] if isinstance(event, yaml.SequenceStartEvent) else {}
-        if event.tag not in {None, '!', f'{_TAG}seq', f'{_TAG}map'}:
+        if event.tag not in {None, '!', f'{TAG}seq', f'{TAG}map'}:
             raise NotYaml(f'{_line(event)}: cannot make {event.tag}')
         if event.anchor:
             self._anchors[event.anchor] = None
@@ -129,7 +118,7 @@ class _Document:
         above.nodes += item.nodes
         above.depth = max(above.depth, item.depth + 1)
         if above.nodes > NODES_MAX:
-            raise NotYaml('document contains excessive aliasing, or too many values')
+            raise NotYaml(f'document contains excessive aliasing, or too many values: YAML may have {NODES_MAX}')
         if len(self._open) + item.depth > MAX_DEPTH + 1:
             raise NotYaml(f'exceeded max depth of {MAX_DEPTH}')
         if isinstance(above.value, list):
@@ -139,9 +128,10 @@ class _Document:
         else:
             if isinstance(item.value, dict | list):
                 raise NotYaml(f'{_line(event)}: a key must be a scalar')
-            if item.value in above.value:
-                self.repeated.append(f'{_line(event)}: key "{item.value}" already set in map')
-            above.key, above.keyed = item.value, True
+            key = item.value if isinstance(item.value, str) else json.dumps(item.value)  # else 1 and true collide
+            if key in above.value:
+                self.repeated.append(f'{_line(event)}: key "{key}" already set in map')
+            above.key, above.keyed = key, True
 
     def _entry(self, above: _Open, value: Any, event: yaml.Event) -> None:
         assert isinstance(above.value, dict)
@@ -156,23 +146,11 @@ class _Document:
         above.merged += given
 
 
-def _resolved(text: str) -> str:
-    for tag, pattern in (*_PLAIN.get(text[:1], ()), *_PLAIN.get(None, ())):
-        if pattern.match(text):
-            return str(tag)
-    return _TEXT
-
-
 def _made(tag: str, text: str, event: yaml.Event) -> Any:
-    make = _MAKE.get(tag)
-    if make is None:
-        if tag in {_MERGE, f'{_TAG}value'}:
-            return text
-        raise NotYaml(f'{_line(event)}: cannot make {tag}')
     try:
-        return make(yaml.ScalarNode(tag, text))
-    except (ValueError, KeyError, yaml.YAMLError):
-        raise NotYaml(f'{_line(event)}: cannot make {tag} of {text[:100]!r}') from None
+        return scalar(tag, text)
+    except ValueError as e:
+        raise NotYaml(f'{_line(event)}: {e}') from None
 
 
 def _line(event: yaml.Event) -> str:
@@ -180,14 +158,11 @@ def _line(event: yaml.Event) -> str:
 
 
 def read(data: bytes) -> tuple[Any, list[str]]:
-    """(Value of the one document, a line for each repeated key). Raises NotYaml."""
+    """(Value of the first document, a line for each repeated key). Go reads no further. Raises NotYaml."""
     document = _Document()
-    documents = 0
     for event in _events(data):
-        if isinstance(event, yaml.DocumentStartEvent):
-            documents += 1
-            if documents > 1:
-                raise NotYaml(f'{_line(event)}: expected a single document')
+        if isinstance(event, yaml.DocumentEndEvent):
+            break
         document.take(event)
     return document.root, document.repeated
 

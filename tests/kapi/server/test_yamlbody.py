@@ -1,4 +1,4 @@
-"""YAML bodies: what people write is read as before; what would take the server down is refused in no time."""
+"""YAML bodies: what people write is read as Go reads it; what would take the server down is refused in no time."""
 
 import random
 import string
@@ -16,11 +16,15 @@ from kapi.server.yamlbody import NODES_MAX, NotYaml
 EXAMPLES = {
     'scalars': ('a: 0777\nb: 0x1f\nc: yes\nd: 1.5\ne: ~\nf: "1"\ng: 2020-01-01\nh: !!str 5\ni: !!int "7"\nj: 1e3\n',
                 {'a': 511, 'b': 31, 'c': True, 'd': 1.5, 'e': None, 'f': '1', 'g': '2020-01-01', 'h': '5', 'i': 7,
-                 'j': '1e3'}),
+                 'j': 1000}),
     'nesting': ('a:\n- b: [1, {c: d}]\n- |\n  text\n  more\n', {'a': [{'b': [1, {'c': 'd'}]}, 'text\nmore\n']}),
-    'alias': ('a: &x {n: 1}\nb: *x\n', {'a': {'n': 1}, 'b': {'n': 1}}),
-    'merge': ('a: &x {n: 1, m: 2}\nb:\n  <<: *x\n  m: 3\n', {'a': {'n': 1, 'm': 2}, 'b': {'m': 3, 'n': 1}}),
-    'merges': ('b:\n  <<: [{n: 1}, {n: 2, m: 2}]\n', {'b': {'n': 1, 'm': 2}}),
+    'alias': ('a: &x {k: 1}\nb: *x\n', {'a': {'k': 1}, 'b': {'k': 1}}),
+    'merge': ('a: &x {k: 1, m: 2}\nb:\n  <<: *x\n  m: 3\n', {'a': {'k': 1, 'm': 2}, 'b': {'m': 3, 'k': 1}}),
+    'merges': ('b:\n  <<: [{k: 1}, {k: 2, m: 2}]\n', {'b': {'k': 1, 'm': 2}}),
+    'go': ('[12:30:45, y, n, =, 08, 0o17, 1e999, 0x' + 'f' * 40 + ', ' + '9' * 30 + ']',
+           ['12:30:45', True, False, '=', 8, 15, '1e999', '0x' + 'f' * 40, 1e30]),
+    'keys': ('{1: a, on: b}', {'1': 'a', 'true': 'b'}),
+    'a closing separator': ('a: 1\n---\n', {'a': 1}),
     'nothing': ('', None),
     'json': ('{"a": ["\\u00e9", 1, true, null]}', {'a': ['é', 1, True, None]}),
 }  # fmt: skip
@@ -69,7 +73,7 @@ BROKEN = {
     'dashes': (b'- ' * 1_000_000, 'max depth'),
     'question marks': (b'? ' * 1_000_000, 'max depth'),
     'deep by aliases': (b'- &a0 []\n' + b''.join(b'- &a%d [*a%d]\n' % (i, i - 1) for i in range(1, 999)), 'max depth'),
-    'many values': (b'[' + b'1,' * 1_400_000 + b'1]', 'too many values'),
+    'many values': (b'[' + b'1,' * 1_400_000 + b'1]', 'too many values: YAML may have 100000'),
     'a bomb': (b'- &a0 [x,x,x,x,x,x,x,x,x,x]\n' + b''.join(
         b'- &a%d [%s]\n' % (i, b','.join([b'*a%d' % (i - 1)] * 10)) for i in range(1, 9)), 'excessive aliasing'),
     'itself': (b'&a [*a]', 'contains itself'),
@@ -77,7 +81,6 @@ BROKEN = {
     'a call': (b'!!python/object/apply:os.system ["id"]', 'line 1: cannot make'),
     'no number': (b'a: !!int abc', 'cannot make'),
     'a list as a key': (b'? [a]\n: b', 'a key must be a scalar'),
-    'two documents': (b'a: 1\n---\nb: 2\n', 'expected a single document'),
     'not closed': (b'a: [', 'did not find expected node content'),
     'no text': (b'a: \xff\xfe', 'invalid'),
     'a control character': (b'a: \x00', 'control characters'),
@@ -107,3 +110,11 @@ def test_json_sent_as_yaml_is_read_as_json_unless_a_key_is_repeated():
     assert value == {'a': 2}
     assert 'key "a" already set in map' in told
     assert parse_object(b'{a: 1}', YAML) == ({'a': 1}, '')
+
+
+async def test_text_stays_text_in_an_answer(api):
+    texts = ['1e3', '08', '5e10', '1234e56', 'y', 'n', '0o7', '12:30:45', '=']
+    sent = {'metadata': {'name': 'c'}, 'data': {f'k{i}': text for i, text in enumerate(texts)}}
+    answer = await api.post('/api/v1/namespaces/default/configmaps', sent, headers={'Accept': YAML})
+    assert [text for text in texts if f': "{text}"\n' not in answer.text] == []
+    assert yamlbody.read(answer.text.encode())[0]['data'] == sent['data']
