@@ -8,13 +8,12 @@ from __future__ import annotations
 from typing import Any
 
 from kapi.registry.kind import Kind
-from kapi.schemas.openapi import closure
+from kapi.schemas.openapi import LIST_METADATA, closure
 from kapi.schemas.structural import OBJECT_META, Props
 from kcore.meta.gvk import Resource
 
 Json = dict[str, Any]
 _REF = '#/components/schemas/'
-LIST_META = 'io.k8s.apimachinery.pkg.apis.meta.v1.ListMeta'
 _API_VERSION = {'type': 'string', 'description': 'Group and version of the schema that this object follows.'}
 _KIND = {'type': 'string', 'description': 'Name of the type that this object is of.'}
 
@@ -45,7 +44,7 @@ def components(kind: Kind, props: Props) -> dict[str, Json]:
         'properties': {
             'apiVersion': _API_VERSION,
             'kind': _KIND,
-            'metadata': {'type': 'object'},
+            'metadata': LIST_METADATA,
             'items': {'type': 'array', 'items': {'$ref': _REF + name}},
         },
         'x-kubernetes-group-version-kind': [{'group': r.group, 'version': r.version, 'kind': kind.list_kind}],

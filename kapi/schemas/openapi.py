@@ -18,7 +18,6 @@ from kapi.schemas.builtin import component_names, definitions
 from kcore.meta.schema import Node
 
 Json = dict[str, Any]
-LIST_META = 'io.k8s.apimachinery.pkg.apis.meta.v1.ListMeta'
 _PREFIX = '#/components/schemas/'
 _PLAIN: dict[str, Json] = {
     'string': {'type': 'string'},
@@ -33,6 +32,13 @@ _PLAIN: dict[str, Json] = {
     'int-or-string': {'format': 'int-or-string', 'oneOf': [{'type': 'integer'}, {'type': 'string'}]},
     # Clients' templates take an empty schema for a missing one.
     'any': {'description': 'Any JSON value.'},
+}
+LIST_METADATA: Json = {
+    'type': 'object',
+    'properties': {
+        **dict.fromkeys(('continue', 'resourceVersion', 'selfLink'), _PLAIN['string']),
+        'remainingItemCount': _PLAIN['int64'],
+    },
 }
 
 
@@ -80,7 +86,7 @@ def _list(name: str, group: str, version: str, kind: str) -> Json:
         'properties': {
             'apiVersion': {'type': 'string'},
             'kind': {'type': 'string'},
-            'metadata': {'type': 'object'},
+            'metadata': LIST_METADATA,
             'items': {'type': 'array', 'items': {'$ref': _PREFIX + name}},
         },
         'x-kubernetes-group-version-kind': [{'group': group, 'version': version, 'kind': f'{kind}List'}],

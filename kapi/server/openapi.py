@@ -2,19 +2,23 @@
 
 Per kind: its component schemas, and the operations with `x-kubernetes-group-version-kind`, the query parameter
 `fieldValidation` and the patch media types, from which kubectl learns whether it may send a strategic merge patch.
-The hash in the index is of the content, so it survives restarts. Source: API_FACTS 4 and 5.
+The hash in the index is of the content, so it survives restarts.
+Source: apiserver pkg/endpoints/{installer.go,openapi/openapi.go}.
 """
 
 from __future__ import annotations
 
 import hashlib
-from typing import Any
+import re
+from collections.abc import Callable, Iterable
+from typing import Any, Protocol
 
 import orjson
 
+from kapi import schemas as builtin
 from kapi.aggregation.aggregator import Aggregator
 from kapi.registry.catalog import Catalog
-from kapi.registry.kind import Kind, Status
+from kapi.registry.kind import Kind
 from kapi.server import openapiv2
 from kapi.server.discovery import groups_of
 from kapi.server.schemas import Schemas
@@ -31,6 +35,8 @@ _ACTIONS = {
     'list': ('get', 'list'), 'create': ('post', 'post'), 'deletecollection': ('delete', 'deletecollection'),
     'get': ('get', 'get'), 'update': ('put', 'put'), 'patch': ('patch', 'patch'), 'delete': ('delete', 'delete'),
 }  # fmt: skip
+_CONNECTIONS = frozenset({'attach', 'exec', 'portforward', 'proxy'})
+"""Subresources whose traffic no schema describes."""
 _SCHEMAS = '#/components/schemas/'
 _WRITE_PARAMETERS = ('dryRun', 'fieldManager', 'fieldValidation')
 _LIST_PARAMETERS = ('allowWatchBookmarks', 'continue', 'fieldSelector', 'labelSelector', 'limit', 'resourceVersion',
@@ -40,18 +46,49 @@ _PARAMETERS = {
     'list': _LIST_PARAMETERS, 'deletecollection': (*_DELETE_PARAMETERS, *_LIST_PARAMETERS[1:-1]),
     'delete': _DELETE_PARAMETERS, 'post': _WRITE_PARAMETERS, 'put': _WRITE_PARAMETERS,
     'patch': (*_WRITE_PARAMETERS, 'force'),
+    'log': ('container', 'follow', 'limitBytes', 'previous', 'sinceSeconds', 'tailLines', 'timestamps'),
 }  # fmt: skip
-_TYPES = dict.fromkeys(('limit', 'timeoutSeconds', 'gracePeriodSeconds'), 'integer') | dict.fromkeys(
-    ('allowWatchBookmarks', 'sendInitialEvents', 'watch', 'force', 'orphanDependents'), 'boolean'
+_TYPES = dict.fromkeys(
+    ('limit', 'timeoutSeconds', 'gracePeriodSeconds', 'limitBytes', 'sinceSeconds', 'tailLines'), 'integer'
+) | dict.fromkeys(
+    (
+        'allowWatchBookmarks',
+        'sendInitialEvents',
+        'watch',
+        'force',
+        'orphanDependents',
+        'follow',
+        'previous',
+        'timestamps',
+    ),
+    'boolean',
 )
 _SUCCESSES = {'post': ('200', '201', '202'), 'put': ('200', '201'), 'patch': ('200', '201'), 'delete': ('200', '202')}
 """Beyond 200 alone."""
+_ID_VERBS = {'get': 'read', 'post': 'create', 'put': 'replace', 'deletecollection': 'delete'}
+"""By action, where the two differ."""
+
+
+class Subresource(Protocol):
+    @property
+    def name(self) -> str: ...
+    @property
+    def verbs(self) -> tuple[str, ...]: ...
+    @property
+    def body(self) -> Resource | None: ...
 
 
 class OpenApi:
     """Documents by path below /openapi/v3/, rebuilt when the catalog has changed."""
 
-    def __init__(self, catalog: Catalog, schemas: Schemas, aggregator: Aggregator) -> None:
+    def __init__(
+        self,
+        catalog: Catalog,
+        schemas: Schemas,
+        aggregator: Aggregator,
+        subresources: Callable[[Kind], Iterable[Subresource]],
+    ) -> None:
+        self._subresources = subresources
         self._catalog = catalog
         self._schemas = schemas
         self._aggregator = aggregator
@@ -112,13 +149,16 @@ class OpenApi:
 
     def _build(self, kinds: list[Kind]) -> Obj:
         paths: Obj = {}
+        bodies: Obj = {}
         for kind in kinds:
             paths.update(self._paths(kind))
+            for body in (sub.body for sub in self._subresources(kind) if sub.body is not None):
+                bodies |= builtin.components(body.group, body.version, [body.kind])
         return {
             'openapi': '3.0.0',
             'info': {'title': 'Kubernetes', 'version': f'v{KUBERNETES}'},
             'paths': paths,
-            'components': {'schemas': self._schemas.components(kinds)},
+            'components': {'schemas': bodies | self._schemas.components(kinds)},
         }
 
     def _paths(self, kind: Kind) -> Obj:
@@ -131,13 +171,18 @@ class OpenApi:
                 continue
             method, action = _ACTIONS[verb]
             target = found[base if verb in {'list', 'create', 'deletecollection'} else one]
-            target[method] = self._operation(kind, r, method, action)
+            target[method] = self._operation(kind, r, method, action) | _naming(r, action)
         if r.namespaced and 'list' in kind.verbs:
-            found[r.path()] = {'get': self._operation(kind, r, 'get', 'list')}
-        for sub in kind.subresources:
-            body = r if isinstance(sub, Status) else Resource('autoscaling', 'v1', 'scales', 'Scale')
-            operations = {m: self._operation(kind, body, m, a) for m, a in (_ACTIONS[v] for v in sub.verbs)}
-            found[f'{one}/{sub.name}'] = operations
+            found[r.path()] = {'get': self._operation(kind, r, 'get', 'list') | _naming(r, 'list', 'ForAllNamespaces')}
+        for sub in self._subresources(kind):
+            if sub.name not in _CONNECTIONS:
+                found[f'{one}/{sub.name}'] = {
+                    method: self._operation(kind, sub.body or r, method, action) | _naming(r, action, sub.name.title())
+                    for method, action in (_ACTIONS[verb] for verb in sub.verbs)
+                }
+        if log := found.get(f'{one}/log'):
+            text = {'description': 'OK', 'content': {'text/plain': {'schema': {'type': 'string'}}}}
+            log['get'] |= {'responses': {'200': text}, 'parameters': [_query_parameter(n) for n in _PARAMETERS['log']]}
         for path, item in found.items():
             names = [n for n in ('name', 'namespace') if f'{{{n}}}' in path]
             if names:
@@ -153,11 +198,11 @@ class OpenApi:
             answer = {'$ref': f'{_SCHEMAS}{name}List'}
         elif action == 'delete' and not kind.strategy.returns_deleted_object:
             answer = {'type': 'object'}  # a Status, or the object while something still holds it
-        said = {'description': 'OK', 'content': {'application/json': {'schema': answer}}}
+        success = {'description': 'OK', 'content': {'application/json': {'schema': answer}}}
         found: Obj = {
             'x-kubernetes-action': action,
             'x-kubernetes-group-version-kind': {'group': body.group, 'version': body.version, 'kind': body.kind},
-            'responses': dict.fromkeys(_SUCCESSES.get(action, ('200',)), said),
+            'responses': dict.fromkeys(_SUCCESSES.get(action, ('200',)), success),
         }
         if action in _PARAMETERS:
             found['parameters'] = [_query_parameter(n) for n in _PARAMETERS[action]]
@@ -174,6 +219,17 @@ class OpenApi:
         if self._schemas.builtin(kind.resource):
             return (APPLY, JSON_PATCH, MERGE_PATCH, STRATEGIC)
         return (APPLY, JSON_PATCH, MERGE_PATCH)
+
+
+def _naming(r: Resource, action: str, suffix: str = '') -> Obj:
+    """Client generators name a method by its id and a class by its tag: `listAppsV1NamespacedDeployment`, `apps_v1`."""
+    first, *rest = re.split('[.-]', r.group.removesuffix('.k8s.io') or 'core')
+    tail = ''.join(map(str.capitalize, rest))
+    scope = 'Collection' * (action == 'deletecollection') + 'Namespaced' * (
+        r.namespaced and suffix != 'ForAllNamespaces'
+    )
+    prefix = f'{_ID_VERBS.get(action, action)}{first.capitalize()}{tail}{r.version.capitalize()}'
+    return {'operationId': f'{prefix}{scope}{r.kind}{suffix}', 'tags': [f'{first}{tail}_{r.version}']}
 
 
 def _same(before: list[Kind], now: list[Kind]) -> bool:

@@ -13,6 +13,8 @@ from typing import Any
 
 import orjson
 
+from kapi.schemas.structural import EMBEDDED, OBJECT_META, child
+
 Obj = dict[str, Any]
 
 MEDIA_TYPE = 'application/com.github.proto-openapi.spec.v2@v1.0+protobuf'
@@ -20,8 +22,14 @@ SENT_TYPE = 'application/com.github.proto-openapi.spec.v2.v1.0+protobuf'
 """What answers say: Go's media type parser does not take the `@`."""
 _METHODS = {'get': 2, 'put': 3, 'post': 4, 'delete': 5, 'patch': 8}
 _REF = '#/components/schemas/'
+_KINDS = 'x-kubernetes-group-version-kind'
 _BYTES = 2
 _ONLY_V3 = frozenset(('allOf', 'anyOf', 'oneOf', 'not', 'nullable'))
+_RESOURCE_FIELDS = {
+    'apiVersion': {'type': 'string'},
+    'kind': {'type': 'string'},
+    'metadata': {'$ref': _REF + OBJECT_META},
+}
 _SHAPE = frozenset(('type', 'properties', 'items', 'additionalProperties', 'required'))
 
 
@@ -54,10 +62,7 @@ def _extensions(number: int, obj: Mapping[str, Any]) -> bytes:
 
 
 def _schema(schema: Mapping[str, Any]) -> bytes:
-    """A Schema message. A reference with siblings keeps only the reference, as the protobuf readers demand."""
-    if isinstance(schema.get('$ref'), str):
-        return _text(1, schema['$ref'])
-    out = b''
+    out = _text(1, schema['$ref']) if isinstance(schema.get('$ref'), str) else b''
     if 'format' in schema:
         out += _text(2, schema['format'])
     if 'description' in schema:
@@ -88,7 +93,8 @@ def _parameters(number: int, parameters: Iterable[Mapping[str, Any]]) -> bytes:
 
 
 def _operation(operation: Mapping[str, Any]) -> bytes:
-    out = b''.join(_text(7, media) for media in operation.get('consumes', ()))
+    out = b''.join(_text(1, tag) for tag in operation['tags']) + _text(5, operation['operationId'])
+    out += b''.join(_text(7, media) for media in operation.get('consumes', ()))
     out += _parameters(8, operation.get('parameters', ()))
     out += _message(9, _message(1, _named('200', _message(1, _text(1, 'OK')))))
     return out + _extensions(13, operation)
@@ -118,7 +124,11 @@ def swagger(documents: Iterable[Obj]) -> Obj:
     for document in documents:
         info = document['info']
         paths |= document['paths']
-        definitions |= document['components']['schemas']
+        for name, schema in document['components']['schemas'].items():
+            # A definition names its kind only in its own group's document, and may serve several versions.
+            known = definitions.get(name, {}).get(_KINDS, [])
+            kinds = known + [kind for kind in schema.get(_KINDS, ()) if kind not in known]
+            definitions[name] = {**schema, _KINDS: kinds} if kinds else schema
     return {
         'swagger': '2.0',
         'info': info,
@@ -134,11 +144,19 @@ def v2_schema(schema: Mapping[str, Any]) -> Obj:
     if ref is not None:
         return {**found, '$ref': ref.replace(_REF, '#/definitions/')}
     if schema.get('x-kubernetes-preserve-unknown-fields') or schema.get('nullable'):
-        kept = set() if schema.get('nullable') else {'type'}
+        kept = (
+            {'type'}
+            if _KINDS in schema or not (schema.get('nullable') or schema.get('type') in {'array', 'object'})
+            else set()
+        )
         found = {k: v for k, v in found.items() if k not in _SHAPE - kept}
-    elif schema.get('x-kubernetes-int-or-string') or ('oneOf' in schema and 'type' not in schema):
+    elif 'oneOf' in schema and 'type' not in schema and not schema.get('x-kubernetes-int-or-string'):
         found = {**found, 'type': 'string'}
+    if required := [key for key in found.pop('required', ()) if not (child(found, key) or {}).get('nullable')]:
+        found['required'] = required  # kubectl takes null for missing
     if 'properties' in found:
+        if schema.get(EMBEDDED):
+            found['properties'] = {**found['properties'], **_RESOURCE_FIELDS}
         found['properties'] = {k: v2_schema(v) for k, v in found['properties'].items()}
     for word in ('items', 'additionalProperties'):
         if isinstance(found.get(word), dict):
@@ -162,7 +180,7 @@ def _v2_operation(operation: Obj) -> Obj:
         schema = v2_schema(next(iter(content.values()))['schema'])
         found['parameters'].insert(0, {'name': 'body', 'in': 'body', 'required': True, 'schema': schema})
         found['consumes'] = list(content)
-    found['produces'] = ['application/json', 'application/yaml']
-    ok = operation['responses']['200']
-    answer = v2_schema(ok['content']['application/json']['schema'])
-    return {**found, 'responses': {'200': {'description': ok['description'], 'schema': answer}}}
+    [(media, answer)] = operation['responses']['200']['content'].items()
+    found['produces'] = [media, 'application/yaml'] if media == 'application/json' else [media]
+    success = {'description': 'OK', 'schema': v2_schema(answer['schema'])}
+    return {**found, 'responses': dict.fromkeys(operation['responses'], success)}

@@ -103,7 +103,7 @@ class ApiServer(Services):
         self.custom = Registrar(self.cache, self.catalog, self.schemas, self.transport, env.new_uid)
         self.aggregator = Aggregator(self.cache, self.transport)
         self.discovery = Discovery(self.catalog, self.aggregator, subresources_of)
-        self.openapi = OpenApi(self.catalog, self.schemas, self.aggregator)
+        self.openapi = OpenApi(self.catalog, self.schemas, self.aggregator, subresources_of)
         self.metrics.registry.register(FlowCollector(self.fairness))
         self.metrics.registry.register(StateCollector(self.cache, self.catalog, self.in_flight, self.aggregator))
         self.live_checks = {'ping': _ping}

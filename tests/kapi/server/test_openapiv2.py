@@ -1,0 +1,37 @@
+"""OpenAPI v2 as client generators, Terraform and kubectl read it."""
+
+import re
+
+import pytest
+from kubernetes import client
+
+from kapi.server.openapiv2 import v2_schema
+
+KINDS, PRESERVE = 'x-kubernetes-group-version-kind', 'x-kubernetes-preserve-unknown-fields'
+
+
+async def test_every_operation_has_a_definition_and_the_name_that_the_official_client_was_made_from(api):
+    answer = await api.get('/openapi/v2')
+    definitions = answer.json['definitions']
+    assert set(re.findall('"#/definitions/([^"]+)', answer.text)) <= definitions.keys()
+    operations = [o for item in answer.json['paths'].values() for method, o in item.items() if method != 'parameters']
+    defined = [kind for schema in definitions.values() for kind in schema.get(KINDS, ())]
+    assert [o[KINDS] for o in operations if o[KINDS] not in defined] == []
+    ids = {o['operationId']: o for o in operations}
+    assert len(ids) == len(operations)
+    assert {'readCoreV1NamespacedPodLog', 'createCoreV1NamespacedPodEviction'} <= ids.keys()
+    assert '201' in ids['createCoreV1Namespace']['responses']
+    for tag, group in {'core_v1': 'CoreV1', 'apps_v1': 'AppsV1', 'rbacAuthorization_v1': 'RbacAuthorizationV1'}.items():
+        ours = {name.replace(group, '').lower() for name, o in ids.items() if o['tags'] == [tag]}
+        assert ours
+        assert ours - {name.replace('_', '') for name in dir(getattr(client, f'{group}Api'))} == set()
+
+
+@pytest.mark.parametrize(('schema', 'published'), [
+    ({'type': 'array', PRESERVE: True, 'items': {'type': 'object'}}, {PRESERVE: True}),
+    ({'type': 'object', PRESERVE: True}, {PRESERVE: True}),
+    ({'x-kubernetes-int-or-string': True}, {'x-kubernetes-int-or-string': True}),
+    ({'required': ['a'], 'properties': {'a': {'type': 'string', 'nullable': True}}}, {'properties': {'a': {}}}),
+])  # fmt: skip
+def test_what_would_make_kubectl_refuse_valid_objects_is_left_out(schema, published):
+    assert v2_schema(schema) == published
