@@ -10,6 +10,7 @@ from collections.abc import Iterator
 from typing import Any
 
 from kapi.crd.rules import RULES_WORD, compile_rule, rule_mistakes, uncorrelatable
+from kapi.crd.shapes import check_shape
 from kapi.crd.values import MISSING, walk
 from kapi.registry.broken import duplicate, forbidden, invalid, not_supported, required, too_many
 from kapi.registry.strategy import Invalid
@@ -22,6 +23,7 @@ from kapi.schemas.structural import (
     MAP_TYPE,
     PRESERVE,
     Props,
+    child,
     unknown,
 )
 
@@ -34,6 +36,8 @@ TYPES = ('array', 'boolean', 'integer', 'number', 'object', 'string')
 COLUMN_TYPES = ('boolean', 'date', 'integer', 'number', 'string')
 _COLUMN_FORMATS = ('byte', 'date', 'date-time', 'double', 'float', 'int32', 'int64', 'password')
 _UNSUPPORTED = ('$ref', '$schema', 'id', 'definitions', 'dependencies', 'patternProperties', 'additionalItems')
+_PLAIN_WORDS, _PLAIN_TYPES = {'type', 'description', 'format'}, set(TYPES) - {'array'}
+"""Most of a large schema is leaves with only these, about which there is nothing to check."""
 _JUNCTORS = ('allOf', 'anyOf', 'oneOf')
 _NOT_IN_JUNCTORS = {
     'type': 'must be empty to be structural', 'title': 'must be empty to be structural',
@@ -44,7 +48,7 @@ _NOT_IN_JUNCTORS = {
     LIST_KEYS: 'must be empty to be structural', MAP_TYPE: 'must be undefined to be structural',
     RULES_WORD: 'must be empty to be structural',
 }  # fmt: skip
-_FIELD_PATH = re.compile(r"""\.[A-Za-z_]\w*|\['(?:[^'\\]|\\.)+'\]""")
+_FIELD_PATH = re.compile(r"""\.[^.\[\]\n]+|\['(?:[^'\\]|\\.)+'\]""")
 _REASONS = ('FieldValueDuplicate', 'FieldValueForbidden', 'FieldValueInvalid', 'FieldValueRequired')
 
 
@@ -52,10 +56,15 @@ def check_schema(props: Any, at: str) -> Iterator[Invalid]:
     """Everything wrong with the schema at the root of one version."""
     if not isinstance(props, dict):
         return
+    if malformed := list(check_shape(props, at)):
+        yield from malformed
+        return
+    if 'additionalProperties' in props:
+        yield forbidden(f'{at}.additionalProperties', 'must not be used at the root')
     kind = props.get('type')
-    if not kind:
+    if not kind and not props.get(PRESERVE):
         yield required(f'{at}.type', 'must not be empty at the root')
-    elif kind != 'object':
+    elif kind and kind != 'object':
         yield invalid(f'{at}.type', kind, 'must be object at the root')
     if props.get('nullable'):
         yield forbidden(f'{at}.nullable', 'nullable cannot be true at the root')
@@ -71,10 +80,18 @@ def _check(props: Props, at: str, depth: int, *, correlatable: bool) -> Iterator
     if depth > SCHEMA_DEPTH_MAX:
         yield forbidden(at, f'the schema is nested deeper than {SCHEMA_DEPTH_MAX} levels')
         return
+    if props.keys() <= _PLAIN_WORDS and props.get('type') in _PLAIN_TYPES:
+        return
+    if broken := list(_structure(props, at, depth, correlatable=correlatable)):
+        yield from broken
+    else:  # defaults and rules rely on the schema below them
+        yield from _default(props, at)
+        yield from _rules(props, at, correlatable=correlatable, root=depth == 0)
+
+
+def _structure(props: Props, at: str, depth: int, *, correlatable: bool) -> Iterator[Invalid]:
     yield from _words(props, at)
     yield from _extensions(props, at)
-    yield from _default(props, at)
-    yield from _rules(props, at, correlatable=correlatable, root=depth == 0)
     for word in _JUNCTORS:
         for i, part in enumerate(props.get(word) or ()):
             yield from _junctor(part, f'{at}.{word}[{i}]', props, depth + 1)
@@ -82,8 +99,6 @@ def _check(props: Props, at: str, depth: int, *, correlatable: bool) -> Iterator
         yield from _junctor(props['not'], f'{at}.not', props, depth + 1)
     for key, below in (props.get('properties') or {}).items():
         where = f'{at}.properties[{key}]'
-        if depth == 0 and key == 'metadata':
-            continue
         yield from _typed(below, where, 'object fields')
         yield from _check(below, where, depth + 1, correlatable=correlatable)
     more, items = props.get('additionalProperties'), props.get('items')
@@ -111,11 +126,8 @@ def _words(props: Props, at: str) -> Iterator[Invalid]:
     if props.get('uniqueItems'):
         why = 'uniqueItems cannot be set to true since the runtime complexity becomes quadratic'
         yield forbidden(f'{at}.uniqueItems', why)
-    if props.get('additionalProperties') is not None:
-        if props.get('properties'):
-            yield forbidden(f'{at}.additionalProperties', 'additionalProperties and properties are mutual exclusive')
-        if props['additionalProperties'] is False:
-            yield forbidden(f'{at}.additionalProperties', 'additionalProperties cannot be set to false')
+    if props.get('properties') and props.get('additionalProperties', True) is not True:
+        yield forbidden(f'{at}.additionalProperties', 'additionalProperties and properties are mutual exclusive')
     if isinstance(props.get('items'), list):
         yield forbidden(f'{at}.items', 'items must be a schema object and not an array')
     elif kind == 'array' and not props.get('items'):
@@ -131,6 +143,9 @@ def _extensions(props: Props, at: str) -> Iterator[Invalid]:
     kind = props.get('type')
     if PRESERVE in props and props[PRESERVE] is not True:
         yield invalid(f'{at}.{PRESERVE}', props[PRESERVE], 'must be true or undefined')
+    for word in (PRESERVE, EMBEDDED):
+        if props.get(word) and props.get(INT_OR_STRING):
+            yield invalid(f'{at}.{word}', True, f'must be false if {INT_OR_STRING} is true')
     if props.get(EMBEDDED):
         if kind != 'object':
             yield invalid(f'{at}.type', kind or '', f'must be object if {EMBEDDED} is true')
@@ -202,7 +217,8 @@ def _junctor(part: Any, at: str, parent: Props, depth: int) -> Iterator[Invalid]
             yield required(_parent_path(at, key), 'because it is defined in ' + f'{at}.properties[{key}]')
         yield from _junctor(below, f'{at}.properties[{key}]', known or {}, depth + 1)
     if isinstance(part.get('items'), dict):
-        yield from _junctor(part['items'], f'{at}.items', parent.get('items') or {}, depth + 1)
+        items = parent.get('items')
+        yield from _junctor(part['items'], f'{at}.items', items if isinstance(items, dict) else {}, depth + 1)
     for word in _JUNCTORS:
         for i, inner in enumerate(part.get(word) or ()):
             yield from _junctor(inner, f'{at}.{word}[{i}]', parent, depth + 1)
@@ -294,7 +310,7 @@ def check_selectable(fields: Any, props: Any, at: str) -> Iterator[Invalid]:
         seen.add(path)
         target: Any = props
         for part in path.lstrip('.').split('.'):
-            target = ((target or {}).get('properties') or {}).get(part)
+            target = child(target, part) if target else None
         if not path.startswith('.') or target is None or path.startswith('.metadata'):
             yield invalid(where, path, 'is an invalid path: does not refer to a valid field')
         elif target.get('type') not in {'string', 'boolean', 'integer'}:

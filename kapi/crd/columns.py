@@ -93,8 +93,6 @@ def cell(steps: tuple[Step, ...], kind: str) -> CellOf:
                 return value if isinstance(value, bool) else None
             case 'date':
                 return age(value, now) if isinstance(value, str) else None
-        if len(found) > 1:
-            return ','.join(map(_shown, found))
         return _shown(value)
 
     return value_of

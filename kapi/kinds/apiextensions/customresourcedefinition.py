@@ -137,6 +137,7 @@ def _versions(versions: list[Obj], before: list[Obj]) -> Iterator[Invalid]:
     shared = all(s == schemas[0] for s in schemas)
     known = [(v.get('name'), get_path(v, 'schema.openAPIV3Schema')) for v in before]
     seen: set[str] = set()
+    broken: list[Invalid] = []
     for i, version in enumerate(versions):
         at, name = f'spec.versions[{i}]', version.get('name') or ''
         yield from complaints(f'{at}.name', name, names.dns_1035_label(name))
@@ -155,7 +156,8 @@ def _versions(versions: list[Obj], before: list[Obj]) -> Iterator[Invalid]:
                 yield from check_costs(schemas[i], where)
         yield from check_columns(version.get('additionalPrinterColumns'), f'{at}.additionalPrinterColumns')
         yield from check_subresources(version.get('subresources'), f'{at}.subresources')
-        yield from check_selectable(version.get('selectableFields'), schemas[i], f'{at}.selectableFields')
+        if not broken:
+            yield from check_selectable(version.get('selectableFields'), schemas[i], f'{at}.selectableFields')
 
 
 KIND = Kind(

@@ -247,3 +247,21 @@ def test_columns_print_the_first_result_or_nothing(env: Env) -> None:
     steps = parse_path(r'.metadata.labels.example\.com/x')
     assert steps is not None
     assert results(steps, {'metadata': {'labels': {'example.com/x': 'y'}}}) == ['y']
+
+
+def test_a_column_with_a_wildcard_shows_the_first_value(env: Env) -> None:
+    [column] = columns_of([{'name': 'H', 'type': 'string', 'jsonPath': '.hosts[*]'}])
+    assert column.value({'hosts': ['a', 'b']}, env.clock.wall()) == 'a'  # type: ignore[operator]
+
+
+@pytest.mark.parametrize(('items', 'why'), [
+    (fields(a=None), 'properties[a].type: Required value'), (fields(a=3), 'must be an object'),
+    ({'type': ['string']}, 'wrong type'), ({**STR, 'pattern': 1}, 'wrong type'), ({**STR, RULES: [None]}, 'wrong type'),
+    ({**STR, RULES: [{'rule': 1}]}, 'wrong type'), ({'type': 'object', 'properties': [STR]}, 'wrong type'),
+    ({'type': 'array', 'items': [STR], RULES: [{'rule': 'true'}]}, 'must be a schema object'),
+    ({**STR, 'maxLength': None}, ''), ({**fields(a=STR), 'additionalProperties': True}, ''),
+    ({'type': 'object', 'additionalProperties': False}, ''),
+])  # fmt: skip
+def test_a_malformed_nested_schema_is_refused_and_an_unusual_one_is_not(items: Any, why: str) -> None:
+    found = [f'{b.field}: {b.message}' for b in check_schema(fields(x={'type': 'array', 'items': items}), '')]
+    assert [why in text for text in found] == [True] * bool(why)
