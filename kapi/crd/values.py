@@ -33,7 +33,10 @@ class Values:
 
     def __init__(self, props: Props) -> None:
         self.props = props
-        self._unique_lists = _has_unique_lists(props)
+
+    @cached_property
+    def _unique_lists(self) -> bool:
+        return _has_unique_lists(self.props)
 
     @cached_property
     def _validator(self) -> Any:

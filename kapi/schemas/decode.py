@@ -7,6 +7,7 @@ refused. Source: apimachinery/pkg/runtime/serializer/json, apiserver endpoints/h
 from __future__ import annotations
 
 import json
+import re
 from typing import Any, Literal
 
 import orjson
@@ -18,6 +19,7 @@ Obj = dict[str, Any]
 
 MAX_DEPTH = 254
 """Nesting of objects and lists in a body; the encoder's own bound, so deeper ones could never be stored."""
+_ESCAPED_COLON = re.compile(rb'\\u003[aA]')
 
 
 class DecodeError(ValueError):
@@ -40,9 +42,9 @@ def parse_json(body: bytes) -> Obj:
         raise DecodeError(f'json parse error: {error}') from None
     if not isinstance(obj, dict):
         raise DecodeError('json parse error: the body must be a JSON object')
-    # Re-encoding is shorter than a compact body that repeats a key; anything else merely costs the slower look.
+    # A repeated key loses its colon when the object is encoded again. Only an escaped colon could make up for it.
     try:
-        same = len(orjson.dumps(obj)) == len(body)
+        same = orjson.dumps(obj).count(b':') == body.count(b':') and not _ESCAPED_COLON.search(body)
     except orjson.JSONEncodeError:
         raise DecodeError(f'json parse error: nested deeper than {MAX_DEPTH} levels') from None
     if same:

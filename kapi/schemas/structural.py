@@ -8,7 +8,7 @@ descent finds it. Source: apiextensions-apiserver pkg/apiserver/schema/{pruning,
 from __future__ import annotations
 
 from collections.abc import Iterator
-from functools import cache
+from functools import cache, cached_property
 from itertools import islice
 from typing import Any
 
@@ -46,8 +46,15 @@ class Structural:
         self.props = props
         self.version = version
         self.kind = kind
-        self.node = node_of(props, root=True)
-        self._has_defaults = _mentions(props, 'default')
+
+    @cached_property
+    def node(self) -> Node:
+        """Built at first use: most versions of most definitions never get an object."""
+        return node_of(self.props, root=True)
+
+    @cached_property
+    def _has_defaults(self) -> bool:
+        return _mentions(self.props, 'default')
 
     def conform(self, obj: Obj, validation: Validation, told: str = '') -> tuple[Obj, list[str]]:
         """The object without unknown fields and out-of-place nulls, and warnings for its sender.

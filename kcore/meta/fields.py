@@ -8,7 +8,6 @@ Source: sigs.k8s.io/structured-merge-diff merge/update.go, apimachinery/pkg/util
 
 from __future__ import annotations
 
-import copy
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import datetime
@@ -362,7 +361,11 @@ def _merge(live: Any, config: Any, node: Node) -> Any:
         return merged
     if isinstance(config, list) and node.list_type != 'atomic':
         return _merge_list(live if isinstance(live, list) else [], config, node)
-    return copy.deepcopy(config)
+    return _copy(config)
+
+
+def _copy(value: Any) -> Any:
+    return orjson.loads(orjson.dumps(value)) if isinstance(value, dict | list) else value
 
 
 def _fresh(value: Any, node: Node) -> Any:
@@ -371,7 +374,7 @@ def _fresh(value: Any, node: Node) -> Any:
         return {key: _fresh(item, node.child(key) or ANY) for key, item in value.items()}
     if isinstance(value, list) and node.list_type != 'atomic':
         return _merge_list([], value, node)
-    return copy.deepcopy(value)
+    return _copy(value)
 
 
 def _merge_list(live: list[Any], config: list[Any], node: Node) -> list[Any]:

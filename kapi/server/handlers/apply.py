@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import copy
 from dataclasses import replace
 from typing import Any
 
@@ -17,6 +16,7 @@ from kapi.server.decoding import check_type, conform
 from kapi.server.handlers.get import namespace_of
 from kapi.server.negotiation import YAML
 from kapi.server.respond import entry_reply
+from kapi.storage.codec import clone
 from kcore.meta.typed import joined, misfits
 
 Obj = dict[str, Any]
@@ -40,7 +40,7 @@ async def apply(ctx: Context, kind: Kind) -> Reply:
 
     async def transform(old: Obj) -> Obj:
         merged = registry.ownership.apply(rules, old, config, write)
-        return conform(ctx, rules, copy.deepcopy(merged), 'Ignore')
+        return conform(ctx, rules, clone(merged), 'Ignore')
 
     for _ in range(CREATE_RACES_MAX):
         try:
@@ -49,7 +49,7 @@ async def apply(ctx: Context, kind: Kind) -> Reply:
             if ctx.info.subresource:
                 raise
         await _may_create(ctx)
-        fresh = copy.deepcopy(registry.ownership.apply(rules, None, config, write))
+        fresh = clone(registry.ownership.apply(rules, None, config, write))
         for field in ('resourceVersion', 'uid'):
             if fresh['metadata'].get(field):
                 raise NotFound.of(kind.resource, name)

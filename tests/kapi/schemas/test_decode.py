@@ -10,6 +10,7 @@ from hypothesis import strategies as st
 from kapi.kinds import KINDS
 from kapi.schemas import DecodeError, StrictError, conform, parse_json, schema_for
 from kapi.schemas.decode import MAX_DEPTH
+from kapi.schemas.schema import Pairs
 from kcore.meta import gvk
 
 DEPLOYMENT = schema_for(gvk.DEPLOYMENTS)
@@ -152,3 +153,8 @@ def test_any_object_is_either_refused_or_made_valid(obj):
 def test_arbitrary_bytes_never_fail_in_another_way(body):
     with contextlib.suppress(DecodeError):
         parse_json(body)
+
+
+@pytest.mark.parametrize('body', [b'{"a":1,"a":1e7}', rb'{"a":1,"a":"\u003a"}', b'{"a": {"b": ":", "b": ":"}}\n'])
+def test_a_repeated_key_is_found_however_the_rest_is_spelled(body: bytes) -> None:
+    assert isinstance(parse_json(body), Pairs)
