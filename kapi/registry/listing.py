@@ -6,6 +6,7 @@ pkg/storage/continue.go, storage/etcd3/errors.go.
 
 from __future__ import annotations
 
+import asyncio
 import base64
 import binascii
 from collections.abc import Sequence
@@ -24,6 +25,8 @@ from kapi.storage.entries import Entry
 
 PAGE_READ_FACTOR = 4
 """A page of an old version that is filtered by a selector reads this many times its limit at once."""
+SELECT_ITEMS = 500
+"""A selector decodes and tests this many objects before other requests get a turn."""
 CONTINUE_CHARS_MAX = 4_096
 
 EXPIRED_CONTINUE = (
@@ -75,7 +78,7 @@ async def _listed(cache: Cache, place: tuple[str, str], selection: Selection, op
         # Without a match rule, a limited list at a given version is exact too, so that its pages agree.
         return await _exact(cache, scope, selection, options)
     await settle(cache, options)
-    return _newest(cache.resource(prefix), scope, selection, cache.revision, options)
+    return await _newest(cache.resource(prefix), scope, selection, cache.revision, options)
 
 
 async def settle(cache: Cache, options: ListOptions) -> None:
@@ -89,7 +92,7 @@ async def settle(cache: Cache, options: ListOptions) -> None:
             raise TooLargeVersion(options.version, e.current) from e
 
 
-def _newest(resource: ResourceCache, scope: str, selection: Selection, rv: int, options: ListOptions) -> Listed:
+async def _newest(resource: ResourceCache, scope: str, selection: Selection, rv: int, options: ListOptions) -> Listed:
     entries, matches = resource.entries, selection.matches
     if selection.name is not None and scope != resource.prefix:
         found = entries.get(scope + selection.name)
@@ -104,12 +107,12 @@ def _newest(resource: ResourceCache, scope: str, selection: Selection, rv: int, 
         if not more:
             return Listed(taken, rv)
         return Listed(taken, rv, _token(rv, taken[-1].key, scope), more)
-    if not limit:
-        return Listed([e for k in keys if matches(e := entries[k])], rv)
     picked: list[Entry] = []
-    for key in keys:
-        if matches(entry := entries[key]):
-            if len(picked) == limit:
+    for count, entry in enumerate([entries[key] for key in keys], 1):  # a copy: the list stays at `rv`
+        if count % SELECT_ITEMS == 0:
+            await asyncio.sleep(0)
+        if matches(entry):
+            if limit and len(picked) == limit:
                 return Listed(picked, rv, _token(rv, picked[-1].key, scope))
             picked.append(entry)
     return Listed(picked, rv)
