@@ -328,6 +328,13 @@ async def test_a_failing_init_container_is_tried_again(world: World) -> None:
 # --- hooks and probes
 
 
+def sharing(directory: Path, **container: object) -> Obj:
+    """The part of a pod's spec by which its container sees a directory of the test."""
+    mounts = [{'name': 'shared', 'mountPath': str(directory)}]
+    volumes = [{'name': 'shared', 'hostPath': {'path': str(directory)}}]
+    return {'volumes': volumes, 'container': {**container, 'volumeMounts': mounts}}
+
+
 LISTENER = {'image': 'agnhost', 'args': ['netexec', '--http-port=8080']}
 HOOKS = '[sig-node] Container Lifecycle Hook when create a pod with lifecycle hook should execute '
 
@@ -348,7 +355,9 @@ async def test_lifecycle_hooks_run(world: World, when: str, how: str, tmp_path: 
     hook: Obj = {'exec': {'command': ['sh', '-c', f'echo yes > {told}']}}
     if how == 'http':
         hook = {'httpGet': {'host': address, 'port': 8080, 'path': f'/echo?msg={when}'}}
-    await world.create('p', 'sleep', '1000', terminationGracePeriodSeconds=15, container={'lifecycle': {when: hook}})
+    await world.create(
+        'p', 'sleep', '1000', terminationGracePeriodSeconds=15, **sharing(tmp_path, lifecycle={when: hook})
+    )
     await world.running('p')
     if when == 'preStop':
         assert not told.exists()
@@ -363,7 +372,7 @@ async def test_prestop_comes_before_the_signal(world: World, tmp_path: Path) -> 
     order = tmp_path / 'order'
     script = f'trap "echo signal >> {order}; exit 0" TERM; sleep 1000 & wait'
     hook = {'preStop': {'exec': {'command': ['sh', '-c', f'echo hook >> {order}']}}}
-    await world.create('p', 'sh', '-c', script, terminationGracePeriodSeconds=20, container={'lifecycle': hook})
+    await world.create('p', 'sh', '-c', script, terminationGracePeriodSeconds=20, **sharing(tmp_path, lifecycle=hook))
     await world.running('p')
     await world.delete('p')
     assert order.read_text() == 'hook\nsignal\n'
