@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
+import json
 import os
 import shutil
 import subprocess
 import sys
 from pathlib import Path
-
-import orjson
 
 from knode import userns
 
@@ -26,7 +25,9 @@ def remove_tree(path: Path) -> None:
     except (OSError, RecursionError) as e:
         if not os.path.lexists(path):
             return
-        request = orjson.dumps({'do': 'delete', 'ids': userns.available() or userns.Ids.ROOT, 'paths': [str(path)]})
-        done = subprocess.run([sys.executable, '-I', PROGRAM, request], capture_output=True, text=True, check=False)  # noqa: S603
+        ids = userns.available() or userns.Ids.ROOT
+        request = json.dumps({'operation': 'delete', 'ids': ids, 'paths': [str(path)], 'import_path': sys.path})
+        argv = [sys.executable, '-I', PROGRAM]
+        done = subprocess.run(argv, input=request, capture_output=True, text=True, check=False)  # noqa: S603
         if os.path.lexists(path):
             raise OSError(f'{path} cannot be removed: {e}; {done.stdout.strip()}{done.stderr.strip()}') from e

@@ -3,12 +3,10 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable
 from pathlib import Path
 
 from kctl.local.layout import ClusterError
-from knode import userns
-from knode.images.layers import tree
+from knode.removal import remove_tree
 
 LAYOUT_FILE = 'cluster.json'
 OWN = re.compile(r'\.lock|\.?(cluster\.json|kubeconfig)(\.[\w.]*tmp)?|pki|(store|node)-\d+(\.\w+)*')
@@ -17,31 +15,19 @@ COMMON = frozenset({'images', 'logs', 'run'})
 
 
 def remove(data: Path) -> list[str]:
-    """Returns the names that stay in the directory; empty: it is deleted. Raises ClusterError.
-
-    The process may end up in a user namespace of its own.
-    """
+    """Returns the names that stay in the directory; empty: it is deleted. Raises ClusterError."""
     names = {path.name for path in data.iterdir()}
     others = {name for name in names if not OWN.fullmatch(name)}
     kept = others if others - COMMON else set()
     # The layout goes last, so that the command can be repeated after a failure.
     paths = [data / name for name in sorted(names - kept, key=LAYOUT_FILE.__eq__)]
     try:
-        try:
-            _remove_all(paths)
-        except PermissionError:  # images and volumes have read-only folders, and files of subordinate user ids
-            if (ids := userns.available()) is None:
-                raise
-            userns.enter(ids)
-            _remove_all(paths)
+        for path in paths:
+            if path.is_dir() and not path.is_symlink():
+                remove_tree(path)
+            path.unlink(missing_ok=True)
         if not kept:
             data.rmdir()
     except OSError as e:
-        raise ClusterError(f'cannot delete {e.filename or data}: {e.strerror}.') from e
+        raise ClusterError(f'cannot delete {e.filename or data}: {e.strerror or e}.') from e
     return sorted(kept)
-
-
-def _remove_all(paths: Iterable[Path]) -> None:
-    for path in paths:
-        tree.remove(str(path))
-        path.unlink(missing_ok=True)
