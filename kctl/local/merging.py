@@ -1,5 +1,6 @@
-"""Put a cluster's context into the person's own kubeconfig, and take it out again.
+"""Put a cluster's context into the user's own kubeconfig, and take it out again.
 
+The entries refer to the cluster's certificate files, so they stay valid when those are renewed or rotated.
 Source: client-go tools/clientcmd/config.go (ModifyConfig, which file is written, `<file>.lock`).
 """
 
@@ -17,66 +18,89 @@ import yaml
 from kclient.kubefile import SECTIONS
 from kcore import goyaml
 from kcore.env import Env
+from kctl.local.components import ADMIN
 from kctl.local.layout import ClusterError, Layout
 from kctl.local.pki import ALIAS
 
 Obj = dict[str, Any]
+CA_FILE = 'ca.crt'
 _SHORT = re.compile(rf'{ALIAS}(-\d+)?')
 
 
-def own_file() -> Path:
-    """The first file of $KUBECONFIG, else ~/.kube/config."""
+def _own_files() -> list[Path]:
+    """The files of $KUBECONFIG, then ~/.kube/config."""
     named = [Path(p) for p in os.environ.get('KUBECONFIG', '').split(os.pathsep) if p]
-    return (named[0] if named else Path.home() / '.kube' / 'config').resolve()
+    return [path.resolve() for path in (*named, Path.home() / '.kube' / 'config')]
 
 
 def merge(layout: Layout, env: Env) -> str:
     """Add the cluster and make it the current context. Returns a sentence. Raises ClusterError."""
-    path = own_file()
+    path = _own_files()[0]
     if path == layout.kubeconfig:
         return f'{path} is the kubeconfig of this cluster already.'
-    added = _entries(goyaml.load(env.disk.read(layout.kubeconfig)))
     with _changing(path, env) as document:
-        for section, entries in added.items():
-            have = document.get(section) or []
-            names = {e['name'] for e in entries}
-            if section == 'clusters' and any(e.get('name') in names and not _ours(e, entries) for e in have):
-                raise ClusterError(f'{path} has another cluster {layout.context}; choose a name with `up --name`.')
-            document[section] = [e for e in have if e.get('name') not in names] + entries
+        known = _authority(document, layout)
+        # The entry of a cluster whose data directory is gone may be replaced.
+        if known not in (None, layout.pki / CA_FILE) and env.disk.exists(path.parent / str(known)):
+            raise ClusterError(f'{path} has another cluster {layout.context}; choose a name with `up --name`.')
+        for section, entries in _entries(layout, env).items():
+            document[section] = _without(document.get(section), entries) + entries
         document['current-context'] = layout.context
     return f'{path}: the current context is {layout.context}.'
 
 
 def remove(layout: Layout, env: Env) -> None:
-    """Take the cluster out of the person's kubeconfig, if it is there. Raises ClusterError."""
-    path = own_file()
-    if path == layout.kubeconfig or not env.disk.exists(path) or not env.disk.exists(layout.kubeconfig):
-        return
-    gone = _entries(goyaml.load(env.disk.read(layout.kubeconfig)))
-    with _changing(path, env) as document:
-        if not any(_ours(e, gone['clusters']) for e in document.get('clusters') or ()):
-            return
-        for section, entries in gone.items():
-            names = {e['name'] for e in entries}
-            document[section] = [e for e in document.get(section) or () if e.get('name') not in names]
-        if document.get('current-context') == layout.context:
-            document['current-context'] = ''
+    """Take the cluster out of the user's kubeconfigs that have it. Raises ClusterError."""
+    for path in _own_files() if env.disk.exists(layout.kubeconfig) else ():
+        try:
+            merged = _authority(_read(path, env), layout) == layout.pki / CA_FILE
+        except ClusterError:  # an unusable file is no reason to keep the cluster
+            continue
+        if merged:
+            with _changing(path, env) as document:
+                for section, entries in _entries(layout, env).items():
+                    document[section] = _without(document.get(section), entries)
+                if document.get('current-context') == layout.context:
+                    document['current-context'] = ''
 
 
-def _entries(document: Obj) -> dict[str, list[Obj]]:
-    """All but the short names, which other clusters have, too."""
+def _entries(layout: Layout, env: Env) -> dict[str, list[Obj]]:
+    """The cluster's entries by section, without the short names that all clusters share."""
+    document = _read(layout.kubeconfig, env)
+    for entry in document['clusters']:
+        entry['cluster'].pop('certificate-authority-data', None)
+        entry['cluster']['certificate-authority'] = str(layout.pki / CA_FILE)
+    for entry in document['users']:
+        files = layout.pki / ADMIN.name
+        entry['user'] = {'client-certificate': f'{files}.crt', 'client-key': f'{files}.key'}
     return {section: [e for e in document[section] if not _SHORT.fullmatch(e['name'])] for section in SECTIONS}
 
 
-def _ours(entry: Obj, entries: list[Obj]) -> bool:
-    """Whether an entry is of this cluster: its authority tells."""
-    key = 'certificate-authority-data'
-    return any(e['name'] == entry.get('name') and e['cluster'][key] == entry['cluster'].get(key) for e in entries)
+def _without(entries: list[Obj] | None, others: list[Obj]) -> list[Obj]:
+    names = {e['name'] for e in others}
+    return [e for e in entries or () if e.get('name') not in names]
+
+
+def _authority(document: Obj, layout: Layout) -> Path | None:
+    """The CA file of the entry that has this cluster's name; `.` if it names no file. None: there is no such entry."""
+    entry = next((e for e in document.get('clusters') or () if e.get('name') == layout.context), None)
+    return None if entry is None else Path((entry.get('cluster') or {}).get('certificate-authority') or '.')
+
+
+def _read(path: Path, env: Env) -> Obj:
+    """A missing file is an empty kubeconfig. Raises ClusterError."""
+    try:
+        document = goyaml.load(env.disk.read(path) if env.disk.exists(path) else b'')
+    except (OSError, ValueError, yaml.YAMLError) as e:
+        raise ClusterError(f'{path} cannot be read as a kubeconfig: {" ".join(str(e).split())}') from e
+    if not isinstance(document, dict | None):
+        raise ClusterError(f'{path} is not a kubeconfig.')
+    return document or {'apiVersion': 'v1', 'kind': 'Config'}
 
 
 @contextlib.contextmanager
 def _changing(path: Path, env: Env) -> Iterator[Obj]:
-    """The file's content; what has become of it is written back. Raises ClusterError."""
+    """The file's content, which is written back after the block. Raises ClusterError."""
     env.disk.mkdir(path.parent)
     lock = path.with_name(f'{path.name}.lock')
     try:
@@ -84,13 +108,8 @@ def _changing(path: Path, env: Env) -> Iterator[Obj]:
     except FileExistsError:
         raise ClusterError(f'{path} is being changed by another program; if not, delete {lock}.') from None
     try:
-        before = env.disk.read(path) if env.disk.exists(path) else b''
-        document = goyaml.load(before) or {'apiVersion': 'v1', 'kind': 'Config'}
-        if not isinstance(document, dict):
-            raise ClusterError(f'{path} is not a kubeconfig.')
+        document = _read(path, env)
         yield document
         env.disk.replace(path, goyaml.dump(document, sort_keys=False).encode())
-    except yaml.YAMLError as e:
-        raise ClusterError(f'{path} cannot be read as a kubeconfig: {" ".join(str(e).split())}') from e
     finally:
         env.disk.remove(lock)

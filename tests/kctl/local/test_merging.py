@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import shutil
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -26,6 +28,7 @@ OWN = {
 def own(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     path = tmp_path / 'config'
     path.write_text(yaml.safe_dump(OWN))
+    monkeypatch.setenv('HOME', str(tmp_path))
     monkeypatch.setenv('KUBECONFIG', f'{path}:{tmp_path}/other')
     return path
 
@@ -64,3 +67,25 @@ def test_a_file_that_another_program_changes_is_left_alone(own: Path, tmp_path: 
     with pytest.raises(ClusterError, match=r'config\.lock'):
         merge(made(tmp_path / 'one'), ENV)
     assert lock.exists()
+
+
+def test_a_merged_cluster_follows_new_certificates(own: Path, tmp_path: Path) -> None:
+    layout = made(tmp_path / 'one')
+    merge(layout, ENV)
+    Plan(layout, ENV).rotate(authorities=True)
+    assert replace(load(own, ENV), origin=None) == replace(load(layout.kubeconfig, ENV), origin=None)
+
+
+@pytest.mark.parametrize('parent', ['a', 'b'])
+def test_a_deleted_cluster_gives_way_to_a_new_one_of_its_name(own: Path, tmp_path: Path, parent: str) -> None:
+    merge(made(tmp_path / 'a' / 'shop'), ENV)
+    shutil.rmtree(tmp_path / 'a')
+    merge(made(tmp_path / parent / 'shop', port_base=7000), ENV)
+    assert load(own, ENV).servers == ('https://127.0.0.1:7003',)
+
+
+@pytest.mark.parametrize('text', ['kind: Config  # a comment', '[broken'])
+def test_deleting_a_cluster_does_not_rewrite_a_file_without_it(own: Path, tmp_path: Path, text: str) -> None:
+    own.write_text(text)
+    remove(made(tmp_path / 'one'), ENV)
+    assert own.read_text() == text
