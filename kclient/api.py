@@ -341,7 +341,7 @@ async def _error(response: aiohttp.ClientResponse) -> ApiError:
 
 async def _frames(response: aiohttp.ClientResponse, patience_s: float) -> AsyncGenerator[bytes, None]:
     """Lines of a watch stream. A clean end of the stream ends the iteration."""
-    rest = b''
+    rest = bytearray()
     give_up = asyncio.get_running_loop().time() + patience_s
     while True:
         try:
@@ -352,9 +352,14 @@ async def _frames(response: aiohttp.ClientResponse, patience_s: float) -> AsyncG
             raise Unavailable(failure(503, 'ServiceUnavailable', f'{response.url.path}: watch broke: {e!r}')) from e
         if not chunk:
             return
-        *lines, rest = (rest + chunk).split(b'\n')
+        *lines, unfinished = chunk.split(b'\n')
+        if lines and rest:
+            lines[0] = bytes(rest) + lines[0]
+            rest.clear()
+        rest += unfinished
         if len(rest) > FRAME_BYTES_MAX:
-            raise Unavailable(failure(503, 'ServiceUnavailable', f'{response.url.path}: watch frame is too long'))
+            text = f'{response.url.path}: watch frame is too long: the limit is {FRAME_BYTES_MAX} bytes'
+            raise Unavailable(failure(503, 'ServiceUnavailable', text))
         for line in lines:
             if line.strip():
                 yield line

@@ -14,7 +14,8 @@ from knode.runtime.driver import ContainerSpec
 async def processes(state: PodState, container: Container, spec: ContainerSpec) -> Described:
     pod = state.pod['spec']
     # A program of the machine that runs alone uses the shim's namespace, which saves a process to keep another one.
-    alone = sum(kind in {'main', 'sidecar'} for _, kind in containers_of(pod)) == 1 and container.kind != 'ephemeral'
+    single = len(pod['containers']) == 1 and all(kind != 'sidecar' for _, kind in containers_of(pod))
+    alone = single and container.kind != 'ephemeral'
     spec = replace(spec, share_pids=bool(pod.get('shareProcessNamespace')) or (alone and spec.root is None))
     if target := container.spec.get('targetContainerName'):
         running = [r for r in state.records().get(target, ()) if r.running]
