@@ -135,6 +135,7 @@ def requests_of(node, volume, script):
 
     async def token(*args):
         times.append(round(node.now))
+        await asyncio.sleep(0.01)  # the refresher starts before the first answer
         return 'token'
 
     async def read(*args):
