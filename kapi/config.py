@@ -20,15 +20,15 @@ class ApiConfig(Config):
     model_config = SettingsConfigDict(env_prefix='KAPI_')
 
     listen: Address = Field('127.0.0.1:6443', description='Address to serve HTTPS on.')
-    advertise: Address | None = Field(None, description='Address that others reach this server at; default: --listen.')
-    storage: str = Field('memory://', description='Where objects live: kstore://host:port,host:port or memory://.')
+    advertise: Address | None = Field(None, description='Address that clients use for this server; default: --listen.')
+    storage: str = Field('memory://', description='Storage backend: kstore://host:port,host:port or memory://.')
     tls_cert: Path = Field(description='Serving certificate (PEM, chain).')
     tls_key: Path = Field(description='Key of the serving certificate.')
-    client_ca: Path = Field(description='CA whose client certificates are believed: CN is the user, O the groups.')
-    kubelet_client_cert: Path | None = Field(None, description='Certificate shown to node agents.')
+    client_ca: Path = Field(description='CA of trusted client certificates. CN is the user, O the groups.')
+    kubelet_client_cert: Path | None = Field(None, description='Client certificate for requests to node agents.')
     kubelet_client_key: Path | None = Field(None, description='Key of --kubelet-client-cert.')
     proxy_client_cert_file: Path | None = Field(
-        None, description='Certificate shown to aggregated servers; default: --kubelet-client-cert.'
+        None, description='Client certificate for aggregated API servers; default: --kubelet-client-cert.'
     )
     proxy_client_key_file: Path | None = Field(None, description='Key of --proxy-client-cert-file.')
     kubelet_ca: Path | None = Field(None, description='CA of the node agents; default: --client-ca.')
@@ -39,41 +39,51 @@ class ApiConfig(Config):
         'https://kubernetes.default.svc.cluster.local', description='Issuer of service account tokens.'
     )
     service_account_signing_key_file: Path | None = Field(
-        None, description='Private key (PEM) that signs service account tokens; default: one for this process only.'
+        None, description='Private key (PEM) that signs service account tokens; default: a temporary key.'
     )
-    service_account_key_file: tuple[Path, ...] = Field((), description='Further keys whose tokens are believed.')
+    service_account_key_file: tuple[Path, ...] = Field(
+        (), description='Additional keys that verify service account tokens.'
+    )
     api_audiences: tuple[str, ...] = Field((), description='Audiences of the API; default: the issuer.')
     anonymous_auth: bool = Field(True, description='Whether requests without credentials are system:anonymous.')
-    token_auth_file: Path | None = Field(None, description='Static tokens: token,user,uid,"group,group" a line.')
+    token_auth_file: Path | None = Field(
+        None, description='File of static tokens, one per line: token,user,uid,"group,group".'
+    )
     requestheader_client_ca_file: Path | None = Field(None, description='CA of front proxies.')
-    requestheader_allowed_names: tuple[str, ...] = Field((), description='Common names of front proxies; none: any.')
+    requestheader_allowed_names: tuple[str, ...] = Field(
+        (), description='Allowed common names of front proxies; empty: any.'
+    )
     authentication_token_webhook_config_file: Path | None = Field(None, description='Kubeconfig of a token webhook.')
     authorization_webhook_config_file: Path | None = Field(
-        None, description='Kubeconfig of an access webhook, asked when nobody else has an opinion.'
+        None, description='Kubeconfig of an authorization webhook. It is called if no other authorizer decides.'
     )
     oidc_issuer_url: str = Field('', description='URL of an OpenID Connect provider.')
     oidc_client_id: str = Field('', description='Audience that ID tokens must have.')
     oidc_ca_file: Path | None = Field(None, description='CA of the OpenID Connect provider.')
     oidc_username_claim: str = Field('sub', description='Claim that names the user.')
     oidc_username_prefix: str = Field(
-        '', description='Put before user names; default: the issuer and "#" unless the claim is email; "-": nothing.'
+        '', description='Prefix of user names; "-": none. Default: the issuer and "#", or none if the claim is email.'
     )
     oidc_groups_claim: str = Field('', description='Claim that lists the groups.')
-    oidc_groups_prefix: str = Field('', description='Put before group names.')
-    oidc_required_claim: tuple[str, ...] = Field((), description='claim=value pairs that ID tokens must hold.')
+    oidc_groups_prefix: str = Field('', description='Prefix of group names.')
+    oidc_required_claim: tuple[str, ...] = Field((), description='Claim=value pairs that ID tokens must hold.')
     oidc_signing_algs: tuple[str, ...] = Field(('RS256',), description='Algorithms that ID tokens may be signed with.')
-    enable_admission_plugins: tuple[str, ...] = Field((), description='Admission plugins beside the default ones.')
-    disable_admission_plugins: tuple[str, ...] = Field((), description='Default admission plugins to leave out.')
+    enable_admission_plugins: tuple[str, ...] = Field(
+        (), description='Admission plugins to enable in addition to the defaults.'
+    )
+    disable_admission_plugins: tuple[str, ...] = Field((), description='Default admission plugins to disable.')
     admission_modules: tuple[str, ...] = Field((), description='Python modules with admission plugins.')
-    encryption_key_file: Path | None = Field(None, description='Keys that encrypt Secrets at rest; none: clear text.')
+    encryption_key_file: Path | None = Field(
+        None, description='Keys that encrypt Secrets at rest; default: no encryption.'
+    )
     audit_policy_file: Path | None = Field(None, description='Audit policy (YAML).')
-    audit_log_path: Path | None = Field(None, description='File for audit events, one JSON object a line.')
+    audit_log_path: Path | None = Field(None, description='File for audit events, one JSON object per line.')
     audit_log_maxsize: int = Field(100, ge=1, description='MiB after which the audit log is renamed to <name>.1.')
-    audit_log_maxbackup: int = Field(1, ge=0, le=1000, description='Renamed audit logs that are kept.')
+    audit_log_maxbackup: int = Field(1, ge=0, le=1000, description='Number of rotated audit logs to keep.')
     event_ttl_s: int = Field(3600, ge=10, description='Seconds that Events are kept.')
     max_requests_inflight: int = Field(400, ge=1, description='Concurrent reads before 429.')
     max_mutating_requests_inflight: int = Field(200, ge=1, description='Concurrent writes before 429.')
-    request_timeout_s: float = Field(60.0, gt=0, description='Deadline of requests that are neither watch nor stream.')
+    request_timeout_s: float = Field(60.0, gt=0, description='Timeout of all requests except watches and streams.')
 
     @field_validator('service_cidr')
     @classmethod

@@ -35,29 +35,39 @@ class ControlConfig(Config):
 
     model_config = SettingsConfigDict(env_prefix='KCONTROL_', frozen=True, extra='forbid')
 
-    kubeconfig: Path = Field(description='How to reach the API as the controller manager.')
-    scheduler_kubeconfig: Path | None = Field(None, description='How to reach it as the scheduler; default: the same.')
+    kubeconfig: Path = Field(description='Kubeconfig of the controller manager.')
+    scheduler_kubeconfig: Path | None = Field(None, description='Kubeconfig of the scheduler; default: --kubeconfig.')
     identity: Annotated[str, AfterValidator(_identity)] = Field(description='Unique name in leader election.')
-    http: Address | None = Field(None, description='Serve /healthz, /metrics and /debug here.')
-    cluster_cidr: Annotated[str, AfterValidator(_cidr)] = Field('127.64.0.0/16', description='Pod addresses.')
+    http: Address | None = Field(None, description='HOST:PORT for /healthz, /metrics and /debug.')
+    cluster_cidr: Annotated[str, AfterValidator(_cidr)] = Field('127.64.0.0/16', description='Address range for pods.')
     cluster_dns: IpAddress = Field('', description='Address of the Service kube-system/kube-dns; empty: there is none.')
-    controllers: tuple[str, ...] = Field(('*',), description='Names to run; * for all, -name to leave one out.')
+    controllers: tuple[str, ...] = Field(('*',), description='Controllers to run: * for all, -name to disable one.')
     scheduler: bool = Field(True, description='Run the scheduler too.')
-    lease_duration_s: float = Field(15.0, gt=0)
-    renew_deadline_s: float = Field(10.0, gt=0)
-    retry_period_s: float = Field(2.0, gt=0)
-    node_monitor_period_s: float = Field(5.0, gt=0, description='How often node heartbeats are looked at.')
-    node_monitor_grace_period_s: float = Field(50.0, gt=0, description='Silence after which a node is Unknown.')
-    node_startup_grace_period_s: float = Field(60.0, gt=0, description='The same, for a node that never reported.')
-    terminated_pod_gc_threshold: int = Field(12_500, ge=0, description='Finished pods kept; 0 keeps all.')
+    lease_duration_s: float = Field(
+        15.0, gt=0, description='Time without a renewal before a standby takes the leader lease.'
+    )
+    renew_deadline_s: float = Field(
+        10.0, gt=0, description='The leader steps down if it cannot renew its lease for this long.'
+    )
+    retry_period_s: float = Field(2.0, gt=0, description='Interval between attempts to acquire or renew the lease.')
+    node_monitor_period_s: float = Field(5.0, gt=0, description='Interval between checks of node heartbeats.')
+    node_monitor_grace_period_s: float = Field(
+        50.0, gt=0, description='Time without a heartbeat before a node is Unknown.'
+    )
+    node_startup_grace_period_s: float = Field(
+        60.0, gt=0, description='Time that a new node has for its first heartbeat.'
+    )
+    terminated_pod_gc_threshold: int = Field(12_500, ge=0, description='Number of finished pods to keep; 0: all.')
 
     legacy_service_account_token_clean_up_period_s: float = Field(
-        365 * 86400.0, gt=0, description='How long a token of a Secret goes unused before it is invalid, then deleted.'
+        365 * 86400.0,
+        gt=0,
+        description='A token Secret that is unused for this long is invalidated, and later deleted.',
     )
 
-    cluster_signing_cert_file: Path | None = Field(None, description='Authority that signs certificate requests.')
-    cluster_signing_key_file: Path | None = Field(None, description='Its private key.')
-    cluster_signing_duration_s: float = Field(365 * 86400.0, gt=0, description='How long certificates are valid.')
+    cluster_signing_cert_file: Path | None = Field(None, description='CA that signs CertificateSigningRequests.')
+    cluster_signing_key_file: Path | None = Field(None, description='Key of --cluster-signing-cert-file.')
+    cluster_signing_duration_s: float = Field(365 * 86400.0, gt=0, description='Lifetime of signed certificates.')
 
     @model_validator(mode='after')
     def _relations(self) -> Self:

@@ -14,7 +14,7 @@ import sys
 from collections.abc import Sequence
 from typing import Annotated, Any, Self, TypeVar
 
-from pydantic import AfterValidator, ValidationError, ValidationInfo, field_validator
+from pydantic import AfterValidator, Field, ValidationError, ValidationInfo, field_validator
 from pydantic_settings import BaseSettings, SettingsConfigDict
 
 from kcore.log import Level
@@ -54,7 +54,7 @@ class Config(BaseSettings):
         frozen=True, extra='forbid', nested_model_default_partial_update=False, enable_decoding=False
     )
 
-    log_level: Level = 'info'
+    log_level: Level = Field('info', description='Lowest level that is logged.')
 
     @field_validator('*', mode='before')
     @classmethod

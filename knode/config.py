@@ -32,98 +32,114 @@ class NodeConfig(Config):
 
     model_config = SettingsConfigDict(env_prefix='KNODE_')
 
-    name: str = Field(min_length=1, max_length=253, description='name of the Node object')
-    kubeconfig: Path = Field(description='how to reach the API server')
-    data_dir: Path = Field(description='where pods live; kept over restarts')
-    listen: Address = Field('127.0.0.1:10250', description='HOST:PORT of the kubelet API; the host is the node address')
-    tls_cert: Path | None = Field(None, description='serving certificate (PEM)')
-    tls_key: Path | None = Field(None, description='its key')
-    client_ca: Path | None = Field(None, description='authority of the certificates that callers must show')
+    name: str = Field(min_length=1, max_length=253, description='Name of the Node object.')
+    kubeconfig: Path = Field(description='Kubeconfig of the agent.')
+    data_dir: Path = Field(description='Directory for the state of pods. It must survive restarts.')
+    listen: Address = Field(
+        '127.0.0.1:10250', description='HOST:PORT of the kubelet API; the host is the node address.'
+    )
+    tls_cert: Path | None = Field(None, description='Serving certificate (PEM).')
+    tls_key: Path | None = Field(None, description='Key of --tls-cert.')
+    client_ca: Path | None = Field(None, description='CA of trusted client certificates.')
     memory_dir: str = Field(
         '/dev/shm',  # noqa: S108 — looked at before it is used (knode.volumes.memory)
-        description='directory on a tmpfs for volumes of Secrets and tokens; empty: they lie on disk',
+        description='Directory on a tmpfs for Secret and token volumes; empty: use the disk.',
     )
-    pod_manifest_path: Path | None = Field(None, description='directory of static pod manifests')
-    cpu: str = Field('', description='capacity in cores (default: the machine has)')
-    memory: str = Field('', description='capacity of memory (default: the machine has)')
-    ephemeral_storage: str = Field('', description='capacity of local storage (default: the disk has)')
-    pods: int = Field(110, ge=1, le=10_000, description='most pods at once')
-    labels: dict[str, str] = Field(default_factory=dict, description='further node labels, a=b,c=d')
+    pod_manifest_path: Path | None = Field(None, description='Directory of static pod manifests.')
+    cpu: str = Field('', description='CPU capacity in cores; default: that of the machine.')
+    memory: str = Field('', description='Memory capacity; default: that of the machine.')
+    ephemeral_storage: str = Field('', description='Local storage capacity; default: that of the disk.')
+    pods: int = Field(110, ge=1, le=10_000, description='Maximum number of pods.')
+    labels: dict[str, str] = Field(default_factory=dict, description='Additional node labels: a=b,c=d.')
     cgroup_root: str = Field(
-        '', description='control group for all containers, e.g. /kubeling; empty: a delegated one for those of images'
+        '', description='Control group for all containers, e.g. /kubeling; empty: image containers use a delegated one.'
     )
     pod_network: Literal['auto', 'own', 'host'] = Field(
-        'auto', description='whether pods get a network of their own; auto: unless they run host:, py:// or venv:'
+        'auto', description='Whether pods get a network of their own; auto: not with host:, py:// or venv: images.'
     )
-    pod_pids_limit: int = Field(0, ge=0, description='most processes of a pod, with control groups; 0: any number')
-    heartbeat_s: float = Field(10.0, gt=0, description='seconds between renewals of the node lease')
-    lease_duration_s: int = Field(40, ge=1, description='seconds after which a silent node is taken for dead')
-    status_period_s: float = Field(300.0, gt=0, description='seconds between status reports without news')
-    stats_period_s: float = Field(10.0, gt=0, description='seconds between samples of what node and pods use')
+    pod_pids_limit: int = Field(0, ge=0, description='Maximum processes per pod; 0: no limit. Needs control groups.')
+    heartbeat_s: float = Field(10.0, gt=0, description='Seconds between renewals of the node lease.')
+    lease_duration_s: int = Field(40, ge=1, description='Duration of the node lease.')
+    status_period_s: float = Field(300.0, gt=0, description='Interval between reports of an unchanged node status.')
+    stats_period_s: float = Field(10.0, gt=0, description='Interval between samples of resource usage.')
     proxy_mode: Literal['userspace', 'none'] = Field(
-        'userspace', description='whether this node serves the addresses of Services'
+        'userspace', description='How this node serves the addresses of Services.'
     )
     cluster_dns: IpAddress = Field(
-        '', description='address of the Service kube-system/kube-dns, where pods ask for names'
+        '', description='DNS server for pods: the address of the Service kube-system/kube-dns.'
     )
     dns_listen: Address | None = Field(
-        None, description='HOST:PORT where this node answers questions that come by that Service; not given: nowhere'
+        None, description='HOST:PORT where this node answers queries sent to --cluster-dns; default: off.'
     )
     eviction_hard: str = Field(
         'memory.available<100Mi,nodefs.available<128Mi,nodefs.inodesFree<1%,pid.available<5%',
-        description='thresholds at which pods are evicted at once, as the kubelet writes them',
+        description='Thresholds at which pods are evicted at once, in the syntax of the kubelet.',
     )
-    eviction_soft: str = Field('', description='thresholds at which pods are evicted after a grace period')
-    eviction_soft_grace_period: str = Field('', description='that period, e.g. memory.available=1m30s')
+    eviction_soft: str = Field('', description='Thresholds at which pods are evicted after a grace period.')
+    eviction_soft_grace_period: str = Field(
+        '', description='Grace periods of --eviction-soft, e.g. memory.available=1m30s.'
+    )
     eviction_minimum_reclaim: str = Field(
-        '', description='how much more has to become free, e.g. memory.available=50Mi'
+        '', description='Amounts to free beyond a threshold, e.g. memory.available=50Mi.'
     )
-    eviction_max_pod_grace_period: int = Field(0, ge=0, description='seconds for pods evicted by a soft threshold')
-    eviction_pressure_transition_period_s: float = Field(300.0, ge=0, description='how long a pressure condition lasts')
+    eviction_max_pod_grace_period: int = Field(
+        0, ge=0, description='Maximum termination grace in seconds for a soft eviction.'
+    )
+    eviction_pressure_transition_period_s: float = Field(
+        300.0, ge=0, description='How long a pressure condition stays after the pressure ends.'
+    )
     image_sources: tuple[Literal['registry', 'catalogue'], ...] = Field(
         ('catalogue',),
-        description='where images come from, in this order: registry, catalogue (stand-ins of this node)',
+        description='Sources of images, in order: registry, catalogue (built-in stand-ins).',
     )
     registry_mirrors: dict[str, str] = Field(
         default_factory=dict,
-        description='URLs that are asked before a registry, docker.io=https://a https://b,ghcr.io=…',
+        description='Mirrors to try before a registry: docker.io=https://a https://b,ghcr.io=https://c.',
     )
     insecure_registries: tuple[str, ...] = Field(
-        (), description='HOST[:PORT] of registries without TLS; those of this machine need not be named'
+        (), description='HOST[:PORT] of registries without TLS. Registries on this machine need no entry.'
     )
     image_dir: Path | None = Field(
-        None, description='where image layers are kept; nodes of one machine and user may share it (default: data_dir)'
+        None, description='Directory for image layers; default: in --data-dir. Local nodes of one user can share it.'
     )
-    serialize_image_pulls: bool = Field(True, description='pull one image at a time')
-    max_parallel_image_pulls: int = Field(0, ge=0, description='most pulls at once, without the former; 0: any number')
+    serialize_image_pulls: bool = Field(True, description='Pull one image at a time.')
+    max_parallel_image_pulls: int = Field(
+        0, ge=0, description='Maximum concurrent pulls with --no-serialize-image-pulls; 0: no limit.'
+    )
     image_gc_high_threshold: int = Field(
-        85, ge=0, le=100, description='use of the disk in percent from which on unused images are removed; 100: never'
+        85, ge=0, le=100, description='Disk usage in percent at which unused images are removed; 100: never.'
     )
-    image_gc_low_threshold: int = Field(80, ge=0, le=100, description='use of the disk at which enough are removed')
-    minimum_image_ttl_s: float = Field(120.0, ge=0, description='seconds that an image stays after its last use')
+    image_gc_low_threshold: int = Field(
+        80, ge=0, le=100, description='Disk usage in percent at which image removal stops.'
+    )
+    minimum_image_ttl_s: float = Field(120.0, ge=0, description='Minimum time that an unused image is kept.')
     maximum_image_ttl_s: float = Field(
-        0.0, ge=0, description='seconds after its last use in which an image goes although there is room; 0: it stays'
+        0.0, ge=0, description='An image that is unused for this long is removed even if there is space; 0: never.'
     )
     sync_frequency_s: float = Field(
-        60.0, gt=0, description='seconds in which running pods see changes of their ConfigMaps, Secrets and tokens'
+        60.0, gt=0, description='Polling interval for mounted ConfigMaps and Secrets that cannot be watched.'
     )
     shutdown_grace_period_s: float = Field(
-        0.0, ge=0, description='seconds that pods get when the agent is stopped; 0: they go on without it'
+        0.0, ge=0, description='Time for pods to terminate when the agent stops; 0: pods keep running.'
     )
     shutdown_grace_period_critical_pods_s: float = Field(
-        0.0, ge=0, description='how many of them are kept for critical pods, which end after the others'
+        0.0, ge=0, description='Part of --shutdown-grace-period-s reserved for critical pods, which stop last.'
     )
     shutdown_grace_period_by_pod_priority: str = Field(
-        '', description='instead of these two: seconds for pods from a priority on, the least first, e.g. 0=60,1000=20'
+        '',
+        description='Shutdown seconds by minimum pod priority, e.g. 0=60,1000=20. Replaces the other shutdown flags.',
     )
-    event_qps: float = Field(50.0, ge=0, description='events sent a second, of containers started and the like; 0: all')
-    event_burst: int = Field(100, ge=1, description='how many more at once after a quiet time')
-    healthz_listen: Address | None = Field(None, description='HOST:PORT of a plain /healthz (the kubelet: 10248)')
+    event_qps: float = Field(50.0, ge=0, description='Maximum events sent per second; 0: no limit.')
+    event_burst: int = Field(100, ge=1, description='Maximum burst of events above --event-qps.')
+    healthz_listen: Address | None = Field(
+        None, description='HOST:PORT for /healthz without TLS. The kubelet uses port 10248.'
+    )
     read_only_listen: Address | None = Field(
-        None, description='HOST:PORT of a plain, open, read-only API (the kubelet once: 10255); off unless given'
+        None, description='HOST:PORT of a read-only API without TLS or authentication (kubelet: 10255); default: off.'
     )
     authorization_mode: Literal['Certificate', 'Webhook'] = Field(
-        'Certificate', description='who may use the kubelet API: its known clients only, or whom the API server lets'
+        'Certificate',
+        description='Access to the kubelet API: only the API server and administrators, or by SubjectAccessReview.',
     )
 
     @model_validator(mode='after')

@@ -18,34 +18,34 @@ class StoreConfig(Config):
         env_prefix='KSTORE_', frozen=True, extra='forbid', nested_model_default_partial_update=False
     )
 
-    id: int = Field(1, gt=0, lt=1 << 31, description='This member; a key of --peers.')
-    data_dir: Path = Field(description='Where log and state live; made when missing.')
-    listen: Address = Field('127.0.0.1:2390', description='HOST:PORT for clients and peers alike.')
+    id: int = Field(1, gt=0, lt=1 << 31, description='ID of this member; a key of --peers.')
+    data_dir: Path = Field(description='Directory for the log and the state; created if missing.')
+    listen: Address = Field('127.0.0.1:2390', description='HOST:PORT for both clients and peers.')
     peers: dict[int, Address] = Field(
         default_factory=dict, description='All members as ID=HOST:PORT,...; empty for a single member.'
     )
     join: bool = Field(False, description='Join a running cluster, after `members add`; --peers names its members.')
-    cluster: str = Field('kubeling', min_length=1, description='Name of the cluster; members of another are refused.')
+    cluster: str = Field(
+        'kubeling', min_length=1, description='Name of the cluster. Members of another cluster are refused.'
+    )
     http: Address | None = Field(None, description='HOST:PORT for /health and /metrics; none by default.')
     tls_cert: Path | None = Field(None, description='Certificate of this member (PEM), for clients and peers.')
     tls_key: Path | None = Field(None, description='Private key of --tls-cert.')
-    tls_ca: Path | None = Field(None, description='CA that signs every client and peer; certificates are demanded.')
-    tick_ms: int = Field(25, ge=5, le=1_000, description='Length of one logical tick of Raft.')
-    election_ticks: int = Field(12, ge=3, description='Silence of the leader, in ticks, before an election.')
+    tls_ca: Path | None = Field(None, description='CA of the certificates that clients and peers must present.')
+    tick_ms: int = Field(25, ge=5, le=1_000, description='Length of one Raft tick.')
+    election_ticks: int = Field(12, ge=3, description='Ticks without a message from the leader before an election.')
     heartbeat_ticks: int = Field(2, ge=1, description='Ticks between heartbeats of the leader.')
     request_timeout_s: float = Field(5.0, gt=0, description='Longest wait for a leader or a commit.')
     flush_ms: int = Field(
-        250, ge=10, le=60_000, description='How long applied writes stay in memory only (the log has them).'
+        250, ge=10, le=60_000, description='Delay before applied writes are flushed. The log already has them.'
     )
-    compact_age_s: int = Field(300, ge=0, description='Old revisions are kept this long; 0 for ever.')
-    quota_mb: int = Field(
-        2048, ge=0, description='Size of the state at which puts are refused until there is room again; 0: no limit.'
-    )
+    compact_age_s: int = Field(300, ge=0, description='How long old revisions are kept; 0: no limit.')
+    quota_mb: int = Field(2048, ge=0, description='Puts are refused while the state is this large; 0: no limit.')
     hash_check_s: int = Field(
         600, ge=0, description='How often a follower compares its contents with the leader; 0: never.'
     )
     trace_ms: float = Field(
-        0.0, ge=0, description='Log each write that takes longer at the leader, and where it spent the time; 0: off.'
+        0.0, ge=0, description='Log the timing of each write that takes longer at the leader; 0: off.'
     )
     compact_count: int = Field(1_000_000, ge=0, description='At most this many old revisions are kept; 0: no limit.')
 
