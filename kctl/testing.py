@@ -66,6 +66,6 @@ def cluster(*, nodes: int = 1, stores: int = 1, flags: Sequence[str] = ()) -> It
     try:
         made.kctl('cluster', 'up', *where, *shape, *flags)
         yield made
-        made.kctl('cluster', 'down', *where)
+        made.kctl('cluster', 'delete', '--yes', *where)
     finally:
         shutil.rmtree(folder, ignore_errors=True)  # which ends what may still run
