@@ -11,7 +11,7 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 metadata: {name: patroni}
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: patroni}
-subjects: [{kind: ServiceAccount, name: default}]
+subjects: [{kind: ServiceAccount, name: default, namespace: $NS}]
 ---
 apiVersion: apps/v1
 kind: StatefulSet

@@ -7,6 +7,7 @@ import contextlib
 import os
 import struct
 from collections.abc import AsyncIterator
+from dataclasses import replace
 from types import SimpleNamespace
 from typing import Any
 from unittest import mock
@@ -20,6 +21,9 @@ from kcore.metrics import CollectorRegistry
 from kcore.upgrade import Address, Answer, dial
 from knode.access import Access
 from knode.config import NodeConfig
+from knode.pods.checkpoint import Checkpoint
+from knode.pods.paths import Paths
+from knode.pods.state import PodState
 from knode.pods.workers import Workers
 from knode.server import NodeServer
 from knode.streams import portforward, remote, spdy_remote
@@ -77,21 +81,13 @@ class Client:
 
 
 @pytest.fixture
-async def node(rig: Any) -> AsyncIterator[SimpleNamespace]:
+async def node(rig: Any, make_pod: Any) -> AsyncIterator[SimpleNamespace]:
     """A pod with a sleeping container behind the streams of a node agent; `.dial` asks for an upgrade."""
     handle = await rig.open()
     await rig.start(handle, 'sleep', '1000')
-
-    def records() -> dict[str, list[Any]]:
-        found: dict[str, list[Any]] = {}
-        for r in rig.driver.observe(handle):
-            found.setdefault(r.name, []).append(r)
-        return found
-
-    state = SimpleNamespace(
-        key='default/p', records=records, driver=rig.driver, pod={'spec': {'containers': [{'name': 'c'}]}},
-        handle=handle, address='127.0.0.1', removed=False, uid='u1',
-    )  # fmt: skip
+    pod = make_pod()
+    checkpoint = Checkpoint(pod, '127.0.0.1', '2026-01-02T00:00:00Z', replace(handle, address='127.0.0.1'))
+    state = PodState(checkpoint, Paths(rig.root / handle.uid), rig.driver, wanted=pod)
     workers = Workers(u1=SimpleNamespace(state=state))
     config = NodeConfig(name='n', kubeconfig='/dev/null', data_dir='/', listen='127.0.0.1:0')
     routes = {'add_routes': lambda router: None, 'configz': mock.AsyncMock()}
