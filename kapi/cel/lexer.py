@@ -44,6 +44,7 @@ class Tokens:
 
     def __init__(self, source: str) -> None:
         self._source = source
+        self.nesting = 0
         found, at = [], 0
         while at < len(source):
             match = _TOKEN.match(source, at)

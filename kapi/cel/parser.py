@@ -20,6 +20,8 @@ Kind = Literal[
 ]
 DEPTH_MAX = 250
 """Of the tree; cel-go's figure."""
+NESTING_MAX = 64
+"""Of brackets; each takes a dozen frames of Python's stack."""
 EXPRESSIONS_KEPT = 2_048
 _MACROS = {
     **{(name, 1 + n): n for name in ('all', 'exists', 'exists_one', 'existsOne') for n in (1, 2)},
@@ -35,7 +37,7 @@ _DOTTED_NAMES = frozenset({*TYPE_NAMES, 'authorizer.requestResource'})
 
 class TooDeep(CompileError):
     def __init__(self) -> None:
-        super().__init__(f'expression recursion limit exceeded: {DEPTH_MAX} levels, or about 80 nested brackets')
+        super().__init__(f'expression recursion limit exceeded: {DEPTH_MAX} levels, or {NESTING_MAX} nested brackets')
 
 
 @dataclass(frozen=True, slots=True)
@@ -96,7 +98,12 @@ def _choice(t: Tokens) -> Expr:
 
 def _binary(t: Tokens, level: int) -> Expr:
     if level == len(_BINARY):
-        return _unary(t)
+        t.nesting += 1
+        if t.nesting > NESTING_MAX:
+            raise TooDeep
+        operand = _unary(t)
+        t.nesting -= 1
+        return operand
     operands, signs = [_binary(t, level + 1)], []
     while sign := t.take(*_BINARY[level]):
         signs.append(sign)
@@ -150,8 +157,13 @@ def _member(t: Tokens, found: Expr) -> Expr:
 
 
 def _dotted(e: Expr) -> str:
-    """`a.b.c`; it starts with no name when the expression is more than a path."""
-    return f'{_dotted(e.parts[0])}.{e.word}' if e.kind == 'select' else e.word if e.kind == 'name' else ''
+    """`a.b.c`; empty when the expression is more than a path."""
+    path = ''
+    for _ in range(DEPTH_MAX):
+        if e.kind != 'select':
+            return e.word + path if e.kind == 'name' else ''
+        e, path = e.parts[0], f'.{e.word}{path}'
+    raise TooDeep
 
 
 def _method(t: Tokens, receiver: Expr, name: str, offset: int) -> Expr:
