@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import json
+import shutil
 import subprocess
 import sys
 from pathlib import Path
 
 import pytest
 
-from bench import store
+from bench import images, store
 from bench.common import Figures, Result, etcds
 from bench.grpc import fields, integer, message, part
 
@@ -34,6 +35,12 @@ def test_a_benchmark_runs_and_prints_figures(name: str):
     assert figures
     for figure in figures:
         assert {'bench', 'case', 'metric', 'value', 'runs'} <= figure.keys()
+
+
+@pytest.mark.skipif(not all(map(shutil.which, images.PROGRAMS)), reason='needs busybox, nginx and wrk')
+def test_the_image_benchmark_pulls_and_starts_a_container():
+    measured = {figure['case'] for figure in bench('images', '--case=pull', '--case=start') if figure['value']}
+    assert {'pull and unpack', 'start, plain process', 'start, image container'} <= measured
 
 
 @pytest.mark.skipif(not etcds(), reason='no etcd on this machine')

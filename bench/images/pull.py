@@ -1,0 +1,34 @@
+"""Pulling and unpacking into an empty store, beside GNU tar on the same layers."""
+
+from __future__ import annotations
+
+import json
+import subprocess
+import tempfile
+import time
+
+from bench.common import Figures, emit, now
+from bench.images.lab import Lab, children_cpu_s
+from knode.images.registry.installer import Progress
+from knode.images.registry.keyring import Keyring
+from knode.images.registry.reference import parse
+
+
+async def measure(lab: Lab) -> None:
+    reference, content = parse(lab.large_image()), lab.registry.content
+    manifest = json.loads(content.manifests[reference.repository, reference.tag][1])
+    ours, tar = Figures(), Figures()
+    for _ in range(lab.count(3)):
+        async with lab.store() as images:
+            began, own, children = now(), time.thread_time(), children_cpu_s()
+            image = await images.pull(reference, Keyring(), Progress())
+            ours.add(
+                packed_mb=image.size_bytes / 1e6, wall_s=now() - began, download_cpu_s=time.thread_time() - own,
+                unpack_cpu_s=children_cpu_s() - children,
+            )  # fmt: skip
+        with tempfile.TemporaryDirectory(dir=lab.directory) as target:
+            children = children_cpu_s()
+            for layer in manifest['layers']:
+                subprocess.run(['tar', '-xzC', target], input=content.blobs[layer['digest']], check=True)
+            tar.add(unpack_cpu_s=children_cpu_s() - children)
+    emit('images', 'pull and unpack', ours, ('tar -xz', tar))

@@ -1,0 +1,106 @@
+"""Requests per second from wrk to nginx on each path, beside the same two programs on the machine's loopback.
+
+The machine's CPU time per request shows what bounds a path: softirq is the kernel's network stack, and user time beyond
+that of loopback is the agent's relay.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import re
+import subprocess
+from collections.abc import Callable
+from functools import partial
+from pathlib import Path
+
+import psutil
+
+from bench.common import Figures, emit, free_ports
+from bench.images.lab import Lab
+from bench.images.pods import TIMEOUT_S, connected
+from bench.pods import BenchError
+from kcore.meta.gvk import PODS, SERVICES
+from kctl.testing import Cluster
+from tests.registry.content import Entry
+from tests.registry.packages import files
+from tests.registry.recipes import Recipe, busybox
+
+NGINX, WRK = '/usr/sbin/nginx', '/usr/bin/wrk'
+PORT = 8080
+MODES = {'keep-alive': (), 'new connections': ('-H', 'Connection: close')}
+Run = Callable[..., str]
+
+
+def web() -> Recipe:
+    layers, config = busybox()
+    return [*layers, [*files(NGINX, WRK), Entry('tmp/nginx.conf', _config(str(PORT)).encode())]], config
+
+
+def _config(listen: str) -> str:
+    paths = ''.join(f'{kind}_temp_path temp;' for kind in ('client_body', 'proxy', 'fastcgi', 'uwsgi', 'scgi'))
+    server = f'server {{ listen {listen}; return 200 "{"x" * 600}"; }}'
+    http = f'http {{ access_log off; keepalive_requests 1000000000; {paths} {server} }}'
+    return f'daemon off; master_process off; user nobody root; pid nginx.pid; events {{}} {http}'
+
+
+def _nginx(directory: Path | str) -> list[str]:
+    return [NGINX, '-e', 'stderr', '-p', str(directory), '-c', 'nginx.conf']
+
+
+async def measure(lab: Lab, data: Path) -> None:
+    async with connected(data) as pods:
+        spec = {'selector': {'name': 'server'}, 'ports': [{'port': PORT}]}
+        made = await pods.client.create(SERVICES, {'metadata': {'name': 'web', 'namespace': 'default'}, 'spec': spec})
+        await pods.run(['server'], lab.image(web), _nginx('/tmp'))
+        await pods.run(['client'], lab.image(web))
+        pod = (await pods.client.get(PODS, 'server', 'default'))['status']['podIP']
+    in_pod, service = partial(Cluster(data).kctl, 'exec', 'client', '--'), made['spec']['clusterIP']
+    [port] = free_ports(1)
+    paths = {
+        'loopback': (_on_host, '127.0.0.1', port),
+        'pod to pod': (in_pod, pod, PORT),
+        'pod to Service': (in_pod, service, PORT),
+        'host to pod': (_on_host, pod, PORT),
+        'host to Service': (_on_host, service, PORT),
+    }
+    (lab.directory / 'nginx.conf').write_text(_config(f'127.0.0.1:{port}'))
+    with subprocess.Popen(_nginx(lab.directory)) as plain:
+        try:
+            for _, *address in paths.values():
+                await asyncio.wait_for(_serving(*address), TIMEOUT_S)
+            for mode in list(MODES)[: lab.count(len(MODES))]:
+                _compare(lab, mode, paths)
+        finally:
+            plain.kill()
+
+
+def _compare(lab: Lab, mode: str, paths: dict[str, tuple[Run, str, int]]) -> None:
+    figures = {name: Figures() for name in paths}
+    duration = f'-d{max(1, round(lab.settings.seconds))}s'
+    for _ in range(lab.settings.runs):
+        for name, (run, host, port) in paths.items():
+            before = psutil.cpu_times()
+            output = run(WRK, '-t1', '-c16', duration, *MODES[mode], f'http://{host}:{port}/')
+            after = psutil.cpu_times()
+            found = re.search(r'([1-9]\d*) requests in.*Requests/sec: +([\d.]+)', output, re.DOTALL)
+            if found is None or 'Non-2xx' in output:
+                raise BenchError(f'{name}: {output}')
+            errors = sum(map(int, re.findall(r'(?:connect|read|write|timeout) (\d+)', output)))
+            spent = {kind: getattr(after, kind) - getattr(before, kind) for kind in after._fields}
+            spent['user'] += spent['nice']
+            cpu = {f'{kind}_us': 1e6 * spent[kind] / int(found[1]) for kind in ('user', 'system', 'softirq')}
+            figures[name].add(requests_per_s=float(found[2]), errors=errors, **cpu)
+    for name, measured in figures.items():
+        emit('images', f'{name}, {mode}', measured)
+    share = figures['pod to pod'].median('requests_per_s') / figures['loopback'].median('requests_per_s')
+    lab.target(f'pod to pod, {mode}, % of loopback', 100 * share, '≥', 70)
+
+
+def _on_host(*argv: str) -> str:
+    return subprocess.check_output(argv, text=True)
+
+
+async def _serving(host: str, port: int) -> None:
+    probe = ['/bin/busybox', 'wget', '-Y', 'off', '-O', '-', f'http://{host}:{port}/']
+    while subprocess.run(probe, capture_output=True, check=False, timeout=TIMEOUT_S).returncode:
+        await asyncio.sleep(0.1)
