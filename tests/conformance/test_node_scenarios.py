@@ -202,8 +202,8 @@ async def an_unprivileged_container(world: World, name: str) -> None:
     root=True,
 )
 async def no_escalation(world: World, name: str) -> None:
-    shared = {'volumeMounts': [{'name': 'v', 'mountPath': '/v'}], 'image': 'busybox'}
-    give = [{'name': 'i', 'command': ['sh', '-c', 'cp $(command -v id) /v/id && chmod u+s /v/id'], **shared}]
+    shared = {'volumeMounts': [{'name': 'v', 'mountPath': '/v'}], 'image': 'python'}
+    give = [{'name': 'i', 'command': ['sh', '-c', 'cp /usr/bin/id /v/id && chmod u+s /v/id'], **shared}]
     for allow, user in ((False, '1000'), (True, '0')):
         security = {'runAsUser': 1000, 'allowPrivilegeEscalation': allow}
         container = {**shared, 'securityContext': security}
@@ -311,7 +311,9 @@ async def the_node_reaches_pods(world: World, name: str) -> None:
         f"exec 3<>/dev/tcp/{address}/8083; printf 'GET /hostname HTTP/1.0\\r\\n\\r\\n' >&3; tail -n1 <&3; echo; "
         f'exec 4<>/dev/udp/{address}/8081; printf hostname >&4; head -c {len(name)} <&4'
     )
-    assert await world.output(f'{name}-host', 'bash', '-c', script, hostNetwork=True) == f'{name}\n{name}'
+    assert (
+        await world.output(f'{name}-host', 'bash', '-c', script, image='python', hostNetwork=True) == f'{name}\n{name}'
+    )
 
 
 # --- accounts

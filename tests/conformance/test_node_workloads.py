@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from kcontrol.kinds import JOBS, REPLICATIONCONTROLLERS
-from kcore.meta.gvk import PODS, REPLICASETS, Resource
+from kcore.meta.gvk import CONFIGMAPS, PODS, REPLICASETS, Resource
 from tests.conformance.pods import WITHIN_S, Obj, World, condition, first, open_world, says
 from tests.conformance.scenarios import Ends, Scenario, Scenarios
 from tests.e2e.conftest import LocalCluster
@@ -86,10 +86,12 @@ async def an_exit_code_fails_the_job(world: World, name: str) -> None:
 @scenario('Job should allow to use a pod failure policy to ignore failure matching on DisruptionTarget condition')
 async def a_disruption_is_ignored(world: World, name: str) -> None:
     policy = {'rules': [{'action': 'Ignore', 'onPodConditions': [{'type': 'DisruptionTarget', 'status': 'True'}]}]}
-    script = f'if [ -e /dev/shm/{world.namespace}-{name} ]; then rm /dev/shm/{world.namespace}-{name}; exit 0; fi; touch /dev/shm/{world.namespace}-{name}; sleep 1000'
+    script = '[ -n "$DONE" ] || sleep 1000'
+    env = [{'configMapRef': {'name': name, 'optional': True}}]
     spec = {'completions': 1, 'parallelism': 1, 'backoffLimit': 0, 'podFailurePolicy': policy}
-    await world.make(JOBS, name, spec={**spec, 'template': template(name, 'sh', '-c', script)})
+    await world.make(JOBS, name, spec={**spec, 'template': template(name, 'sh', '-c', script, envFrom=env)})
     (pod,) = await pods_of(world, name, 1, lambda p: 'running' in (first(p).get('state') or {}))
+    await world.make(CONFIGMAPS, name, data={'DONE': 'yes'})
     victim = pod['metadata']['name']
     eviction = {
         'apiVersion': 'policy/v1',

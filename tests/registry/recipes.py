@@ -138,10 +138,13 @@ def agnhost() -> Recipe:
 
 
 def python() -> Recipe:
-    """Debian's Python at the path of the tests' own, with the libraries that scripts of conformance tests import."""
+    """Debian's Python at the path of the tests' own, with the programs and libraries that conformance tests use."""
     site = Path(sysconfig.get_path('purelib'))
     libraries = [str(path) for name in ('jwt', 'cryptography', '_cffi_backend*', 'dns') for path in site.glob(name)]
-    own = [*_program('/usr/bin/getent', *libraries), link(sys.executable[1:], '/usr/bin/python3.11')]
+    own = [
+        *_program('/usr/bin/getent', '/usr/bin/id', '/usr/bin/bash', *libraries),
+        link(sys.executable[1:], '/usr/bin/python3.11'),
+    ]
     return [*agnhost()[0][:2], own], {'Cmd': ['python3.11'], 'Env': [PATH, f'PYTHONPATH={site}']}
 
 
