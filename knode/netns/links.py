@@ -92,6 +92,11 @@ def all_routes() -> Message:
     return Message(GETROUTE, _ROUTE.pack(socket.AF_INET, 0, 0, 0, 0, 0, 0, 0, 0), DUMP)
 
 
+def pod_of_link(body: bytes) -> str:
+    """The address behind a link of the router, whose index is the address's last three bytes."""
+    return socket.inet_ntoa(b'\x7f' + _LINK.unpack_from(body)[2].to_bytes(4)[1:])
+
+
 def pod_of_route(body: bytes) -> str:
     """The address that a route of the router leads to; empty: it is none of a pod."""
     _, prefix, _, _, table, _, _, kind, _ = _ROUTE.unpack_from(body)

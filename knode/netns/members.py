@@ -8,10 +8,10 @@ from __future__ import annotations
 import asyncio
 import socket
 
-from knode.netns.links import DELROUTE, NEWROUTE, all_routes, pod_of_route
+from knode.netns.links import DELLINK, DELROUTE, NEWROUTE, all_routes, pod_of_link, pod_of_route
 from knode.netns.netlink import Netlink
 
-GROUP_IPV4_ROUTE = 0x40
+GROUP_LINK, GROUP_IPV4_ROUTE = 0x1, 0x40
 
 
 class Members:
@@ -19,7 +19,7 @@ class Members:
         """sock: of the router's namespace, for NETLINK_ROUTE; non-blocking."""
         self._sock, self._netlink = sock, Netlink(sock)
         self._known: set[str] = set()
-        sock.bind((0, GROUP_IPV4_ROUTE))
+        sock.bind((0, GROUP_LINK | GROUP_IPV4_ROUTE))
         self._netlink.tell(all_routes())
         self._hear()
         self._loop = asyncio.get_running_loop()
@@ -35,6 +35,8 @@ class Members:
                     self._known.add(address)
                 elif kind == DELROUTE:
                     self._known.discard(pod_of_route(body))
+                elif kind == DELLINK:  # its route goes without a message
+                    self._known.discard(pod_of_link(body))
         except OSError:  # more news than the socket holds
             self._known.clear()
             self._netlink.tell(all_routes())

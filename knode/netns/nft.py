@@ -147,6 +147,10 @@ def source_in(network: IPv4Network) -> bytes:
     return payload(Header.NETWORK, 12, 4) + masked(network.netmask.packed) + equal(network.network_address.packed)
 
 
+def not_by_link(index: int) -> bytes:
+    return meta(Meta.IIF) + equal(struct.pack('=I', index), no=True)
+
+
 def by_destination(name: str) -> bytes:
     """Go to the chain that this map has for the packet's destination, if it has one."""
     key = payload(Header.NETWORK, 16, 4) + payload(Header.TRANSPORT, 2, 2, SECOND_WORD)

@@ -12,6 +12,7 @@ import socket
 from ipaddress import IPv4Network
 
 from knode.netns import nft
+from knode.netns.links import LOOPBACK
 from knode.netns.netlink import Message, Netlink
 from knode.netns.queue import Packet, PacketQueue
 
@@ -56,7 +57,7 @@ class Outlet:
 def _table(pods: IPv4Network, number: int) -> list[Message]:
     """number: of the queue, and port of both sockets."""
     name = f'outlet-{pods.network_address}'
-    source = nft.source_in(pods)
+    source = nft.source_in(pods) + nft.not_by_link(LOOPBACK)  # the agent's own sockets have such addresses, too
     tcp = source + nft.first_of_tcp() + nft.to_local()
     udp = source + nft.protocol(socket.IPPROTO_UDP)
     unmarked = nft.meta(nft.Meta.MARK) + nft.equal(bytes(4))

@@ -15,7 +15,9 @@ from knode.netns.netlink import Message, Netlink, attribute, attributes
 
 SUBSYSTEM = 3
 PACKET, VERDICT, CONFIG = 0, 1, 2
-COMMAND, PARAMETERS = 1, 2
+COMMAND, PARAMETERS, MASK, FLAGS = 1, 2, 4, 5
+FAIL_OPEN = struct.pack('>I', 1)
+"""Packets pass a full queue, so that one pod that waits for many silent servers does not block the others."""
 BIND, COPY_PACKET = 1, 2
 PACKET_HEAD, VERDICT_HEAD, MARK, PAYLOAD = 1, 2, 3, 10
 DROP, ACCEPT = 0, 1
@@ -37,6 +39,7 @@ class PacketQueue:
         self._netlink.ask(
             self._message(CONFIG, attribute(COMMAND, struct.pack('>BxH', BIND, socket.AF_INET))),
             self._message(CONFIG, attribute(PARAMETERS, struct.pack('>IB', COPIED_BYTES, COPY_PACKET))),
+            self._message(CONFIG, attribute(MASK, FAIL_OPEN) + attribute(FLAGS, FAIL_OPEN)),
         )
 
     def fileno(self) -> int:

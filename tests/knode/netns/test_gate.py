@@ -20,6 +20,7 @@ from knode.proxy.gate import Gate, may_reach
 from knode.proxy.model import Backend, Frontend, Plan, Target
 from knode.proxy.ports import Ports
 from knode.proxy.work import Work
+from tests.knode.netns.conftest import until
 
 A, B = '127.64.0.2', '127.64.0.3'
 SERVICE = Frontend('TCP', '127.96.0.9', 80)
@@ -149,3 +150,17 @@ async def test_the_next_agent_takes_over(networks, pod, gate, serve) -> None:
         await a.do('connect', 'it', HOST, port)
     gate.gate = await gate.open()
     assert await a.do('connect', 'it', HOST, port) == A
+
+
+async def test_the_agents_own_connection_to_a_lost_pod_does_not_come_back_to_it(networks, gate) -> None:
+    """It would dial again for each, until the queue is full and no pod gets out."""
+    with pytest.raises(ConnectionRefusedError):
+        await networks.connect(A, 80)
+    assert not gate.work.failed
+
+
+async def test_the_address_of_a_killed_pod_is_free_for_programs_of_the_host(networks, pod) -> None:
+    a = await pod(networks, A)
+    await a.kill()
+    networks.release(a.uid)
+    await until(lambda: not networks.has(A))
