@@ -206,10 +206,13 @@ class Ctx:
         informer = self.informer(r)
         return self.expectations.satisfied(owner, informer.store, informer.seen_revision, self.env.clock.monotonic())
 
-    async def patch(self, r: Resource, obj: Obj, change: Obj, *, conditional: bool = True) -> Obj:
+    async def patch(
+        self, r: Resource, obj: Obj, change: Obj, *, conditional: bool = True, subresource: str = ''
+    ) -> Obj:
         """Merge `change` into `obj`; `conditional` on the version that the caller saw (raises Conflict)."""
         meta = obj['metadata']
-        new = await self.client.patch(r, meta['name'], _pinned(obj, change, conditional), meta.get('namespace'))
+        body = _pinned(obj, change, conditional)
+        new = await self.client.patch(r, meta['name'], body, meta.get('namespace'), subresource=subresource)
         self._wrote(r, new)
         return new
 
@@ -218,9 +221,7 @@ class Ctx:
         change = two_way_merge_patch({'status': obj.get('status') or {}}, {'status': status})
         if not change:
             return False
-        meta = obj['metadata']
-        body = _pinned(obj, change, conditional)
-        self._wrote(r, await self.client.patch(r, meta['name'], body, meta.get('namespace'), subresource='status'))
+        await self.patch(r, obj, change, conditional=conditional, subresource='status')
         return True
 
 

@@ -77,4 +77,4 @@ def obsolete(owner: Obj, revisions: Iterable[Obj], live: Collection[str]) -> lis
     """Revisions beyond `revisionHistoryLimit` that no pod uses, oldest first. live: names in use."""
     limit = int((owner.get('spec') or {}).get('revisionHistoryLimit', DEFAULT_LIMIT))
     unused = [r for r in by_number(revisions) if name_of(r) not in live]
-    return unused[: max(0, len(unused) - limit)]
+    return unused[: max(0, len(unused) - limit)] if limit >= 0 else []

@@ -20,6 +20,7 @@ from kcontrol.scheduler.terms import (
     parse_tolerations,
 )
 from kcontrol.volumes import claims_by_origin
+from kcore.meta.podresources import long_running
 
 Obj = dict[str, Any]
 
@@ -159,9 +160,7 @@ def _preferred_terms(rules: Obj, namespace: str, labels: Labels) -> tuple[PodTer
 
 
 def _host_ports(spec: Obj) -> Iterable[HostPort]:
-    containers = [*(spec.get('containers') or ())]
-    containers += [c for c in spec.get('initContainers') or () if c.get('restartPolicy') == 'Always']
-    for container in containers:
+    for container in long_running(spec):
         for port in container.get('ports') or ():
             number = port.get('hostPort') or (port.get('containerPort') if spec.get('hostNetwork') else 0)
             if number:

@@ -19,6 +19,12 @@ Obj = Mapping[str, Any]
 Side = Literal['requests', 'limits']
 
 
+def long_running(spec: Obj) -> list[dict[str, Any]]:
+    """The containers that run for as long as the pod does: the main ones, then the sidecars."""
+    sidecars = [c for c in spec.get('initContainers') or () if c.get('restartPolicy') == 'Always']
+    return [*(spec.get('containers') or ()), *sidecars]
+
+
 def in_integers(quantities: Mapping[str, Any] | None) -> dict[str, int]:
     """cpu in millicores, everything else in whole units (bytes, pieces). Raises QuantityError."""
     return {k: quantity.milli(q) if k == 'cpu' else quantity.value(q) for k, q in (quantities or {}).items()}

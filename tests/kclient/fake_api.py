@@ -271,7 +271,8 @@ class FakeApi:
             if wanted and wanted != old['metadata'][pin]:
                 raise Refused(409, 'Conflict', f'{pin} does not match: the object has been modified')
         if sub == 'status':
-            new = {**old, 'status': new.get('status')}
+            notes = {k: v for k, v in new['metadata'].items() if k == 'annotations'}
+            new = {**old, 'metadata': old['metadata'] | notes, 'status': new.get('status')}
         elif sub == '' and key[0] != 'leases' and 'status' in old:
             new['status'] = old['status']
         new = orjson.loads(orjson.dumps(new))

@@ -171,7 +171,7 @@ async def told(admin, reason: str, message: str) -> bool:
 async def test_ephemeral_claims_belong_to_their_pod_and_csi_volumes_are_attached(admin, controllers, until, exists):
     await controllers(*VOLUMES)
     await admin.create(NODES, {'metadata': {'name': 'n1'}})
-    csi = {'driver': 'example.com/d', 'volumeHandle': 'h1'}
+    csi = {'driver': 'd.example.com', 'volumeHandle': 'h1'}
     await admin.create(PERSISTENTVOLUMES, volume('disk', '1Gi', csi=csi))
     template = {'volumeClaimTemplate': {'spec': claim('', '1Gi')['spec']}}
     spec = {
@@ -187,7 +187,7 @@ async def test_ephemeral_claims_belong_to_their_pod_and_csi_volumes_are_attached
     p = await admin.create(PODS, {'metadata': {'name': 'p', 'namespace': 'default'}, 'spec': spec})
     held = await until(lambda: exists(admin, PERSISTENTVOLUMECLAIMS, 'p-v', 'default'))
     assert held['metadata']['ownerReferences'][0]['uid'] == p['metadata']['uid']
-    name = attachment_name('example.com/d', 'h1', 'n1')
+    name = attachment_name('d.example.com', 'h1', 'n1')
     await until(lambda: exists(admin, VOLUMEATTACHMENTS, name))
     await admin.patch(VOLUMEATTACHMENTS, name, {'status': {'attached': True}}, subresource='status')
 

@@ -216,11 +216,11 @@ def test_failed_pods_of_a_job_come_back_after_growing_pauses_and_a_finished_job_
     ('start', 'expected'),
     [
         # On 29 March 2026 there is no half past two; the next day it is summer.
-        (datetime(2026, 3, 28, 23, tzinfo=UTC), ['2026-03-30T00:30:00Z']),
+        (datetime(2026, 3, 28, 23, tzinfo=UTC), ['2026-03-30T02:30:00+02:00']),
         # On 25 October it comes twice; the next day it is winter.
         (
             datetime(2026, 10, 24, 23, tzinfo=UTC),
-            ['2026-10-25T00:30:00Z', '2026-10-25T01:30:00Z', '2026-10-26T01:30:00Z'],
+            ['2026-10-25T02:30:00+02:00', '2026-10-25T02:30:00+01:00', '2026-10-26T02:30:00+01:00'],
         ),
     ],
 )
@@ -235,7 +235,8 @@ def test_a_daily_job_in_berlin_over_both_changes_of_the_clock(virtually, start, 
         await plane.admin.create(CRONJOBS, {'metadata': {'name': 'night', 'namespace': 'default'}, 'spec': spec})
         await asyncio.sleep(27 * 3600)
         jobs = (await plane.admin.list(JOBS, 'default')).items
-        stamps = sorted(j['metadata']['annotations']['batch.kubernetes.io/cronjob-scheduled-timestamp'] for j in jobs)
+        stamps = [j['metadata']['annotations']['batch.kubernetes.io/cronjob-scheduled-timestamp'] for j in jobs]
+        stamps.sort(key=parse_time)
         assert stamps == expected
         made = sorted(parse_time(j['metadata']['creationTimestamp']) for j in jobs)
         late = [(at - parse_time(due)).total_seconds() for at, due in zip(made, stamps, strict=True)]

@@ -64,7 +64,9 @@ async def _write(c: Ctx, d: Obj, step: Plan, new: Obj | None) -> Obj | None:
     if step.create is not None and not await _create(c, d, step.create):
         return None
     if step.revision is not None:
-        d = await c.patch(DEPLOYMENTS, d, {'metadata': {'annotations': {history.REVISION: step.revision}}})
+        # Through /status, because a change of annotations otherwise raises the generation.
+        change = {'metadata': {'annotations': {history.REVISION: step.revision}}}
+        d = await c.patch(DEPLOYMENTS, d, change, subresource='status')
     for scale in step.scale:
         # The write above gave the newest set a new version; the plan still holds the one before.
         fresh = updated is not None and name_of(updated) == name_of(scale.rs)

@@ -8,6 +8,7 @@ from typing import Any
 
 from kclient.model import Obj
 from kcore.meta.objects import deleting, is_pod_finished, is_pod_ready, labels_of, name_of, namespace_of, uid_of
+from kcore.meta.podresources import long_running
 
 CAPACITY = 1_000
 """Addresses in one Endpoints object; more are cut off and the object says so."""
@@ -46,7 +47,7 @@ def _target(port: Obj, pod: Obj) -> int | None:
     target = port.get('targetPort') or port.get('port')
     if isinstance(target, int):
         return target
-    for container in (pod.get('spec') or {}).get('containers') or ():
+    for container in long_running(pod.get('spec') or {}):
         for declared in container.get('ports') or ():
             same = (declared.get('protocol') or 'TCP') == (port.get('protocol') or 'TCP')
             if declared.get('name') == target and same:

@@ -15,6 +15,7 @@ from datetime import datetime, timedelta
 from kclient.model import Obj
 from kcore.meta import quantity
 from kcore.meta.objects import deleting, get_condition, is_pod_ready, name_of
+from kcore.meta.podresources import long_running
 from kcore.meta.times import parse_time
 
 CPU_INITIALIZATION_S = 300.0
@@ -97,9 +98,7 @@ def _warming_up(pod: Obj, sample: Sample, now: datetime) -> bool:
 def requests_of(pod: Obj, resource: str, container: str = '') -> int:
     """What the pod, or one container, asks for. Raises NoMetric when a container asks for nothing."""
     total = 0
-    spec = pod.get('spec') or {}
-    sidecars = [c for c in spec.get('initContainers') or () if c.get('restartPolicy') == 'Always']
-    for c in [*(spec.get('containers') or ()), *sidecars]:
+    for c in long_running(pod.get('spec') or {}):
         if container and c.get('name') != container:
             continue
         amount = ((c.get('resources') or {}).get('requests') or {}).get(resource)

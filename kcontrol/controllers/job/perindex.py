@@ -88,7 +88,8 @@ def pause_s(job: Obj, pod: Obj, now: datetime) -> float:
 def ended_at(pod: Obj) -> datetime:
     """When the last container ended, as far as the pod says."""
     status = pod.get('status') or {}
-    states = [(c.get('state') or {}).get('terminated') or {} for c in status.get('containerStatuses') or ()]
+    containers = (*(status.get('containerStatuses') or ()), *(status.get('initContainerStatuses') or ()))
+    states = [(c.get('state') or {}).get('terminated') or {} for c in containers]
     times = [str(s['finishedAt']) for s in states if s.get('finishedAt')]
     ready = get_condition(pod, 'Ready') or {}
     created = str(pod['metadata'].get('creationTimestamp') or '1970-01-01T00:00:00Z')

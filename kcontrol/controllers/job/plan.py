@@ -100,7 +100,7 @@ def tally(job: Obj, pods: Sequence[Obj]) -> Tally:
     status = job.get('status') or {}
     before = status.get('uncountedTerminatedPods') or {}
     held = {uid_of(p) for p in pods if tracked(p)}
-    completed = parse(status.get('completedIndexes')) if indexed(job) else set()
+    completed = _in_range(job, parse(status.get('completedIndexes')))
     result = Tally(int(status.get('succeeded') or 0), int(status.get('failed') or 0), {}, completed, [])
     for kind in ('succeeded', 'failed'):
         uids = [str(u) for u in before.get(kind) or ()]
@@ -118,7 +118,7 @@ def tally(job: Obj, pods: Sequence[Obj]) -> Tally:
         result.succeeded = len(result.completed)
     if per_index(job):
         result.failed_indexes = failed_indexes(job, [p for p in pods if tracked(p) and failed(job, p)])
-        result.failed_indexes -= result.completed
+        result.failed_indexes = _in_range(job, result.failed_indexes) - result.completed
     return result
 
 
@@ -139,15 +139,20 @@ def _count(job: Obj, pod: Obj, result: Tally) -> None:
     result.release.append(pod)
 
 
+def _in_range(job: Obj, indexes: set[int]) -> set[int]:
+    """An Indexed Job may have been scaled down."""
+    goal = _goal(job)
+    return {index for index in indexes if index < goal}
+
+
 def _goal(job: Obj) -> int:
     return int(job['spec'].get('completions') or 0)
 
 
 def plan(job: Obj, pods: Sequence[Obj], now: datetime) -> Plan:
     """pods: all that the Job controls."""
-    over = finished(job)
-    if over is not None:
-        return Plan(job['status'], tuple(p for p in pods if tracked(p)), recheck_s=_ttl_left_s(job, over, now))
+    if finished(job) is not None:
+        return Plan(job['status'], tuple(p for p in pods if tracked(p)), recheck_s=ttl_left_s(job, now))
     counted = tally(job, pods)
     active = [p for p in pods if not is_pod_finished(p) and not deleting(p)]
     ending = [p for p in pods if not is_pod_finished(p) and deleting(p)]
@@ -197,6 +202,8 @@ def _failure(job: Obj, counted: Tally, running: Sequence[Obj], now: datetime) ->
     held = get_condition(job, 'FailureTarget')
     if held is not None and held.get('status') == 'True':
         return str(held.get('reason')), str(held.get('message'))
+    if condition_is(job, 'SuccessCriteriaMet'):
+        return None
     if counted.verdict is not None:
         return counted.verdict
     spec = job['spec']
@@ -245,12 +252,13 @@ def _end(status: Obj, counted: Tally, active: Sequence[Obj], ending: Sequence[Ob
     """First announce, stop what runs; the final condition comes when nothing is left to stop or count."""
     early, final, verdict, now = how
     status = _with_condition(status, early, 'True', verdict, now)
+    status.setdefault('startTime', format_time(now))
     note = None
     if not active and not ending and not counted.pending:
         status = _with_condition(status, final, 'True', verdict, now)
         status.pop('uncountedTerminatedPods', None)
         if final == 'Complete':
-            status['completionTime'] = format_time(now)
+            status['completionTime'] = format_time(max(now, parse_time(status['startTime'])))
             note = ('Normal', 'Completed', 'Job completed')
         else:
             note = ('Warning', verdict[0], verdict[1])
@@ -275,12 +283,11 @@ def _carry_on(
     status.setdefault('startTime', format_time(now))
     wanted = _wanted(job, counted, active)
     deadline = _deadline_left_s({**job, 'status': status}, now)
-    if len(active) > wanted:
-        surplus = sorted(active, key=lambda p: (is_pod_ready(p), _created(p)))[: len(active) - wanted]
+    if surplus := _surplus(job, active, wanted):
         return Plan(status, tuple(counted.release), tuple(surplus), recheck_s=deadline, note=note)
-    missing = wanted - len(active)
     if job['spec'].get('podReplacementPolicy') == 'Failed':
-        missing -= len(ending)
+        active = [*active, *ending]  # a terminating pod keeps its place and its index
+    missing = wanted - len(active)
     base = Plan(status, tuple(counted.release), recheck_s=deadline, note=note)
     if per_index(job):
         return replace(base, **_by_index(job, counted, (active, everything), missing, now))
@@ -291,6 +298,15 @@ def _carry_on(
     if indexed(job):
         create = tuple(free_indexes(job, counted.completed, active)[: min(missing, CREATE_MAX)])
     return replace(base, create=create)
+
+
+def _surplus(job: Obj, active: Sequence[Obj], wanted: int) -> list[Obj]:
+    """Pods to delete: those with an index that is out of range or taken, then the least advanced ones."""
+    kept = sorted(active, key=lambda p: (is_pod_ready(p), _created(p)))
+    if indexed(job):
+        kept = [*{i: p for p in kept if (i := index_of(p)) is not None and i < _goal(job)}.values()]
+    uids = {uid_of(p) for p in kept[max(0, len(kept) - wanted) :]}
+    return [p for p in active if uid_of(p) not in uids]
 
 
 def _by_index(
@@ -357,10 +373,10 @@ def _deadline_left_s(job: Obj, now: datetime) -> float | None:
     return float(limit) - (now - parse_time(start)).total_seconds()
 
 
-def _ttl_left_s(job: Obj, over: Obj, now: datetime) -> float | None:
+def ttl_left_s(job: Obj, now: datetime) -> float | None:
     """Seconds until a finished Job is to be deleted; 0 or less for now."""
-    ttl = job['spec'].get('ttlSecondsAfterFinished')
-    return None if ttl is None else float(ttl) - (now - parse_time(over['lastTransitionTime'])).total_seconds()
+    ttl, ended = job['spec'].get('ttlSecondsAfterFinished'), (finished(job) or {}).get('lastTransitionTime')
+    return None if ttl is None or not ended else float(ttl) - (now - parse_time(ended)).total_seconds()
 
 
 def _with_condition(status: Obj, kind: str, value: str, verdict: Verdict, now: datetime) -> Obj:

@@ -11,7 +11,7 @@ from kcontrol.claim import plan_claim
 from kcontrol.controller import Ctx, Result, controller
 from kcontrol.controllers.job.indexes import INDEX
 from kcontrol.controllers.job.orphans import release
-from kcontrol.controllers.job.plan import FINALIZER, Plan, finished, plan, tracked
+from kcontrol.controllers.job.plan import FINALIZER, Plan, finished, plan, tracked, ttl_left_s
 from kcontrol.controllers.replicaset.plan import pod_from_template
 from kcontrol.figures import (
     JOB_PODS_CREATED,
@@ -37,7 +37,7 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
     if job is None:
         return None
     if job['spec'].get('managedBy') not in (None, OURS):
-        return None
+        return await _expire(c, job)
     began, mode = c.env.clock.monotonic(), str(job['spec'].get('completionMode') or 'NonIndexed')
     result = 'error'
     try:
@@ -55,14 +55,8 @@ async def _sync(c: Ctx, key: str, job: Obj) -> Result | None:
     candidates = [*c.owned(PODS, job), *c.orphans(PODS, namespace_of(job))]
     pods = await carry_out(c, plan_claim(job, candidates), job, JOBS, PODS, finalizer=FINALIZER)
     step = plan(job, pods, c.now())
-    over = finished(job)
-    if over is not None and step.recheck_s is not None and step.recheck_s <= 0:
-        if deleting(job):
-            return None
-        meta = job['metadata']
-        await c.client.delete(JOBS, meta['name'], meta['namespace'], uid=meta['uid'], propagation='Foreground')
-        c.figures.observe(TTL_DELETION_S, -step.recheck_s)
-        return None
+    if finished(job) is not None and step.recheck_s is not None and step.recheck_s <= 0:
+        return await _expire(c, job)
     # The uids of ended pods must be in the status before their finalizers go.
     await c.patch_status(JOBS, job, step.status)
     _count(c, job, step.status)
@@ -78,6 +72,19 @@ async def _sync(c: Ctx, key: str, job: Obj) -> Result | None:
     except Failed as e:
         raise e.cause from e
     return Result(step.recheck_s) if step.recheck_s is not None else None
+
+
+async def _expire(c: Ctx, job: Obj) -> Result | None:
+    """Delete a finished Job when its time to live is over, whichever controller ran it."""
+    left_s = ttl_left_s(job, c.now())
+    if left_s is None or deleting(job):
+        return None
+    if left_s > 0:
+        return Result(left_s)
+    meta = job['metadata']
+    await c.client.delete(JOBS, meta['name'], meta['namespace'], uid=meta['uid'], propagation='Foreground')
+    c.figures.observe(TTL_DELETION_S, -left_s)
+    return None
 
 
 async def _create(c: Ctx, job: Obj, step: Plan) -> None:
@@ -123,7 +130,7 @@ def new_pod(job: Obj, index: int | None, annotations: Mapping[int, dict[str, str
     meta['generateName'] = f'{name_of(job)}-{index}-'
     meta['annotations'] = {**meta.get('annotations', {}), INDEX: str(index), **annotations.get(index, {})}
     meta['labels'] = {**meta.get('labels', {}), INDEX: str(index)}
-    spec = {'hostname': f'{name_of(job)}-{index}', **pod['spec']}
+    spec = {**pod['spec'], 'hostname': f'{name_of(job)}-{index}'}
     for field in ('initContainers', 'containers'):
         if spec.get(field):
             spec[field] = [_with_index(container) for container in spec[field]]

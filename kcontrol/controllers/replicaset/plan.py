@@ -17,6 +17,7 @@ from functools import cmp_to_key
 
 from kclient.model import Obj
 from kcore.meta.objects import annotations_of, deleting, get_condition, is_pod_finished, is_pod_ready, labels_of
+from kcore.meta.podresources import long_running
 from kcore.meta.times import format_time, parse_time
 
 BURST_MAX = 500
@@ -125,12 +126,15 @@ def deletion_cost(pod: Obj) -> int:
     return cost if -(2**31) <= cost < 2**31 else 0
 
 
-def _restarts(pod: Obj) -> int:
-    return max((int(s.get('restartCount') or 0) for s in _containers(pod)), default=0)
+def _restarts(pod: Obj) -> tuple[int, int]:
+    """The most restarts of a main container, and of a sidecar."""
+    status, names = pod.get('status') or {}, {c.get('name') for c in long_running(pod.get('spec') or {})}
+    sidecars = (s for s in status.get('initContainerStatuses') or () if s.get('name') in names)
+    return _most_restarts(status.get('containerStatuses') or ()), _most_restarts(sidecars)
 
 
-def _containers(pod: Obj) -> list[Obj]:
-    return (pod.get('status') or {}).get('containerStatuses') or []
+def _most_restarts(statuses: Iterable[Obj]) -> int:
+    return max((int(status.get('restartCount') or 0) for status in statuses), default=0)
 
 
 def _created(pod: Obj) -> datetime | None:

@@ -12,6 +12,7 @@ from kcontrol.controllers.resourcequota.plan import resource_of, used
 from kcontrol.kinds import RESOURCEQUOTAS
 from kcore.meta.gvk import PODS, Resource
 from kcore.meta.objects import is_pod_finished, key_of, namespace_of
+from kcore.meta.podresources import long_running
 
 RECOUNT_S = 300.0
 """Everything is counted again after this, whatever the events said."""
@@ -29,7 +30,7 @@ def _weight(obj: Obj) -> object:
     """What of an object can change its usage while it exists."""
     if obj.get('kind') == PODS.kind:
         spec = obj.get('spec') or {}
-        return is_pod_finished(obj), [c.get('resources') for c in spec.get('containers') or ()]
+        return is_pod_finished(obj), [c.get('resources') for c in long_running(spec)]
     if obj.get('kind') in ('Service', 'PersistentVolumeClaim'):
         return obj.get('spec'), (obj.get('status') or {}).get('capacity')
     return None

@@ -13,6 +13,7 @@ from kcontrol.kinds import STORAGECLASSES
 from kcontrol.volumes import BY_CONTROLLER, COMPLETED, SELECTED_NODE, claims_of, class_of, reservation
 from kcore.meta.gvk import NODES, PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES, PODS
 from kcore.meta.objects import annotations_of, get_path, is_pod_finished, key_of, name_of, namespace_of
+from kcore.meta.times import format_time
 
 RETRY_S = 15.0
 """Claims that wait are looked at again after this, as upstream's resync does."""
@@ -112,7 +113,7 @@ async def _bind(c: Ctx, claim: Obj, volume: Obj) -> Obj:
     """First the volume, which decides, then the claim. Raises Conflict when either changed meanwhile."""
     if (change := reservation(volume, claim)) is not None:
         volume = await c.patch(PERSISTENTVOLUMES, volume, change)
-    await c.patch_status(PERSISTENTVOLUMES, volume, {**(volume.get('status') or {}), 'phase': 'Bound'})
+    await _write_volume_status(c, volume, {**(volume.get('status') or {}), 'phase': 'Bound'})
     notes = annotations_of(claim)
     if get_path(claim, 'spec.volumeName') == name_of(volume) and notes.get(COMPLETED):
         return claim
@@ -145,7 +146,7 @@ async def keep_volumes(c: Ctx, key: str) -> Result | None:
         volume = await c.patch(PERSISTENTVOLUMES, volume, change)
     status = {k: v for k, v in (volume.get('status') or {}).items() if k not in ('message', 'reason')}
     status |= {'phase': step.phase} | ({'message': step.note[2]} if step.note is not None else {})
-    await c.patch_status(PERSISTENTVOLUMES, volume, status)
+    await _write_volume_status(c, volume, status)
     return None
 
 
@@ -168,3 +169,9 @@ async def expand(c: Ctx, key: str) -> Result | None:
     if claim is not None and p.needs_growth(claim):
         c.event(claim, 'Normal', 'ExternalExpanding', 'waiting for an external controller to expand this PVC')
     return None
+
+
+async def _write_volume_status(c: Ctx, volume: Obj, status: Obj) -> None:
+    if status['phase'] != get_path(volume, 'status.phase'):
+        status = {**status, 'lastPhaseTransitionTime': format_time(c.now())}
+    await c.patch_status(PERSISTENTVOLUMES, volume, status)

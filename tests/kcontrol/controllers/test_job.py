@@ -10,6 +10,7 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
+from kapi.kinds.batch.job import KIND
 from kcontrol.controllers.job import plan as jobs
 from kcontrol.controllers.job.indexes import INDEX, parse, show
 from kcontrol.controllers.job.policy import action_of, success_rule
@@ -25,6 +26,13 @@ def job(**spec) -> dict:
     return {'metadata': {'name': 'j', 'namespace': 'default', 'uid': 'j'}, 'spec': {**base, **spec}}
 
 
+def accepted(made: dict, decided: jobs.Plan) -> dict:
+    """The Job with the planned status, which the API server must accept."""
+    new = {**made, 'status': decided.status}
+    assert not list(KIND.strategy.validate_status(new, made))
+    return new
+
+
 class World:
     """A Job and its pods; every write of a pass may be the last one before a crash."""
 
@@ -37,7 +45,7 @@ class World:
         decided = jobs.plan(self.job, list(self.pods.values()), self.now)
         if chance.random() < 0.1:
             return
-        self.job = {**self.job, 'status': decided.status}
+        self.job = accepted(self.job, decided)
         for pod in [*decided.release, *decided.delete]:
             if chance.random() < 0.1:
                 return
@@ -275,7 +283,7 @@ def test_a_finished_job_lives_for_its_time(now, ago):
 async def test_an_indexed_job_runs_to_completion_and_is_deleted_after_its_time(admin, agent, controllers, until):
     agent.finish = lambda p: 'Succeeded' if 'job' in p['metadata']['labels'] else None
     await controllers('job', 'gc')
-    made = job(completions=5, parallelism=2, completionMode='Indexed')
+    made = job(completions=5, parallelism=2, completionMode='Indexed', manualSelector=True)
     del made['metadata']['uid']
     await admin.create(JOBS, made)
 
@@ -300,7 +308,7 @@ async def test_an_indexed_job_runs_to_completion_and_is_deleted_after_its_time(a
 
 async def test_pods_that_a_job_left_behind_can_be_deleted(admin, agent, controllers, until):
     await controllers('job', 'job-orphans', 'gc')
-    made = job(parallelism=2, completions=2)
+    made = job(parallelism=2, completions=2, manualSelector=True)
     del made['metadata']['uid']
     await admin.create(JOBS, made)
 
@@ -344,3 +352,48 @@ async def test_a_job_counts_a_pod_that_it_adopted(admin, agent, controllers, unt
     await admin.patch(PODS, 'found', {'status': {'phase': 'Succeeded'}}, 'default', subresource='status')
     await until(complete)
     assert len((await admin.list(PODS, 'default')).items) == 1, 'its success was counted, so no other pod was needed'
+
+
+def running_at(made: dict, index: int, **metadata) -> dict:
+    held = new_pod(made, index)
+    held['metadata'] |= {'uid': f'p{index}', **metadata}
+    return {**held, 'status': {'phase': 'Running'}}
+
+
+def test_an_indexed_job_that_shrinks_forgets_and_stops_the_indexes_it_lost(now):
+    made = job(completionMode='Indexed', completions=2, parallelism=2) | {
+        'status': {'completedIndexes': '1,3', 'succeeded': 2}
+    }
+    kept, lost = running_at(made, 0), running_at(made, 2)
+    decided = jobs.plan(made, [kept, lost], now)
+    assert accepted(made, decided)['status']['completedIndexes'] == '1'
+    assert decided.delete == (lost,)
+
+
+def test_a_terminating_pod_keeps_its_index_when_only_failed_pods_are_replaced(now):
+    made = job(completionMode='Indexed', completions=2, parallelism=2, podReplacementPolicy='Failed')
+    assert jobs.plan(made, [running_at(made, 0, deletionTimestamp='2026-01-01T00:00:00Z')], now).create == (1,)
+
+
+def test_a_job_that_met_its_success_criteria_does_not_fail_at_its_deadline(now):
+    met = {'startTime': '2020-01-01T00:00:00Z', 'conditions': [{'type': 'SuccessCriteriaMet', 'status': 'True'}]}
+    made = job(activeDeadlineSeconds=1) | {'status': met}
+    assert condition_is(accepted(made, jobs.plan(made, [], now)), 'Complete')
+
+
+def test_a_job_without_completions_to_reach_starts_and_completes(now):
+    made = job(completions=0)
+    assert condition_is(accepted(made, jobs.plan(made, [], now)), 'Complete')
+
+
+async def test_the_time_to_live_also_ends_a_job_of_another_controller(admin, controllers, until, now):
+    made = job(manualSelector=True, managedBy='example.com/queue', ttlSecondsAfterFinished=0, completions=0)
+    await admin.create(JOBS, made)
+    status = jobs.plan(made, [], now.replace(year=2020)).status
+    await admin.patch(JOBS, 'j', {'status': status}, 'default', subresource='status')
+    await controllers('job')
+
+    async def expired() -> bool:
+        return 'deletionTimestamp' in (await admin.get(JOBS, 'j', 'default'))['metadata']
+
+    await until(expired)
