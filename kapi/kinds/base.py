@@ -1,40 +1,94 @@
-"""The strategy that built-in kinds start from: a name check on create, then the kind's own rules."""
+"""The strategy that built-in kinds start from. It runs their checks, and spares errors that are already stored."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from types import MappingProxyType
 from typing import Any
 
-from kapi.kinds.rules import complaints
+import orjson
+
+from kapi.kinds.field import Field, Root
+from kapi.registry.kind import Obj
 from kapi.registry.strategy import Invalid, Strategy
 from kcore.meta import names
-
-Obj = dict[str, Any]
+from kcore.meta.quantity import QuantityError
 
 
 class BuiltinStrategy(Strategy):
-    """Subclasses override `rules` (and `default`, `prepare` where they need to)."""
+    """Subclasses override the `check` methods and `warn`, besides `default` and `prepare`.
+
+    An object may have been stored before a rule or a default existed. An update is therefore refused only for errors
+    that the stored object does not have, and a default that is filled in late is not a change.
+    """
 
     first_status: Mapping[str, Any] | None = MappingProxyType({})
     name_check: names.NameCheck = staticmethod(names.dns_subdomain)
 
+    def check(self, obj: Field) -> None:
+        """Rules for every version of the object."""
+
+    def check_create(self, obj: Field) -> None:
+        """Further rules for a new object."""
+
+    def check_update(self, obj: Field) -> None:
+        """Rules that compare the object with the stored one."""
+
+    def check_status(self, status: Field) -> None:
+        """Rules for a write through /status."""
+
+    def warn(self, obj: Field) -> None:
+        """Report what is accepted but deprecated or probably a mistake."""
+
     def validate(self, new: Obj, old: Obj | None) -> Iterator[Invalid]:
         if old is None:
-            name = new['metadata'].get('name') or ''
-            if name:
-                yield from complaints('metadata.name', name, type(self).name_check(name))
-        yield from self.rules(new, old)
+            return iter(_run(new, None, (self._check_name, self.check, self.check_create)))
+        return self.new_errors(new, old, self.check, self.check_update)
 
-    def rules(self, new: Obj, old: Obj | None) -> Iterator[Invalid]:
-        """The kind's own 422 rules."""
-        yield from ()
+    def validate_status(self, new: Obj, old: Obj) -> Iterator[Invalid]:
+        return self.new_errors(new, old, lambda obj: self.check_status(obj['status']))
+
+    def warnings(self, new: Obj, old: Obj | None) -> Iterator[str]:
+        for found in _run(new, old, (self.warn,)):
+            yield f'{found.field}: {found.message}' if found.field else found.message
+
+    def errors(self, new: Obj, old: Obj, *checks: Callable[[Field], None]) -> list[Invalid]:
+        """The errors of an update. The stored object is copied and defaulted only when there seem to be some."""
+        return _run(new, old, checks) and _run(new, self._defaulted(old), checks)
+
+    def new_errors(self, new: Obj, old: Obj, *checks: Callable[[Field], None]) -> Iterator[Invalid]:
+        """The errors of an update, less those of an update that changes nothing."""
+        if found := self.errors(new, old, *checks):
+            old = self._defaulted(old)
+            stored = set(_run(old, old, checks))
+            yield from (error for error in found if error not in stored)
+
+    def _defaulted(self, stored: Obj) -> Obj:
+        obj: Obj = orjson.loads(orjson.dumps(stored))
+        self.default(obj)
+        return obj
+
+    def _check_name(self, obj: Field) -> None:
+        check = type(self).name_check
+        if check is not names.path_segment:  # the registry checks that for every kind
+            obj['metadata']['generateName'].optional(names.generate_name(check))
+            obj['metadata']['name'].optional(check)
 
 
 class PlainStrategy(BuiltinStrategy):
-    """A kind without a spec: no generation is counted."""
+    """A kind that has no `metadata.generation`."""
 
     generation = False
+
+
+def _run(new: Obj, old: Obj | None, checks: Iterable[Callable[[Field], None]]) -> list[Invalid]:
+    root = Root(new, old)
+    try:
+        for check in checks:
+            check(root)
+    except QuantityError as error:  # the schema checks the syntax of a quantity, but not its length
+        root.report(Invalid('[]', f'Invalid value: {error}'))
+    return root.errors
 
 
 def spec_of(obj: Obj) -> Obj:
@@ -49,4 +103,11 @@ def put_defaults(target: Obj, **values: Any) -> None:
     """Set each absent field. Values must be scalars or fresh containers."""
     for key, value in values.items():
         if key not in target:
+            target[key] = value
+
+
+def fill_empty(target: Obj, **values: Any) -> None:
+    """Set each field that is absent or zero. These are the fields that are not pointers upstream."""
+    for key, value in values.items():
+        if not target.get(key):
             target[key] = value

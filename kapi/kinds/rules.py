@@ -1,181 +1,150 @@
-"""The words of a 422: constructors for broken rules, and the checks that many kinds share.
+"""Checks of types that many kinds share: labels, selectors, percentages, conditions, addresses.
 
-Source of texts: apimachinery/pkg/util/validation/field/errors.go, pkg/api/validation/generic.go.
+Source: apimachinery pkg/apis/meta/v1/validation/validation.go, pkg/util/validation/ip.go.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
-from typing import Any
+import re
+from collections.abc import Mapping, Sequence
 
-from kapi.registry.broken import (
-    duplicate,
-    forbidden,
-    invalid,
-    not_found,
-    not_supported,
-    required,
-    shown,
-    too_long,
-    too_many,
-)
-from kapi.registry.strategy import Invalid
+from kapi.kinds import formats
+from kapi.kinds.field import Field, unique
 from kcore.meta import names
-from kcore.meta.quantity import QuantityError, parse
-from kcore.meta.selectors import SelectorError, from_label_selector
 
-__all__ = (
-    'IMMUTABLE',
-    'INT32_MAX',
-    'NOT_NEGATIVE',
-    'between',
-    'complaints',
-    'dns_name',
-    'duplicate',
-    'duplicates',
-    'forbidden',
-    'immutable',
-    'int_or_percent',
-    'invalid',
-    'label_selector',
-    'labels',
-    'not_found',
-    'not_negative',
-    'not_supported',
-    'one_of',
-    'percent_of',
-    'quantity',
-    'required',
-    'selects_template',
-    'shown',
-    'too_long',
-    'too_many',
-)
-IMMUTABLE = 'field is immutable'
-NOT_NEGATIVE = 'must be greater than or equal to 0'
-INT32_MAX = 2**31 - 1
+PROTOCOLS = ('SCTP', 'TCP', 'UDP')
+CONDITION_STATES = ('False', 'True', 'Unknown')
+_REASON = re.compile('[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?')
+_PERCENT_DIGITS_MAX = 18
 
 
-def immutable(field: str, new: Any, old: Any) -> Iterator[Invalid]:
-    if new != old:
-        yield invalid(field, new, IMMUTABLE)
+def check_condition_types(status: Field) -> None:
+    unique(status['conditions'], 'type')
+    for condition in status['conditions']:
+        condition['type'].require()
 
 
-def complaints(field: str, value: Any, found: Iterable[str]) -> Iterator[Invalid]:
-    """One `Invalid` for each complaint of a check in `kcore.meta.names`."""
-    for text in found:
-        yield invalid(field, value, text)
+def check_reference(ref: Field) -> None:
+    """A reference to an object by kind and name."""
+    ref['apiGroup'].if_set()
+    ref['kind'].name(names.path_segment)
+    ref['name'].name(names.path_segment)
 
 
-def one_of(field: str, value: Any, supported: Sequence[str], *, need: bool = True) -> Iterator[Invalid]:
-    """An enumeration; with `need` an absent value is an error too."""
-    if value in (None, ''):
-        if need:
-            yield required(field)
-    elif value not in supported:
-        yield not_supported(field, value, supported)
+def check_labels(labels: Field) -> None:
+    for offender, complaint in names.labels(labels.value or {}):
+        labels.holding(offender).invalid(complaint)
 
 
-def not_negative(field: str, value: int | None) -> Iterator[Invalid]:
-    if value is not None and value < 0:
-        yield invalid(field, value, NOT_NEGATIVE)
+def check_annotations(notes: Field) -> None:
+    for key in notes.value or ():
+        notes.holding(key).matches(formats.annotation_key)
+    notes.max_bytes(names.ANNOTATIONS_MAX_BYTES)
 
 
-def between(field: str, value: int | None, low: int, high: int) -> Iterator[Invalid]:
-    if value is not None and not low <= value <= high:
-        yield invalid(field, value, f'must be between {low} and {high}, inclusive')
+def check_selector(selector: Field) -> None:
+    check_labels(selector['matchLabels'])
+    for requirement in selector.each('matchExpressions'):
+        check_requirement(requirement)
+        for value in requirement['values']:
+            value.matches(names.label_value)
 
 
-def dns_name(field: str, value: str | None, check: names.NameCheck = names.dns_subdomain) -> Iterator[Invalid]:
-    """A required reference by name."""
-    if not value:
-        yield required(field)
-    else:
-        yield from complaints(field, value, check(value))
+def check_requirement(requirement: Field, *, numeric: bool = False) -> None:
+    """The key, the operator and the number of values. Node selectors are `numeric`: they also know Gt and Lt."""
+    operator, values = requirement['operator'], requirement['values']
+    if operator.value in {'In', 'NotIn'}:
+        values.require("must be specified when `operator` is 'In' or 'NotIn'")
+    elif operator.value in {'Exists', 'DoesNotExist'}:
+        if values:
+            values.forbidden("may not be specified when `operator` is 'Exists' or 'DoesNotExist'")
+    elif not numeric or operator.value not in {'Gt', 'Lt'}:
+        operator.invalid('not a valid selector operator')
+    elif len(values) != 1:
+        values.required("must be specified single value when `operator` is 'Lt' or 'Gt'")
+    requirement['key'].matches(names.label_key)
 
 
-def quantity(field: str, value: Any, *, minimum: int | None = 0) -> Iterator[Invalid]:
-    try:
-        amount = parse(value)
-    except QuantityError as error:
-        yield invalid(field, value, str(error))
-        return
-    if minimum is not None and amount < minimum:
-        yield invalid(field, value, NOT_NEGATIVE if minimum == 0 else f'must be greater than or equal to {minimum}')
+def check_int_or_percent(field: Field, *, capped: bool = True) -> int:
+    """Returns the number, or the percentage without its sign. `capped`: at most 100%."""
+    if not isinstance(field.value, str):
+        field.at_least(0)
+        return field.number
+    field.matches(formats.percent)
+    number = 0 if formats.percent(field.text) else int(field.text[:-1][:_PERCENT_DIGITS_MAX])
+    if capped and number > 100:
+        field.invalid('must not be greater than 100%')
+    return number
 
 
-def labels(field: str, values: Mapping[str, str] | None) -> Iterator[Invalid]:
-    for offender, text in names.labels(values or {}):
-        yield invalid(field, offender, text)
+def check_wildcard(values: Field, what: str) -> None:
+    if '*' in values and len(values) > 1:
+        values.invalid(f"if '*' is present, must not specify other {what}")
 
 
-def label_selector(field: str, selector: Mapping[str, Any] | None) -> Iterator[Invalid]:
-    """Syntax of a LabelSelector; upstream's paths to the broken requirement."""
-    if selector is None:
-        return
-    yield from labels(f'{field}.matchLabels', selector.get('matchLabels'))
-    for i, expression in enumerate(selector.get('matchExpressions') or ()):
-        at = f'{field}.matchExpressions[{i}]'
-        operator, values = expression.get('operator', ''), expression.get('values') or ()
-        if operator in {'In', 'NotIn'}:
-            if not values:
-                yield required(f'{at}.values', "must be specified when `operator` is 'In' or 'NotIn'")
-        elif operator in {'Exists', 'DoesNotExist'}:
-            if values:
-                yield forbidden(f'{at}.values', "may not be specified when `operator` is 'Exists' or 'DoesNotExist'")
-        else:
-            yield invalid(f'{at}.operator', operator, 'not a valid selector operator')
-        key = expression.get('key', '')
-        yield from complaints(f'{at}.key', key, names.label_key(key))
-        for j, value in enumerate(values):
-            yield from complaints(f'{at}.values[{j}]', value, names.label_value(value))
+def check_token_lifetime(seconds: Field) -> None:
+    seconds.at_least(600, 'may not specify a duration less than 10 minutes')
+    seconds.at_most(2**32, 'may not specify a duration larger than 2^32 seconds')
 
 
-def selects_template(spec: Mapping[str, Any], field: str = 'spec') -> Iterator[Invalid]:
-    """A workload's selector must be there, be non-empty and match the labels of its own template."""
-    selector = spec.get('selector')
-    if selector is None:
-        yield required(f'{field}.selector')
-        return
-    yield from label_selector(f'{field}.selector', selector)
-    if not (selector.get('matchLabels') or selector.get('matchExpressions')):
-        yield invalid(f'{field}.selector', selector, 'empty selector is invalid for deployment')
-        return
-    template_labels = ((spec.get('template') or {}).get('metadata') or {}).get('labels') or {}
-    try:
-        matched = from_label_selector(selector).matches(template_labels)
-    except SelectorError:
-        return
-    if not matched:
-        yield invalid(
-            f'{field}.template.metadata.labels', template_labels, '`selector` does not match template `labels`'
-        )
+def check_conditions(conditions: Field) -> None:
+    """A list of metav1.Condition."""
+    unique(conditions, 'type')
+    for condition in conditions:
+        condition['type'].matches(names.label_key)
+        condition['status'].choice(*CONDITION_STATES)
+        condition['observedGeneration'].at_least(0, 'must be greater than or equal to zero')
+        condition['lastTransitionTime'].require('must be set')
+        reason = condition['reason']
+        if reason.require('must be set') and not _REASON.fullmatch(reason.text):
+            reason.invalid(
+                names.regex_error('a condition reason must start with alphabetic character', _REASON.pattern)
+            )
+        reason.max_bytes(1024)
+        condition['message'].max_bytes(32 * 1024)
 
 
-def int_or_percent(field: str, value: Any) -> Iterator[Invalid]:
-    """`25%`, or a whole number ≥ 0."""
-    if isinstance(value, str):
-        if not (value.endswith('%') and value[:-1].isdecimal()):
-            yield invalid(
-                field, value, names.regex_error('a valid percent string must be a numeric string followed by an ending '
-                                                "'%'", '[0-9]+%', '1%', '93%')
-            )  # fmt: skip
-    else:
-        yield from not_negative(field, value)
+def check_named_ports(ports: Field) -> None:
+    """What the ports of Services and Endpoints share."""
+    for port in ports:
+        if port['name'] or len(ports) > 1:
+            port['name'].name(names.dns_label)
+        port['port'].port()
+        port['protocol'].choice(*PROTOCOLS)
+        port['appProtocol'].if_set(names.label_key)
 
 
-def percent_of(value: Any) -> int | None:
-    """25 of `25%`; None when `value` is no percentage."""
-    return int(value[:-1]) if isinstance(value, str) and value.endswith('%') and value[:-1].isdecimal() else None
+def check_balancer_addresses(status: Field) -> None:
+    for ingress in status['loadBalancer']['ingress']:
+        ingress['ip'].optional(formats.ip)
+        ingress['hostname'].optional(formats.host_name)
 
 
-def duplicates(field: str, items: Iterable[Mapping[str, Any]], key: str) -> Iterator[Invalid]:
-    """Every repetition of `key` among the items, as `field[i].key`."""
-    seen: set[Any] = set()
-    for i, item in enumerate(items):
-        value = item.get(key)
-        if value in (None, ''):
-            continue
-        if value in seen:
-            yield duplicate(f'{field}[{i}].{key}', value)
-        seen.add(value)
+def check_one_per_family(field: Field, values: Sequence[str], what: str = 'IP') -> None:
+    if len(set(map(formats.family, values))) < len(values):
+        field.invalid(f'may specify no more than one {what} for each IP family')
+
+
+def warn_ip(field: Field) -> None:
+    address = formats.parse_ip(field.text) if ':' in field.text else None
+    if mapped := getattr(address, 'ipv4_mapped', None):
+        future = 'will be considered invalid in a future Kubernetes release'
+        field.warn(f'non-standard IP address "{field.text}" {future}: use "{mapped}"')
+    elif address and str(address) != field.text:
+        field.warn(f'IPv6 address "{field.text}" should be in RFC 5952 canonical format ("{address}")')
+
+
+def warn_cidr(field: Field) -> None:
+    network, address = formats.parse_cidr(field.text), formats.parse_ip(field.text.partition('/')[0])
+    if network and address != network.network_address:
+        meanings = f'"{network}" or "{address}/{network.max_prefixlen}"'
+        field.warn(f'CIDR value "{field.text}" is ambiguous in this context (should be {meanings}?)')
+    elif network and network.version == 6 and str(network) != field.text:
+        field.warn(f'IPv6 CIDR value "{field.text}" should be in RFC 5952 canonical format ("{network}")')
+
+
+def warn_keys(mapping: Field, warnings: Mapping[str, str]) -> None:
+    """Warn about each key of a map that has a text in `warnings`."""
+    for key in mapping.value or ():
+        if key in warnings:
+            mapping.entry(key).warn(warnings[key])

@@ -1,6 +1,6 @@
 """Service addresses: cluster IPs and node ports, one key in the store each, so that no two servers give one away twice.
 
-A claim is a conditional create of `/registry/ranges/<range>/<address>`; who loses the race picks another. A crash
+A claim is a conditional create of `/registry/ranges/<range>/<address>`; the loser of a race picks another. A crash
 between claim and Service leaves an orphan, which `kapi/loops/repair.py` gives back.
 """
 
@@ -13,17 +13,18 @@ from typing import Any
 import orjson
 
 from kapi.errors import InternalError, InvalidObject
-from kapi.registry.strategy import Invalid
+from kapi.registry.broken import invalid
 from kapi.storage.base import KeyExists, KeyMissing
 from kapi.storage.cache import Cache
 from kcore.env import Env
-from kcore.meta.objects import key_of
+from kcore.meta.objects import key_of, name_of
 
 Obj = dict[str, Any]
 
 RANGES = '/registry/ranges/'
 IPS = f'{RANGES}serviceips/'
 PORTS = f'{RANGES}servicenodeports/'
+_SINGLE_STACK = 'this cluster is not configured for dual-stack services'
 PICKS_MAX = 64
 """Random picks before the range is searched from its start."""
 
@@ -54,6 +55,8 @@ class ServiceAddresses:
     async def claim(self, new: Obj, old: Obj | None, *, dry_run: bool) -> list[str]:
         """Reserve what `new` asks for and fill in what it leaves open. Raises InvalidObject, InternalError."""
         spec = new.setdefault('spec', {})
+        if spec.get('type') != 'ExternalName':
+            self._families(new, (old or {}).get('spec') or {})
         before = set(self.held(old)) if old else set()
         claimed: list[str] = []
         try:
@@ -76,12 +79,47 @@ class ServiceAddresses:
             raise
         return claimed
 
+    def _families(self, new: Obj, before: Obj) -> None:
+        """Fill in the IP families, and refuse a new request for one that the cluster lacks. Raises InvalidObject.
+
+        Source: pkg/registry/core/service/storage/alloc.go, initIPFamilies.
+        """
+        spec, own = new['spec'], f'IPv{self.network.version}'
+        families = spec.setdefault('ipFamilies', [own])
+        manual = spec.get('clusterIP') == 'None' and not spec.get('selector')  # its endpoints may be of any family
+        policy = spec.setdefault('ipFamilyPolicy', 'RequireDualStack' if manual else 'SingleStack')
+        if len(addresses := spec.get('clusterIPs') or []) > 1:
+            raise _refusal(new, 'spec.clusterIPs[1]', addresses[1], _SINGLE_STACK)
+        if (families, policy) == (before.get('ipFamilies'), before.get('ipFamilyPolicy')):
+            return
+        if policy == 'SingleStack' and families == before.get('ipFamilies'):
+            spec['ipFamilies'] = families = families[:1]
+        if policy == 'SingleStack' and len(families) > 1:
+            why = "must be 'RequireDualStack' or 'PreferDualStack' when multiple IP families are specified"
+            raise _refusal(new, 'spec.ipFamilyPolicy', policy, why)
+        if manual:
+            if policy != 'SingleStack':
+                spec['ipFamilies'] = [*dict.fromkeys([*families, 'IPv4', 'IPv6'])]
+            return
+        if policy == 'RequireDualStack':
+            raise _refusal(new, 'spec.ipFamilyPolicy', policy, _SINGLE_STACK)
+        for i, family in enumerate(families):
+            if family != own:
+                raise _refusal(new, f'spec.ipFamilies[{i}]', family, 'not configured on this cluster')
+
     async def _node_ports(self, new: Obj, claimed: list[str], *, dry_run: bool) -> None:
+        """TCP and UDP of one port share a node port, unless another port has it for that protocol."""
         if new['spec'].get('type') == 'LoadBalancer' and new['spec'].get('allocateLoadBalancerNodePorts') is False:
             return
-        for port in new['spec'].get('ports') or ():
+        ports = new['spec'].get('ports') or ()
+        shared = {port['port']: port['nodePort'] for port in ports if port.get('nodePort')}
+        used = {(port['nodePort'], port['protocol']) for port in ports if port.get('nodePort')}
+        for port in ports:
             if not port.get('nodePort'):
-                port['nodePort'] = await self._some_port(new, claimed, dry_run=dry_run)
+                if port['port'] not in shared or (shared[port['port']], port['protocol']) in used:
+                    shared[port['port']] = await self._some_port(new, claimed, dry_run=dry_run)
+                port['nodePort'] = shared[port['port']]
+                used.add((port['nodePort'], port['protocol']))
 
     async def _some_port(self, new: Obj, claimed: list[str], *, dry_run: bool) -> int:
         key = await self._pick(PORTS, self._some_ports(), new, claimed, dry_run=dry_run)
@@ -111,29 +149,18 @@ class ServiceAddresses:
 
     async def _take(self, key: str, new: Obj, claimed: list[str], *, dry_run: bool) -> None:
         """An address that the client names."""
-        address = key.rpartition('/')[2]
-        name = new['metadata'].get('name', '')
-        if key.startswith(IPS):
-            if not self.gives(key):
-                why = (
-                    f'Invalid value: ["{address}"]: failed to allocate IP {address}: the provided IP ({address}) '
-                    f'is not in the valid range. The range of valid IPs is {self.network}'
-                )
-                raise _invalid(name, 'spec.clusterIPs', why)
-            if not await self._create(key, new, claimed, dry_run=dry_run):
-                why = f'Invalid value: ["{address}"]: failed to allocate IP {address}: provided IP is already allocated'
-                raise _invalid(name, 'spec.clusterIPs', why)
+        in_range = self.gives(key)
+        if in_range and await self._create(key, new, claimed, dry_run=dry_run):
             return
-        if not self.gives(key):
-            span = f'{self._ports[0]}-{self._ports[-1]}'
-            why = (
-                f'Invalid value: {address}: provided port is not in the valid range. The range of valid ports is {span}'
-            )
-            raise _invalid(name, 'spec.ports[0].nodePort', why)
-        if not await self._create(key, new, claimed, dry_run=dry_run):
-            raise _invalid(
-                name, 'spec.ports[0].nodePort', f'Invalid value: {address}: provided port is already allocated'
-            )
+        address = key.rpartition('/')[2]
+        if key.startswith(IPS):
+            outside = f'the provided IP ({address}) is not in the valid range. The range of valid IPs is {self.network}'
+            why = 'provided IP is already allocated' if in_range else outside
+            raise _refusal(new, 'spec.clusterIPs', [address], f'failed to allocate IP {address}: {why}')
+        number, ports = int(address), enumerate(new['spec'].get('ports') or ())
+        field = next((f'ports[{i}].nodePort' for i, p in ports if p.get('nodePort') == number), 'healthCheckNodePort')
+        outside = f'not in the valid range. The range of valid ports is {self._ports[0]}-{self._ports[-1]}'
+        raise _refusal(new, f'spec.{field}', number, f'provided port is {"already allocated" if in_range else outside}')
 
     async def _create(self, key: str, new: Obj, claimed: list[str], *, dry_run: bool) -> bool:
         if dry_run:
@@ -144,7 +171,7 @@ class ServiceAddresses:
         return True
 
     async def reserve(self, key: str, service: Obj) -> bool:
-        """Write the claim; False when somebody has it."""
+        """Write the claim; False if it exists."""
         claim = {'metadata': {'name': key.rpartition('/')[2]}, 'owner': key_of(service)}
         try:
             await self._cache.create(key, orjson.dumps(claim))
@@ -170,5 +197,5 @@ class ServiceAddresses:
                 continue
 
 
-def _invalid(name: str, field: str, why: str) -> InvalidObject:
-    return InvalidObject('Service', '', name, [Invalid(field, why)])
+def _refusal(service: Obj, field: str, value: Any, why: str) -> InvalidObject:
+    return InvalidObject('Service', '', name_of(service), [invalid(field, value, why)])

@@ -26,6 +26,11 @@ def invalid(field: str, value: Any, detail: str) -> Invalid:
     return Invalid(field, f'Invalid value: {shown(value)}: {detail}', 'FieldValueInvalid')
 
 
+def complaints(field: str, value: Any, found: Iterable[str]) -> list[Invalid]:
+    """One error for each complaint of a check in `kcore.meta.names`."""
+    return [invalid(field, value, text) for text in found]
+
+
 def not_supported(field: str, value: Any, supported: Iterable[str]) -> Invalid:
     known = ', '.join(f'"{s}"' for s in sorted(supported))
     return Invalid(field, f'Unsupported value: {shown(value)}: supported values: {known}', 'FieldValueNotSupported')

@@ -104,6 +104,8 @@ class Kind:
     alias: Alias | None = None
     """Set when this is another group's or version's view of a built-in kind; see `kapi.registry.alias`."""
 
+    deprecation: str = ''
+    """The warning that every request for the resource gets."""
     edition: str = ''
     """Tells apart kinds of the same name over time: what was rendered for one must not be shown for another."""
     plural_kind: str = ''

@@ -11,7 +11,7 @@ from datetime import datetime
 from typing import Any
 
 from kapi.errors import MODIFIED, BadRequest, Conflict
-from kapi.registry.broken import forbidden, invalid, too_long
+from kapi.registry.broken import complaints, forbidden, invalid, too_long
 from kapi.registry.kind import Kind
 from kapi.registry.strategy import Invalid
 from kcore.meta import names
@@ -95,8 +95,7 @@ def validate_new(kind: Kind, obj: Obj) -> Iterator[Invalid]:
     if not name:
         yield Invalid('metadata.name', 'Required value: name or generateName is required', 'FieldValueRequired')
     else:
-        for why in names.path_segment(name):
-            yield Invalid('metadata.name', f'Invalid value: "{name}": {why}')
+        yield from complaints('metadata.name', name, names.path_segment(name))
     yield from _validate_common(metadata)
     yield from _finalizers(kind, metadata.get('finalizers') or ())
 
@@ -170,12 +169,12 @@ def _finalizers(kind: Kind, added: Sequence[str]) -> Iterator[Invalid]:
         yield invalid(at, added, 'finalizer orphan and foregroundDeletion cannot be both set')
 
 
-def bump_generation(new: Obj, old: Obj) -> None:
-    """One more when anything but metadata and status changed."""
+def bump_generation(new: Obj, old: Obj, counted: Sequence[str] = ()) -> None:
+    """One more when anything but metadata and status changed, or one of the `counted` fields of the metadata."""
     changed = any(
         new.get(k) != old.get(k)
         for k in new.keys() | old.keys()
         if k not in {'metadata', 'status', 'apiVersion', 'kind'}
     )
-    if changed:
+    if changed or any(new['metadata'].get(key) != old['metadata'].get(key) for key in counted):
         new['metadata']['generation'] = int(old['metadata'].get('generation') or 0) + 1

@@ -114,7 +114,7 @@ class Registry:
             if base:
                 meta['name'] = metadata.generated_name(base, self.env.rng)
             try:
-                return await self._create_once(kind, namespace, obj, write)
+                return await self._create_once(kind, namespace, clone(obj) if base else obj, write)
             except AlreadyExists:
                 if attempt == attempts:
                     raise
@@ -134,10 +134,12 @@ class Registry:
         strategy.prepare(obj, None)
         if kind.has_status and strategy.first_status is not None:
             obj.setdefault('status', clone(dict(strategy.first_status)))
-        if strategy.generation and 'spec' in obj:
+        if strategy.generation:
             obj['metadata']['generation'] = 1
         strategy.observe(obj)
-        self._refuse(kind, obj, [*metadata.validate_new(kind, obj), *strategy.validate(obj, None)])
+        self._refuse(
+            kind, obj, [*metadata.validate_new(kind, obj), *strategy.validate(obj, None), *write.view_errors(obj, None)]
+        )
         await self.admission.validate(attributes)
         write.warnings.extend(strategy.warnings(obj, None))
         self.ownership.record(kind, obj, None, write)
@@ -233,10 +235,12 @@ class Registry:
         if not write.admitted:
             await self.admission.mutate(attributes)
         strategy.default(new)
-        self._refuse(kind, new, [*metadata.validate_change(kind, new, old), *write.rules.check(kind, new, old)])
+        broken = [*metadata.validate_change(kind, new, old), *write.rules.check(kind, new, old)]
+        self._refuse(kind, new, [*broken, *write.view_errors(new, old)])
         if not write.admitted:
             await self.admission.validate(attributes)
-        write.warnings[:] = [*dict.fromkeys([*write.warnings, *strategy.warnings(new, old)])]
+        if write.subresource != 'status':
+            write.warnings[:] = [*dict.fromkeys([*write.warnings, *strategy.warnings(new, old)])]
         self.ownership.record(kind, new, old, write)
         return new
 

@@ -36,6 +36,8 @@ class Strategy:
 
     generation = True
     """metadata.generation grows by one whenever `spec` changes."""
+    generation_metadata: tuple[str, ...] = ()
+    """Fields of the metadata whose change also raises the generation."""
     unconditional_update = True
     """A PUT without resourceVersion overwrites."""
     create_on_update = False

@@ -40,8 +40,8 @@ class _Whole(Rules):
 
     def check(self, kind: Kind, new: Obj, old: Obj) -> Iterable[Invalid]:
         kind.strategy.prepare(new, old)
-        if kind.strategy.generation and 'spec' in new:
-            metadata.bump_generation(new, old)
+        if kind.strategy.generation:
+            metadata.bump_generation(new, old, kind.strategy.generation_metadata)
         kind.strategy.observe(new)
         return kind.strategy.validate(new, old)
 
@@ -103,6 +103,10 @@ class Write:
     """Admission has already run on the request's own body (a Scale, an Eviction) instead of the object."""
     asked: Kind | None = None
     """The kind of the URL, where that is a view of the one that is written."""
+
+    def view_errors(self, new: Obj, old: Obj | None) -> Iterable[Invalid]:
+        """A view may have stricter rules than the stored kind."""
+        return self.asked.strategy.validate(new, old) if self.asked and self.asked.alias else ()
 
 
 def _copy_status(new: Obj, old: Obj) -> None:

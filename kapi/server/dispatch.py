@@ -28,6 +28,8 @@ async def dispatch(ctx: Context) -> None:
     if kind is None:
         raise UnknownPath(info.path)
     ctx.kind = kind
+    if kind.deprecation:
+        ctx.warnings.append(kind.deprecation)
     handler = _subresource_handler(ctx, kind) if info.subresource else _resource_handler(ctx, kind)
     ctx.reply = await handler(ctx, kind)
 

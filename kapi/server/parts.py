@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from kapi.kinds.core.pod_resize import pod_resize
-from kapi.kinds.core.pod_rules import pod_ephemeral
+from kapi.kinds.core import namespace
+from kapi.kinds.core.pod import pod_ephemeral, pod_resize
 from kapi.registry.write import Part
 from kcore.meta.objects import Obj
 
@@ -35,4 +35,4 @@ def _copy_finalizers(wanted: Obj, namespace: Obj) -> None:
 
 EPHEMERAL_CONTAINERS = Part(_copy_ephemeral, pod_ephemeral)
 CONTAINER_RESOURCES = Part(_copy_resources, pod_resize)
-NAMESPACE_FINALIZERS = Part(_copy_finalizers, counts_generation=False)
+NAMESPACE_FINALIZERS = Part(_copy_finalizers, namespace.KIND.strategy.validate, counts_generation=False)

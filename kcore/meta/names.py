@@ -109,7 +109,8 @@ def _check(value: str, pattern: re.Pattern[str], limit: int, error: str) -> Comp
 
 def dns_label(value: str) -> Complaints:
     """RFC 1123 label: names of namespaces, containers, volumes."""
-    return _check(value, _label_re, DNS_LABEL_MAX, _LABEL_ERROR)
+    dotted = '.' in value and _subdomain_re.fullmatch(value)
+    return _check(value, _label_re, DNS_LABEL_MAX, 'must not contain dots' if dotted else _LABEL_ERROR)
 
 
 def dns_1035_label(value: str) -> Complaints:

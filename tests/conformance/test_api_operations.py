@@ -53,17 +53,17 @@ async def life(api: Any, group: str, plural: str, obj: Obj, namespace: str | Non
     return updated.json
 
 
-async def through_status(api: Any, path: str, status: Obj) -> None:
-    """Get, patch and update through /status leave spec alone."""
+async def through_status(api: Any, path: str, status: Obj, *, annotates: bool = True) -> None:
+    """Get, patch and update through /status leave spec alone. Some kinds also ignore the metadata."""
     before = (await api.get(f'{path}/status')).json
     patched = await api.patch(f'{path}/status', {'metadata': {'annotations': {'s': 'patched'}}, 'status': status})
     assert patched.status == 200, patched.text
-    assert patched.json['metadata']['annotations']['s'] == 'patched'
+    assert patched.json['metadata'].setdefault('annotations', {}).get('s') == ('patched' if annotates else None)
     patched.json['metadata']['annotations']['s'] = 'updated'
     patched.json['spec'] = {}
     updated = await api.put(f'{path}/status', patched.json)
     assert updated.status == 200, updated.text
-    assert updated.json['metadata']['annotations']['s'] == 'updated'
+    assert updated.json['metadata'].get('annotations', {}).get('s') == ('updated' if annotates else None)
     assert updated.json.get('spec') == before.get('spec')
 
 
@@ -199,7 +199,7 @@ async def test_volume_attachment(api):
 async def test_volume_attachment_status(api):
     path = '/apis/storage.k8s.io/v1/volumeattachments'
     await api.post(path, {'metadata': {'name': 'v'}, **ATTACHMENT})
-    await through_status(api, f'{path}/v', {'attached': True})
+    await through_status(api, f'{path}/v', {'attached': True}, annotates=False)
 
 
 @conformance('Namespaces [Serial] should apply changes to a namespace status')
@@ -390,7 +390,7 @@ async def test_flow_schema(api):
     path = '/apis/flowcontrol.apiserver.k8s.io/v1/flowschemas'
     await api.post(path, {'metadata': {'name': 'f'}, 'spec': spec})
     condition = {'type': 'Dangling', 'status': 'False', 'reason': 'Found', 'lastTransitionTime': '2026-01-01T00:00:00Z'}
-    await through_status(api, f'{path}/f', {'conditions': [condition]})
+    await through_status(api, f'{path}/f', {'conditions': [condition]}, annotates=False)
 
 
 @conformance('API priority and fairness should support PriorityLevelConfiguration API operations')
@@ -400,7 +400,7 @@ async def test_priority_level_configuration(api):
     path = '/apis/flowcontrol.apiserver.k8s.io/v1/prioritylevelconfigurations'
     await api.post(path, {'metadata': {'name': 'l'}, 'spec': spec})
     condition = {'type': 'Fine', 'status': 'True', 'reason': 'Tried', 'lastTransitionTime': '2026-01-01T00:00:00Z'}
-    await through_status(api, f'{path}/l', {'conditions': [condition]})
+    await through_status(api, f'{path}/l', {'conditions': [condition]}, annotates=False)
 
 
 POLICY: Obj = {
@@ -417,7 +417,7 @@ async def test_validating_admission_policy(api):
     await life(api, 'admissionregistration.k8s.io/v1', 'validatingadmissionpolicies', {'spec': POLICY}, None)
     path = '/apis/admissionregistration.k8s.io/v1/validatingadmissionpolicies'
     await api.post(path, {'metadata': {'name': 'v'}, 'spec': POLICY})
-    await through_status(api, f'{path}/v', {'observedGeneration': 1})
+    await through_status(api, f'{path}/v', {'observedGeneration': 1}, annotates=False)
 
 
 @conformance(

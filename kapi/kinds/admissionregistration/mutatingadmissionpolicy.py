@@ -2,39 +2,39 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-
-from kapi.kinds.admissionregistration.validatingadmissionpolicy import default_match, match_constraints, param_kind
+from kapi.kinds.admissionregistration.matching import require_expression
+from kapi.kinds.admissionregistration.policies import PolicyStrategy
+from kapi.kinds.admissionregistration.validatingadmissionpolicy import param_kind
 from kapi.kinds.admissionregistration.webhooks import GROUP
-from kapi.kinds.base import BuiltinStrategy, put_defaults, spec_of
+from kapi.kinds.base import put_defaults
+from kapi.kinds.field import Field
 from kapi.kinds.printing import AGE, count_of
-from kapi.kinds.rules import one_of, required
 from kapi.registry.kind import Col, Kind, Obj
-from kapi.registry.strategy import Invalid
 from kcore.meta.gvk import Resource
 
 PATCHES = {'ApplyConfiguration': 'applyConfiguration', 'JSONPatch': 'jsonPatch'}
 
 
-class MutatingAdmissionPolicyStrategy(BuiltinStrategy):
-    def default(self, obj: Obj) -> None:
-        spec = spec_of(obj)
-        put_defaults(spec, failurePolicy='Fail', reinvocationPolicy='Never')
-        default_match(spec.get('matchConstraints'))
+class MutatingAdmissionPolicyStrategy(PolicyStrategy):
+    matches_deletes = False
 
-    def rules(self, new: Obj, old: Obj | None) -> Iterator[Invalid]:
-        spec = new.get('spec') or {}
-        if not spec.get('mutations'):
-            yield required('spec.mutations', 'mutations must contain at least one item')
-        for i, mutation in enumerate(spec.get('mutations') or ()):
-            at, kind = f'spec.mutations[{i}]', mutation.get('patchType')
-            yield from one_of(f'{at}.patchType', kind, tuple(PATCHES))
-            field = PATCHES.get(kind, '')
-            if field and not ((mutation.get(field) or {}).get('expression') or '').strip():
-                yield required(f'{at}.{field}.expression')
-        yield from one_of('spec.failurePolicy', spec.get('failurePolicy'), ('Fail', 'Ignore'))
-        yield from one_of('spec.reinvocationPolicy', spec.get('reinvocationPolicy'), ('Never', 'IfNeeded'))
-        yield from match_constraints(spec)
+    def default(self, obj: Obj) -> None:
+        super().default(obj)
+        put_defaults(obj['spec'], reinvocationPolicy='Never')
+
+    def check(self, obj: Field) -> None:
+        super().check(obj)
+        spec = obj['spec']
+        spec['reinvocationPolicy'].choice('IfNeeded', 'Never')
+        spec['mutations'].require('mutations must contain at least one item')
+        for mutation in spec['mutations']:
+            kind = mutation['patchType']
+            kind.choice(*PATCHES)
+            for name, key in PATCHES.items():
+                if name == kind.value:
+                    require_expression(mutation[key]['expression'])
+                elif kind.value in PATCHES and key in mutation:
+                    mutation[key].invalid(f'must not be specified when patchType is {kind.value}')
 
 
 KIND = Kind(

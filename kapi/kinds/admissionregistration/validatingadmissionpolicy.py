@@ -2,24 +2,22 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from datetime import datetime
 
-from kapi.kinds.admissionregistration.webhooks import GROUP, match_rule
-from kapi.kinds.base import BuiltinStrategy, put_defaults, spec_of
+from kapi.kinds.admissionregistration.matching import require_expression
+from kapi.kinds.admissionregistration.policies import PolicyStrategy
+from kapi.kinds.admissionregistration.webhooks import GROUP
+from kapi.kinds.field import Field, unique
 from kapi.kinds.printing import AGE, UNSET, count_of
-from kapi.kinds.rules import one_of, required
+from kapi.kinds.rules import check_conditions
 from kapi.registry.kind import Col, Kind, Obj, Status
-from kapi.registry.strategy import Invalid
+from kcore.meta import names
 from kcore.meta.gvk import Resource
-from kcore.meta.objects import get_path
+from kcore.meta.objects import get_path, name_of
 
 
-class ValidatingAdmissionPolicyStrategy(BuiltinStrategy):
-    def default(self, obj: Obj) -> None:
-        spec = spec_of(obj)
-        put_defaults(spec, failurePolicy='Fail')
-        default_match(spec.get('matchConstraints'))
+class ValidatingAdmissionPolicyStrategy(PolicyStrategy):
+    status_keeps = ('*',)
 
     def observe(self, new: Obj) -> None:
         """Admission has compiled and checked the expressions; clients wait for this before they rely on the policy."""
@@ -27,34 +25,31 @@ class ValidatingAdmissionPolicyStrategy(BuiltinStrategy):
         status['observedGeneration'] = new['metadata']['generation']
         status.setdefault('typeChecking', {})
 
-    def rules(self, new: Obj, old: Obj | None) -> Iterator[Invalid]:
-        spec = new.get('spec') or {}
-        if not spec.get('validations') and not spec.get('auditAnnotations'):
-            yield required('spec.validations', 'validations or auditAnnotations must contain at least one item')
-        for i, validation in enumerate(spec.get('validations') or ()):
-            if not (validation.get('expression') or '').strip():
-                yield required(f'spec.validations[{i}].expression', 'expression is not specified')
-        yield from one_of('spec.failurePolicy', spec.get('failurePolicy'), ('Fail', 'Ignore'))
-        yield from match_constraints(spec)
+    def check(self, obj: Field) -> None:
+        super().check(obj)
+        validations, notes = obj['spec']['validations'], obj['spec']['auditAnnotations']
+        if not notes:
+            validations.require('validations or auditAnnotations must contain at least one item')
+        for validation in validations:
+            require_expression(validation['expression'])
+            validation['reason'].one_of('Forbidden', 'Invalid', 'RequestEntityTooLarge')
+            for message in validation.filled('message', 'messageExpression'):
+                if message.text.isspace():
+                    message.invalid('must be non-empty if specified')
+            if {'\n', '\r'} & set(validation['message'].text.strip()):
+                validation['message'].invalid('message must not contain line breaks')
+        notes.max_items(20)
+        unique(notes, 'key')
+        for note in notes:
+            note['key'].holding(f'{name_of(obj.value)}/{note["key"].text}').matches(names.label_key)
+            require_expression(note['valueExpression'])
+            note['valueExpression'].max_bytes(5 * 1024)
 
-
-def match_constraints(spec: Obj) -> Iterator[Invalid]:
-    """What every policy says of the writes that it is about."""
-    match = spec.get('matchConstraints')
-    if match is None:
-        yield required('spec.matchConstraints')
-    elif not match.get('resourceRules'):
-        yield required('spec.matchConstraints.resourceRules')
-    for i, rule in enumerate((match or {}).get('resourceRules') or ()):
-        yield from match_rule(f'spec.matchConstraints.resourceRules[{i}]', rule)
-
-
-def default_match(match: Obj | None) -> None:
-    if isinstance(match, dict):
-        put_defaults(match, matchPolicy='Equivalent', namespaceSelector={}, objectSelector={})
-        for field in ('resourceRules', 'excludeResourceRules'):
-            for rule in match.get(field) or ():
-                put_defaults(rule, scope='*')
+    def check_status(self, status: Field) -> None:
+        check_conditions(status['conditions'])
+        for warning in status['typeChecking']['expressionWarnings']:
+            warning['fieldRef'].require()
+            warning['warning'].require()
 
 
 def param_kind(obj: Obj, _now: datetime) -> str:

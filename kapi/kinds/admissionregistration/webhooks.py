@@ -2,79 +2,100 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from urllib.parse import urlsplit
 
+from kapi.kinds.admissionregistration.matching import check_match, check_match_conditions, default_match
 from kapi.kinds.base import BuiltinStrategy, put_defaults
+from kapi.kinds.field import Field, repeated, unique
 from kapi.kinds.printing import AGE, count_of
-from kapi.kinds.rules import between, complaints, duplicate, invalid, label_selector, one_of, required
 from kapi.registry.kind import Col, Obj
-from kapi.registry.strategy import Invalid
 from kcore.meta import names
 
 GROUP = 'admissionregistration.k8s.io'
 TIMEOUT_S = 10
 MAX_TIMEOUT_S = 30
-OPERATIONS = ('*', 'CONNECT', 'CREATE', 'DELETE', 'UPDATE')
 COLUMNS = (Col('Webhooks', count_of('webhooks'), 'integer', description='Number of webhooks.'), AGE)
 
 
 class WebhooksStrategy(BuiltinStrategy):
+    unconditional_update = False
+
     def __init__(self, *, mutating: bool = False) -> None:
         self._mutating = mutating
 
     def default(self, obj: Obj) -> None:
         for hook in obj.get('webhooks') or ():
-            put_defaults(hook, failurePolicy='Fail', matchPolicy='Equivalent', timeoutSeconds=TIMEOUT_S)
-            put_defaults(hook, namespaceSelector={}, objectSelector={})
+            put_defaults(hook, failurePolicy='Fail', timeoutSeconds=TIMEOUT_S)
+            default_match(hook)
             if self._mutating:
                 put_defaults(hook, reinvocationPolicy='Never')
-            service = (hook.get('clientConfig') or {}).get('service')
-            if isinstance(service, dict):
-                put_defaults(service, port=443)
-            for rule in hook.get('rules') or ():
-                put_defaults(rule, scope='*')
+            if 'service' in hook.get('clientConfig', ()):
+                put_defaults(hook['clientConfig']['service'], port=443)
 
-    def rules(self, new: Obj, old: Obj | None) -> Iterator[Invalid]:
-        seen: set[str] = set()
-        for i, hook in enumerate(new.get('webhooks') or ()):
-            at, name = f'webhooks[{i}]', hook.get('name') or ''
-            if not name:
-                yield required(f'{at}.name')
-            else:
-                yield from complaints(f'{at}.name', name, names.dns_subdomain(name))
-                if len(name.split('.')) < 3:
-                    yield invalid(
-                        f'{at}.name', name, 'should be a domain with at least three segments separated by dots'
-                    )
-            if name in seen:
-                yield duplicate(f'{at}.name', name)
-            seen.add(name)
-            yield from _hook(at, hook)
+    def check(self, obj: Field) -> None:
+        unique(obj['webhooks'], 'name')
+        for hook in obj['webhooks']:
+            hook['name'].name()
+            if hook['name'] and hook['name'].text.count('.') < 2:
+                hook['name'].invalid('should be a domain with at least three segments separated by dots')
+            if hook['sideEffects'].require('must specify one of None, NoneOnDryRun'):
+                hook['sideEffects'].one_of('None', 'NoneOnDryRun')
+            hook['failurePolicy'].one_of('Fail', 'Ignore')
+            hook['reinvocationPolicy'].one_of('IfNeeded', 'Never')
+            hook['timeoutSeconds'].between(
+                1, MAX_TIMEOUT_S, f'the timeout value must be between 1 and {MAX_TIMEOUT_S} seconds'
+            )
+            check_match(hook)
+            check_match_conditions(hook['matchConditions'])
+            _review_versions(hook['admissionReviewVersions'])
+            _client(hook['clientConfig'])
 
 
-def _hook(at: str, hook: Obj) -> Iterator[Invalid]:
-    if not hook.get('admissionReviewVersions'):
-        yield required(f'{at}.admissionReviewVersions', 'must specify one of v1, v1beta1')
-    elif not {'v1', 'v1beta1'} & set(hook['admissionReviewVersions']):
-        detail = 'must include at least one of v1, v1beta1'
-        yield invalid(f'{at}.admissionReviewVersions', hook['admissionReviewVersions'], detail)
-    yield from one_of(f'{at}.sideEffects', hook.get('sideEffects'), ('None', 'NoneOnDryRun'))
-    yield from one_of(f'{at}.failurePolicy', hook.get('failurePolicy'), ('Fail', 'Ignore'))
-    yield from one_of(f'{at}.matchPolicy', hook.get('matchPolicy'), ('Equivalent', 'Exact'))
-    yield from between(f'{at}.timeoutSeconds', hook.get('timeoutSeconds'), 1, MAX_TIMEOUT_S)
-    for field in ('namespaceSelector', 'objectSelector'):
-        yield from label_selector(f'{at}.{field}', hook.get(field))
-    client = hook.get('clientConfig') or {}
-    if bool(client.get('url')) == bool(client.get('service')):
-        yield required(f'{at}.clientConfig', 'exactly one of url or service is required')
-    for i, rule in enumerate(hook.get('rules') or ()):
-        yield from match_rule(f'{at}.rules[{i}]', rule)
+def _review_versions(versions: Field) -> None:
+    if versions.require('must specify one of v1, v1beta1') and not {'v1', 'v1beta1'} & set(versions.value):
+        versions.invalid('must include at least one of v1, v1beta1')
+    for version in versions:
+        version.matches(names.dns_1035_label)
+    for version in repeated(versions):
+        version.invalid('duplicate version')
 
 
-def match_rule(at: str, rule: Obj) -> Iterator[Invalid]:
-    for field in ('operations', 'apiGroups', 'apiVersions', 'resources'):
-        if not rule.get(field):
-            yield required(f'{at}.{field}')
-    for i, operation in enumerate(rule.get('operations') or ()):
-        yield from one_of(f'{at}.operations[{i}]', operation, OPERATIONS)
-    yield from one_of(f'{at}.scope', rule.get('scope'), ('*', 'Cluster', 'Namespaced'), need=False)
+def _client(config: Field) -> None:
+    """Source: apiserver pkg/util/webhook/validation.go."""
+    if ('url' in config) == ('service' in config):
+        config.required('exactly one of url or service is required')
+    elif 'url' in config:
+        config['url'].matches(_url)
+    else:
+        check_service_reference(config['service'])
+        config['service']['path'].optional(_service_path)
+
+
+def check_service_reference(service: Field) -> None:
+    service['namespace'].require()
+    service['name'].require()
+    service['port'].port()
+
+
+def _url(text: str) -> names.Complaints:
+    try:
+        url = urlsplit(text)
+    except ValueError as error:
+        return (f'url must be a valid URL: {error}',)
+    problems = {
+        "'https' is the only allowed URL scheme; desired format: https://host[/path]": url.scheme != 'https',
+        'host must be specified; desired format: https://host[/path]': not url.netloc,
+        'user information is not permitted in the URL': '@' in url.netloc,
+        'fragments are not permitted in the URL': url.fragment,
+        'query parameters are not permitted in the URL': url.query,
+    }
+    return tuple(complaint for complaint, found in problems.items() if found)
+
+
+def _service_path(path: str) -> names.Complaints:
+    if not path.startswith('/'):
+        return ("must start with a '/'",)
+    for i, segment in enumerate(path.removesuffix('/').split('/')[1:]):
+        if found := names.dns_subdomain(segment):
+            return (f'segment[{i}]: {found[0]}' if segment else f'segment[{i}] may not be empty',)
+    return ()

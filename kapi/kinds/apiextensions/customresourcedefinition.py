@@ -8,8 +8,9 @@ from typing import Any
 from kapi.crd.budget import check_costs
 from kapi.crd.checks import check_columns, check_conversion, check_schema, check_selectable, check_subresources
 from kapi.kinds.base import BuiltinStrategy, spec_of
+from kapi.kinds.field import IMMUTABLE, Field
 from kapi.kinds.printing import CREATED_AT
-from kapi.kinds.rules import complaints, duplicate, immutable, invalid, one_of, required
+from kapi.registry.broken import complaints, duplicate, invalid, required
 from kapi.registry.kind import Kind, Obj, Status
 from kapi.registry.strategy import Invalid
 from kcore.meta import names
@@ -52,13 +53,16 @@ class CustomResourceDefinitionStrategy(BuiltinStrategy):
         if stored and stored[0] not in known:
             status['storedVersions'] = [*known, *stored]
 
-    def rules(self, new: Obj, old: Obj | None) -> Iterator[Invalid]:
+    def check(self, obj: Field) -> None:
+        obj['spec']['scope'].choice('Cluster', 'Namespaced')
+
+    def validate(self, new: Obj, old: Obj | None) -> Iterator[Invalid]:
+        yield from super().validate(new, old)
         spec, name = new.get('spec') or {}, new['metadata'].get('name') or ''
         group, plural = spec.get('group') or '', get_path(spec, 'names.plural') or ''
         if name != f'{plural}.{group}':
             yield invalid('metadata.name', name, 'must be spec.names.plural+"."+spec.group')
         yield from _group(group, new['metadata'].get('annotations') or {})
-        yield from one_of('spec.scope', spec.get('scope'), ('Cluster', 'Namespaced'))
         yield from _names(spec.get('names') or {})
         if spec.get('preserveUnknownFields'):
             yield invalid('spec.preserveUnknownFields', True, NO_SCHEMA_PRESERVE)
@@ -110,7 +114,8 @@ def _unchanged(spec: Obj, old: Obj) -> Iterator[Invalid]:
         return
     before = old.get('spec') or {}
     for field in ('group', 'scope', 'names.plural', 'names.kind'):
-        yield from immutable(f'spec.{field}', get_path(spec, field), get_path(before, field))
+        if get_path(spec, field) != get_path(before, field):
+            yield invalid(f'spec.{field}', get_path(spec, field), IMMUTABLE)
 
 
 def _stored(new: Obj) -> Iterator[Invalid]:

@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from datetime import datetime
 
+from kapi.kinds.admissionregistration.webhooks import check_service_reference
 from kapi.kinds.base import PlainStrategy, put_defaults
+from kapi.kinds.field import Field
 from kapi.kinds.printing import AGE
-from kapi.kinds.rules import invalid, required
+from kapi.kinds.rules import CONDITION_STATES
 from kapi.registry.kind import Col, Kind, Obj, Status
-from kapi.registry.strategy import Invalid
 from kcore.meta import names
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import get_condition, get_path
@@ -17,38 +17,35 @@ from kcore.meta.objects import get_condition, get_path
 
 class APIServiceStrategy(PlainStrategy):
     name_check = staticmethod(names.path_segment)
+    unconditional_update = False
 
     def default(self, obj: Obj) -> None:
         service = get_path(obj, 'spec.service')
         if isinstance(service, dict):
             put_defaults(service, port=443)
 
-    def rules(self, new: Obj, old: Obj | None) -> Iterator[Invalid]:
-        spec, name = new.get('spec') or {}, new['metadata'].get('name') or ''
-        wanted = f'{spec.get("version") or ""}.{spec.get("group") or ""}'
-        if name != wanted:
-            yield invalid('metadata.name', name, f'must be `spec.version+"."+spec.group`: "{wanted}"')
-        if spec.get('service') is not None:
-            yield from _service_rules(spec)
+    def check(self, obj: Field) -> None:
+        spec, name = obj['spec'], obj['metadata']['name']
+        group, version = spec['group'], spec['version']
+        if name.text != (wanted := f'{version.text}.{group.text}'):
+            name.invalid(f'must be `spec.version+"."+spec.group`: "{wanted}"')
+        if version.value != 'v1':
+            group.require('only v1 may have an empty group')
+        group.optional()
+        version.matches(names.dns_1035_label)
+        for key, most in (('groupPriorityMinimum', 20_000), ('versionPriority', 1000)):
+            spec[key].holding(spec[key].number).between(1, most, f'must be positive and less than {most}')
+        if 'service' in spec:
+            check_service_reference(spec['service'])
+            if spec['insecureSkipTLSVerify'] and spec['caBundle']:
+                spec['insecureSkipTLSVerify'].invalid('may not be true if caBundle is present')
         else:
-            for field, what in (('caBundle', 'a caBundle'), ('insecureSkipTLSVerify', 'insecureSkipTLSVerify')):
-                if spec.get(field):
-                    yield invalid(f'spec.{field}', spec[field], f'local APIServices may not have {what}')
-        if not spec.get('version'):
-            yield required('spec.version')
-        for field in ('groupPriorityMinimum', 'versionPriority'):
-            if (spec.get(field) or 0) <= 0:
-                yield invalid(f'spec.{field}', spec.get(field) or 0, 'must be positive')
+            for field in spec.filled('caBundle', 'insecureSkipTLSVerify'):
+                field.invalid(f'local APIServices may not have {"a " if field.key == "caBundle" else ""}{field.key}')
 
-
-def _service_rules(spec: Obj) -> Iterator[Invalid]:
-    for field in ('namespace', 'name'):
-        if not spec['service'].get(field):
-            yield required(f'spec.service.{field}')
-    if not 1 <= int(spec['service'].get('port') or 443) <= 65535:
-        yield invalid('spec.service.port', spec['service']['port'], 'must be between 1 and 65535, inclusive')
-    if spec.get('insecureSkipTLSVerify') and spec.get('caBundle'):
-        yield invalid('spec.insecureSkipTLSVerify', True, 'may not be true if caBundle is present')
+    def check_status(self, status: Field) -> None:
+        for condition in status['conditions']:
+            condition['status'].choice(*CONDITION_STATES)
 
 
 def _service(obj: Obj, _now: datetime) -> str:

@@ -2,23 +2,25 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from datetime import datetime
 
 from kapi.kinds.base import PlainStrategy
+from kapi.kinds.field import IMMUTABLE, Field
 from kapi.kinds.printing import AGE, NONE, number
-from kapi.kinds.rules import immutable, not_negative
 from kapi.registry.kind import Col, Kind, Obj
-from kapi.registry.strategy import Invalid
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import controller_of
 
 
 class ControllerRevisionStrategy(PlainStrategy):
-    def rules(self, new: Obj, old: Obj | None) -> Iterator[Invalid]:
-        yield from not_negative('revision', new.get('revision'))
-        if old is not None:
-            yield from immutable('data', new.get('data'), old.get('data'))
+    def check(self, obj: Field) -> None:
+        obj.not_negative('revision')
+        if not isinstance((data := obj['data']).value, dict):
+            data.required('data must be a valid JSON object' if data.given else 'data is mandatory')
+
+    def check_update(self, obj: Field) -> None:
+        if (data := obj['data']).value != data.old:
+            data.invalid(IMMUTABLE)
 
 
 def _controller(obj: Obj, _now: datetime) -> str:

@@ -2,23 +2,27 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+import re
 from types import MappingProxyType
 
-from kapi.kinds.base import BuiltinStrategy, put_defaults, spec_of
-from kapi.kinds.core.pod_defaults import default_template
-from kapi.kinds.core.pod_rules import template
+from kapi.kinds.base import fill_empty, put_defaults, spec_of
+from kapi.kinds.compare import differences
+from kapi.kinds.field import Field
+from kapi.kinds.podspec.defaults import default_template
+from kapi.kinds.podspec.spec import check_template
+from kapi.kinds.podspec.warnings import warn_pod
 from kapi.kinds.printing import AGE, CONTAINERS, IMAGES, SELECTOR, labels_at, number
-from kapi.kinds.rules import immutable, int_or_percent, not_negative, one_of, required, selects_template
+from kapi.kinds.rules import check_int_or_percent
+from kapi.kinds.workloads import WorkloadStrategy, check_workload
 from kapi.registry.kind import Col, Kind, Obj, Status
-from kapi.registry.strategy import Invalid
 from kcore.meta.gvk import Resource
-from kcore.meta.objects import get_path
+from kcore.meta.objects import annotations_of
 
 HISTORY_LIMIT = 10
+TEMPLATE_GENERATION = 'deprecated.daemonset.template.generation'
 
 
-class DaemonSetStrategy(BuiltinStrategy):
+class DaemonSetStrategy(WorkloadStrategy):
     first_status = MappingProxyType(
         dict.fromkeys(('currentNumberScheduled', 'desiredNumberScheduled', 'numberMisscheduled', 'numberReady'), 0)
     )
@@ -27,29 +31,36 @@ class DaemonSetStrategy(BuiltinStrategy):
         spec = spec_of(obj)
         put_defaults(spec, revisionHistoryLimit=HISTORY_LIMIT)
         update = spec.setdefault('updateStrategy', {})
-        put_defaults(update, type='RollingUpdate')
+        fill_empty(update, type='RollingUpdate')
         if update['type'] == 'RollingUpdate':
             put_defaults(update.setdefault('rollingUpdate', {}), maxUnavailable=1, maxSurge=0)
         default_template(spec.get('template'))
 
-    def rules(self, new: Obj, old: Obj | None) -> Iterator[Invalid]:
-        spec = new.get('spec') or {}
-        for field in ('minReadySeconds', 'revisionHistoryLimit'):
-            yield from not_negative(f'spec.{field}', spec.get(field))
-        yield from selects_template(spec)
-        yield from template('spec.template', spec.get('template'))
-        update = spec.get('updateStrategy') or {}
-        yield from one_of('spec.updateStrategy.type', update.get('type'), ('OnDelete', 'RollingUpdate'))
-        rolling = update.get('rollingUpdate')
-        if rolling is not None:
-            at = 'spec.updateStrategy.rollingUpdate'
-            for field in ('maxUnavailable', 'maxSurge'):
-                yield from int_or_percent(f'{at}.{field}', rolling.get(field))
-            none = (0, '0%', None)
-            if rolling.get('maxUnavailable') in none and rolling.get('maxSurge') in none:
-                yield required(f'{at}.maxUnavailable', 'cannot be 0 when maxSurge is 0')
-        if old is not None:
-            yield from immutable('spec.selector', spec.get('selector'), get_path(old, 'spec.selector'))
+    def prepare(self, new: Obj, old: Obj | None) -> None:
+        """An annotation counts the versions of the template; the controller labels pods with it."""
+        known = annotations_of(old or new).get(TEMPLATE_GENERATION, '')
+        count = int(known) if re.fullmatch('[1-9][0-9]{0,17}', known) else 1
+        if old is not None and differences(old['spec'].get('template'), new['spec'].get('template')):
+            count += 1
+        new['metadata'].setdefault('annotations', {})[TEMPLATE_GENERATION] = str(count)
+
+    def check(self, obj: Field) -> None:
+        spec = obj['spec']
+        check_workload(spec, 'DaemonSet')
+        check_template(spec['template'])
+        spec.not_negative('revisionHistoryLimit')
+        kind, rolling = spec['updateStrategy']['type'], spec['updateStrategy']['rollingUpdate']
+        kind.choice('OnDelete', 'RollingUpdate')
+        if kind.value == 'RollingUpdate':
+            amounts = [check_int_or_percent(rolling[key]) for key in ('maxUnavailable', 'maxSurge')]
+            if all(amounts):
+                rolling['maxSurge'].invalid('may not be set when maxUnavailable is non-zero')
+            elif not any(amounts):
+                rolling['maxUnavailable'].required('cannot be 0 when maxSurge is 0')
+
+    def warn(self, obj: Field) -> None:
+        if obj['spec']['template'].changed:
+            warn_pod(obj['spec']['template'])
 
 
 KIND = Kind(

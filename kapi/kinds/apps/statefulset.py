@@ -2,17 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from datetime import datetime
 from types import MappingProxyType
 
-from kapi.kinds.base import BuiltinStrategy, put_defaults, spec_of
-from kapi.kinds.core.pod_defaults import default_template
-from kapi.kinds.core.pod_rules import template
+from kapi.kinds.base import fill_empty, put_defaults, spec_of
+from kapi.kinds.compare import differences, without
+from kapi.kinds.core.claim_spec import default_claim_spec, warn_claim_spec
+from kapi.kinds.field import Field
+from kapi.kinds.podspec.defaults import default_template
+from kapi.kinds.podspec.spec import check_template_metadata
 from kapi.kinds.printing import AGE, CONTAINERS, IMAGES
-from kapi.kinds.rules import forbidden, invalid, not_negative, one_of, selects_template
+from kapi.kinds.rules import check_int_or_percent
+from kapi.kinds.workloads import WorkloadStrategy, check_workload
 from kapi.registry.kind import Col, Kind, Obj, Scale, Status
-from kapi.registry.strategy import Invalid
+from kcore.meta import names
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import get_path
 
@@ -25,53 +28,58 @@ _FIXED = (
 )
 
 
-class StatefulSetStrategy(BuiltinStrategy):
+class StatefulSetStrategy(WorkloadStrategy):
+    """As in Kubernetes 1.33, the pod spec and the claim templates are validated only when pods and claims are made."""
+
     first_status = MappingProxyType({'replicas': 0, 'availableReplicas': 0})
+    name_check = staticmethod(names.dns_label)
 
     def default(self, obj: Obj) -> None:
         spec = spec_of(obj)
-        put_defaults(spec, replicas=1, podManagementPolicy='OrderedReady', revisionHistoryLimit=HISTORY_LIMIT)
+        put_defaults(spec, replicas=1, revisionHistoryLimit=HISTORY_LIMIT)
+        fill_empty(spec, podManagementPolicy='OrderedReady')
         update = spec.setdefault('updateStrategy', {})
-        put_defaults(update, type='RollingUpdate')
-        if update['type'] == 'RollingUpdate':
-            put_defaults(update.setdefault('rollingUpdate', {}), partition=0)
-        retention = spec.setdefault('persistentVolumeClaimRetentionPolicy', {})
-        put_defaults(retention, whenDeleted='Retain', whenScaled='Retain')
-        default_template(spec.get('template'))
-        for claim in spec.get('volumeClaimTemplates') or ():
-            put_defaults(claim, apiVersion='v1', kind='PersistentVolumeClaim', status={'phase': 'Pending'})
-            put_defaults(claim.setdefault('spec', {}), volumeMode='Filesystem')
-
-    def rules(self, new: Obj, old: Obj | None) -> Iterator[Invalid]:
-        spec = new.get('spec') or {}
-        for field in ('replicas', 'minReadySeconds', 'revisionHistoryLimit'):
-            yield from not_negative(f'spec.{field}', spec.get(field))
-        yield from one_of('spec.podManagementPolicy', spec.get('podManagementPolicy'), ('OrderedReady', 'Parallel'))
-        update = spec.get('updateStrategy') or {}
-        yield from one_of('spec.updateStrategy.type', update.get('type'), ('OnDelete', 'RollingUpdate'))
-        if update.get('type') == 'OnDelete' and update.get('rollingUpdate') is not None:
-            detail = "only allowed for updateStrategy 'RollingUpdate'"
-            yield invalid('spec.updateStrategy.rollingUpdate', update['rollingUpdate'], detail)
-        yield from not_negative(
-            'spec.updateStrategy.rollingUpdate.partition', get_path(update, 'rollingUpdate.partition')
+        if not update.get('type'):
+            fill_empty(update, type='RollingUpdate', rollingUpdate={})
+        if update['type'] == 'RollingUpdate' and 'rollingUpdate' in update:
+            put_defaults(update['rollingUpdate'], partition=0)
+        fill_empty(
+            spec.setdefault('persistentVolumeClaimRetentionPolicy', {}), whenDeleted='Retain', whenScaled='Retain'
         )
-        yield from selects_template(spec)
-        yield from template('spec.template', _with_claims(spec))
-        before = (old or {}).get('spec') or {}
-        if old is not None and any(spec.get(k) != before.get(k) for k in {*spec, *before} - set(_MUTABLE)):
-            yield forbidden('spec', _FIXED)
+        default_template(spec.setdefault('template', {}))
+        for claim in spec.get('volumeClaimTemplates') or ():
+            claim.update(apiVersion='v1', kind='PersistentVolumeClaim')
+            fill_empty(claim.setdefault('status', {}), phase='Pending')
+            default_claim_spec(spec_of(claim))
 
+    def check(self, obj: Field) -> None:
+        spec = obj['spec']
+        check_workload(spec, 'StatefulSet')
+        check_template_metadata(spec['template'])
+        spec['podManagementPolicy'].choice('OrderedReady', 'Parallel')
+        spec['ordinals'].not_negative('start')
+        spec['serviceName'].optional(names.dns_label)
+        for policy in spec['persistentVolumeClaimRetentionPolicy'].present('whenDeleted', 'whenScaled'):
+            policy.one_of('Delete', 'Retain')
+        kind, rolling = spec['updateStrategy']['type'], spec['updateStrategy']['rollingUpdate']
+        kind.choice('OnDelete', 'RollingUpdate')
+        if kind.value == 'OnDelete' and rolling.given:
+            rolling.invalid("only allowed for updateStrategy 'RollingUpdate'")
+        rolling.not_negative('partition')
+        if 'maxUnavailable' in rolling and not check_int_or_percent(rolling['maxUnavailable']):
+            rolling['maxUnavailable'].invalid('cannot be 0')
 
-def _with_claims(spec: Obj) -> Obj | None:
-    """The template as its pods will see it: claim templates count as volumes, so that mounts find them."""
-    found: Obj | None = spec.get('template')
-    claims = [c['metadata']['name'] for c in spec.get('volumeClaimTemplates') or () if get_path(c, 'metadata.name')]
-    if not found or not claims:
-        return found
-    pod = found.get('spec') or {}
-    own = [v for v in pod.get('volumes') or () if v.get('name') not in claims]
-    extra = [{'name': name, 'persistentVolumeClaim': {'claimName': name}} for name in claims]
-    return {**found, 'spec': {**pod, 'volumes': [*own, *extra]}}
+    def check_update(self, obj: Field) -> None:
+        spec = obj['spec']
+        if differences(without(spec.old, *_MUTABLE), without(spec.value, *_MUTABLE)):
+            spec.forbidden(_FIXED)
+
+    def warn(self, obj: Field) -> None:
+        super().warn(obj)
+        for claim in obj['spec']['volumeClaimTemplates']:
+            warn_claim_spec(claim['spec'])
+        if (limit := obj['spec']['revisionHistoryLimit']).number < 0:
+            limit.warn('a negative value retains all historical revisions; a value >= 0 is recommended')
 
 
 def _ready(obj: Obj, _now: datetime) -> str:

@@ -2,15 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from datetime import datetime
 from types import MappingProxyType
 
 from kapi.kinds.base import PlainStrategy, put_defaults, spec_of
+from kapi.kinds.field import Field
 from kapi.kinds.printing import AGE, NONE, UNKNOWN, UNSET, number, text
-from kapi.kinds.rules import invalid, one_of, required
+from kapi.kinds.resources import check_amount, container_resource_name
+from kapi.kinds.rules import check_reference
 from kapi.registry.kind import Col, Kind, Obj, Status
-from kapi.registry.strategy import Invalid
+from kcore.meta import names
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import get_path
 
@@ -42,24 +43,74 @@ class HorizontalPodAutoscalerStrategy(PlainStrategy):
             put_defaults(up, stabilizationWindowSeconds=0, selectPolicy='Max', policies=[dict(p) for p in _SCALE_UP])
             put_defaults(down, selectPolicy='Max', policies=[dict(p) for p in _SCALE_DOWN])
 
-    def rules(self, new: Obj, old: Obj | None) -> Iterator[Invalid]:
-        spec = new.get('spec') or {}
-        low, high = spec.get('minReplicas'), spec.get('maxReplicas') or 0
-        if low is not None and low < 1:
-            yield invalid('spec.minReplicas', low, 'must be greater than or equal to 1')
-        if high < 1:
-            yield invalid('spec.maxReplicas', high, 'must be greater than 0')
-        if low is not None and high < low:
-            yield invalid('spec.maxReplicas', high, 'must be greater than or equal to `minReplicas`')
-        for field in ('kind', 'name'):
-            if not get_path(spec, f'scaleTargetRef.{field}'):
-                yield required(f'spec.scaleTargetRef.{field}')
-        for i, metric in enumerate(spec.get('metrics') or ()):
-            at = f'spec.metrics[{i}]'
-            yield from one_of(f'{at}.type', metric.get('type'), tuple(_SOURCES))
-            source = _SOURCES.get(metric.get('type', ''), '')
-            if source and metric.get(source) is None:
-                yield required(f'{at}.{source}', 'must populate information for the given metric source')
+    def check(self, obj: Field) -> None:
+        spec = obj['spec']
+        spec['minReplicas'].at_least(1)
+        spec['maxReplicas'].positive('must be greater than 0')
+        spec['maxReplicas'].at_least(spec['minReplicas'].number, 'must be greater than or equal to `minReplicas`')
+        check_reference(spec['scaleTargetRef'])
+        for metric in spec['metrics']:
+            _check_metric(metric)
+        for rules in spec['behavior'].present('scaleUp', 'scaleDown'):
+            _check_scaling(rules)
+
+    def check_status(self, status: Field) -> None:
+        status.not_negative('currentReplicas', 'desiredReplicas')
+
+
+def _check_metric(metric: Field) -> None:
+    metric['type'].choice(*_SOURCES)
+    if metric.get('type') not in _SOURCES:
+        return
+    source = metric[_SOURCES[metric.get('type')]]
+    for other in metric.present(*_SOURCES.values()):
+        if other.key != source.key:
+            other.forbidden('must populate the given metric source only')
+    if not source.require('must populate information for the given metric source'):
+        return
+    if source.key == 'resource':
+        source['name'].require('must specify a resource name')
+    elif source.key == 'containerResource':
+        source['name'].name(container_resource_name)
+        source['container'].name(names.dns_label)
+    else:
+        source['metric']['name'].name(names.path_segment)
+    if source.key == 'object':
+        check_reference(source['describedObject'])
+    _check_target(source['target'], source.key)
+
+
+def _check_target(target: Field, source: str) -> None:
+    if target.get('type') not in {'Utilization', 'Value', 'AverageValue'}:
+        target['type'].invalid('must be either Utilization, Value, or AverageValue')
+    for value in target.present('value', 'averageValue'):
+        if value.amount <= 0:
+            value.invalid('must be positive')
+    average, utilization = target['averageValue'], target['averageUtilization']
+    utilization.at_least(1, 'must be greater than 0')
+    if source == 'pods':
+        average.require('must specify a positive target averageValue')
+    elif source in {'object', 'external'}:
+        if 'value' not in target:
+            average.require('must set either a target value or averageValue')
+        elif source == 'external' and average.given:
+            target['value'].forbidden('may not set both a target value for metric and a per-pod target')
+    elif utilization.given:
+        average.forbid('may not set both a target raw value and a target utilization')
+    elif not average.given:
+        utilization.required('must set either a target raw value or a target utilization')
+
+
+def _check_scaling(rules: Field) -> None:
+    rules['stabilizationWindowSeconds'].at_least(0, 'must be greater than or equal to zero')
+    rules['stabilizationWindowSeconds'].at_most(3600)
+    rules['selectPolicy'].one_of('Disabled', 'Max', 'Min')
+    check_amount(rules['tolerance'])
+    for policy in rules['policies']:
+        policy['type'].choice('Percent', 'Pods')
+        policy['value'].positive()
+        policy['periodSeconds'].positive()
+        policy['periodSeconds'].at_most(1800)
 
 
 def reference(obj: Obj, _now: datetime) -> str:

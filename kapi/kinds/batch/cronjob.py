@@ -2,17 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from datetime import datetime
 
-from kapi.kinds.base import BuiltinStrategy, put_defaults, spec_of
-from kapi.kinds.batch.job import job_rules
-from kapi.kinds.core.pod_defaults import default_template
+from kapi.kinds.base import BuiltinStrategy, fill_empty, put_defaults, spec_of
+from kapi.kinds.batch.job_spec import check_job_spec, warn_job_spec
+from kapi.kinds.field import Field
+from kapi.kinds.podspec.defaults import default_template
+from kapi.kinds.podspec.warnings import warn_name
 from kapi.kinds.printing import AGE, NONE, UNSET, age_at, containers_cell, count_of, selector_at, text
-from kapi.kinds.rules import invalid, not_negative, one_of, required
 from kapi.registry.kind import Col, Kind, Obj, Status
-from kapi.registry.strategy import Invalid
 from kcore import cron
+from kcore.meta import names
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import get_path
 
@@ -23,56 +23,55 @@ _POD = 'spec.jobTemplate.spec.template.spec'
 class CronJobStrategy(BuiltinStrategy):
     def default(self, obj: Obj) -> None:
         spec = spec_of(obj)
-        put_defaults(
-            spec, concurrencyPolicy='Allow', suspend=False, successfulJobsHistoryLimit=3, failedJobsHistoryLimit=1
-        )
+        fill_empty(spec, concurrencyPolicy='Allow')
+        put_defaults(spec, suspend=False, successfulJobsHistoryLimit=3, failedJobsHistoryLimit=1)
         default_template(get_path(spec, 'jobTemplate.spec.template'))
 
-    def rules(self, new: Obj, old: Obj | None) -> Iterator[Invalid]:
-        spec = new.get('spec') or {}
-        name = new['metadata'].get('name') or ''
-        if old is None and len(name) > NAME_MAX:
-            yield invalid('metadata.name', name, f'must be no more than {NAME_MAX} characters')
-        yield from schedule_rules(spec, (old or {}).get('spec') or {})
-        zone = spec.get('timeZone')
-        if zone is not None and (old is None or zone != get_path(old, 'spec.timeZone')):
-            yield from time_zone('spec.timeZone', zone)
-        yield from one_of('spec.concurrencyPolicy', spec.get('concurrencyPolicy'), ('Allow', 'Forbid', 'Replace'))
-        for field in ('startingDeadlineSeconds', 'successfulJobsHistoryLimit', 'failedJobsHistoryLimit'):
-            yield from not_negative(f'spec.{field}', spec.get(field))
-        yield from job_rules('spec.jobTemplate.spec', get_path(spec, 'jobTemplate.spec') or {})
+    def check(self, obj: Field) -> None:
+        spec, job = obj['spec'], obj['spec']['jobTemplate']['spec']
+        if len(name := obj['metadata']['name']) > NAME_MAX:
+            name.invalid(names.too_long(NAME_MAX))
+        if spec['schedule'].require():
+            _schedule(spec['schedule'])
+        spec['timeZone'].if_set(_time_zone)
+        spec['concurrencyPolicy'].choice('Allow', 'Forbid', 'Replace')
+        spec.not_negative('startingDeadlineSeconds', 'successfulJobsHistoryLimit', 'failedJobsHistoryLimit')
+        check_job_spec(job)
+        if 'selector' in job:
+            job['selector'].invalid('`selector` will be auto-generated')
+        if job['manualSelector']:
+            job['manualSelector'].unsupported('nil', 'false')
+
+    def warn(self, obj: Field) -> None:
+        warn_name(obj)
+        if obj['spec'].changed:
+            warn_job_spec(obj['spec']['jobTemplate']['spec'])
+        if 'TZ' in obj['spec']['schedule']:
+            obj.warn('cannot use TZ or CRON_TZ in spec.schedule, use timeZone instead')
 
 
-def schedule_rules(spec: Obj, before: Obj) -> Iterator[Invalid]:
-    """Objects that brought a zone within their schedule before that was forbidden may keep it."""
-    schedule, zone = spec.get('schedule') or '', spec.get('timeZone')
-    if not schedule:
-        yield required('spec.schedule')
-        return
+def _schedule(schedule: Field) -> None:
+    """A stored schedule that names a zone may go on naming one."""
     try:
-        cron.parse(schedule)
+        cron.parse(schedule.text)
     except ValueError as e:
-        yield invalid('spec.schedule', schedule, str(e))
-    if 'TZ' not in schedule:
-        return
-    if 'TZ' not in (before.get('schedule') or ''):
-        why = 'cannot use TZ or CRON_TZ in schedule, use timeZone field instead'
-        yield invalid('spec.schedule', schedule, why)
-    elif zone is not None:
-        yield invalid('spec.schedule', schedule, 'cannot use both timeZone field and TZ or CRON_TZ in schedule')
+        schedule.invalid(str(e))
+    if 'TZ' in schedule and 'TZ' not in schedule.stored:
+        schedule.invalid('cannot use TZ or CRON_TZ in schedule, use timeZone field instead')
+    elif 'TZ' in schedule and 'timeZone' in schedule.parent:
+        schedule.invalid('cannot use both timeZone field and TZ or CRON_TZ in schedule')
 
 
-def time_zone(field: str, name: str) -> Iterator[Invalid]:
+def _time_zone(name: str) -> names.Complaints:
     if not name:
-        yield invalid(field, name, 'timeZone must be nil or non-empty string')
-        return
+        return ('timeZone must be nil or non-empty string',)
     if name.casefold() == 'local':
-        text = 'timeZone must be an explicit time zone as defined in https://www.iana.org/time-zones'
-        yield invalid(field, name, text)
+        return ('timeZone must be an explicit time zone as defined in https://www.iana.org/time-zones',)
     try:
         cron.load_zone(name)
     except ValueError as e:
-        yield invalid(field, name, str(e))
+        return (str(e),)
+    return ()
 
 
 def _suspend(obj: Obj, _now: datetime) -> str:

@@ -2,28 +2,28 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from datetime import datetime
 
-from kapi.kinds.base import BuiltinStrategy, put_defaults, spec_of
-from kapi.kinds.core.pod_defaults import default_template
-from kapi.kinds.core.pod_rules import template
+from kapi.kinds.base import BuiltinStrategy, fill_empty, put_defaults, spec_of
+from kapi.kinds.batch.job_spec import check_job_spec, warn_job_spec
+from kapi.kinds.batch.job_status import check_job_status
+from kapi.kinds.compare import differences, without
+from kapi.kinds.core.pod_update import without_node_placement
+from kapi.kinds.field import INT32_MAX, Field
+from kapi.kinds.podspec.defaults import default_template
+from kapi.kinds.podspec.warnings import warn_name
 from kapi.kinds.printing import AGE, CONTAINERS, IMAGES, SELECTOR
-from kapi.kinds.rules import immutable, invalid, not_negative, one_of, required
+from kapi.kinds.workloads import check_selects_template, misses
 from kapi.registry.kind import Col, Kind, Obj, Status
-from kapi.registry.strategy import Invalid
+from kcore.meta import names
 from kcore.meta.gvk import Resource
-from kcore.meta.objects import condition_is, deleting, get_path
+from kcore.meta.objects import condition_is, deleting, get_path, labels_of, name_of, uid_of
 from kcore.meta.times import human_duration, parse_time
 
 BACKOFF_LIMIT = 6
 UID_LABEL = 'batch.kubernetes.io/controller-uid'
 NAME_LABEL = 'batch.kubernetes.io/job-name'
 OLD_UID_LABEL, OLD_NAME_LABEL = 'controller-uid', 'job-name'
-RESTART = ('Never', 'OnFailure')
-_COUNTS = ('parallelism', 'completions', 'backoffLimit', 'activeDeadlineSeconds', 'ttlSecondsAfterFinished',
-           'backoffLimitPerIndex', 'maxFailedIndexes')  # fmt: skip
-_FIXED = ('completionMode', 'podFailurePolicy', 'backoffLimitPerIndex', 'managedBy', 'successPolicy', 'manualSelector')
 
 
 class JobStrategy(BuiltinStrategy):
@@ -37,63 +37,78 @@ class JobStrategy(BuiltinStrategy):
 
     def default(self, obj: Obj) -> None:
         spec = spec_of(obj)
-        default_job(spec)
+        if 'parallelism' not in spec:
+            put_defaults(spec, completions=1, parallelism=1)
+        put_defaults(
+            spec,
+            completionMode='NonIndexed',
+            suspend=False,
+            manualSelector=False,
+            backoffLimit=INT32_MAX if 'backoffLimitPerIndex' in spec else BACKOFF_LIMIT,
+            podReplacementPolicy='Failed' if 'podFailurePolicy' in spec else 'TerminatingOrFailed',
+        )
+        for rule in get_path(spec, 'podFailurePolicy.rules') or ():
+            for pattern in rule.get('onPodConditions') or ():
+                fill_empty(pattern, status='True')
+        default_template(spec.setdefault('template', {}))
 
     def prepare(self, new: Obj, old: Obj | None) -> None:
-        if old is None and not get_path(new, 'spec.manualSelector'):
-            uid, name = new['metadata'].get('uid') or '', new['metadata'].get('name') or ''
-            spec = spec_of(new)
-            metadata = spec.setdefault('template', {}).setdefault('metadata', {})
-            labels = metadata.setdefault('labels', {})
-            labels |= {UID_LABEL: uid, OLD_UID_LABEL: uid, NAME_LABEL: name, OLD_NAME_LABEL: name}
-            spec.setdefault('selector', {}).setdefault('matchLabels', {})[UID_LABEL] = uid
+        spec = new['spec']
+        if old is None and not spec['manualSelector']:
+            put_defaults(spec['template'].setdefault('metadata', {}).setdefault('labels', {}), **_generated_labels(new))
+            spec.setdefault('selector', {}).setdefault('matchLabels', {}).setdefault(UID_LABEL, uid_of(new))
+        if labels := labels_of(spec['template']):
+            fill_empty(new['metadata'], labels=dict(labels))
 
-    def rules(self, new: Obj, old: Obj | None) -> Iterator[Invalid]:
-        spec = new.get('spec') or {}
-        yield from job_rules('spec', spec)
-        if spec.get('selector') is None:
-            yield required('spec.selector')
-        if old is None:
-            return
-        before = old.get('spec') or {}
-        yield from immutable('spec.selector', spec.get('selector'), before.get('selector'))
-        for field in _FIXED:
-            yield from immutable(f'spec.{field}', spec.get(field), before.get(field))
-        if not before.get('suspend') or get_path(old, 'status.startTime'):
-            yield from immutable('spec.template', spec.get('template'), before.get('template'))
-        if not (spec.get('completionMode') == 'Indexed' and spec.get('completions') == spec.get('parallelism')):
-            yield from immutable('spec.completions', spec.get('completions'), before.get('completions'))
+    def check(self, obj: Field) -> None:
+        spec = obj['spec']
+        check_job_spec(spec)
+        check_selects_template(spec)
+        if not spec['manualSelector']:
+            _generated_selector(spec, _generated_labels(obj.value))
+        last_host = f'{name_of(obj.value)}-{spec["completions"].number - 1}'
+        if spec.get('completionMode') == 'Indexed' and spec['completions'] and names.dns_label(last_host):
+            obj['metadata']['name'].invalid(f'will not able to create pod with invalid DNS label: {last_host}')
 
-
-def default_job(spec: Obj) -> None:
-    if spec.get('completions') is None and spec.get('parallelism') is None:
-        spec['completions'] = 1
-    put_defaults(spec, parallelism=1, completionMode='NonIndexed', suspend=False)
-    if spec.get('backoffLimitPerIndex') is None:
-        put_defaults(spec, backoffLimit=BACKOFF_LIMIT)
-    else:
-        put_defaults(spec, backoffLimit=2**31 - 1)
-    put_defaults(spec, podReplacementPolicy='Failed' if spec.get('podFailurePolicy') else 'TerminatingOrFailed')
-    default_template(spec.get('template'))
-
-
-def job_rules(at: str, spec: Obj) -> Iterator[Invalid]:
-    for field in _COUNTS:
-        yield from not_negative(f'{at}.{field}', spec.get(field))
-    yield from one_of(f'{at}.completionMode', spec.get('completionMode'), ('Indexed', 'NonIndexed'), need=False)
-    if spec.get('completionMode') == 'Indexed' and spec.get('completions') is None:
-        yield required(f'{at}.completions', 'when completion mode is Indexed')
-    if spec.get('completionMode') != 'Indexed' and spec.get('backoffLimitPerIndex') is not None:
-        value = spec['backoffLimitPerIndex']
-        yield invalid(f'{at}.backoffLimitPerIndex', value, 'requires indexed completion mode')
-    pod = get_path(spec, 'template.spec') or {}
-    yield from template(f'{at}.template', spec.get('template'), restart=RESTART)
-    if spec.get('podFailurePolicy') and pod.get('restartPolicy') == 'OnFailure':
-        yield invalid(
-            f'{at}.template.spec.restartPolicy',
-            'OnFailure',
-            'only "Never" is supported when podFailurePolicy is specified',
+    def check_update(self, obj: Field) -> None:
+        spec = obj['spec']
+        spec.immutable(
+            'selector', 'completionMode', 'podFailurePolicy', 'backoffLimitPerIndex', 'managedBy', 'successPolicy'
         )
+        template, completions = spec['template'], spec['completions']
+        never_ran = spec['suspend'].old and not obj['status']['startTime'].old
+        if not never_ran or differences(_without_scheduling(template.old), _without_scheduling(template.value)):
+            spec.immutable('template')
+        if spec.get('completionMode') != 'Indexed':
+            spec.immutable('completions')
+        elif completions.changed and completions.value != spec.get('parallelism'):
+            completions.invalid('can only be modified in tandem with spec.parallelism')
+
+    def check_status(self, status: Field) -> None:
+        check_job_status(status)
+
+    def warn(self, obj: Field) -> None:
+        warn_name(obj)
+        if obj['spec'].changed:
+            warn_job_spec(obj['spec'])
+
+
+def _generated_labels(job: Obj) -> dict[str, str]:
+    return {UID_LABEL: uid_of(job), OLD_UID_LABEL: uid_of(job), NAME_LABEL: name_of(job), OLD_NAME_LABEL: name_of(job)}
+
+
+def _generated_selector(spec: Field, generated: dict[str, str]) -> None:
+    for key, value in generated.items():
+        if (label := spec['template']['metadata']['labels'].entry(key)).value != value:
+            label.invalid(f"must be '{value}'")
+    if misses(spec['selector'], generated):
+        spec['selector'].invalid('`selector` not auto-generated')
+
+
+def _without_scheduling(template: Obj) -> Obj:
+    """The part of a template that is fixed even while the Job has never run."""
+    spec = without(without_node_placement(template['spec']), 'tolerations', 'schedulingGates')
+    return {'metadata': without(template.get('metadata'), 'labels', 'annotations'), 'spec': spec}
 
 
 _STATES = (('Complete', 'Complete'), ('Failed', 'Failed'), ('', 'Terminating'), ('Suspended', 'Suspended'),

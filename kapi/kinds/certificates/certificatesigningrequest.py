@@ -2,14 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+import base64
 from datetime import datetime
 
+from cryptography import x509
+
+from kapi.kinds import formats
 from kapi.kinds.base import PlainStrategy
+from kapi.kinds.field import Field, unique
 from kapi.kinds.printing import AGE, NONE, text
-from kapi.kinds.rules import immutable, invalid, not_supported, required
+from kapi.kinds.rules import check_condition_types
 from kapi.registry.kind import Col, Kind, Obj, Status
-from kapi.registry.strategy import Invalid
+from kcore.meta import names
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import get_path
 from kcore.meta.times import human_duration
@@ -23,45 +27,59 @@ USAGES = frozenset(
         'microsoft sgc', 'netscape sgc',
     )
 )  # fmt: skip
+SIGNER_BYTES_MAX = 571
 
 
 class CertificateSigningRequestStrategy(PlainStrategy):
-    """Who asks is written by the server, and nothing of the request changes afterwards."""
+    """The spec never changes. Admission fills in the requester, and checks the signature and the decisions."""
+
+    name_check = staticmethod(names.path_segment)
 
     def prepare(self, new: Obj, old: Obj | None) -> None:
         if old is not None:
             new['spec'] = old.get('spec') or {}
 
-    def rules(self, new: Obj, old: Obj | None) -> Iterator[Invalid]:
-        spec = new.get('spec') or {}
-        if not spec.get('request'):
-            yield required('spec.request')
-        signer = spec.get('signerName') or ''
-        if not signer:
-            yield required('spec.signerName')
-        elif '/' not in signer:
-            yield invalid(
-                'spec.signerName',
-                signer,
-                'must be a fully qualified domain and path of the form "example.com/signer-name"',
-            )
-        if not spec.get('usages'):
-            yield required('spec.usages', 'usages must contain at least one value')
-        for i, usage in enumerate(spec.get('usages') or ()):
-            if usage not in USAGES:
-                yield not_supported(f'spec.usages[{i}]', usage, USAGES)
-        seconds = spec.get('expirationSeconds')
-        if seconds is not None and seconds < MIN_EXPIRATION_S:
-            yield invalid(
-                'spec.expirationSeconds',
-                seconds,
-                f'may not specify a duration less than {MIN_EXPIRATION_S} seconds (10 minutes)',
+    def check_create(self, obj: Field) -> None:
+        spec = obj['spec']
+        spec['request'].require()
+        spec['signerName'].name(_signer)
+        spec['signerName'].max_bytes(SIGNER_BYTES_MAX)
+        spec['usages'].require()
+        unique(spec['usages'])
+        for usage in spec['usages']:
+            usage.one_of(*USAGES)
+        why = f'may not specify a duration less than {MIN_EXPIRATION_S} seconds (10 minutes)'
+        spec['expirationSeconds'].at_least(MIN_EXPIRATION_S, why)
+
+    def check_status(self, status: Field) -> None:
+        check_condition_types(status)
+        certificate = status['certificate']
+        if certificate.old and certificate.changed:
+            certificate.forbidden('updates may not modify existing certificate content')
+        elif certificate and not _only_certificates(base64.b64decode(certificate.text)):
+            certificate.holding('<certificate data>').invalid(
+                'must contain at least one CERTIFICATE PEM block, and no other blocks'
             )
 
-    def validate_status(self, new: Obj, old: Obj) -> Iterator[Invalid]:
-        before = get_path(old, 'status.certificate')
-        if before:
-            yield from immutable('status.certificate', get_path(new, 'status.certificate'), before)
+
+def _signer(name: str) -> names.Complaints:
+    if name == 'kubernetes.io/legacy-unknown':
+        return ('the legacy signerName is not allowed via this API version',)
+    if name.count('/') != 1:
+        return ("must be a fully qualified domain and path of the form 'example.com/signer-name'",)
+    host, path = name.split('/')
+    return (
+        names.dns_subdomain(host)
+        or formats.domain(host)
+        or next(filter(None, map(names.dns_subdomain, path.split('.'))), ())
+    )
+
+
+def _only_certificates(pem: bytes) -> bool:
+    try:
+        return len(x509.load_pem_x509_certificates(pem)) == pem.count(b'-----BEGIN ')
+    except (ValueError, x509.InvalidVersion):
+        return False
 
 
 def _condition(obj: Obj, _now: datetime) -> str:

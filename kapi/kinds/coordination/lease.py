@@ -2,13 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-
 from kapi.kinds.base import PlainStrategy
+from kapi.kinds.field import Field
 from kapi.kinds.printing import AGE, text
-from kapi.kinds.rules import invalid
-from kapi.registry.kind import Col, Kind, Obj
-from kapi.registry.strategy import Invalid
+from kapi.registry.kind import Col, Kind
 from kcore.meta import gvk
 
 
@@ -16,14 +13,9 @@ class LeaseStrategy(PlainStrategy):
     create_on_update = True
     unconditional_update = False
 
-    def rules(self, new: Obj, old: Obj | None) -> Iterator[Invalid]:
-        spec = new.get('spec') or {}
-        duration = spec.get('leaseDurationSeconds')
-        if duration is not None and duration <= 0:
-            yield invalid('spec.leaseDurationSeconds', duration, 'must be greater than 0')
-        transitions = spec.get('leaseTransitions')
-        if transitions is not None and transitions < 0:
-            yield invalid('spec.leaseTransitions', transitions, 'must be greater than or equal to 0')
+    def check(self, obj: Field) -> None:
+        obj['spec']['leaseDurationSeconds'].at_least(1, 'must be greater than 0')
+        obj['spec'].not_negative('leaseTransitions')
 
 
 KIND = Kind(

@@ -2,13 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-
 from kapi.kinds.base import PlainStrategy
+from kapi.kinds.field import Field
 from kapi.kinds.printing import AGE, count_of
-from kapi.kinds.rules import complaints, forbidden, invalid, too_long
-from kapi.registry.kind import Col, Kind, Obj
-from kapi.registry.strategy import Invalid
+from kapi.registry.kind import Col, Kind
 from kcore.meta import gvk, names
 
 MAX_BYTES = 1024 * 1024
@@ -16,28 +13,36 @@ _FROZEN = 'field is immutable when `immutable` is set'
 
 
 class ConfigMapStrategy(PlainStrategy):
-    def rules(self, new: Obj, old: Obj | None) -> Iterator[Invalid]:
-        data, binary = new.get('data') or {}, new.get('binaryData') or {}
-        size = 0
-        for field, values in (('data', data), ('binaryData', binary)):
-            for key, value in values.items():
-                yield from complaints(f'{field}[{key}]', key, names.config_key(key))
-                size += len(value.encode()) if field == 'data' else len(value) * 3 // 4
-                if field == 'data' and key in binary:
-                    yield invalid(f'data[{key}]', key, 'duplicate of key present in binaryData')
-        if size > MAX_BYTES:
-            yield too_long('', MAX_BYTES)
-        if old is not None and old.get('immutable'):
-            yield from frozen(new, old, ('data', 'binaryData'))
+    def check(self, obj: Field) -> None:
+        data, binary = obj['data'], obj['binaryData']
+        check_data_keys(data)
+        check_data_keys(binary)
+        for entry in binary.entries():
+            if entry.key in data:
+                data.entry(entry.key).holding(entry.key).invalid('duplicate of key present in binaryData')
+        if sum(len(text.encode()) for text in (data.value or {}).values()) + decoded_size(binary) > MAX_BYTES:
+            obj.entry('').too_long(MAX_BYTES)
+
+    def check_update(self, obj: Field) -> None:
+        check_frozen(obj)
 
 
-def frozen(new: Obj, old: Obj, fields: tuple[str, ...]) -> Iterator[Invalid]:
-    """Nothing of an immutable ConfigMap or Secret changes, and it stays immutable."""
-    if not new.get('immutable'):
-        yield forbidden('immutable', _FROZEN)
-    for field in fields:
-        if (new.get(field) or {}) != (old.get(field) or {}):
-            yield forbidden(field, _FROZEN)
+def check_data_keys(data: Field) -> None:
+    for key in data.value or ():
+        for complaint in names.config_key(key):
+            data.entry(key).holding(key).invalid(complaint)
+
+
+def decoded_size(data: Field) -> int:
+    """Of the base64 values of a map."""
+    return sum(len(text.rstrip('=')) * 3 // 4 for text in (data.value or {}).values())
+
+
+def check_frozen(obj: Field) -> None:
+    """The data of an immutable ConfigMap or Secret never change, and it stays immutable."""
+    for key in ('immutable', 'data', 'binaryData') if obj['immutable'].old else ():
+        if (obj.get(key) or None) != (obj[key].old or None):
+            obj[key].forbidden(_FROZEN)
 
 
 KIND = Kind(

@@ -2,45 +2,43 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from datetime import datetime
 
+from kapi.kinds import formats
 from kapi.kinds.base import PlainStrategy
+from kapi.kinds.field import Field
 from kapi.kinds.printing import AGE, NONE
-from kapi.kinds.rules import complaints, one_of, required
+from kapi.kinds.rules import check_named_ports, warn_ip
 from kapi.registry.kind import Col, Kind, Obj
-from kapi.registry.strategy import Invalid
 from kcore.meta import gvk, names
 
 SHOWN_MAX = 3
-PROTOCOLS = ('SCTP', 'TCP', 'UDP')
 
 
 class EndpointsStrategy(PlainStrategy):
+    create_on_update = True
+
     def default(self, obj: Obj) -> None:
         for subset in obj.get('subsets') or ():
             for port in subset.get('ports') or ():
                 if not port.get('protocol'):
                     port['protocol'] = 'TCP'
 
-    def rules(self, new: Obj, old: Obj | None) -> Iterator[Invalid]:
-        for i, subset in enumerate(new.get('subsets') or ()):
-            at = f'subsets[{i}]'
-            if not subset.get('addresses') and not subset.get('notReadyAddresses'):
-                yield required(at, 'must specify `addresses` or `notReadyAddresses`')
-            for field in ('addresses', 'notReadyAddresses'):
-                for j, address in enumerate(subset.get(field) or ()):
-                    ip = address.get('ip') or ''
-                    yield from complaints(f'{at}.{field}[{j}].ip', ip, names.ip_address(ip))
-            ports = subset.get('ports') or ()
-            for j, port in enumerate(ports):
-                name, number = port.get('name') or '', port.get('port') or 0
-                if not name and len(ports) > 1:
-                    yield required(f'{at}.ports[{j}].name')
-                elif name:
-                    yield from complaints(f'{at}.ports[{j}].name', name, names.dns_label(name))
-                yield from complaints(f'{at}.ports[{j}].port', number, names.port_number(number))
-                yield from one_of(f'{at}.ports[{j}].protocol', port.get('protocol'), PROTOCOLS)
+    def check(self, obj: Field) -> None:
+        for subset in obj['subsets']:
+            addresses = subset.each('addresses', 'notReadyAddresses')
+            if not addresses:
+                subset.required('must specify `addresses` or `notReadyAddresses`')
+            for address in addresses:
+                address['ip'].matches(formats.endpoint_ip)
+                address['hostname'].optional(names.dns_label)
+                address['nodeName'].if_set()
+            check_named_ports(subset['ports'])
+
+    def warn(self, obj: Field) -> None:
+        for subset in obj['subsets']:
+            for address in subset.each('addresses', 'notReadyAddresses'):
+                warn_ip(address['ip'])
 
 
 def _endpoints(obj: Obj, _now: datetime) -> str:
@@ -67,5 +65,6 @@ KIND = Kind(
     resource=gvk.ENDPOINTS,
     strategy=EndpointsStrategy(),
     short=('ep',),
+    deprecation='v1 Endpoints is deprecated in v1.33+; use discovery.k8s.io/v1 EndpointSlice',
     columns=(Col('Endpoints', _endpoints, description='Addresses and ports that are ready.'), AGE),
 )

@@ -2,30 +2,37 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from datetime import datetime
 
 from kapi.kinds.base import PlainStrategy
+from kapi.kinds.field import Field
 from kapi.kinds.printing import text
-from kapi.kinds.rules import invalid
 from kapi.registry.kind import Col, Kind, Obj, TextOf
-from kapi.registry.strategy import Invalid
 from kcore.meta import gvk, names
-from kcore.meta.objects import get_path
+from kcore.meta.objects import get_path, namespace_of
 from kcore.meta.times import age
+
+_BYTES_MAX = {'reportingInstance': 128, 'action': 128, 'reason': 128, 'message': 1024}
 
 
 class EventStrategy(PlainStrategy):
-    """An event in a namespace must speak of an object there; cluster-scoped objects' events live in `default`."""
+    """An event with `eventTime` is of the newer style and has stricter rules. Source: core/validation/events.go."""
 
     create_on_update = True
     name_check = staticmethod(names.path_segment)
 
-    def rules(self, new: Obj, old: Obj | None) -> Iterator[Invalid]:
-        about = (new.get('involvedObject') or {}).get('namespace') or ''
-        home = new['metadata'].get('namespace') or ''
-        if about != home and not (not about and home in {'default', 'kube-system'}):
-            yield invalid('involvedObject.namespace', about, 'does not match event.namespace')
+    def check(self, obj: Field) -> None:
+        about, home = obj['involvedObject']['namespace'], namespace_of(obj.value)
+        if not obj['eventTime']:
+            if home != (about.text or 'default'):
+                about.invalid('does not match event.namespace')
+            return
+        if not about and home not in {'default', 'kube-system'}:
+            about.invalid('does not match event.namespace')
+        obj['reportingComponent'].name(names.label_key)
+        for key, limit in _BYTES_MAX.items():
+            if (key == 'message' or obj[key].require()) and len(obj[key].text.encode()) > limit:
+                obj[key].holding('').invalid(f'can have at most {limit} characters')
 
 
 def _seen(first: bool) -> Col:
@@ -89,7 +96,6 @@ _SELECTABLE: dict[str, str | TextOf] = {
     'source': source_text,
     'type': 'type',
 }
-
 KIND = Kind(
     resource=gvk.EVENTS,
     strategy=EventStrategy(),

@@ -2,29 +2,29 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-
 from kapi.kinds.base import PlainStrategy
-from kapi.kinds.core.pod_defaults import normalize_resources
-from kapi.kinds.rules import invalid, quantity, required
+from kapi.kinds.field import Field, unique
+from kapi.kinds.resources import container_resource_name, may_overcommit, normalize_resources, resource_name
 from kapi.registry.kind import Kind, Obj
-from kapi.registry.strategy import Invalid
+from kcore.meta import names
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import get_path
-from kcore.meta.quantity import QuantityError, parse
 
 AMOUNTS = ('max', 'min', 'default', 'defaultRequest', 'maxLimitRequestRatio')
 _ORDERED = (
-    ('min', 'max'),
-    ('min', 'default'),
-    ('default', 'max'),
-    ('min', 'defaultRequest'),
-    ('defaultRequest', 'max'),
-    ('defaultRequest', 'default'),
+    ('min', 'max', 'min', 'min value {} is greater than max value {}'),
+    ('min', 'defaultRequest', 'defaultRequest', 'min value {} is greater than default request value {}'),
+    ('defaultRequest', 'max', 'defaultRequest', 'default request value {} is greater than max value {}'),
+    ('defaultRequest', 'default', 'defaultRequest', 'default request value {} is greater than default limit value {}'),
+    ('min', 'default', 'default', 'min value {} is greater than default value {}'),
+    ('default', 'max', 'default', 'default value {} is greater than max value {}'),
 )
+"""The lower amount, the higher one, the one that is blamed, and the message."""
 
 
 class LimitRangeStrategy(PlainStrategy):
+    create_on_update = True
+
     def default(self, obj: Obj) -> None:
         """For containers: `default` from `max`, `defaultRequest` from `default`, then from `min`."""
         for limit in get_path(obj, 'spec.limits') or ():
@@ -36,28 +36,46 @@ class LimitRangeStrategy(PlainStrategy):
                 for name, amount in (limit.get(source) or {}).items():
                     limit.setdefault(target, {}).setdefault(name, amount)
 
-    def rules(self, new: Obj, old: Obj | None) -> Iterator[Invalid]:
-        for i, limit in enumerate(get_path(new, 'spec.limits') or ()):
-            at = f'spec.limits[{i}]'
-            if not limit.get('type'):
-                yield required(f'{at}.type')
-            for field in AMOUNTS:
-                for name, amount in (limit.get(field) or {}).items():
-                    yield from quantity(f'{at}.{field}[{name}]', amount)
-            yield from _order(at, limit)
+    def check(self, obj: Field) -> None:
+        unique(obj['spec']['limits'], 'type')
+        for limit in obj['spec']['limits']:
+            _type(limit)
+            _amounts(limit)
 
 
-def _order(at: str, limit: Obj) -> Iterator[Invalid]:
-    for low, high in _ORDERED:
-        for name, amount in (limit.get(low) or {}).items():
-            bound = (limit.get(high) or {}).get(name)
-            try:
-                wrong = bound is not None and parse(amount) > parse(bound)
-            except QuantityError:
-                continue
-            if wrong:
-                detail = f'{low} value {amount} is greater than {high} value {bound}'
-                yield invalid(f'{at}.{low}[{name}]', amount, detail)
+def _type(limit: Field) -> None:
+    kind = limit['type']
+    kind.matches(names.label_key)
+    of_pods = kind.value in {'Pod', 'Container'}
+    if kind.value == 'PersistentVolumeClaim':
+        if 'storage' not in limit['min'] and 'storage' not in limit['max']:
+            limit['limits'].required('either minimum or maximum storage value is required, but neither was provided')
+    elif not of_pods and '/' not in kind:
+        kind.invalid('must be a standard limit type or fully qualified')
+    for amounts in limit.filled(*AMOUNTS):
+        if kind.value == 'Pod' and amounts.key in {'default', 'defaultRequest'}:
+            amounts.forbidden("may not be specified when `type` is 'Pod'")
+        for entry in amounts.entries():
+            entry.holding(entry.key).matches(container_resource_name if of_pods else resource_name)
+
+
+def _amounts(limit: Field) -> None:
+    for lower, higher, blamed, message in _ORDERED:
+        for low in limit[lower].entries():
+            if (high := limit[higher][low.key]) and low.amount > high.amount:
+                limit[blamed].entry(low.key).invalid(message.format(low.value, high.value))
+    for ratio in limit['maxLimitRequestRatio'].entries():
+        low, high = limit['min'][ratio.key], limit['max'][ratio.key]
+        if ratio.amount < 1:
+            ratio.invalid(f'ratio {ratio.value} is less than 1')
+        if low.amount and high and ratio.amount > high.amount / low.amount:
+            ratio.invalid(f'ratio {ratio.value} is greater than max/min = {high.amount / low.amount:.6f}')
+    for request in limit['defaultRequest'].entries():
+        name, default = request.key, limit['default'][request.key]
+        if default and not may_overcommit(name) and default.amount != request.amount:
+            request.invalid(
+                f'default value {default.value} must equal to defaultRequest value {request.value} in {name}'
+            )
 
 
 KIND = Kind(resource=Resource('', 'v1', 'limitranges', 'LimitRange'), strategy=LimitRangeStrategy(), short=('limits',))

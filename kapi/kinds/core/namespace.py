@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-
-from kapi.kinds.base import PlainStrategy, spec_of
+from kapi.kinds.base import PlainStrategy, fill_empty, spec_of
+from kapi.kinds.field import Field
 from kapi.kinds.printing import AGE, text
-from kapi.kinds.rules import forbidden
 from kapi.registry.kind import Col, Kind, Obj, Status
-from kapi.registry.strategy import Invalid
+from kapi.registry.metadata import STANDARD_FINALIZERS
 from kcore.meta import gvk, names
+from kcore.meta.objects import deleting
 
 FINALIZER = 'kubernetes'
 NAME_LABEL = 'kubernetes.io/metadata.name'
@@ -35,13 +34,20 @@ class NamespaceStrategy(PlainStrategy):
         else:
             spec_of(new)['finalizers'] = list((old.get('spec') or {}).get('finalizers') or [])
 
-    def validate_status(self, new: Obj, old: Obj) -> Iterator[Invalid]:
-        phase = (new.get('status') or {}).get('phase')
-        deleting = bool(new['metadata'].get('deletionTimestamp'))
-        if deleting and phase != 'Terminating':
-            yield forbidden('status.phase', "may only be 'Terminating' if `deletionTimestamp` is not empty")
-        if not deleting and phase not in {'Active', '', None}:
-            yield forbidden('status.phase', "may only be 'Active' if `deletionTimestamp` is empty")
+    def prepare_status(self, new: Obj, old: Obj) -> None:
+        fill_empty(new.setdefault('status', {}), phase='Active')
+
+    def check(self, obj: Field) -> None:
+        finalizers = obj['spec']['finalizers']
+        for name in map(finalizers.holding, finalizers.value or ()):
+            name.matches(names.label_key)
+            if '/' not in name and name.value not in STANDARD_FINALIZERS:
+                name.invalid('name is neither a standard finalizer name nor is it fully qualified')
+
+    def check_status(self, status: Field) -> None:
+        phase, timestamp = ('Terminating', 'not empty') if deleting(status.parent.value) else ('Active', 'empty')
+        if status.get('phase') != phase:
+            status['phase'].invalid(f"may only be '{phase}' if `deletionTimestamp` is {timestamp}")
 
 
 KIND = Kind(

@@ -2,16 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from datetime import datetime
 
+from kapi.kinds import formats
 from kapi.kinds.base import PlainStrategy
-from kapi.kinds.core.pod_defaults import normalize_resources
-from kapi.kinds.core.pod_rules import EFFECTS
+from kapi.kinds.field import POSITIVE, Field, repeated
+from kapi.kinds.podspec.placement import EFFECTS
 from kapi.kinds.printing import AGE, NONE, UNKNOWN, Cell, boolean, text
-from kapi.kinds.rules import complaints, duplicate, forbidden, one_of, quantity
+from kapi.kinds.resources import check_amount, normalize_resources
+from kapi.kinds.rules import check_one_per_family, warn_cidr
 from kapi.registry.kind import Col, Kind, Obj, Status
-from kapi.registry.strategy import Invalid
 from kcore.meta import gvk, names
 from kcore.meta.objects import get_condition
 
@@ -23,39 +23,54 @@ class NodeStrategy(PlainStrategy):
     status_on_create = True
 
     def default(self, obj: Obj) -> None:
-        status = obj.get('status') or {}
+        spec, status = obj.get('spec') or {}, obj.get('status') or {}
+        if spec.get('podCIDR') and spec.get('podCIDRs', [])[:1] != [spec['podCIDR']]:
+            spec['podCIDRs'] = [spec['podCIDR']]
+        elif spec.get('podCIDRs'):
+            spec['podCIDR'] = spec['podCIDRs'][0]
         normalize_resources(status.get('capacity'))
         normalize_resources(status.get('allocatable'))
         if status.get('capacity') and not status.get('allocatable'):
             status['allocatable'] = dict(status['capacity'])
 
-    def rules(self, new: Obj, old: Obj | None) -> Iterator[Invalid]:
-        spec = new.get('spec') or {}
-        seen: set[tuple[str, str]] = set()
-        for i, taint in enumerate(spec.get('taints') or ()):
-            at, key, value = f'spec.taints[{i}]', taint.get('key') or '', taint.get('value') or ''
-            yield from complaints(f'{at}.key', key, names.label_key(key))
-            yield from complaints(f'{at}.value', value, names.label_value(value))
-            yield from one_of(f'{at}.effect', taint.get('effect'), EFFECTS)
-            if (key, taint.get('effect')) in seen:
-                yield duplicate(at, taint)
-            seen.add((key, taint.get('effect')))
-        if old is None:
-            return
-        before = old.get('spec') or {}
-        for field in ('podCIDR', 'podCIDRs', 'providerID'):
-            if before.get(field) and spec.get(field) != before[field]:
-                word = 'node updates may not change podCIDR except from "" to valid' if field == 'podCIDR' else None
-                yield forbidden(f'spec.{field}', word or f'node updates may not change {field} except from "" to valid')
+    def check(self, obj: Field) -> None:
+        taints, ranges = obj['spec']['taints'], obj['spec']['podCIDRs']
+        for taint in taints:
+            taint['key'].matches(names.label_key)
+            taint['value'].matches(names.label_value)
+            taint['effect'].choice(*EFFECTS)
+        for taint in repeated(taints, 'key', 'effect'):
+            taint.duplicate()
+        for cidr in ranges:
+            cidr.matches(formats.cidr)
+        check_one_per_family(ranges, ranges.value or (), 'CIDR')
 
-    def validate_status(self, new: Obj, old: Obj) -> Iterator[Invalid]:
-        status = new.get('status') or {}
-        for field in ('capacity', 'allocatable'):
-            for name, amount in (status.get(field) or {}).items():
-                yield from quantity(f'status.{field}[{name}]', amount)
+    def check_create(self, obj: Field) -> None:
+        self.check_status(obj['status'])
 
-    def prepare_status(self, new: Obj, old: Obj) -> None:
-        self.default(new)
+    def check_update(self, obj: Field) -> None:
+        spec = obj['spec']
+        for key, name in (('podCIDRs', 'podCIDR'), ('providerID', 'providerID')):
+            if spec[key].old and spec[key].changed:
+                spec[key].forbidden(f'node updates may not change {name} except from "" to valid')
+        if spec['externalID'].text != spec['externalID'].stored.text:
+            spec['externalID'].forbidden('may not be updated')
+
+    def check_status(self, status: Field) -> None:
+        for entry in (*status['capacity'].entries(), *status['allocatable'].entries()):
+            check_amount(entry)
+        for address in repeated(status['addresses'], 'type', 'address'):
+            address.duplicate()
+        status['nodeInfo']['swap']['capacity'].at_least(1, POSITIVE)
+
+    def warn(self, obj: Field) -> None:
+        spec = obj['spec']
+        if 'configSource' in spec:
+            spec['configSource'].warn('the feature is removed')
+        if spec['externalID']:
+            spec['externalID'].warn('this field is deprecated, and is unused by Kubernetes')
+        for cidr in spec['podCIDRs']:
+            warn_cidr(cidr)
 
 
 def _status(node: Obj, _now: datetime) -> str:

@@ -2,22 +2,43 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+import posixpath
 from datetime import datetime
 
-from kapi.kinds.base import PlainStrategy, put_defaults, spec_of
-from kapi.kinds.core.pod_defaults import normalize_resources
+from kapi.kinds.base import PlainStrategy, fill_empty, put_defaults, spec_of
+from kapi.kinds.compare import differences, without
+from kapi.kinds.core.claim_spec import check_storage_modes
+from kapi.kinds.core.storage_sources import (
+    check_storage_source,
+    default_storage_source,
+    only_source,
+    warn_storage_source,
+)
+from kapi.kinds.field import IMMUTABLE, POSITIVE, Field
+from kapi.kinds.podspec.placement import check_node_selector
+from kapi.kinds.podspec.warnings import warn_node_terms
 from kapi.kinds.printing import AGE, UNSET, text
-from kapi.kinds.rules import forbidden, one_of, quantity, required
+from kapi.kinds.resources import normalize_resources
+from kapi.kinds.rules import warn_keys
 from kapi.registry.kind import Col, Kind, Obj, Status
-from kapi.registry.strategy import Invalid
 from kcore.meta.gvk import Resource
-from kcore.meta.objects import deleting, get_path
+from kcore.meta.objects import deleting, get_path, name_of
 
-ACCESS_MODES = ('ReadOnlyMany', 'ReadWriteMany', 'ReadWriteOnce', 'ReadWriteOncePod')
 _SHORT_MODES = {'ReadWriteOnce': 'RWO', 'ReadOnlyMany': 'ROX', 'ReadWriteMany': 'RWX', 'ReadWriteOncePod': 'RWOP'}
 _NOT_SOURCES = frozenset({'accessModes', 'capacity', 'claimRef', 'mountOptions', 'nodeAffinity', 'storageClassName',
                           'persistentVolumeReclaimPolicy', 'volumeAttributesClassName', 'volumeMode'})  # fmt: skip
+CLASS_ANNOTATION = 'volume.beta.kubernetes.io/storage-class'
+CLASS_WARNING = {CLASS_ANNOTATION: 'deprecated since v1.8; use "storageClassName" attribute instead'}
+_OPTIONS_WARNING = {
+    'volume.beta.kubernetes.io/mount-options': 'deprecated since v1.31; use "mountOptions" attribute instead'
+}
+_STABLE_LABELS = {
+    'beta.kubernetes.io/arch': 'kubernetes.io/arch',
+    'beta.kubernetes.io/os': 'kubernetes.io/os',
+    'beta.kubernetes.io/instance-type': 'node.kubernetes.io/instance-type',
+    'failure-domain.beta.kubernetes.io/region': 'topology.kubernetes.io/region',
+    'failure-domain.beta.kubernetes.io/zone': 'topology.kubernetes.io/zone',
+}
 
 
 class PersistentVolumeStrategy(PlainStrategy):
@@ -25,34 +46,63 @@ class PersistentVolumeStrategy(PlainStrategy):
 
     def default(self, obj: Obj) -> None:
         spec = spec_of(obj)
-        put_defaults(spec, persistentVolumeReclaimPolicy='Retain', volumeMode='Filesystem')
+        fill_empty(spec, persistentVolumeReclaimPolicy='Retain')
+        put_defaults(spec, volumeMode='Filesystem')
         normalize_resources(spec.get('capacity'))
-        if isinstance(spec.get('hostPath'), dict):
-            put_defaults(spec['hostPath'], type='')
+        default_storage_source(spec)
+
+    def check(self, obj: Field) -> None:
+        spec = obj['spec']
+        check_volume_spec(spec, name_of(obj.value))
+        capacity, policy, affinity = spec['capacity'], spec['persistentVolumeReclaimPolicy'], spec['nodeAffinity']
+        if capacity.require() and capacity.value.keys() != {'storage'}:
+            capacity.unsupported('storage')
+        for size in capacity.entries():
+            if size.amount <= 0:
+                size.invalid(POSITIVE)
+        policy.one_of('Delete', 'Recycle', 'Retain')
+        if policy.value == 'Recycle' and not posixpath.normpath(spec['hostPath']['path'].text).strip('/'):
+            policy.forbidden("may not be 'recycle' for a hostPath mount of '/'")
+        if affinity.given:
+            if affinity['required'].require('must specify required node constraints'):
+                check_node_selector(affinity['required'])
+        elif 'local' in spec:
+            affinity.required('Local volume requires node affinity')
+
+    def check_update(self, obj: Field) -> None:
+        spec = obj['spec']
+        changed = differences(without(spec.old, *_NOT_SOURCES), without(spec.value, *_NOT_SOURCES))
+        secret_added = (
+            changed == ['.csi.controllerExpandSecretRef'] and not spec['csi']['controllerExpandSecretRef'].old
+        )
+        if changed and not secret_added:
+            spec['persistentvolumesource'].forbidden('spec.persistentvolumesource is immutable after creation')
+        spec.immutable('volumeMode')
+        affinity = spec['nodeAffinity']
+        keys = (e['key'] for term in affinity['required']['nodeSelectorTerms'] for e in term['matchExpressions'])
+        renamed = {key.path for key in keys if _STABLE_LABELS.get(key.old) == key.value}
+        if affinity.old and set(differences(affinity.old, affinity.value, affinity.path)) - renamed:
+            affinity.invalid(f'{IMMUTABLE}, except for updating from beta label to GA')
+
+    def warn(self, obj: Field) -> None:
+        spec = obj['spec']
+        warn_keys(obj['metadata']['annotations'], CLASS_WARNING | _OPTIONS_WARNING)
+        if (policy := spec['persistentVolumeReclaimPolicy']).value == 'Recycle':
+            advice = 'Instead, the recommended approach is to use dynamic provisioning.'
+            policy.warn(f'The Recycle reclaim policy is deprecated. {advice}')
+        warn_node_terms(spec['nodeAffinity']['required']['nodeSelectorTerms'])
+        warn_storage_source(spec)
 
     def prepare(self, new: Obj, old: Obj | None) -> None:
         if old is None:
             new['status'] = {'phase': 'Pending'}
 
-    def rules(self, new: Obj, old: Obj | None) -> Iterator[Invalid]:
-        spec = new.get('spec') or {}
-        if not spec.get('accessModes'):
-            yield required('spec.accessModes')
-        for i, mode in enumerate(spec.get('accessModes') or ()):
-            yield from one_of(f'spec.accessModes[{i}]', mode, ACCESS_MODES)
-        if not spec.get('capacity'):
-            yield required('spec.capacity')
-        for name, amount in (spec.get('capacity') or {}).items():
-            yield from quantity(f'spec.capacity[{name}]', amount)
-        policy = spec.get('persistentVolumeReclaimPolicy')
-        yield from one_of('spec.persistentVolumeReclaimPolicy', policy, ('Delete', 'Recycle', 'Retain'))
-        sources = [key for key in spec if key not in _NOT_SOURCES]
-        if not sources:
-            yield required('spec', 'must specify a volume type')
-        for extra in sources[1:]:
-            yield forbidden(f'spec.{extra}', 'may not specify more than 1 volume type')
-        if old is not None and any(spec.get(s) != (old.get('spec') or {}).get(s) for s in sources):
-            yield forbidden('spec.persistentvolumesource', 'spec.persistentvolumesource is immutable after creation')
+
+def check_volume_spec(spec: Field, name: str) -> None:
+    """What also holds for the inline volume of a VolumeAttachment."""
+    check_storage_modes(spec)
+    if (source := only_source(spec, _NOT_SOURCES)) is not None:
+        check_storage_source(source, name, persistent=True)
 
 
 def access_modes(modes: list[str] | None) -> str:

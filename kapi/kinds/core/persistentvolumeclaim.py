@@ -1,88 +1,91 @@
-"""PersistentVolumeClaim: a wish for storage, and what it was given."""
+"""PersistentVolumeClaim: a request for storage, and the volume that is bound to it."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from datetime import datetime
-from decimal import Decimal
 
-from kapi.kinds.base import PlainStrategy, put_defaults, spec_of
-from kapi.kinds.core.persistentvolume import ACCESS_MODES, VOLUME_CLASS, access_modes, phase_of
-from kapi.kinds.core.pod_defaults import normalize_resources
+from kapi.kinds.base import PlainStrategy, spec_of
+from kapi.kinds.compare import differences, without
+from kapi.kinds.core.claim_spec import check_claim_spec, default_claim_spec, warn_claim_spec
+from kapi.kinds.core.persistentvolume import CLASS_ANNOTATION, CLASS_WARNING, VOLUME_CLASS, access_modes, phase_of
+from kapi.kinds.field import IMMUTABLE, Field
 from kapi.kinds.printing import AGE, UNSET, text
-from kapi.kinds.rules import forbidden, label_selector, one_of, quantity, required
+from kapi.kinds.resources import check_amount, is_extended, normalize_resources
+from kapi.kinds.rules import warn_keys
 from kapi.registry.kind import Col, Kind, Obj, Status
-from kapi.registry.strategy import Invalid
+from kcore.meta import names
 from kcore.meta.gvk import Resource
-from kcore.meta.objects import annotations_of, get_path
-from kcore.meta.quantity import parse
+from kcore.meta.objects import get_path
 
-CLASS_ANNOTATION = 'volume.beta.kubernetes.io/storage-class'
+_CLASSIC_SOURCES = (('', 'PersistentVolumeClaim'), ('snapshot.storage.k8s.io', 'VolumeSnapshot'))
+_RESIZE_STATES = (
+    'ControllerResizeInProgress',
+    'ControllerResizeInfeasible',
+    'NodeResizeInProgress',
+    'NodeResizeInfeasible',
+    'NodeResizePending',
+)
 
 
 class PersistentVolumeClaimStrategy(PlainStrategy):
     returns_deleted_object = True
 
     def default(self, obj: Obj) -> None:
-        spec = spec_of(obj)
-        put_defaults(spec, volumeMode='Filesystem')
-        for path in ('resources.requests', 'resources.limits'):
-            normalize_resources(get_path(spec, path))
+        default_claim_spec(spec_of(obj))
+        _link_data_sources(obj['spec'])
         normalize_resources(get_path(obj, 'status.capacity'))
+
+    def check(self, obj: Field) -> None:
+        check_claim_spec(obj['spec'])
+
+    def check_update(self, obj: Field) -> None:
+        spec, note = obj['spec'], obj['metadata']['annotations'].entry(CLASS_ANNOTATION)
+        size, class_name = spec['resources']['requests']['storage'], spec['storageClassName']
+        class_added = class_name.given and class_name.old is None and note.old in {None, class_name.value}
+        may_change = {
+            spec['volumeAttributesClassName'].path: True,
+            spec['volumeName'].path: not spec['volumeName'].old,
+            class_name.path: class_added,
+            size.path: obj['status'].get('phase') == 'Bound',
+        }
+        if not all(map(may_change.get, differences(spec.old, spec.value, 'spec'))):
+            exceptions = 'resources.requests and volumeAttributesClassName for bound claims'
+            spec.forbidden(f'spec is immutable after creation except {exceptions}')
+        if note.text != note.stored.text and (note.given or not class_added):
+            note.invalid(IMMUTABLE)
+        if size.amount < size.stored.amount and size.amount <= obj['status']['capacity']['storage'].amount:
+            size.forbidden('field can not be less than status.capacity')
+
+    def check_status(self, status: Field) -> None:
+        allocated, states = status['allocatedResources'].entries(), status['allocatedResourceStatuses'].entries()
+        for entry in (*status['capacity'].entries(), *allocated):
+            check_amount(entry)
+        for entry in (*allocated, *states):
+            if entry.key != 'storage' and (names.label_key(entry.key) or not is_extended(entry.key)):
+                entry.holding(entry.key).unsupported('storage')
+        for state in states:
+            state.choice(*_RESIZE_STATES)
+
+    def warn(self, obj: Field) -> None:
+        warn_keys(obj['metadata']['annotations'], CLASS_WARNING)
+        warn_claim_spec(obj['spec'])
 
     def prepare(self, new: Obj, old: Obj | None) -> None:
         if old is None:
             new['status'] = {'phase': 'Pending'}
 
-    def rules(self, new: Obj, old: Obj | None) -> Iterator[Invalid]:
-        spec = new.get('spec') or {}
-        yield from claim_spec('spec', spec)
-        if old is not None:
-            yield from _changes(new, old)
 
-
-def _changes(new: Obj, old: Obj) -> Iterator[Invalid]:
-    spec, before = new.get('spec') or {}, old.get('spec') or {}
-    free = {'volumeAttributesClassName'}
-    if not before.get('volumeName'):
-        free.add('volumeName')  # the binder's choice
-    if before.get('storageClassName') is None and CLASS_ANNOTATION not in annotations_of(old):
-        free.add('storageClassName')  # a default that came later than the claim
-    rest, rest_before = (_without_size(new, s) for s in (spec, before))
-    if any(rest.get(k) != rest_before.get(k) for k in {*rest, *rest_before} - free):
-        yield forbidden(
-            'spec', 'spec is immutable after creation except resources.requests and volumeAttributesClassName '
-            'for bound claims'
-        )  # fmt: skip
-    size, given = _size(spec, 'resources.requests.storage'), _size(new, 'status.capacity.storage')
-    if size < _size(before, 'resources.requests.storage') and size <= given:
-        yield forbidden('spec.resources.requests.storage', 'field can not be less than status.capacity')
-
-
-def _without_size(claim: Obj, spec: Obj) -> Obj:
-    """The spec without the wish that a bound claim may change."""
-    resources = spec.get('resources') or {}
-    if get_path(claim, 'status.phase') != 'Bound':
-        return spec
-    requests = {k: v for k, v in (resources.get('requests') or {}).items() if k != 'storage'}
-    return {**spec, 'resources': {**resources, 'requests': requests}}
-
-
-def _size(obj: Obj, path: str) -> Decimal:
-    return parse(get_path(obj, path) or '0')
-
-
-def claim_spec(at: str, spec: Obj) -> Iterator[Invalid]:
-    if not spec.get('accessModes'):
-        yield required(f'{at}.accessModes', 'at least 1 access mode is required')
-    for i, mode in enumerate(spec.get('accessModes') or ()):
-        yield from one_of(f'{at}.accessModes[{i}]', mode, ACCESS_MODES)
-    storage = get_path(spec, 'resources.requests.storage')
-    if storage is None:
-        yield required(f'{at}.resources[storage]')
-    else:
-        yield from quantity(f'{at}.resources[storage]', storage)
-    yield from label_selector(f'{at}.selector', spec.get('selector'))
+def _link_data_sources(spec: Obj) -> None:
+    """`dataSource` and `dataSourceRef` mirror each other. Source: pkg/api/persistentvolumeclaim/util.go."""
+    source, ref = spec.get('dataSource'), spec.get('dataSourceRef')
+    if ref is not None:
+        if not ref.get('namespace'):
+            spec.setdefault('dataSource', without(ref, 'namespace'))
+    elif source is not None:
+        if (source.get('apiGroup') or '', source.get('kind')) in _CLASSIC_SOURCES:
+            spec['dataSourceRef'] = dict(source)
+        else:
+            del spec['dataSource']
 
 
 def _capacity(obj: Obj, _now: datetime) -> str:

@@ -4,20 +4,38 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from kapi.kinds.base import BuiltinStrategy
+from kapi.kinds.base import BuiltinStrategy, fill_empty
 from kapi.kinds.core.pod_columns import POD_COLUMNS, row_conditions
-from kapi.kinds.core.pod_defaults import GRACE_PERIOD_S, default_pod
 from kapi.kinds.core.pod_qos import qos_class
-from kapi.kinds.core.pod_rules import pod_spec, pod_update
+from kapi.kinds.core.pod_resize import check_resize
+from kapi.kinds.core.pod_update import check_ephemeral_update, check_pod_status, check_spec_update
+from kapi.kinds.field import Field
+from kapi.kinds.podspec.annotated import (
+    check_annotation_update,
+    check_pod_annotations,
+    check_profiles_agree,
+    copy_apparmor_annotations,
+)
+from kapi.kinds.podspec.defaults import CONTAINER_LISTS, GRACE_PERIOD_S, default_pod
+from kapi.kinds.podspec.placement import merge_label_keys
+from kapi.kinds.podspec.spec import check_pod_spec
+from kapi.kinds.podspec.volumes import check_volumes_of_pod
+from kapi.kinds.podspec.warnings import warn_name, warn_pod
 from kapi.kinds.printing import boolean
 from kapi.registry.kind import Kind, Obj, Status
 from kapi.registry.strategy import Invalid
 from kcore.meta import gvk
-from kcore.meta.objects import get_path, is_pod_finished
+from kcore.meta.objects import is_pod_finished
+
+_GATED = {
+    'type': 'PodScheduled',
+    'status': 'False',
+    'reason': 'SchedulingGated',
+    'message': 'Scheduling is blocked due to non-empty scheduling gates',
+}
 
 
 class PodStrategy(BuiltinStrategy):
-    generation = False
     status_keeps = ('ownerReferences',)
     returns_deleted_object = True
 
@@ -27,37 +45,55 @@ class PodStrategy(BuiltinStrategy):
     def prepare(self, new: Obj, old: Obj | None) -> None:
         if old is None:
             new['status'] = {'phase': 'Pending', 'qosClass': qos_class(new)}
-            gates = (new.get('spec') or {}).get('schedulingGates')
-            if gates:
-                new['status']['conditions'] = [
-                    {
-                        'type': 'PodScheduled',
-                        'status': 'False',
-                        'reason': 'SchedulingGated',
-                        'message': 'Scheduling is blocked due to non-empty scheduling gates',
-                    }
-                ]
+            if new['spec'].get('schedulingGates'):
+                new['status']['conditions'] = [dict(_GATED)]
+            if 'affinity' in new['spec']:
+                merge_label_keys(new)
+            copy_apparmor_annotations(new)
 
     def prepare_status(self, new: Obj, old: Obj) -> None:
-        qos = (old.get('status') or {}).get('qosClass')
-        if qos and isinstance(new.get('status'), dict):
-            new['status'].setdefault('qosClass', qos)
+        status = new.setdefault('status', {})
+        if qos := (old.get('status') or {}).get('qosClass'):
+            fill_empty(status, qosClass=qos)
+        addresses = [address.get('ip', '') for address in status.get('podIPs') or ()]
+        if status.get('podIP') and addresses[:1] != [status['podIP']]:
+            status['podIPs'] = [{'ip': status['podIP']}]
+        elif addresses:
+            status['podIP'] = addresses[0]
 
-    def rules(self, new: Obj, old: Obj | None) -> Iterator[Invalid]:
-        if old is not None and new.get('spec') == old.get('spec'):
-            return  # judged when it was written; most updates are about labels, finalizers and owners
-        yield from pod_spec('spec', new.get('spec') or {})
-        if old is not None:
-            yield from pod_update(new, old)
+    def check(self, obj: Field) -> None:
+        check_pod_annotations(obj)
+        spec = obj['spec']
+        check_pod_spec(spec)
+        check_volumes_of_pod(obj)
+        for container in spec.each(*CONTAINER_LISTS):
+            if (image := container['image']).text != image.text.strip():
+                image.invalid('must not have leading or trailing whitespace')
 
-    def validate_status(self, new: Obj, old: Obj) -> Iterator[Invalid]:
-        nominated = get_path(new, 'spec.nodeName')
-        if nominated != get_path(old, 'spec.nodeName'):
-            yield Invalid('status.nominatedNodeName', 'Forbidden: may not be changed directly', 'FieldValueForbidden')
+    def check_create(self, obj: Field) -> None:
+        spec = obj['spec']
+        spec['ephemeralContainers'].forbid('cannot be set on create')
+        if spec.get('nodeName') and spec.get('schedulingGates'):
+            spec['nodeName'].forbidden('cannot be set until all schedulingGates have been cleared')
+        check_profiles_agree(obj)
 
-    def warnings(self, new: Obj, old: Obj | None) -> Iterator[str]:
-        if old is None:
-            yield from pod_warnings('spec', new.get('spec') or {})
+    def check_update(self, obj: Field) -> None:
+        check_annotation_update(obj)
+        check_spec_update(obj['spec'])
+
+    def check_status(self, status: Field) -> None:
+        check_annotation_update(status.parent)
+        check_pod_status(status)
+
+    def validate(self, new: Obj, old: Obj | None) -> Iterator[Invalid]:
+        if old is not None and new.get('spec') == old.get('spec'):  # most updates change only the metadata
+            return self.new_errors(new, old, check_pod_annotations, check_annotation_update)
+        return super().validate(new, old)
+
+    def warn(self, obj: Field) -> None:
+        if obj.old is None:
+            warn_name(obj, "the Pod's hostname")
+            warn_pod(obj)
 
     def grace_period_s(self, obj: Obj, requested_s: int | None) -> int:
         """The request's, else the spec's; an unscheduled or finished pod has nothing to wait for."""
@@ -71,21 +107,22 @@ class PodStrategy(BuiltinStrategy):
         return 1 if wanted < 0 else wanted
 
 
-def pod_warnings(at: str, spec: Obj) -> Iterator[str]:
-    """Accepted, but hardly what the author meant."""
-    for field in ('initContainers', 'containers'):
-        for number, container in enumerate(spec.get(field) or ()):
-            seen: set[str] = set()
-            for i, env in enumerate(container.get('env') or ()):
-                name, where = env.get('name'), f'{at}.{field}[{number}].env[{i}]'
-                if name in seen:
-                    yield f'{where}: hides previous definition of "{name}", which may be dropped when using apply'
-                seen.add(name)
+STRATEGY = PodStrategy()
+
+
+def pod_resize(new: Obj, old: Obj) -> list[Invalid]:
+    """Validate a write through `pods/resize`."""
+    return [*STRATEGY.new_errors(new, old, STRATEGY.check), *STRATEGY.errors(new, old, check_resize)]
+
+
+def pod_ephemeral(new: Obj, old: Obj) -> list[Invalid]:
+    """Validate a write through `pods/ephemeralcontainers`."""
+    return [*STRATEGY.new_errors(new, old, STRATEGY.check), *STRATEGY.errors(new, old, check_ephemeral_update)]
 
 
 KIND = Kind(
     resource=gvk.PODS,
-    strategy=PodStrategy(),
+    strategy=STRATEGY,
     short=('po',),
     categories=('all',),
     subresources=(Status(),),

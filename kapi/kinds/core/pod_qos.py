@@ -14,7 +14,8 @@ def qos_class(pod: Obj) -> str:
     """Guaranteed: limits = requests for cpu and memory everywhere; BestEffort: none anywhere; else Burstable."""
     spec = pod.get('spec') or {}
     guaranteed, best_effort = True, True
-    for container in (*(spec.get('containers') or ()), *(spec.get('initContainers') or ())):
+    containers = (*(spec.get('containers') or ()), *(spec.get('initContainers') or ()))
+    for container in (spec,) if spec.get('resources') else containers:
         resources = container.get('resources') or {}
         limits, requests = resources.get('limits') or {}, resources.get('requests') or {}
         if any(_positive(amounts.get(name)) for amounts in (limits, requests) for name in COMPUTE):

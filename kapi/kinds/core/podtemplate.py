@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-
 from kapi.kinds.base import BuiltinStrategy
-from kapi.kinds.core.pod_defaults import default_template
-from kapi.kinds.core.pod_rules import RESTART_POLICIES, template
+from kapi.kinds.field import Field
+from kapi.kinds.podspec.defaults import default_template
+from kapi.kinds.podspec.spec import check_template
+from kapi.kinds.podspec.warnings import warn_pod
 from kapi.kinds.printing import containers_cell, labels_at
 from kapi.registry.kind import Col, Kind, Obj
-from kapi.registry.strategy import Invalid
 from kcore.meta.gvk import Resource
 
 
@@ -19,8 +18,12 @@ class PodTemplateStrategy(BuiltinStrategy):
     def default(self, obj: Obj) -> None:
         default_template(obj.get('template'))
 
-    def rules(self, new: Obj, old: Obj | None) -> Iterator[Invalid]:
-        yield from template('template', new.get('template'), restart=RESTART_POLICIES)
+    def check(self, obj: Field) -> None:
+        check_template(obj['template'])
+
+    def warn(self, obj: Field) -> None:
+        if obj['template'].changed:
+            warn_pod(obj['template'])
 
 
 KIND = Kind(

@@ -2,22 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from types import MappingProxyType
 
-from kapi.kinds.apps.deployment import replica_counts
-from kapi.kinds.base import BuiltinStrategy, put_defaults, spec_of
-from kapi.kinds.core.pod_defaults import default_template
-from kapi.kinds.core.pod_rules import template
+from kapi.kinds.base import put_defaults, spec_of
+from kapi.kinds.field import Field
+from kapi.kinds.podspec.defaults import default_template
+from kapi.kinds.podspec.spec import check_template
 from kapi.kinds.printing import AGE, CONTAINERS, IMAGES, labels_at, number
-from kapi.kinds.rules import invalid, not_negative, required
+from kapi.kinds.workloads import WorkloadStrategy, check_workload
 from kapi.registry.kind import Col, Kind, Obj, Scale, Status
-from kapi.registry.strategy import Invalid
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import get_path
 
 
-class ReplicationControllerStrategy(BuiltinStrategy):
+class ReplicationControllerStrategy(WorkloadStrategy):
     first_status = MappingProxyType({'replicas': 0})
     default_propagation = 'Orphan'
 
@@ -30,20 +28,15 @@ class ReplicationControllerStrategy(BuiltinStrategy):
             put_defaults(spec, selector=dict(labels))
             put_defaults(obj['metadata'], labels=dict(labels))
 
-    def rules(self, new: Obj, old: Obj | None) -> Iterator[Invalid]:
-        spec = new.get('spec') or {}
-        for field in ('replicas', 'minReadySeconds'):
-            yield from not_negative(f'spec.{field}', spec.get(field))
-        selector = spec.get('selector') or {}
-        if not selector:
-            yield required('spec.selector')
-        labels = get_path(spec, 'template.metadata.labels') or {}
-        if any(labels.get(key) != value for key, value in selector.items()):
-            yield invalid('spec.template.metadata.labels', labels, '`selector` does not match template `labels`')
-        yield from template('spec.template', spec.get('template'))
+    def check(self, obj: Field) -> None:
+        spec = obj['spec']
+        selector = {'matchLabels': spec.get('selector')} if spec['selector'] else None
+        check_workload(spec.holding(spec.value | {'selector': selector}), 'ReplicationController')
+        if spec['template'].require():
+            check_template(spec['template'])
 
-    def validate_status(self, new: Obj, old: Obj) -> Iterator[Invalid]:
-        yield from replica_counts(new.get('status') or {})
+    def check_update(self, obj: Field) -> None:
+        """The selector may change."""
 
 
 KIND = Kind(

@@ -2,32 +2,24 @@
 
 from __future__ import annotations
 
-import re
-from collections.abc import Iterator
+from collections.abc import Collection
 from datetime import datetime
 
 from kapi.kinds.base import PlainStrategy
-from kapi.kinds.core.pod_defaults import normalize_resources
+from kapi.kinds.field import IMMUTABLE, Field
 from kapi.kinds.printing import AGE
-from kapi.kinds.rules import immutable, invalid, quantity, required
+from kapi.kinds.resources import check_amount, is_quota_resource, normalize_resources, resource_name
 from kapi.registry.kind import Col, Kind, Obj, Status
-from kapi.registry.strategy import Invalid
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import get_path
-from kcore.meta.quota import PLAIN
 
-_COMPUTE = frozenset(
-    f'{side}{name}' for side in ('', 'requests.', 'limits.') for name in ('cpu', 'memory', 'ephemeral-storage')
-)
-_PODS = frozenset({'pods', *(name for name in _COMPUTE if not name.endswith('storage'))})
+_PODS = frozenset({'pods', 'cpu', 'memory', 'requests.cpu', 'requests.memory', 'limits.cpu', 'limits.memory'})
 SCOPES = {
     'BestEffort': frozenset({'pods'}), 'CrossNamespacePodAffinity': _PODS, 'NotBestEffort': _PODS,
     'NotTerminating': _PODS, 'PriorityClass': _PODS, 'Terminating': _PODS,
     'VolumeAttributesClass': frozenset({'persistentvolumeclaims', 'requests.storage'}),
 }  # fmt: skip
 """Which of the standard resources each scope may limit. Source: pkg/apis/core/helper."""
-_STANDARD = _COMPUTE | PLAIN | {'pods', 'requests.storage', 'services.nodeports', 'services.loadbalancers'}
-_HUGE_PAGES = re.compile(r'(requests\.)?hugepages-')
 _CONFLICTING = ({'BestEffort', 'NotBestEffort'}, {'Terminating', 'NotTerminating'})
 _VALUED = frozenset({'PriorityClass', 'VolumeAttributesClass'})
 """Scopes that have names to select by; the others exist or do not."""
@@ -40,55 +32,61 @@ class ResourceQuotaStrategy(PlainStrategy):
         for path in ('spec.hard', 'status.hard', 'status.used'):
             normalize_resources(get_path(obj, path))
 
-    def rules(self, new: Obj, old: Obj | None) -> Iterator[Invalid]:
-        for name, amount in (get_path(new, 'spec.hard') or {}).items():
-            yield from quantity(f'spec.hard[{name}]', amount)
-        scopes = get_path(new, 'spec.scopes') or []
-        for scope in scopes:
-            if scope not in SCOPES:
-                yield invalid('spec.scopes', scopes, 'unsupported scope')
-        yield from _together('spec.scopes', scopes, new)
-        yield from _selector(new)
-        if old is not None:
-            yield from immutable('spec.scopes', scopes, get_path(old, 'spec.scopes') or [])
+    def check(self, obj: Field) -> None:
+        spec = obj['spec']
+        scopes, requirements = spec['scopes'], spec['scopeSelector']['matchExpressions']
+        _amounts(spec['hard'])
+        _scopes(scopes, set(scopes.value or ()), spec['hard'])
+        _scopes(requirements, {requirement.get('scopeName') for requirement in requirements}, spec['hard'])
+        for requirement in requirements:
+            _requirement(requirement)
 
-    def validate_status(self, new: Obj, old: Obj) -> Iterator[Invalid]:
-        for field in ('hard', 'used'):
-            for name, amount in (get_path(new, f'status.{field}') or {}).items():
-                yield from quantity(f'status.{field}[{name}]', amount)
+    def check_update(self, obj: Field) -> None:
+        scopes = obj['spec']['scopes']
+        if set(scopes.value or ()) != set(scopes.old or ()):
+            scopes.invalid(IMMUTABLE)
 
-
-def _selector(quota: Obj) -> Iterator[Invalid]:
-    path = 'spec.scopeSelector.matchExpressions'
-    wanted = get_path(quota, path) or []
-    for want in wanted:
-        scope, operator, values = want.get('scopeName'), want.get('operator'), want.get('values') or []
-        if scope not in SCOPES:
-            yield invalid(f'{path}.scopeName', scope, 'unsupported scope')
-        elif scope not in _VALUED and operator != 'Exists':
-            plain = [f'ResourceQuotaScope{s}' for s in ('Terminating', 'NotTerminating', 'BestEffort', 'NotBestEffort')]
-            listed = f'{", ".join(plain)} or ResourceQuotaScopeCrossNamespacePodAffinity'
-            yield invalid(f'{path}.operator', operator, f"must be 'Exist' when scope is any of {listed}")
-        if operator in {'In', 'NotIn'}:
-            if not values:
-                why = "must be at least one value when `operator` is 'In' or 'NotIn' for scope selector"
-                yield required(f'{path}.values', why)
-        elif operator not in {'Exists', 'DoesNotExist'}:
-            yield invalid(f'{path}.operator', operator, 'not a valid selector operator')
-        elif values:
-            why = "must be no value when `operator` is 'Exist' or 'DoesNotExist' for scope selector"
-            yield invalid(f'{path}.values', values, why)
-    yield from _together(path, [want.get('scopeName') for want in wanted], quota)
+    def check_status(self, status: Field) -> None:
+        for amounts in status.present('hard', 'used'):
+            _amounts(amounts, spared=status.parent['spec']['hard'].value or ())
 
 
-def _together(field: str, scopes: list[str], quota: Obj) -> Iterator[Invalid]:
-    """Scopes that no object can meet at once, and resources that a scope does not limit."""
-    limited = {r for r in get_path(quota, 'spec.hard') or {} if r in _STANDARD or _HUGE_PAGES.match(r)}
-    for scope in scopes:
-        if limited - SCOPES.get(scope, limited):
-            yield invalid(field, scopes, 'unsupported scope applied to resource')
-    if any(pair <= set(scopes) for pair in _CONFLICTING):
-        yield invalid(field, scopes, 'conflicting scopes')
+def _amounts(amounts: Field, spared: Collection[str] = ()) -> None:
+    """The status repeats the entries of the spec, which are `spared` because they may be older than a rule."""
+    for entry in amounts.entries():
+        if entry.key in spared and entry.amount >= 0:
+            continue
+        check_amount(entry)
+        entry.holding(entry.key).matches(resource_name)
+        if '/' not in entry.key and not is_quota_resource(entry.key):
+            entry.holding(entry.key).invalid('must be a standard resource for quota')
+
+
+def _scopes(field: Field, scopes: set[str], hard: Field) -> None:
+    if scopes - SCOPES.keys():
+        field.invalid('unsupported scope')
+    limited = set(filter(is_quota_resource, hard.value or ()))
+    if any(limited - SCOPES[scope] for scope in SCOPES.keys() & scopes):
+        field.invalid('unsupported scope applied to resource')
+    if any(pair <= scopes for pair in _CONFLICTING):
+        field.invalid('conflicting scopes')
+
+
+def _requirement(requirement: Field) -> None:
+    operator, values = requirement['operator'], requirement['values']
+    if requirement.get('scopeName') in SCOPES.keys() - _VALUED and operator.value != 'Exists':
+        listed = ', '.join(
+            f'ResourceQuotaScope{s}' for s in ('Terminating', 'NotTerminating', 'BestEffort', 'NotBestEffort')
+        )
+        operator.invalid(
+            f"must be 'Exists' when scope is any of {listed} or ResourceQuotaScopeCrossNamespacePodAffinity"
+        )
+    if operator.value in {'In', 'NotIn'}:
+        values.require("must be at least one value when `operator` is 'In' or 'NotIn' for scope selector")
+    elif operator.value not in {'Exists', 'DoesNotExist'}:
+        operator.invalid('not a valid selector operator')
+    elif values:
+        values.invalid("must be no value when `operator` is 'Exist' or 'DoesNotExist' for scope selector")
 
 
 def _used(limits: bool) -> Col:

@@ -3,24 +3,24 @@
 from __future__ import annotations
 
 import base64
-import binascii
-from collections.abc import Iterator
 
 import orjson
+from cryptography import x509
+from cryptography.exceptions import UnsupportedAlgorithm
+from cryptography.hazmat.primitives.serialization import load_pem_private_key
 
 from kapi.kinds.base import PlainStrategy
-from kapi.kinds.core.configmap import MAX_BYTES, frozen
+from kapi.kinds.core.configmap import MAX_BYTES, check_data_keys, check_frozen, decoded_size
+from kapi.kinds.field import Field
 from kapi.kinds.printing import AGE, count_of, text
-from kapi.kinds.rules import complaints, immutable, invalid, required, too_long
 from kapi.registry.kind import Col, Kind, Obj
-from kapi.registry.strategy import Invalid
-from kcore.meta import gvk, names
+from kcore.meta import gvk
 
 OPAQUE = 'Opaque'
 SERVICE_ACCOUNT_TOKEN = 'kubernetes.io/service-account-token'  # noqa: S105 — a type, no secret
 SERVICE_ACCOUNT_NAME = 'kubernetes.io/service-account.name'
 _ONE_KEY = {'kubernetes.io/dockercfg': '.dockercfg', 'kubernetes.io/dockerconfigjson': '.dockerconfigjson'}
-_KEYS = {'kubernetes.io/ssh-auth': ('ssh-privatekey',), 'kubernetes.io/tls': ('tls.crt', 'tls.key')}
+TLS = 'kubernetes.io/tls'
 
 
 class SecretStrategy(PlainStrategy):
@@ -34,46 +34,49 @@ class SecretStrategy(PlainStrategy):
             for key, value in plain.items():
                 data[key] = base64.b64encode(value.encode()).decode()
 
-    def rules(self, new: Obj, old: Obj | None) -> Iterator[Invalid]:
-        data = new.get('data') or {}
-        for key in data:
-            yield from complaints(f'data[{key}]', key, names.config_key(key))
-        if sum(len(value) * 3 // 4 for value in data.values()) > MAX_BYTES:
-            yield too_long('data', MAX_BYTES)
-        yield from self._by_type(new, data)
-        if old is not None:
-            yield from immutable('type', new.get('type'), old.get('type'))
-            if old.get('immutable'):
-                yield from frozen(new, old, ('data',))
-
-    def _by_type(self, new: Obj, data: dict[str, str]) -> Iterator[Invalid]:
-        kind = new.get('type') or OPAQUE
+    def check(self, obj: Field) -> None:
+        data, kind = obj['data'], obj['type'].text
+        check_data_keys(data)
+        if decoded_size(data) > MAX_BYTES:
+            data.too_long(MAX_BYTES)
         if kind == SERVICE_ACCOUNT_TOKEN:
-            annotations = new['metadata'].get('annotations') or {}
-            if not annotations.get(SERVICE_ACCOUNT_NAME):
-                yield required(f'metadata.annotations[{SERVICE_ACCOUNT_NAME}]')
+            obj['metadata']['annotations'].entry(SERVICE_ACCOUNT_NAME).require()
         elif kind in _ONE_KEY:
-            key = _ONE_KEY[kind]
-            if key not in data:
-                yield required(f'data[{key}]')
-            elif not _is_json(data[key]):
-                yield invalid(f'data[{key}]', '<secret contents redacted>', 'invalid character in JSON')
-        elif kind == 'kubernetes.io/basic-auth':
-            if 'username' not in data and 'password' not in data:
-                yield required('data[username]')
-                yield required('data[password]')
-        elif kind in _KEYS:
-            for key in _KEYS[kind]:
+            if (config := data.entry(_ONE_KEY[kind])).require() and not _is_json_object(config.text):
+                config.holding('<secret contents redacted>').invalid('must be a JSON object')
+        elif kind == 'kubernetes.io/ssh-auth':
+            data.entry('ssh-privatekey').require()
+        elif kind == TLS or (kind == 'kubernetes.io/basic-auth' and not data.present('username', 'password')):
+            for key in ('tls.crt', 'tls.key') if kind == TLS else ('username', 'password'):
                 if key not in data:
-                    yield required(f'data[{key}]')
+                    data.entry(key).required()
+
+    def check_update(self, obj: Field) -> None:
+        obj.immutable('type')
+        check_frozen(obj)
+
+    def warn(self, obj: Field) -> None:
+        if obj.get('type') == TLS and (problem := _key_pair_problem(obj['data'])):
+            obj.warn(f'tls: {problem}')
 
 
-def _is_json(encoded: str) -> bool:
+def _is_json_object(encoded: str) -> bool:
     try:
-        orjson.loads(base64.b64decode(encoded))
-    except (ValueError, binascii.Error):
+        return isinstance(orjson.loads(base64.b64decode(encoded)), dict | None)
+    except ValueError:
         return False
-    return True
+
+
+def _key_pair_problem(data: Field) -> str:
+    part = 'certificate'
+    try:
+        public = x509.load_pem_x509_certificate(base64.b64decode(data['tls.crt'].text)).public_key()
+        part = 'key'
+        # The key is never used, and checking an RSA key's primes would hold up the server.
+        key = load_pem_private_key(base64.b64decode(data['tls.key'].text), None, unsafe_skip_rsa_key_validation=True)
+        return '' if key.public_key() == public else 'private key does not match public key'
+    except (ValueError, TypeError, UnsupportedAlgorithm, x509.InvalidVersion):
+        return f'failed to find any PEM data in {part} input'
 
 
 KIND = Kind(

@@ -2,47 +2,73 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from datetime import datetime
 
+from kapi.kinds import formats
 from kapi.kinds.base import BuiltinStrategy, put_defaults
-from kapi.kinds.core.container_rules import PROTOCOLS
+from kapi.kinds.field import Field, unique
 from kapi.kinds.printing import AGE, UNSET, text
-from kapi.kinds.rules import complaints, immutable, one_of, required, too_many
+from kapi.kinds.rules import PROTOCOLS
 from kapi.registry.kind import Col, Kind, Obj
-from kapi.registry.strategy import Invalid
 from kcore.meta import names
 from kcore.meta.gvk import Resource
 
 ENDPOINTS_MAX = 1000
 ADDRESSES_MAX = 100
 SHOWN_MAX = 3
+PORTS_MAX = 20_000
+HINTS_MAX = 8
 
 
 class EndpointSliceStrategy(BuiltinStrategy):
+    generation_metadata = ('labels',)
+
     def default(self, obj: Obj) -> None:
         for port in obj.get('ports') or ():
             put_defaults(port, name='', protocol='TCP')
 
-    def rules(self, new: Obj, old: Obj | None) -> Iterator[Invalid]:
-        kind = new.get('addressType')
-        yield from one_of('addressType', kind, ('FQDN', 'IPv4', 'IPv6'))
-        endpoints = new.get('endpoints') or ()
-        if len(endpoints) > ENDPOINTS_MAX:
-            yield too_many('endpoints', len(endpoints), ENDPOINTS_MAX)
-        check = names.dns_subdomain if kind == 'FQDN' else names.ip_address
-        for i, endpoint in enumerate(endpoints):
-            addresses = endpoint.get('addresses') or ()
-            if not addresses:
-                yield required(f'endpoints[{i}].addresses', 'must contain at least 1 address')
-            elif len(addresses) > ADDRESSES_MAX:
-                yield too_many(f'endpoints[{i}].addresses', len(addresses), ADDRESSES_MAX)
-            for j, address in enumerate(addresses):
-                yield from complaints(f'endpoints[{i}].addresses[{j}]', address, check(address))
-        for i, port in enumerate(new.get('ports') or ()):
-            yield from one_of(f'ports[{i}].protocol', port.get('protocol'), PROTOCOLS)
-        if old is not None:
-            yield from immutable('addressType', kind, old.get('addressType'))
+    def prepare(self, new: Obj, old: Obj | None) -> None:
+        for endpoint in new.get('endpoints') or ():
+            endpoint.pop('deprecatedTopology', None)
+
+    def check(self, obj: Field) -> None:
+        kind, ports = obj['addressType'], obj['ports']
+        kind.choice('FQDN', 'IPv4', 'IPv6')
+        obj['endpoints'].max_items(ENDPOINTS_MAX)
+        for endpoint in obj['endpoints']:
+            _endpoint(endpoint, kind.text)
+        ports.max_items(PORTS_MAX)
+        unique(port['name'] for port in ports)
+        for port in ports:
+            port['name'].optional(names.dns_label)
+            port['protocol'].choice(*PROTOCOLS)
+            port['appProtocol'].if_set(names.label_key)
+
+    def check_update(self, obj: Field) -> None:
+        obj.immutable('addressType')
+
+    def warn(self, obj: Field) -> None:
+        if obj.old is None and obj.get('addressType') == 'FQDN':
+            obj['addressType'].warn('FQDN endpoints are deprecated')
+
+
+def _endpoint(endpoint: Field, kind: str) -> None:
+    addresses = endpoint['addresses']
+    addresses.require('must contain at least 1 address')
+    addresses.max_items(ADDRESSES_MAX)
+    for address in addresses:
+        address.matches(formats.domain if kind == 'FQDN' else formats.endpoint_ip)
+        if kind in {'IPv4', 'IPv6'} and formats.family(address.text) != kind:
+            address.invalid(f'must be an {kind} address')
+        elif kind == 'IPv6' and (parsed := formats.parse_ip(address.text)) and str(parsed) != address.text:
+            address.invalid(f'must be in canonical form ("{parsed}")')
+    endpoint['nodeName'].if_set()
+    endpoint['hostname'].if_set(names.dns_label)
+    for hints in endpoint['hints'].present('forZones', 'forNodes'):
+        hints.max_items(HINTS_MAX)
+        unique(hints, 'name')
+        for hint in hints:
+            hint['name'].matches(names.label_value if hints.key == 'forZones' else names.dns_subdomain)
 
 
 def _some(found: list[str]) -> str:

@@ -5,8 +5,10 @@ Source of the pairs: pkg/apis/events/v1/conversion.go.
 
 from __future__ import annotations
 
+from kapi.kinds.base import PlainStrategy
 from kapi.kinds.core import event
 from kapi.kinds.core.event import INVOLVED, source_text
+from kapi.kinds.field import Field
 from kapi.registry.kind import Alias, Kind, Obj
 from kcore.meta import gvk
 from kcore.meta.gvk import Resource
@@ -23,6 +25,28 @@ _RENAMED = {
 _BACK = {stored: served for served, stored in _RENAMED.items()}
 
 
+class EventsV1Strategy(PlainStrategy):
+    """Rules that hold for writes through this group only. They see the object in its stored form."""
+
+    create_on_update = True
+
+    def check(self, obj: Field) -> None:
+        for series in obj.present('series'):
+            series['count'].holding(series['count'].number).at_least(2, 'should be at least 2')
+            series['lastObservedTime'].require()
+
+    def check_create(self, obj: Field) -> None:
+        obj['eventTime'].require()
+        if obj.get('type') not in {'Normal', 'Warning'}:
+            obj['type'].invalid(f'has invalid value: {obj["type"].text}')
+        for field in obj.filled('firstTimestamp', 'lastTimestamp', 'count', 'source'):
+            field.forbidden('needs to be unset')
+
+    def check_update(self, obj: Field) -> None:
+        fixed = (*_BACK, 'reason', 'type', 'eventTime', 'action', 'related', 'reportingInstance')
+        obj.immutable(*(key for key in fixed if obj[key] or obj[key].old))
+
+
 def _to_served(obj: Obj) -> Obj:
     return {_BACK.get(k, k): v for k, v in obj.items()} | {'apiVersion': 'events.k8s.io/v1'}
 
@@ -33,6 +57,7 @@ def _to_stored(obj: Obj) -> Obj:
 
 KIND = Kind(
     resource=Resource('events.k8s.io', 'v1', 'events', 'Event'),
+    strategy=EventsV1Strategy(),
     short=('ev',),
     columns=event.KIND.columns,
     name_first=False,

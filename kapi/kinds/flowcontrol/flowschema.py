@@ -2,87 +2,101 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
 from datetime import datetime
 
-from kapi.kinds.base import BuiltinStrategy, put_defaults, spec_of
+from kapi.kinds.base import BuiltinStrategy, fill_empty, spec_of
+from kapi.kinds.field import Field
 from kapi.kinds.printing import AGE, NONE, number, text
-from kapi.kinds.rules import between, forbidden, invalid, one_of, required
+from kapi.kinds.rules import check_condition_types, check_wildcard
 from kapi.registry.kind import Col, Kind, Obj, Status
-from kapi.registry.strategy import Invalid
+from kcore.meta import names
 from kcore.meta.gvk import Resource
-from kcore.meta.objects import get_condition, get_path, name_of
+from kcore.meta.objects import get_condition, name_of
 
 GROUP = 'flowcontrol.apiserver.k8s.io'
 EXEMPT = 'exempt'
-SUBJECTS = {
-    'ServiceAccount': ('serviceAccount', ('namespace', 'name')),
-    'User': ('user', ('name',)),
-    'Group': ('group', ('name',)),
-}
+SUBJECTS = {'ServiceAccount': 'serviceAccount', 'User': 'user', 'Group': 'group'}
 PRECEDENCE = 1000
 PRECEDENCE_MAX = 10_000
+VERBS = ('*', 'create', 'delete', 'deletecollection', 'get', 'list', 'patch', 'proxy', 'update', 'watch')
 
 
-class FlowSchemaStrategy(BuiltinStrategy):
+class FlowControlStrategy(BuiltinStrategy):
+    status_keeps = ('*',)
+
+    def check_status(self, status: Field) -> None:
+        check_condition_types(status)
+
+
+class FlowSchemaStrategy(FlowControlStrategy):
     def default(self, obj: Obj) -> None:
-        put_defaults(spec_of(obj), matchingPrecedence=PRECEDENCE)
+        fill_empty(spec_of(obj), matchingPrecedence=PRECEDENCE)
 
-    def rules(self, new: Obj, old: Obj | None) -> Iterator[Invalid]:
-        spec = new.get('spec') or {}
-        precedence = spec.get('matchingPrecedence')
-        yield from between('spec.matchingPrecedence', precedence, 1, PRECEDENCE_MAX)
-        if precedence == 1 and new['metadata'].get('name') != EXEMPT:
-            yield invalid('spec.matchingPrecedence', 1, "only the schema named 'exempt' may have matchingPrecedence 1")
-        if not get_path(spec, 'priorityLevelConfiguration.name'):
-            yield required('spec.priorityLevelConfiguration.name', 'must reference a priority level')
-        if spec.get('distinguisherMethod') is not None:
-            kinds = ('ByNamespace', 'ByUser')
-            yield from one_of('spec.distinguisherMethod.type', spec['distinguisherMethod'].get('type'), kinds)
-        for i, rule in enumerate(spec.get('rules') or ()):
-            yield from _rule(f'spec.rules[{i}]', rule)
-
-
-def _rule(at: str, rule: Obj) -> Iterator[Invalid]:
-    if not rule.get('subjects'):
-        yield required(f'{at}.subjects', 'subjects must contain at least one value')
-    for i, subject in enumerate(rule.get('subjects') or ()):
-        yield from _subject(f'{at}.subjects[{i}]', subject)
-    resources, others = rule.get('resourceRules') or (), rule.get('nonResourceRules') or ()
-    if not resources and not others:
-        yield required(at, 'at least one of resourceRules and nonResourceRules has to be non-empty')
-    for i, one in enumerate(resources):
-        yield from _values(f'{at}.resourceRules[{i}]', one, ('verbs', 'apiGroups', 'resources'))
-        if not one.get('namespaces') and not one.get('clusterScope'):
-            text = 'resource rules that are not cluster scoped must supply at least one namespace'
-            yield required(f'{at}.resourceRules[{i}].namespaces', text)
-    for i, one in enumerate(others):
-        yield from _values(f'{at}.nonResourceRules[{i}]', one, ('verbs', 'nonResourceURLs'))
+    def check(self, obj: Field) -> None:
+        spec = obj['spec']
+        precedence, level = spec['matchingPrecedence'], spec['priorityLevelConfiguration']['name']
+        precedence.between(1, PRECEDENCE_MAX)
+        if precedence.value == 1 and name_of(obj.value) != EXEMPT:
+            precedence.invalid("only the schema named 'exempt' may have matchingPrecedence 1")
+        level.require('must reference a priority level')
+        level.optional()
+        for method in spec.present('distinguisherMethod'):
+            method['type'].choice('ByNamespace', 'ByUser')
+        for rule in spec['rules']:
+            _rule(rule)
 
 
-def _values(at: str, rule: Obj, fields: Sequence[str]) -> Iterator[Invalid]:
-    for field in fields:
-        values = rule.get(field) or ()
-        if not values:
-            yield required(f'{at}.{field}', f'{field} must contain at least one value')
-        elif '*' in values and len(values) > 1:
-            yield invalid(f'{at}.{field}', values, f"if '*' is present, must not specify other {field}")
+def _rule(rule: Field) -> None:
+    rule['subjects'].require('subjects must contain at least one value')
+    for subject in rule['subjects']:
+        _subject(subject)
+    if not rule.filled('resourceRules', 'nonResourceRules'):
+        rule.required('at least one of resourceRules and nonResourceRules has to be non-empty')
+    for one in rule['resourceRules']:
+        _lists(one, 'verbs', 'apiGroups', 'resources')
+        namespaces = one['namespaces']
+        if not one['clusterScope']:
+            namespaces.require('resource rules that are not cluster scoped must supply at least one namespace')
+        check_wildcard(namespaces, 'namespaces')
+        for namespace in () if '*' in namespaces else namespaces:
+            namespace.matches(names.dns_label)
+    for one in rule['nonResourceRules']:
+        _lists(one, 'verbs', 'nonResourceURLs')
+        for url in one['nonResourceURLs']:
+            url.matches(_url_pattern)
 
 
-def _subject(at: str, subject: Obj) -> Iterator[Invalid]:
-    """Exactly the field that the kind names, with what it takes to match somebody."""
-    kind = subject.get('kind')
-    yield from one_of(f'{at}.kind', kind, tuple(SUBJECTS))
-    for name, (field, parts) in SUBJECTS.items():
-        if name != kind:
-            if subject.get(field) is not None:
-                yield forbidden(f'{at}.{field}', f"{field} is forbidden when subject kind is not '{name}'")
-        elif subject.get(field) is None:
-            yield required(f'{at}.{field}', f"{field} is required when subject kind is '{name}'")
+def _lists(rule: Field, *keys: str) -> None:
+    for key in keys:
+        rule[key].require(f'{key} must contain at least one value')
+        check_wildcard(rule[key], key)
+    for verb in rule['verbs']:
+        verb.one_of(*VERBS)
+
+
+def _url_pattern(path: str) -> names.Complaints:
+    problems = {
+        'must start with slash': not path.startswith('/'),
+        'must not contain white-space': ' ' in path,
+        'must not contain double slash': '//' in path,
+        'wildcard can only do suffix matching': '*' in path.removesuffix('/*'),
+    }
+    return tuple(complaint for complaint, found in problems.items() if found and path != '*')
+
+
+def _subject(subject: Field) -> None:
+    subject['kind'].choice(*SUBJECTS)
+    for kind, key in SUBJECTS.items():
+        if kind != subject.get('kind'):
+            subject[key].forbid(f"{key} is forbidden when subject kind is not '{kind}'")
+        elif key in subject:
+            subject[key]['name'].require()
         else:
-            for part in parts:
-                if not subject[field].get(part):
-                    yield required(f'{at}.{field}.{part}')
+            subject[key].required(f"{key} is required when subject kind is '{kind}'")
+    for account in subject.present('serviceAccount'):
+        account['namespace'].name(names.dns_label)
+        if account.get('name') != '*':
+            account['name'].optional()
 
 
 def _missing(obj: Obj, _now: datetime) -> str:

@@ -2,69 +2,92 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from datetime import datetime
 from types import MappingProxyType
 
+from kapi.kinds import formats
 from kapi.kinds.base import BuiltinStrategy
+from kapi.kinds.field import Field
 from kapi.kinds.printing import AGE, NONE, balancer_addresses, text
-from kapi.kinds.rules import complaints, dns_name, invalid, one_of, required
+from kapi.kinds.rules import check_balancer_addresses, check_reference
 from kapi.registry.kind import Col, Kind, Obj, Status
-from kapi.registry.strategy import Invalid
 from kcore.meta import names
 from kcore.meta.gvk import Resource
-from kcore.meta.objects import get_path
+from kcore.meta.objects import annotations_of, get_path
 
 PATH_TYPES = ('Exact', 'ImplementationSpecific', 'Prefix')
 SHOWN_MAX = 3
+_CLASS_ANNOTATION = 'kubernetes.io/ingress.class'
 
 
 class IngressStrategy(BuiltinStrategy):
     first_status = MappingProxyType({'loadBalancer': {}})
 
-    def rules(self, new: Obj, old: Obj | None) -> Iterator[Invalid]:
-        spec = new.get('spec') or {}
-        if not spec.get('rules') and spec.get('defaultBackend') is None:
-            yield invalid('spec', {}, 'either `defaultBackend` or `rules` must be specified')
-        if spec.get('defaultBackend') is not None:
-            yield from _backend('spec.defaultBackend', spec['defaultBackend'])
-        if spec.get('ingressClassName') is not None:
-            yield from dns_name('spec.ingressClassName', spec['ingressClassName'])
-        for i, rule in enumerate(spec.get('rules') or ()):
-            at, host = f'spec.rules[{i}]', rule.get('host') or ''
-            if host:
-                check = names.wildcard_subdomain if '*' in host else names.dns_subdomain
-                yield from complaints(f'{at}.host', host, check(host))
-            if rule.get('http') is not None and not rule['http'].get('paths'):
-                yield required(f'{at}.http.paths')
-            for j, path in enumerate((rule.get('http') or {}).get('paths') or ()):
-                yield from _path(f'{at}.http.paths[{j}]', path)
+    def check(self, obj: Field) -> None:
+        spec = obj['spec']
+        if 'defaultBackend' in spec:
+            _backend(spec['defaultBackend'])
+        elif not spec['rules']:
+            spec.invalid('either `defaultBackend` or `rules` must be specified')
+        spec['ingressClassName'].if_set()
+        for rule in spec['rules']:
+            rule['host'].optional(names.wildcard_subdomain if '*' in rule['host'] else formats.host_name)
+            if 'http' in rule and rule['http']['paths'].require():
+                for path in rule['http']['paths']:
+                    _path(path)
+        for tls in spec['tls']:
+            tls['secretName'].optional()
+            for host in tls['hosts']:
+                host.matches(names.wildcard_subdomain if '*' in host else names.dns_subdomain)
+
+    def check_create(self, obj: Field) -> None:
+        note, name = obj['metadata']['annotations'].entry(_CLASS_ANNOTATION), obj['spec']['ingressClassName']
+        if note.given and name.given and note.value != name.value:
+            note.invalid('must match `ingressClassName` when both are specified')
+
+    def check_status(self, status: Field) -> None:
+        check_balancer_addresses(status)
+
+    def warn(self, obj: Field) -> None:
+        if obj.old is None and _CLASS_ANNOTATION in annotations_of(obj.value) and 'ingressClassName' not in obj['spec']:
+            obj.warn(f"""annotation "{_CLASS_ANNOTATION}" is deprecated, please use 'spec.ingressClassName' instead""")
 
 
-def _path(at: str, path: Obj) -> Iterator[Invalid]:
-    kind, route = path.get('pathType'), path.get('path') or ''
-    if kind is None:
-        yield required(f'{at}.pathType', 'pathType must be specified')
+def _path(path: Field) -> None:
+    kind, route = path['pathType'], path['path']
+    if kind.require('pathType must be specified'):
+        kind.one_of(*PATH_TYPES)
+    if kind.value in {'Exact', 'Prefix'}:
+        route.matches(formats.absolute_path)
+        for part in ('//', '/./', '/../', '%2f', '%2F'):
+            if part in route:
+                route.invalid(f"must not contain '{part}'")
+        for end in filter(route.text.endswith, ('/..', '/.')):
+            route.invalid(f"cannot end with '{end}'")
     else:
-        yield from one_of(f'{at}.pathType', kind, PATH_TYPES)
-    if kind in {'Exact', 'Prefix'} and not route.startswith('/'):
-        yield invalid(f'{at}.path', route, 'must be an absolute path')
-    yield from _backend(f'{at}.backend', path.get('backend') or {})
+        route.optional(formats.absolute_path)
+    _backend(path['backend'])
 
 
-def _backend(at: str, backend: Obj) -> Iterator[Invalid]:
-    service, resource = backend.get('service'), backend.get('resource')
-    if service is not None and resource is not None:
-        yield invalid(at, '', 'cannot set both resource and service backends')
-    elif service is not None:
-        yield from dns_name(f'{at}.service.name', service.get('name'), names.dns_1035_label)
-        port = service.get('port') or {}
-        if not port.get('name') and not port.get('number'):
-            yield required(at, 'port name or number is required')
-        elif port.get('number'):
-            yield from complaints(f'{at}.service.port.number', port['number'], names.port_number(port['number']))
-    elif resource is None:
-        yield required(at, 'resource or service backend is required')
+def _backend(backend: Field) -> None:
+    service, resource = backend['service'], backend['resource']
+    if service.given == resource.given:
+        backend.invalid(
+            'cannot set both resource and service backends'
+            if service.given
+            else 'resource or service backend is required'
+        )
+    elif resource.given:
+        check_reference(resource)
+    else:
+        service['name'].name(names.dns_1035_label)
+        ports = service['port'].filled('name', 'number')
+        if not ports:
+            backend.required('port name or number is required')
+        elif len(ports) > 1:
+            backend.invalid('cannot set both port name & port number')
+        else:
+            ports[0].port()
 
 
 def _hosts(obj: Obj, _now: datetime) -> str:

@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from datetime import datetime
 
+from kapi.kinds import formats
 from kapi.kinds.base import BuiltinStrategy
+from kapi.kinds.field import Field
 from kapi.kinds.printing import AGE, NONE, text
-from kapi.kinds.rules import immutable, required
+from kapi.kinds.rules import check_reference
 from kapi.registry.kind import Col, Kind, Obj
-from kapi.registry.strategy import Invalid
+from kcore.meta import names
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import get_path
 
@@ -20,12 +21,21 @@ class IngressClassStrategy(BuiltinStrategy):
         if isinstance(parameters, dict) and parameters.get('scope') is None:
             parameters['scope'] = 'Cluster'
 
-    def rules(self, new: Obj, old: Obj | None) -> Iterator[Invalid]:
-        controller = get_path(new, 'spec.controller')
-        if not controller:
-            yield required('spec.controller')
-        if old is not None:
-            yield from immutable('spec.controller', controller, get_path(old, 'spec.controller'))
+    def check(self, obj: Field) -> None:
+        spec = obj['spec']
+        spec['controller'].max_bytes(250)
+        spec['controller'].name(formats.domain_prefixed_path)
+        for parameters in spec.present('parameters'):
+            check_reference(parameters)
+            scope, namespace = parameters['scope'], parameters['namespace']
+            scope.choice('Cluster', 'Namespace')
+            if scope.value == 'Cluster':
+                namespace.forbid("`parameters.scope` is set to 'Cluster'")
+            elif scope.value == 'Namespace' and namespace.require("`parameters.scope` is set to 'Namespace'"):
+                namespace.matches(names.dns_label)
+
+    def check_update(self, obj: Field) -> None:
+        obj['spec'].immutable('controller')
 
 
 def _parameters(obj: Obj, _now: datetime) -> str:

@@ -2,14 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-
+from kapi.kinds import formats
 from kapi.kinds.base import BuiltinStrategy, put_defaults, spec_of
-from kapi.kinds.core.container_rules import PROTOCOLS, port_ref
+from kapi.kinds.field import Field
 from kapi.kinds.printing import AGE, selector_at
-from kapi.kinds.rules import label_selector, one_of, required
+from kapi.kinds.rules import PROTOCOLS, check_selector, warn_cidr
 from kapi.registry.kind import Col, Kind, Obj
-from kapi.registry.strategy import Invalid
 from kcore.meta.gvk import Resource
 
 
@@ -24,27 +22,50 @@ class NetworkPolicyStrategy(BuiltinStrategy):
                 for port in rule.get('ports') or ():
                     put_defaults(port, protocol='TCP')
 
-    def rules(self, new: Obj, old: Obj | None) -> Iterator[Invalid]:
-        spec = new.get('spec') or {}
-        yield from label_selector('spec.podSelector', spec.get('podSelector'))
-        for i, kind in enumerate(spec.get('policyTypes') or ()):
-            yield from one_of(f'spec.policyTypes[{i}]', kind, ('Egress', 'Ingress'))
-        for field, peers in (('ingress', 'from'), ('egress', 'to')):
-            for i, rule in enumerate(spec.get(field) or ()):
-                yield from _rule(f'spec.{field}[{i}]', rule, peers)
+    def check(self, obj: Field) -> None:
+        spec = obj['spec']
+        check_selector(spec['podSelector'])
+        if len(spec['policyTypes']) > 2:
+            spec['policyTypes'].invalid('may not specify more than two policyTypes')
+        for kind in spec['policyTypes']:
+            kind.one_of('Egress', 'Ingress')
+        for rule in spec.each('ingress', 'egress'):
+            for port in rule['ports']:
+                _port(port)
+            for peer in rule.each('from', 'to'):
+                _peer(peer)
+
+    def warn(self, obj: Field) -> None:
+        peers = (peer for rule in obj['spec'].each('ingress', 'egress') for peer in rule.each('from', 'to'))
+        for block in (peer['ipBlock'] for peer in peers if 'ipBlock' in peer):
+            for cidr in (block['cidr'], *block['except']):
+                warn_cidr(cidr)
 
 
-def _rule(at: str, rule: Obj, peers: str) -> Iterator[Invalid]:
-    for i, port in enumerate(rule.get('ports') or ()):
-        yield from one_of(f'{at}.ports[{i}].protocol', port.get('protocol'), PROTOCOLS)
-        if port.get('port') is not None:
-            yield from port_ref(f'{at}.ports[{i}].port', port['port'])
-    for i, peer in enumerate(rule.get(peers) or ()):
-        where = f'{at}.{peers}[{i}]'
-        if not any(peer.get(k) is not None for k in ('podSelector', 'namespaceSelector', 'ipBlock')):
-            yield required(where, 'must specify a peer')
-        for field in ('podSelector', 'namespaceSelector'):
-            yield from label_selector(f'{where}.{field}', peer.get(field))
+def _port(port: Field) -> None:
+    port['protocol'].one_of(*PROTOCOLS)
+    for field in port.present('port', 'endPort'):
+        field.port()
+    start, end = port['port'], port['endPort']
+    if isinstance(start.value, int):
+        end.at_least(start.value, 'must be greater than or equal to `port`')
+    elif end.given:
+        end.invalid(f'may not be specified when `port` is {"non-numeric" if start.given else "not specified"}')
+
+
+def _peer(peer: Field) -> None:
+    peer.require('must specify a peer')
+    for selector in peer.present('podSelector', 'namespaceSelector'):
+        check_selector(selector)
+    for block in peer.present('ipBlock'):
+        if len(peer) > 1:
+            block.forbidden('may not specify both ipBlock and another peer')
+        block['cidr'].name(formats.cidr)
+        for excepted in block['except']:
+            excepted.matches(formats.cidr)
+            whole, part = formats.parse_cidr(block['cidr'].text), formats.parse_cidr(excepted.text)
+            if whole and part and (part.network_address not in whole or part.prefixlen <= whole.prefixlen):
+                excepted.invalid('must be a strict subset of `cidr`')
 
 
 KIND = Kind(

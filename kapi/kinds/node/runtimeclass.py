@@ -2,27 +2,41 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-
 from kapi.kinds.base import PlainStrategy
-from kapi.kinds.core.pod_defaults import normalize_resources
+from kapi.kinds.core.pod_update import TOLERATION_KEYS
+from kapi.kinds.field import Field, repeated
+from kapi.kinds.podspec.placement import check_tolerations
+from kapi.kinds.podspec.warnings import DEPRECATED_NODE_LABELS
 from kapi.kinds.printing import AGE, text
-from kapi.kinds.rules import dns_name, immutable
+from kapi.kinds.resources import check_overhead, normalize_resources
+from kapi.kinds.rules import check_labels, warn_keys
 from kapi.registry.kind import Col, Kind, Obj
-from kapi.registry.strategy import Invalid
 from kcore.meta import names
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import get_path
 
 
 class RuntimeClassStrategy(PlainStrategy):
+    create_on_update = True
+    unconditional_update = False
+
     def default(self, obj: Obj) -> None:
         normalize_resources(get_path(obj, 'overhead.podFixed'))
 
-    def rules(self, new: Obj, old: Obj | None) -> Iterator[Invalid]:
-        yield from dns_name('handler', new.get('handler'), names.dns_label)
-        if old is not None:
-            yield from immutable('handler', new.get('handler'), old.get('handler'))
+    def check(self, obj: Field) -> None:
+        obj['handler'].name(names.dns_label)
+        check_overhead(obj['overhead']['podFixed'])
+        check_labels(obj['scheduling']['nodeSelector'])
+        tolerations = obj['scheduling']['tolerations']
+        check_tolerations(tolerations)
+        for toleration in repeated(tolerations, *TOLERATION_KEYS):
+            toleration.duplicate()
+
+    def check_update(self, obj: Field) -> None:
+        obj.immutable('handler')
+
+    def warn(self, obj: Field) -> None:
+        warn_keys(obj['scheduling']['nodeSelector'], DEPRECATED_NODE_LABELS)
 
 
 KIND = Kind(

@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from types import MappingProxyType
 
 from kapi.kinds.base import BuiltinStrategy
+from kapi.kinds.field import Field
 from kapi.kinds.printing import AGE, number, text
-from kapi.kinds.rules import int_or_percent, invalid, label_selector, one_of
-from kapi.registry.kind import Col, Kind, Obj, Status
-from kapi.registry.strategy import Invalid
+from kapi.kinds.rules import check_conditions, check_int_or_percent, check_selector
+from kapi.kinds.workloads import check_counts
+from kapi.registry.kind import Col, Kind, Status
+from kcore.meta import names
 from kcore.meta.gvk import Resource
 
 
@@ -18,18 +19,21 @@ class PodDisruptionBudgetStrategy(BuiltinStrategy):
         dict.fromkeys(('currentHealthy', 'desiredHealthy', 'disruptionsAllowed', 'expectedPods'), 0)
     )
     unconditional_update = False
+    name_check = staticmethod(names.path_segment)
 
-    def rules(self, new: Obj, old: Obj | None) -> Iterator[Invalid]:
-        spec = new.get('spec') or {}
-        low, high = spec.get('minAvailable'), spec.get('maxUnavailable')
-        if low is not None and high is not None:
-            yield invalid('spec', spec, 'minAvailable and maxUnavailable cannot be both set')
-        for field, value in (('minAvailable', low), ('maxUnavailable', high)):
-            if value is not None:
-                yield from int_or_percent(f'spec.{field}', value)
-        yield from label_selector('spec.selector', spec.get('selector'))
-        policy = spec.get('unhealthyPodEvictionPolicy')
-        yield from one_of('spec.unhealthyPodEvictionPolicy', policy, ('AlwaysAllow', 'IfHealthyBudget'), need=False)
+    def check(self, obj: Field) -> None:
+        spec = obj['spec']
+        bounds = spec.present('minAvailable', 'maxUnavailable')
+        if len(bounds) > 1:
+            spec.invalid('minAvailable and maxUnavailable cannot be both set')
+        for bound in bounds:
+            check_int_or_percent(bound)
+        check_selector(spec['selector'])
+        spec['unhealthyPodEvictionPolicy'].one_of('AlwaysAllow', 'IfHealthyBudget')
+
+    def check_status(self, status: Field) -> None:
+        check_counts(status)
+        check_conditions(status['conditions'])
 
 
 KIND = Kind(

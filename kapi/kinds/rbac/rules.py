@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from datetime import datetime
 
 from kapi.kinds.base import PlainStrategy
+from kapi.kinds.field import Field
 from kapi.kinds.printing import AGE, Cell
-from kapi.kinds.rules import forbidden, invalid, label_selector, not_supported, required
+from kapi.kinds.rules import check_selector
 from kapi.registry.kind import Col, Obj
-from kapi.registry.strategy import Invalid
 from kcore.meta import names
 
 GROUP = 'rbac.authorization.k8s.io'
@@ -17,35 +16,35 @@ GROUP = 'rbac.authorization.k8s.io'
 
 class RoleStrategy(PlainStrategy):
     name_check = staticmethod(names.path_segment)
+    create_on_update = True
 
     def __init__(self, *, cluster: bool = False) -> None:
         self._cluster = cluster
 
-    def rules(self, new: Obj, old: Obj | None) -> Iterator[Invalid]:
-        for i, rule in enumerate(new.get('rules') or ()):
-            yield from self._rule(f'rules[{i}]', rule)
-        for i, selector in enumerate((new.get('aggregationRule') or {}).get('clusterRoleSelectors') or ()):
-            yield from label_selector(f'aggregationRule.clusterRoleSelectors[{i}]', selector)
+    def check(self, obj: Field) -> None:
+        for rule in obj['rules']:
+            self._rule(rule)
+        for aggregation in obj.present('aggregationRule'):
+            selectors = aggregation['clusterRoleSelectors']
+            selectors.require('at least one clusterRoleSelector required if aggregationRule is non-nil')
+            for selector in selectors:
+                check_selector(selector)
 
-    def _rule(self, at: str, rule: Obj) -> Iterator[Invalid]:
-        if not rule.get('verbs'):
-            yield required(f'{at}.verbs', 'verbs must contain at least one value')
-        urls = rule.get('nonResourceURLs')
-        if urls:
+    def _rule(self, rule: Field) -> None:
+        rule['verbs'].require('verbs must contain at least one value')
+        if urls := rule['nonResourceURLs']:
             if not self._cluster:
-                yield invalid(f'{at}.nonResourceURLs', urls, 'namespaced rules cannot apply to non-resource URLs')
-            if rule.get('apiGroups') or rule.get('resources') or rule.get('resourceNames'):
-                detail = 'rules cannot apply to both regular resources and non-resource URLs'
-                yield invalid(f'{at}.nonResourceURLs', urls, detail)
-            return
-        if not rule.get('apiGroups'):
-            yield required(f'{at}.apiGroups', 'resource rules must supply at least one api group')
-        if not rule.get('resources'):
-            yield required(f'{at}.resources', 'resource rules must supply at least one resource')
+                urls.invalid('namespaced rules cannot apply to non-resource URLs')
+            if rule.filled('apiGroups', 'resources', 'resourceNames'):
+                urls.invalid('rules cannot apply to both regular resources and non-resource URLs')
+        else:
+            rule['apiGroups'].require('resource rules must supply at least one api group')
+            rule['resources'].require('resource rules must supply at least one resource')
 
 
 class RoleBindingStrategy(PlainStrategy):
     name_check = staticmethod(names.path_segment)
+    create_on_update = True
 
     def __init__(self, *, cluster: bool = False) -> None:
         self._cluster = cluster
@@ -58,37 +57,26 @@ class RoleBindingStrategy(PlainStrategy):
             if subject.get('kind') in {'User', 'Group'} and not subject.get('apiGroup'):
                 subject['apiGroup'] = GROUP
 
-    def rules(self, new: Obj, old: Obj | None) -> Iterator[Invalid]:
-        ref = new.get('roleRef') or {}
-        if ref.get('apiGroup') != GROUP:
-            yield not_supported('roleRef.apiGroup', ref.get('apiGroup') or '', (GROUP,))
-        kinds = ('ClusterRole',) if self._cluster else ('ClusterRole', 'Role')
-        if ref.get('kind') not in kinds:
-            yield not_supported('roleRef.kind', ref.get('kind') or '', kinds)
-        if not ref.get('name'):
-            yield required('roleRef.name')
-        for i, subject in enumerate(new.get('subjects') or ()):
-            yield from _subject(f'subjects[{i}]', subject)
-        if old is not None and ref != old.get('roleRef'):
-            yield invalid('roleRef', ref, 'cannot change roleRef')
+    def check(self, obj: Field) -> None:
+        ref = obj['roleRef']
+        ref['apiGroup'].one_of(GROUP)
+        ref['kind'].holding(ref['kind'].text).one_of('ClusterRole', *(() if self._cluster else ('Role',)))
+        ref['name'].name(names.path_segment)
+        for subject in obj['subjects']:
+            subject['name'].require()
+            if subject.get('kind') == 'ServiceAccount':
+                subject['name'].optional()
+                subject['apiGroup'].one_of('')
+                if self._cluster:  # in a RoleBinding the binding's own namespace is meant
+                    subject['namespace'].require()
+            elif subject.get('kind') in {'User', 'Group'}:
+                subject['apiGroup'].one_of(GROUP)
+            else:
+                subject['kind'].unsupported('Group', 'ServiceAccount', 'User')
 
-
-def _subject(at: str, subject: Obj) -> Iterator[Invalid]:
-    kind, group = subject.get('kind'), subject.get('apiGroup') or ''
-    if not subject.get('name'):
-        yield required(f'{at}.name')
-    if kind == 'ServiceAccount':
-        if group:
-            yield not_supported(f'{at}.apiGroup', group, ('',))
-        if not subject.get('namespace'):
-            yield required(f'{at}.namespace')
-    elif kind in {'User', 'Group'}:
-        if group != GROUP:
-            yield not_supported(f'{at}.apiGroup', group, (GROUP,))
-        if subject.get('namespace'):
-            yield forbidden(f'{at}.namespace', 'may only be set for a ServiceAccount')
-    else:
-        yield not_supported(f'{at}.kind', kind or '', ('Group', 'ServiceAccount', 'User'))
+    def check_update(self, obj: Field) -> None:
+        if obj['roleRef'].changed:
+            obj['roleRef'].invalid('cannot change roleRef')
 
 
 def _subjects(kind: str) -> Cell:

@@ -2,13 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-
 from kapi.kinds.base import PlainStrategy, put_defaults
+from kapi.kinds.field import Field
 from kapi.kinds.printing import AGE, flag, number, text
-from kapi.kinds.rules import forbidden, one_of
 from kapi.registry.kind import Col, Kind, Obj
-from kapi.registry.strategy import Invalid
 from kcore.meta.gvk import Resource
 
 HIGHEST_USER_PRIORITY = 1_000_000_000
@@ -25,18 +22,22 @@ class PriorityClassStrategy(PlainStrategy):
     def default(self, obj: Obj) -> None:
         put_defaults(obj, preemptionPolicy='PreemptLowerPriority', value=0)
 
-    def rules(self, new: Obj, old: Obj | None) -> Iterator[Invalid]:
-        name, value = new['metadata'].get('name') or '', new.get('value') or 0
-        if name.startswith(SYSTEM_PREFIX):
-            if SYSTEM_CLASSES.get(name) != value:
-                yield forbidden('metadata.name', _RESERVED)
-        elif value > HIGHEST_USER_PRIORITY:
-            detail = f'maximum allowed value of a user defined priority is {HIGHEST_USER_PRIORITY}'
-            yield forbidden('value', detail)
-        yield from one_of('preemptionPolicy', new.get('preemptionPolicy'), ('Never', 'PreemptLowerPriority'))
-        for field in ('value', 'preemptionPolicy') if old is not None else ():
-            if new.get(field) != (old or {}).get(field):
-                yield forbidden(field, 'may not be changed in an update.')
+    def prepare(self, new: Obj, old: Obj | None) -> None:
+        new['metadata']['generation'] = 1  # upstream sets it and never raises it
+
+    def check(self, obj: Field) -> None:
+        name, value = obj['metadata']['name'], obj['value']
+        if name.text.startswith(SYSTEM_PREFIX):
+            if SYSTEM_CLASSES.get(name.text) != value.number or obj['globalDefault']:
+                name.forbidden(_RESERVED)
+        elif value.number > HIGHEST_USER_PRIORITY:
+            value.forbidden(f'maximum allowed value of a user defined priority is {HIGHEST_USER_PRIORITY}')
+        obj['preemptionPolicy'].choice('Never', 'PreemptLowerPriority')
+
+    def check_update(self, obj: Field) -> None:
+        obj.immutable('preemptionPolicy')
+        if obj['value'].changed:
+            obj['value'].forbidden('may not be changed in an update.')
 
 
 KIND = Kind(

@@ -5,13 +5,18 @@ from __future__ import annotations
 from datetime import datetime
 
 from kapi.kinds.base import PlainStrategy, put_defaults, spec_of
+from kapi.kinds.field import Field, unique
 from kapi.kinds.printing import AGE, NONE, UNSET, flag
+from kapi.kinds.rules import check_token_lifetime
 from kapi.registry.kind import Col, Kind, Obj
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import get_path
 
 
 class CSIDriverStrategy(PlainStrategy):
+    unconditional_update = False
+    returns_deleted_object = True
+
     def default(self, obj: Obj) -> None:
         put_defaults(
             spec_of(obj),
@@ -23,6 +28,22 @@ class CSIDriverStrategy(PlainStrategy):
             requiresRepublish=False,
             seLinuxMount=False,
         )
+
+    def prepare(self, new: Obj, old: Obj | None) -> None:
+        if old is not None and new['spec'] != old.get('spec'):  # upstream counts from 0 here
+            new['metadata']['generation'] = old['metadata'].get('generation', 0) + 1
+
+    def check(self, obj: Field) -> None:
+        spec = obj['spec']
+        spec['fsGroupPolicy'].one_of('File', 'None', 'ReadWriteOnceWithFSType')
+        for mode in spec['volumeLifecycleModes']:
+            mode.one_of('Ephemeral', 'Persistent')
+        unique(request['audience'] for request in spec['tokenRequests'])
+        for request in spec['tokenRequests']:
+            check_token_lifetime(request['expirationSeconds'])
+
+    def check_update(self, obj: Field) -> None:
+        obj['spec'].immutable('attachRequired', 'volumeLifecycleModes')
 
 
 def _tokens(obj: Obj, _now: datetime) -> str:

@@ -3,12 +3,39 @@
 from __future__ import annotations
 
 from kapi.kinds.base import PlainStrategy
+from kapi.kinds.core.storage_sources import check_driver_name
+from kapi.kinds.field import IMMUTABLE, Field, unique
 from kapi.kinds.printing import AGE, count_of
 from kapi.registry.kind import Col, Kind
+from kcore.meta import names
 from kcore.meta.gvk import Resource
+
+
+class CSINodeStrategy(PlainStrategy):
+    unconditional_update = False
+    returns_deleted_object = True
+
+    def check(self, obj: Field) -> None:
+        unique(obj['spec']['drivers'], 'name')
+        for driver in obj['spec']['drivers']:
+            check_driver_name(driver['name'])
+            driver['nodeID'].require()
+            driver['nodeID'].max_bytes(256)
+            driver['allocatable'].not_negative('count')
+            unique(driver['topologyKeys'])
+            for key in driver['topologyKeys']:
+                key.name(names.label_key)
+
+    def check_update(self, obj: Field) -> None:
+        drivers = obj['spec']['drivers']
+        before = {driver.get('name'): driver for driver in drivers.old or ()}
+        for driver in drivers:
+            if before.get(driver.get('name'), driver.value) != driver.value:
+                driver.invalid(IMMUTABLE)
+
 
 KIND = Kind(
     resource=Resource('storage.k8s.io', 'v1', 'csinodes', 'CSINode', namespaced=False),
-    strategy=PlainStrategy(),
+    strategy=CSINodeStrategy(),
     columns=(Col('Drivers', count_of('spec.drivers'), 'integer', description='Number of drivers.'), AGE),
 )

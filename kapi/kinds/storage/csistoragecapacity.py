@@ -2,21 +2,29 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-
 from kapi.kinds.base import PlainStrategy
-from kapi.kinds.rules import immutable, required
-from kapi.registry.kind import Kind, Obj
-from kapi.registry.strategy import Invalid
+from kapi.kinds.field import Field
+from kapi.kinds.podspec.warnings import DEPRECATED_NODE_LABELS, warn_node_terms
+from kapi.kinds.resources import check_amount
+from kapi.kinds.rules import check_selector, warn_keys
+from kapi.registry.kind import Kind
 from kcore.meta.gvk import Resource
 
 
 class CSIStorageCapacityStrategy(PlainStrategy):
-    def rules(self, new: Obj, old: Obj | None) -> Iterator[Invalid]:
-        if not new.get('storageClassName'):
-            yield required('storageClassName')
-        for field in ('nodeTopology', 'storageClassName') if old is not None else ():
-            yield from immutable(field, new.get(field), (old or {}).get(field))
+    unconditional_update = False
+
+    def check(self, obj: Field) -> None:
+        check_selector(obj['nodeTopology'])
+        obj['storageClassName'].name()
+        check_amount(obj['capacity'])
+
+    def check_update(self, obj: Field) -> None:
+        obj.immutable('nodeTopology', 'storageClassName')
+
+    def warn(self, obj: Field) -> None:
+        warn_node_terms([obj['nodeTopology']])
+        warn_keys(obj['nodeTopology']['matchLabels'], DEPRECATED_NODE_LABELS)
 
 
 KIND = Kind(

@@ -2,33 +2,59 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from datetime import datetime
 
+from kapi.kinds import formats
 from kapi.kinds.base import PlainStrategy, put_defaults
+from kapi.kinds.field import Field, repeated, unique
+from kapi.kinds.podspec.warnings import warn_node_terms
 from kapi.kinds.printing import AGE, flag, text
-from kapi.kinds.rules import forbidden, one_of, required
 from kapi.registry.kind import Col, Kind, Obj
-from kapi.registry.strategy import Invalid
+from kcore.meta import names
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import annotations_of, name_of
 
 IS_DEFAULT = 'storageclass.kubernetes.io/is-default-class'
-_FIXED = ('parameters', 'provisioner', 'reclaimPolicy', 'volumeBindingMode')
 
 
 class StorageClassStrategy(PlainStrategy):
+    returns_deleted_object = True
+
     def default(self, obj: Obj) -> None:
         put_defaults(obj, reclaimPolicy='Delete', volumeBindingMode='Immediate')
 
-    def rules(self, new: Obj, old: Obj | None) -> Iterator[Invalid]:
-        if not new.get('provisioner'):
-            yield required('provisioner')
-        yield from one_of('reclaimPolicy', new.get('reclaimPolicy'), ('Delete', 'Retain'))
-        yield from one_of('volumeBindingMode', new.get('volumeBindingMode'), ('Immediate', 'WaitForFirstConsumer'))
-        for field in _FIXED if old is not None else ():
-            if new.get(field) != (old or {}).get(field):
-                yield forbidden(field, f'updates to {field} are forbidden.')
+    def check(self, obj: Field) -> None:
+        obj['provisioner'].name(formats.annotation_key)
+        parameters = obj['parameters']
+        parameters.max_items(512)
+        parameters.max_bytes(256 * 1024)
+        if '' in parameters:
+            parameters.holding('').invalid('field can not be empty.')
+        for policy in obj.filled('reclaimPolicy'):
+            policy.one_of('Delete', 'Retain')
+        obj['volumeBindingMode'].choice('Immediate', 'WaitForFirstConsumer')
+        for term in repeated(map(_topology_term, obj['allowedTopologies'])):
+            term.holding('').duplicate()
+
+    def check_update(self, obj: Field) -> None:
+        obj.immutable('volumeBindingMode')
+        for key in ('parameters', 'provisioner', 'reclaimPolicy'):
+            if obj.get(key) != obj[key].old:
+                obj[key].forbidden(f'updates to {key} are forbidden.')
+
+    def warn(self, obj: Field) -> None:
+        warn_node_terms(obj['allowedTopologies'])
+
+
+def _topology_term(term: Field) -> Field:
+    """Check a term. Returns it in a form that can be compared regardless of order."""
+    requirements = term['matchLabelExpressions']
+    unique(requirements, 'key')
+    for requirement in requirements:
+        requirement['key'].matches(names.label_key)
+        requirement['values'].require()
+        unique(requirement['values'])
+    return requirements.holding(frozenset((r.get('key'), value.text) for r in requirements for value in r['values']))
 
 
 def _name(obj: Obj, _now: datetime) -> str:

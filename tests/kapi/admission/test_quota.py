@@ -151,7 +151,7 @@ async def test_every_scope_counts_its_own_pods_and_no_others(
         ('cpu', ['BestEffort'], [], 'unsupported scope applied to resource'),
         ('secrets', ['Terminating'], [], 'unsupported scope applied to resource'),
         ('pods', ['Sometimes'], [], 'unsupported scope'),
-        ('pods', [], [('Terminating', 'In', ['x'])], "must be 'Exist' when scope is any of"),
+        ('pods', [], [('Terminating', 'In', ['x'])], "must be 'Exists' when scope is any of"),
         ('pods', [], [('PriorityClass', 'In', [])], 'must be at least one value'),
         ('pods', [], [('PriorityClass', 'Exists', ['x'])], 'must be no value'),
         ('pods', [], [('PriorityClass', 'Near', [])], 'not a valid selector operator'),

@@ -80,7 +80,7 @@ def test_what_is_wrong_is_told_with_its_place(text: str, column: int, why: str) 
 
 
 def policy(*expressions: str, **spec: Any) -> dict[str, Any]:
-    rule = {'operations': ['*'], 'apiGroups': ['apps', ''], 'apiVersions': ['v1', '*'],
+    rule = {'operations': ['*'], 'apiGroups': ['apps', ''], 'apiVersions': ['v1'],
             'resources': ['deployments', 'replicasets', 'deployments/scale', '*/status', 'nothing']}  # fmt: skip
     validations = [{'expression': e} for e in expressions]
     constraints = {'resourceRules': [rule]}

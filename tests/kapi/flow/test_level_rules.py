@@ -19,16 +19,16 @@ def limited(**fields: Any) -> dict[str, Any]:
 
 
 @pytest.mark.parametrize(('spec', 'field', 'said'), [
-    (queued(queues=0), f'{AT}.queues', 'must be positive'),
+    (queued(queues=-1), f'{AT}.queues', 'must be positive'),
     (queued(queues=10_000_001, handSize=2), f'{AT}.queues', 'must not be greater than 10000000'),
-    (queued(queueLengthLimit=0), f'{AT}.queueLengthLimit', 'must be positive'),
-    (queued(handSize=0), f'{AT}.handSize', 'must be positive'),
+    (queued(queueLengthLimit=-1), f'{AT}.queueLengthLimit', 'must be positive'),
+    (queued(handSize=-1), f'{AT}.handSize', 'must be positive'),
     (queued(queues=4, handSize=5), f'{AT}.handSize', 'should not be greater than queues (4)'),
     (queued(queues=512, handSize=8), f'{AT}.handSize',
      'required entropy bits of deckSize 512 and handSize 8 should not be greater than 60'),
     (limited(limitResponse={'type': 'Queue'}), AT, 'must not be empty'),
     (limited(limitResponse={'type': 'Reject', 'queuing': {}}), AT, 'must be nil'),
-    (limited(nominalConcurrencyShares=-1), 'spec.limited.nominalConcurrencyShares', 'greater than or equal to 0'),
+    (limited(nominalConcurrencyShares=-1), 'spec.limited.nominalConcurrencyShares', 'a non-negative integer'),
     (limited(lendablePercent=101), 'spec.limited.lendablePercent', 'must be between 0 and 100, inclusive'),
     (limited(borrowingLimitPercent=-1), 'spec.limited.borrowingLimitPercent', 'must be a non-negative integer'),
     ({'type': 'Exempt', 'limited': {'limitResponse': {'type': 'Reject'}}}, 'spec.limited', 'must be nil'),

@@ -5,11 +5,9 @@ from datetime import UTC, datetime
 
 import pytest
 
-from kapi.kinds.core.pod import KIND, pod_warnings
-from kapi.kinds.core.pod_defaults import pull_policy
+from kapi.kinds.core.pod import KIND, pod_ephemeral, pod_resize
 from kapi.kinds.core.pod_qos import qos_class
-from kapi.kinds.core.pod_resize import pod_resize
-from kapi.kinds.core.pod_rules import pod_ephemeral, pod_spec, pod_update
+from kapi.kinds.podspec.defaults import pull_policy
 
 NOW = datetime(2026, 1, 1, 0, 10, tzinfo=UTC)
 STRATEGY = KIND.strategy
@@ -256,10 +254,6 @@ def test_a_new_pod_is_pending():
             {'volumes': [{'name': 'v', 'emptyDir': {}, 'hostPath': {'path': '/'}}]},
             ('spec.volumes[0].hostPath', 'Forbidden: may not specify more than 1 volume type'),
         ),
-        (
-            {'terminationGracePeriodSeconds': -1},
-            ('spec.terminationGracePeriodSeconds', 'Invalid value: -1: must be greater than or equal to 0'),
-        ),
     ],
 )
 def test_a_broken_spec_is_refused_in_upstreams_words(spec, error):
@@ -435,9 +429,9 @@ def looks_of(count: int) -> int:
     tolerations = Items({'key': f'k{i}', 'operator': 'Exists'} for i in range(count))
     spec = {'containers': main, 'ephemeralContainers': more, 'volumes': volumes, 'tolerations': tolerations}
     pod = {'metadata': {'name': 'p'}, 'spec': spec}
-    list(pod_warnings('spec', spec))
-    list(pod_spec('spec', spec))
-    list(pod_update({**pod, 'spec': {**spec, 'tolerations': Items(reversed(tolerations))}}, pod))
+    list(STRATEGY.warnings(pod, None))
+    list(STRATEGY.validate(pod, None))
+    list(STRATEGY.validate({**pod, 'spec': {**spec, 'tolerations': Items(reversed(tolerations))}}, pod))
     return Items.looks
 
 
@@ -449,6 +443,6 @@ def test_a_variable_that_hides_another_is_warned_of_where_it_is():
     twice = [{'name': 'A'}, {'name': 'B'}, {'name': 'A'}]
     spec = {'initContainers': [{'env': twice}], 'containers': [{}, {'env': twice}]}
     hides = 'hides previous definition of "A", which may be dropped when using apply'
-    assert list(pod_warnings('spec', spec)) == [
+    assert list(STRATEGY.warnings({'metadata': {'name': 'p'}, 'spec': spec}, None)) == [
         f'spec.initContainers[0].env[2]: {hides}', f'spec.containers[1].env[2]: {hides}',
     ]  # fmt: skip

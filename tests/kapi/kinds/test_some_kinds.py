@@ -114,7 +114,9 @@ def test_a_service_shows_and_keeps_its_address():
     assert new['spec']['clusterIP'] == '127.96.0.5'
     assert new['spec']['ports'][0]['nodePort'] == 30080
     new['spec']['clusterIPs'] = ['127.96.0.6']
-    assert ('spec.clusterIPs[0]', 'Invalid value: "127.96.0.6": field is immutable') in broken('services', new, service)
+    assert ('spec.clusterIPs[0]', 'Invalid value: ["127.96.0.6"]: may not change once set') in broken(
+        'services', new, service
+    )
 
 
 def became(service, **spec):
@@ -162,9 +164,7 @@ def test_what_is_changed_along_with_the_type_is_kept_to_be_refused():
         'spec.externalTrafficPolicy',
     }
     new = became(service, healthCheckNodePort=30002)
-    assert broken('services', new, service) == [
-        ('spec.healthCheckNodePort', 'Invalid value: 30002: field is immutable')
-    ]
+    assert broken('services', new, service) == [('spec.healthCheckNodePort', 'Forbidden: field is immutable')]
 
 
 def test_a_node_says_whether_it_takes_pods():

@@ -132,6 +132,10 @@ async def test_a_status_write_never_alters_spec_nor_a_spec_write_status(api, wor
     for kind in WITH_STATUS:
         schema, path = schema_for(kind.resource), _path(kind, 'x')
         obj = conform(_object(kind, full_of(schema.root)), schema)[0]
+        if kind.resource.plural == 'services':
+            obj['spec']['type'] = (
+                'LoadBalancer'  # every write to a Service of another type clears its balancer's status
+            )
         kind.strategy.default(obj)  # drops fields, too: a write that did so later would seem to alter the spec
         key = await _held(world.server, kind, obj)
         for _ in range(3):

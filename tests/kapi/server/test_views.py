@@ -39,9 +39,10 @@ async def test_an_event_is_the_same_object_in_both_groups(api):
     assert (old['apiVersion'], old['message'], old['involvedObject']['name']) == ('v1', 'hello', 'p')
     assert old['metadata']['uid'] == made.json['metadata']['uid']
     assert (await api.get(f'{NEW_EVENTS}/e')).json['note'] == 'hello'
-    patched = await api.patch(f'{NEW_EVENTS}/e', {'note': 'changed'})
-    assert patched.json['note'] == 'changed'
-    assert (await api.get(f'{EVENTS}/e')).json['message'] == 'changed'
+    assert 'field is immutable' in (await api.patch(f'{NEW_EVENTS}/e', {'note': 'changed'})).text
+    series = {'count': 2, 'lastObservedTime': '2026-01-02T03:04:05.000006Z'}
+    assert (await api.patch(f'{NEW_EVENTS}/e', {'series': series})).json['note'] == 'hello'
+    assert (await api.get(f'{EVENTS}/e')).json['series'] == series
 
 
 async def test_events_of_the_newer_group_are_selected_and_watched_in_its_words(api):

@@ -9,10 +9,12 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any
 
-from kapi.kinds.base import put_defaults
+from kapi.kinds.base import fill_empty, put_defaults, spec_of
+from kapi.kinds.core.claim_spec import default_claim_spec
+from kapi.kinds.core.storage_sources import default_storage_source
+from kapi.kinds.resources import normalize_resources
+from kapi.registry.kind import Obj
 from kcore.meta.quantity import QuantityError, canonical
-
-Obj = dict[str, Any]
 
 GRACE_PERIOD_S = 30
 SCHEDULER = 'default-scheduler'
@@ -30,19 +32,22 @@ def containers_of(spec: Obj) -> Iterator[Obj]:
 
 def default_pod(pod: Obj) -> None:
     """Defaults of a Pod object; a superset of those of a template."""
-    spec = pod.get('spec')
-    if not isinstance(spec, dict):
-        return
+    spec = spec_of(pod)
     default_pod_spec(spec)
     put_defaults(spec, enableServiceLinks=True)
+    if spec['terminationGracePeriodSeconds'] < 0:
+        spec['terminationGracePeriodSeconds'] = 1
     for container in containers_of(spec):
         _requests_from_limits(container)
+        if spec.get('hostNetwork'):
+            for port in container.get('ports') or ():
+                fill_empty(port, hostPort=port.get('containerPort', 0))
 
 
-def default_template(template: Any) -> None:
+def default_template(template: Obj | None) -> None:
     """Defaults of a PodTemplateSpec."""
-    if isinstance(template, dict) and isinstance(template.get('spec'), dict):
-        default_pod_spec(template['spec'])
+    if template is not None:
+        default_pod_spec(spec_of(template))
 
 
 def _without_claims(spec: Obj) -> None:
@@ -54,23 +59,12 @@ def _without_claims(spec: Obj) -> None:
 
 
 def default_pod_spec(spec: Obj) -> None:
-    put_defaults(
-        spec,
-        dnsPolicy='ClusterFirst',
-        restartPolicy='Always',
-        terminationGracePeriodSeconds=GRACE_PERIOD_S,
-        schedulerName=SCHEDULER,
-    )
-    if 'securityContext' not in spec:
-        spec['securityContext'] = {}
+    fill_empty(spec, dnsPolicy='ClusterFirst', restartPolicy='Always', schedulerName=SCHEDULER)
+    put_defaults(spec, terminationGracePeriodSeconds=GRACE_PERIOD_S, securityContext={})
     _without_claims(spec)
     _service_account(spec)
     for container in containers_of(spec):
         default_container(container)
-        if spec.get('hostNetwork'):
-            for port in container.get('ports') or ():
-                if not port.get('hostPort') and 'containerPort' in port:
-                    port['hostPort'] = port['containerPort']
     for volume in spec.get('volumes') or ():
         default_volume(volume)
     normalize_resources(spec.get('overhead'))
@@ -84,16 +78,13 @@ def _service_account(spec: Obj) -> None:
 
 
 def default_container(container: Obj) -> None:
-    put_defaults(
-        container, terminationMessagePath='/dev/termination-log', terminationMessagePolicy='File'
-    )  # fmt: skip
+    fill_empty(container, terminationMessagePath='/dev/termination-log', terminationMessagePolicy='File')
     if not container.get('imagePullPolicy'):
         container['imagePullPolicy'] = pull_policy(container.get('image') or '')
     for port in container.get('ports') or ():
-        if not port.get('protocol'):
-            port['protocol'] = 'TCP'
+        fill_empty(port, protocol='TCP')
     for probe in PROBES:
-        if isinstance(container.get(probe), dict):
+        if probe in container:
             _probe(container[probe])
     for hook in (container.get('lifecycle') or {}).values():
         if isinstance(hook, dict):
@@ -106,51 +97,27 @@ def default_container(container: Obj) -> None:
 
 
 def pull_policy(image: str) -> str:
-    """Always for `latest` (said or implied), else IfNotPresent; a digest pins the image."""
-    if '@' in image:
-        return 'IfNotPresent'
-    _, colon, tag = image.rpartition('/')[2].partition(':')
-    return 'Always' if not colon or tag == 'latest' else 'IfNotPresent'
+    """Always for the tag `latest`, which an image without tag and digest has too; else IfNotPresent."""
+    name, _, digest = image.partition('@')
+    _, colon, tag = name.rpartition('/')[2].partition(':')
+    return 'Always' if tag == 'latest' or not (colon or digest) else 'IfNotPresent'
 
 
 def _probe(probe: Obj) -> None:
-    put_defaults(probe, timeoutSeconds=1, periodSeconds=10, successThreshold=1, failureThreshold=3)
-    for field, value in (
-        ('timeoutSeconds', 1),
-        ('periodSeconds', 10),
-        ('successThreshold', 1),
-        ('failureThreshold', 3),
-    ):
-        if probe[field] == 0:
-            probe[field] = value
+    fill_empty(probe, timeoutSeconds=1, periodSeconds=10, successThreshold=1, failureThreshold=3)
     _http(probe)
-    if isinstance(probe.get('grpc'), dict):
+    if 'grpc' in probe:
         put_defaults(probe['grpc'], service='')
 
 
 def _http(holder: Obj) -> None:
-    action = holder.get('httpGet')
-    if isinstance(action, dict):
-        if not action.get('path'):
-            action['path'] = '/'
-        if not action.get('scheme'):
-            action['scheme'] = 'HTTP'
+    if 'httpGet' in holder:
+        fill_empty(holder['httpGet'], path='/', scheme='HTTP')
 
 
-def _field_ref(ref: Any) -> None:
-    if isinstance(ref, dict) and not ref.get('apiVersion'):
-        ref['apiVersion'] = 'v1'
-
-
-def normalize_resources(resources: Any) -> None:
-    """Quantities in canonical form, in place; a broken one is left for validation to name."""
-    if not isinstance(resources, dict):
-        return
-    for name, amount in resources.items():
-        try:
-            resources[name] = canonical(amount)
-        except QuantityError:
-            continue
+def _field_ref(ref: Obj | None) -> None:
+    if ref is not None:
+        fill_empty(ref, apiVersion='v1')
 
 
 def _requests_from_limits(container: Obj) -> None:
@@ -170,18 +137,20 @@ def default_volume(volume: Obj) -> None:
     if all(key == 'name' for key in volume):
         volume['emptyDir'] = {}
     for source in _SOURCE_MODES:
-        if isinstance(volume.get(source), dict):
+        if source in volume:
             put_defaults(volume[source], defaultMode=FILE_MODE)
-    if isinstance(volume.get('hostPath'), dict):
-        put_defaults(volume['hostPath'], type='')
+    default_storage_source(volume)
     _downward(volume.get('downwardAPI'))
     for source in (volume.get('projected') or {}).get('sources') or ():
-        if isinstance(source.get('serviceAccountToken'), dict):
+        if 'serviceAccountToken' in source:
             put_defaults(source['serviceAccountToken'], expirationSeconds=TOKEN_EXPIRATION_S)
         _downward(source.get('downwardAPI'))
-    _claim_template((volume.get('ephemeral') or {}).get('volumeClaimTemplate'))
-    if isinstance(volume.get('emptyDir'), dict) and 'sizeLimit' in volume['emptyDir']:
+    if 'volumeClaimTemplate' in volume.get('ephemeral', ()):
+        default_claim_spec(spec_of(volume['ephemeral']['volumeClaimTemplate']))
+    if 'sizeLimit' in volume.get('emptyDir', ()):
         _size_limit(volume['emptyDir'])
+    if 'image' in volume:
+        fill_empty(volume['image'], pullPolicy=pull_policy(volume['image'].get('reference') or ''))
 
 
 def _size_limit(source: Obj) -> None:
@@ -194,8 +163,3 @@ def _size_limit(source: Obj) -> None:
 def _downward(source: Any) -> None:
     for item in (source or {}).get('items') or ():
         _field_ref(item.get('fieldRef'))
-
-
-def _claim_template(template: Any) -> None:
-    if isinstance(template, dict) and isinstance(template.get('spec'), dict):
-        put_defaults(template['spec'], volumeMode='Filesystem')

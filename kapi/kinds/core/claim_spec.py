@@ -1,0 +1,50 @@
+"""The spec of a PersistentVolumeClaim, which templates have too. Source: pkg/apis/core/validation/validation.go."""
+
+from __future__ import annotations
+
+from kapi.kinds.base import put_defaults
+from kapi.kinds.compare import differences, without
+from kapi.kinds.field import POSITIVE, Field
+from kapi.kinds.resources import normalize_resources, warn_fractional_bytes
+from kapi.kinds.rules import check_selector
+from kapi.registry.kind import Obj
+
+
+def default_claim_spec(spec: Obj) -> None:
+    put_defaults(spec, volumeMode='Filesystem')
+    for amounts in (spec.get('resources') or {}).values():
+        normalize_resources(amounts)
+
+
+def check_storage_modes(spec: Field) -> None:
+    """What the specs of claims and volumes share."""
+    modes = spec['accessModes']
+    modes.require('at least 1 access mode is required')
+    for mode in modes:
+        modes.holding(mode.value).one_of('ReadOnlyMany', 'ReadWriteMany', 'ReadWriteOnce', 'ReadWriteOncePod')
+    if 'ReadWriteOncePod' in modes and len(set(modes.value)) > 1:
+        modes.forbidden('may not use ReadWriteOncePod with other access modes')
+    spec['storageClassName'].optional()
+    spec['volumeMode'].one_of('Block', 'Filesystem')
+
+
+def check_claim_spec(spec: Field) -> None:
+    check_storage_modes(spec)
+    check_selector(spec['selector'])
+    size = spec['resources'].entry('storage').holding(spec['resources']['requests'].get('storage'))
+    if size.require() and size.amount <= 0:
+        size.invalid(POSITIVE)
+    sources = spec.present('dataSource', 'dataSourceRef')
+    for source in sources:
+        source['name'].require()
+        source['apiGroup'].optional()
+        if source['kind'].require() and not source['apiGroup'] and source.get('kind') != 'PersistentVolumeClaim':
+            source.holding(source.get('kind')).invalid(
+                "must be 'PersistentVolumeClaim' when referencing the default apiGroup"
+            )
+    if len(sources) == 2 and differences(sources[0].value, without(sources[1].value, 'namespace')):
+        sources[0].invalid('must match dataSourceRef')
+
+
+def warn_claim_spec(spec: Field) -> None:
+    warn_fractional_bytes(*spec['resources'].present('requests', 'limits'))

@@ -1,0 +1,145 @@
+"""What an update may change in a pod's spec and status. Source: pkg/apis/core/validation/validation.go."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from kapi.kinds import formats
+from kapi.kinds.compare import differences, without
+from kapi.kinds.core.pod_qos import qos_class
+from kapi.kinds.field import IMMUTABLE, Field
+from kapi.kinds.podspec.annotated import MIRROR
+from kapi.kinds.podspec.placement import REQUIRED
+from kapi.kinds.rules import check_one_per_family
+from kapi.registry.kind import Obj
+from kcore.meta import names
+from kcore.meta.objects import annotations_of
+
+_UPDATABLE = (
+    'pod updates may not change fields other than `spec.containers[*].image`,`spec.initContainers[*].image`,'
+    '`spec.activeDeadlineSeconds`,`spec.tolerations` (only additions to existing tolerations),'
+    '`spec.terminationGracePeriodSeconds` (allow it to be set to 1 if it was previously negative)'
+)
+TOLERATION_KEYS = ('key', 'operator', 'value', 'effect')
+
+
+def check_spec_update(spec: Field) -> None:
+    """Images may change, the deadline may shrink, tolerations may be added and gates removed."""
+    for containers in (spec['containers'], spec['initContainers']):
+        if len(containers) != len(containers.stored):
+            containers.forbidden('pod updates may not add or remove containers')
+            return
+    deadline, tolerations = spec['activeDeadlineSeconds'], spec['tolerations']
+    if deadline.old is not None:
+        deadline.at_most(deadline.old, 'must be less than or equal to previous value')
+        if not deadline.given:
+            deadline.invalid('must not update from a positive integer to nil value')
+    if _identities(tolerations.stored) - _identities(tolerations):
+        tolerations.forbidden('existing toleration can not be modified except its tolerationSeconds')
+    gates = {gate.get('name') for gate in spec['schedulingGates'].stored}
+    for gate in spec['schedulingGates']:
+        if gate.get('name') not in gates:
+            gate['name'].forbidden(f"only deletion is allowed, but found new scheduling gate '{gate.get('name')}'")
+    if gates:
+        _narrowed_placement(spec)
+    if changed := differences(_fixed(spec.old, gated=bool(gates)), _fixed(spec.value, gated=bool(gates)), 'spec'):
+        spec.forbidden(f'{_UPDATABLE}\nchanged: {", ".join(changed)}')
+
+
+def _identities(tolerations: Field) -> set[tuple[str, ...]]:
+    return {tuple(toleration[key].text for key in TOLERATION_KEYS) for toleration in tolerations}
+
+
+def without_node_placement(spec: Obj) -> Obj:
+    return without(spec, 'nodeSelector') | {'affinity': without(spec.get('affinity'), 'nodeAffinity')}
+
+
+def _fixed(spec: Obj, *, gated: bool) -> Obj:
+    fixed = without(spec, 'activeDeadlineSeconds', 'tolerations', 'schedulingGates')
+    for key in ('containers', 'initContainers'):
+        fixed[key] = [without(container, 'image') for container in fixed.get(key) or ()]
+    return without_node_placement(fixed) if gated else fixed
+
+
+def _narrowed_placement(spec: Field) -> None:
+    """A gated pod may be restricted to fewer nodes, never admitted to more."""
+    selector, terms = spec['nodeSelector'], spec['affinity']['nodeAffinity'][REQUIRED]['nodeSelectorTerms']
+    if (selector.old or {}).items() - (selector.value or {}).items():
+        selector.invalid('only additions to spec.nodeSelector are allowed (no mutations or deletions)')
+    if not terms.old:
+        return
+    if len(terms) != len(terms.old):
+        terms.invalid('no additions/deletions to non-empty NodeSelectorTerms list are allowed')
+        return
+    for term in terms:
+        kept = all((term.get(key) or [])[: len(before)] == before for key, before in term.old.items())
+        if not kept or (term and not term.old):
+            term.invalid('only additions are allowed (no mutations or deletions)')
+
+
+def check_ephemeral_update(pod: Field) -> None:
+    """`pods/ephemeralcontainers` only adds containers."""
+    if MIRROR in annotations_of(pod.old):
+        pod.entry('').forbidden('static pods do not support ephemeral containers')
+    containers = pod['spec']['ephemeralContainers']
+    by_name = {container.get('name'): container.value for container in containers}
+    for before in containers.old or ():
+        if differences(before, by_name.get(name := before['name'])):
+            containers.forbidden(
+                f'existing ephemeral containers "{name}" may not be {"changed" if name in by_name else "removed"}'
+            )
+
+
+def check_pod_status(status: Field) -> None:
+    """Nodes write this often, so only what changed is checked."""
+    before = status.old or {}
+    for key, value in (status.value or {}).items():
+        if key in _STATUS_CHECKS and value != before.get(key):
+            _STATUS_CHECKS[key](status[key])
+
+
+def _conditions(conditions: Field) -> None:
+    for condition in conditions:
+        condition['type'].matches(names.label_key)
+        condition.not_negative('observedGeneration')
+
+
+def _addresses(addresses: Field) -> None:
+    for address in addresses:
+        address['ip'].matches(formats.ip)
+        if (addresses.key, address.key) == ('hostIPs', 0) and address.get('ip') != addresses.parent.get('hostIP'):
+            address['ip'].invalid('must be equal to `hostIP`')
+    check_one_per_family(addresses, [address['ip'].text for address in addresses])
+
+
+def _transitions(statuses: Field) -> None:
+    """A container that will not be restarted stays terminated."""
+    spec = statuses.parent.parent['spec']
+    policy = 'Never' if statuses.key == 'ephemeralContainerStatuses' else spec.get('restartPolicy')
+    if policy == 'Always':
+        return
+    sidecars = {c.get('name') for c in spec['initContainers'] if c.get('restartPolicy') == 'Always'}
+    alive = {status.get('name') for status in statuses if 'terminated' not in status['state']} - sidecars
+    for before in statuses.stored:
+        end = before['state']['terminated']
+        if end.given and before.get('name') in alive and not (policy == 'OnFailure' and end['exitCode']):
+            before['state'].forbidden('may not be transitioned to non-terminated state')
+
+
+def _qos_class(name: Field) -> None:
+    if name.value != qos_class(name.parent.parent.value):
+        name.invalid(IMMUTABLE)
+
+
+_STATUS_CHECKS: dict[str, Callable[[Field], None]] = {
+    'conditions': _conditions,
+    'containerStatuses': _transitions,
+    'ephemeralContainerStatuses': _transitions,
+    'hostIPs': _addresses,
+    'initContainerStatuses': _transitions,
+    'nominatedNodeName': Field.optional,
+    'observedGeneration': lambda number: number.at_least(0),
+    'podIP': lambda address: address.optional(formats.ip),
+    'podIPs': _addresses,
+    'qosClass': _qos_class,
+}

@@ -1,0 +1,171 @@
+"""Rules and warnings for a Service. Source: pkg/apis/core/validation/validation.go, pkg/api/service/warnings.go."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from kapi.kinds import formats
+from kapi.kinds.field import IMMUTABLE, Field, repeated, unique
+from kapi.kinds.rules import (
+    check_balancer_addresses,
+    check_labels,
+    check_named_ports,
+    check_one_per_family,
+    warn_cidr,
+    warn_ip,
+)
+from kapi.registry.kind import Obj
+from kcore.meta import names
+
+HEADLESS = 'None'
+_AFFINITY_TIMEOUT_S_MAX = 86400
+_TOPOLOGY_HINTS = 'service.kubernetes.io/topology-aware-hints'
+_TOPOLOGY_MODE = 'service.kubernetes.io/topology-mode'
+_SOURCE_RANGES = 'service.beta.kubernetes.io/load-balancer-source-ranges'
+_SET_ONCE = 'may not change once set'
+
+
+def has_cluster_ip(spec: Obj) -> bool:
+    return spec.get('type') != 'ExternalName'
+
+
+def has_node_ports(spec: Obj) -> bool:
+    return spec.get('type') in {'LoadBalancer', 'NodePort'}
+
+
+def is_balancer(spec: Obj) -> bool:
+    return spec.get('type') == 'LoadBalancer'
+
+
+def is_external(spec: Obj) -> bool:
+    return has_node_ports(spec) or (spec.get('type') == 'ClusterIP' and bool(spec.get('externalIPs')))
+
+
+def has_health_check(spec: Obj) -> bool:
+    return is_balancer(spec) and spec.get('externalTrafficPolicy') == 'Local'
+
+
+def check_service(obj: Field) -> None:
+    spec, notes = obj['spec'], obj['metadata']['annotations']
+    if len({note.value for note in notes.present(_TOPOLOGY_HINTS, _TOPOLOGY_MODE)}) > 1:
+        notes.entry(_TOPOLOGY_MODE).invalid(f'must match annotations[{_TOPOLOGY_HINTS}] when both are specified')
+    spec['type'].choice('ClusterIP', 'ExternalName', 'LoadBalancer', 'NodePort')
+    check_labels(spec['selector'])
+    if has_cluster_ip(spec.value):
+        _cluster_ips(spec)
+    else:
+        for field in spec.filled('clusterIPs', 'ipFamilies', 'ipFamilyPolicy'):
+            field.forbidden('may not be set for ExternalName services')
+        spec['externalName'].holding(spec['externalName'].text.removesuffix('.')).name()
+    for address in spec['externalIPs']:
+        address.matches(formats.external_ip)
+    _ports(spec)
+    _balancer(spec, notes.entry(_SOURCE_RANGES))
+    _traffic(spec)
+
+
+def _cluster_ips(spec: Field) -> None:
+    addresses, families = spec['clusterIPs'], spec['ipFamilies']
+    spec['ipFamilyPolicy'].one_of('PreferDualStack', 'RequireDualStack', 'SingleStack')
+    unique(families)
+    for family in families:
+        family.one_of('IPv4', 'IPv6')
+    if spec.get('clusterIP') != HEADLESS:
+        spec['ports'].require()
+    if not addresses:
+        return
+    first, *others = addresses
+    if not spec['clusterIP']:
+        addresses.invalid('must be empty when `clusterIP` is not specified')
+    elif first.value != spec.get('clusterIP'):
+        addresses.invalid('first value must match `clusterIP`')
+    if first.value == HEADLESS:
+        if others:
+            addresses.invalid("'None' must be the first and only value")
+        if has_node_ports(spec.value):
+            first.invalid(f"may not be set to 'None' for {spec.get('type')} services")
+        return
+    check_one_per_family(addresses, addresses.value)
+    for address in addresses:
+        address.matches(formats.ip)
+    for address, family in zip(addresses, families, strict=False):
+        if formats.family(address.text) != family.value:
+            address.invalid(f'expected an {family.value} value as indicated by `ipFamilies[{family.key}]`')
+
+
+def _ports(spec: Field) -> None:
+    ports = spec['ports']
+    check_named_ports(ports)
+    unique(ports, 'name')
+    for port in ports:
+        port['targetPort'].port()
+        if port['nodePort'] and spec.get('type') == 'ClusterIP':
+            port['nodePort'].forbidden("may not be used when `type` is 'ClusterIP'")
+    for port in repeated(ports, 'port', 'protocol'):
+        port.duplicate()
+    for port in repeated([port for port in ports if port['nodePort']], 'nodePort', 'protocol'):
+        port['nodePort'].duplicate()
+
+
+def _balancer(spec: Field, note: Field) -> None:
+    ranges = spec['loadBalancerSourceRanges']
+    if not is_balancer(spec.value):
+        for field in (ranges or note, spec['allocateLoadBalancerNodePorts'], spec['loadBalancerClass']):
+            field.forbid("may only be used when `type` is 'LoadBalancer'")
+    spec['loadBalancerClass'].if_set(names.label_key)
+    annotated = note.text.split(',') if note.text.strip() else ()
+    for cidr in list(ranges) or map(note.holding, annotated):
+        cidr.holding(cidr.text.strip()).matches(formats.cidr)
+
+
+def _traffic(spec: Field) -> None:
+    spec['sessionAffinity'].choice('ClientIP', 'None')
+    timeout = spec['sessionAffinityConfig']['clientIP']['timeoutSeconds']
+    timeout.between(1, _AFFINITY_TIMEOUT_S_MAX, f'must be greater than 0 and less than {_AFFINITY_TIMEOUT_S_MAX}')
+    spec['internalTrafficPolicy'].one_of('Cluster', 'Local')
+    spec['trafficDistribution'].one_of('PreferClose')
+    policy, port = spec['externalTrafficPolicy'], spec['healthCheckNodePort']
+    if is_external(spec.value):
+        policy.choice('Cluster', 'Local')
+    elif policy:
+        policy.invalid('may only be set for externally-accessible services')
+    if port and not has_health_check(spec.value):
+        port.invalid("may only be set when `type` is 'LoadBalancer' and `externalTrafficPolicy` is 'Local'")
+
+
+def check_service_update(spec: Field) -> None:
+    def stays(test: Callable[[Obj], bool]) -> bool:
+        return test(spec.old) and test(spec.value)
+
+    if stays(has_cluster_ip) and not stays(lambda s: s.get('clusterIP') == HEADLESS):
+        for field in spec.filled('clusterIPs', 'ipFamilies'):
+            if (first := next(iter(field))).old and first.changed:
+                first.holding(field.value).invalid(_SET_ONCE)
+    if stays(is_balancer) and spec['loadBalancerClass'].changed:
+        spec['loadBalancerClass'].invalid(_SET_ONCE)
+    if stays(has_health_check) and spec['healthCheckNodePort'].changed:
+        spec['healthCheckNodePort'].forbidden(IMMUTABLE)
+
+
+def check_service_status(status: Field) -> None:
+    check_balancer_addresses(status)
+    entries = status['loadBalancer']['ingress']
+    if entries and not is_balancer(status.parent.get('spec')):
+        entries.forbidden("may only be used when `spec.type` is 'LoadBalancer'")
+    for ingress in entries:
+        ingress['ipMode'].one_of('Proxy', 'VIP')
+        if not ingress['ip']:
+            ingress['ipMode'].forbid('may not be specified when `ip` is not set')
+
+
+def warn_service(obj: Field) -> None:
+    spec = obj['spec']
+    if _TOPOLOGY_HINTS in obj['metadata']['annotations']:
+        obj.warn(f'annotation {_TOPOLOGY_HINTS} is deprecated, please use {_TOPOLOGY_MODE} instead')
+    for address in (*spec.each('clusterIPs', 'externalIPs'), spec['loadBalancerIP']):
+        warn_ip(address)
+    for cidr in spec['loadBalancerSourceRanges']:
+        warn_cidr(cidr)
+    ignored, when = ('externalName', 'is not') if has_cluster_ip(spec.value) else ('externalIPs', 'is')
+    if spec[ignored]:
+        obj.warn(f'spec.{ignored} is ignored when spec.type {when} "ExternalName"')

@@ -1,0 +1,287 @@
+"""A cursor into an object under validation. It knows its path and its stored value, and collects the errors.
+
+Reading never fails: an absent field has the value None, and so have its children. Paths are built only for errors.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from decimal import Decimal
+from typing import Any
+
+from kapi.kinds.compare import differences
+from kapi.registry import broken
+from kapi.registry.kind import Obj
+from kapi.registry.strategy import Invalid
+from kcore.meta import names
+from kcore.meta.quantity import parse
+
+IMMUTABLE = 'field is immutable'
+NOT_NEGATIVE = 'must be greater than or equal to 0'
+POSITIVE = 'must be greater than zero'
+INT32_MAX = 2**31 - 1
+
+
+class Field:
+    """`spec['replicas'].at_least(0)`. A field is true when its value is; iteration yields the items of a list."""
+
+    __slots__ = ('key', 'parent', 'value')
+
+    def __init__(self, value: Any, parent: Field, key: Any) -> None:
+        self.value = value
+        self.parent = parent
+        self.key = key
+
+    # — reading —
+
+    def __getitem__(self, key: str) -> Field:
+        return Field(self.value.get(key) if self.value else None, self, key)
+
+    def __iter__(self) -> Iterator[Field]:
+        return iter([Field(item, self, i) for i, item in enumerate(self.value)] if self.value else ())
+
+    def __len__(self) -> int:
+        return len(self.value or ())
+
+    def __bool__(self) -> bool:
+        return bool(self.value)
+
+    def __contains__(self, key: object) -> bool:
+        return bool(self.value) and key in self.value
+
+    def get(self, key: str) -> Any:
+        """The plain value of a child."""
+        return self.value.get(key) if self.value else None
+
+    def present(self, *keys: str) -> Sequence[Field]:
+        """The named children that are set, even to a zero value."""
+        value = self.value
+        if not value or value.keys().isdisjoint(keys):
+            return ()
+        return [Field(value[key], self, key) for key in keys if value.get(key) is not None]
+
+    def filled(self, *keys: str) -> Sequence[Field]:
+        """The named children that are neither absent nor zero."""
+        value = self.value
+        return [Field(value[key], self, key) for key in keys if value.get(key)] if value else ()
+
+    def each(self, *keys: str) -> Sequence[Field]:
+        """The items of the named lists."""
+        items: list[Field] = []
+        for key in keys if self.value else ():
+            if values := self.value.get(key):
+                items += Field(values, self, key)
+        return items
+
+    def entry(self, key: str) -> Field:
+        return Entry(self.get(key), self, key)
+
+    def entries(self) -> Sequence[Field]:
+        return [Entry(value, self, key) for key, value in self.value.items()] if self.value else ()
+
+    def holding(self, value: Any) -> Field:
+        """The same path with another value, to check a part of a text or the key of an entry."""
+        return type(self)(value, self.parent, self.key)
+
+    @property
+    def given(self) -> bool:
+        return self.value is not None
+
+    @property
+    def text(self) -> str:
+        return self.value or ''
+
+    @property
+    def number(self) -> int:
+        return self.value or 0
+
+    @property
+    def amount(self) -> Decimal:
+        return parse(self.value or 0)
+
+    @property
+    def path(self) -> str:
+        above = self.parent.path
+        if isinstance(self.key, int):
+            return f'{above}[{self.key}]'
+        return f'{above}.{self.key}' if above else self.key
+
+    @property
+    def old(self) -> Any:
+        """The value at this path in the stored object."""
+        above = self.parent.old
+        if isinstance(above, list):
+            return above[self.key] if self.key < len(above) else None
+        return above.get(self.key) if above else None
+
+    @property
+    def stored(self) -> Field:
+        """A cursor into the stored value."""
+        return self.holding(self.old)
+
+    @property
+    def changed(self) -> bool:
+        return bool(differences(self.old, self.value))
+
+    # — reporting —
+
+    def report(self, error: Invalid) -> None:
+        self.parent.report(error)
+
+    def required(self, detail: str = '') -> None:
+        self.report(broken.required(self.path, detail))
+
+    def invalid(self, detail: str) -> None:
+        self.report(broken.invalid(self.path, '' if self.value is None else self.value, detail))
+
+    def forbidden(self, detail: str) -> None:
+        self.report(broken.forbidden(self.path, detail))
+
+    def unsupported(self, *supported: str) -> None:
+        self.report(broken.not_supported(self.path, self.value or '', supported))
+
+    def duplicate(self) -> None:
+        self.report(broken.duplicate(self.path, self.value))
+
+    def not_found(self) -> None:
+        self.report(broken.not_found(self.path, self.text))
+
+    def too_long(self, limit: int) -> None:
+        self.report(broken.too_long(self.path, limit))
+
+    def warn(self, text: str) -> None:
+        self.report(Invalid(self.path, text))
+
+    # — checking —
+
+    def require(self, detail: str = '') -> bool:
+        """Whether the field is filled; an error if it is not."""
+        if not self.value:
+            self.required(detail)
+        return bool(self.value)
+
+    def forbid(self, detail: str) -> None:
+        if self.value is not None:
+            self.forbidden(detail)
+
+    def matches(self, check: names.NameCheck) -> None:
+        """An absent text is checked as the empty one."""
+        for complaint in check(self.value or ''):
+            self.invalid(complaint)
+
+    def name(self, check: names.NameCheck = names.dns_subdomain) -> None:
+        """A required text of a format."""
+        if self.value:
+            self.matches(check)
+        else:
+            self.required()
+
+    def optional(self, check: names.NameCheck = names.dns_subdomain) -> None:
+        """A text of a format that may be absent or empty."""
+        if self.value:
+            self.matches(check)
+
+    def if_set(self, check: names.NameCheck = names.dns_subdomain) -> None:
+        """A text of a format that may be absent, but not empty."""
+        if self.value is not None:
+            self.matches(check)
+
+    def one_of(self, *supported: str) -> None:
+        """An enumeration that may be absent."""
+        if self.value is not None and self.value not in supported:
+            self.unsupported(*supported)
+
+    def choice(self, *supported: str) -> None:
+        """A required enumeration."""
+        if self.value not in supported and self.require():
+            self.unsupported(*supported)
+
+    def at_least(self, low: int, detail: str = '') -> None:
+        if self.value is not None and self.value < low:
+            self.invalid(detail or f'must be greater than or equal to {low}')
+
+    def at_most(self, high: int, detail: str = '') -> None:
+        if self.value is not None and self.value > high:
+            self.invalid(detail or f'must be less than or equal to {high}')
+
+    def between(self, low: int, high: int, detail: str = '') -> None:
+        if self.value is not None and not low <= self.value <= high:
+            self.invalid(detail or f'must be between {low} and {high}, inclusive')
+
+    def positive(self, detail: str = POSITIVE) -> None:
+        """An absent number counts as zero."""
+        self.holding(self.number).at_least(1, detail)
+
+    def not_negative(self, *keys: str) -> None:
+        for field in self.present(*keys):
+            field.at_least(0)
+
+    def port(self) -> None:
+        """A required port, by number or by name."""
+        if isinstance(self.value, str):
+            self.matches(names.port_name)
+        elif not 0 < self.number < 2**16:
+            self.holding(self.number).invalid(names.PORT_RANGE)
+
+    def max_items(self, limit: int) -> None:
+        if len(self) > limit:
+            self.report(broken.too_many(self.path, len(self), limit))
+
+    def max_bytes(self, limit: int) -> None:
+        """Of a text, or of the keys and values of a map together."""
+        parts = (*self.value, *self.value.values()) if isinstance(self.value, dict) else (self.text,)
+        if sum(len(part.encode()) for part in parts) > limit:
+            self.too_long(limit)
+
+    def immutable(self, *keys: str) -> None:
+        for key in keys:
+            if self[key].changed:
+                self[key].invalid(IMMUTABLE)
+
+
+class Entry(Field):
+    """An entry of a map: `limits[cpu]`."""
+
+    __slots__ = ()
+
+    @property
+    def path(self) -> str:
+        return f'{self.parent.path}[{self.key}]'
+
+
+class Root(Field):
+    """The whole object."""
+
+    __slots__ = ('_old', 'errors')
+
+    def __init__(self, value: Obj, old: Obj | None = None) -> None:
+        self.value = value
+        self._old = old
+        self.errors: list[Invalid] = []
+
+    @property
+    def path(self) -> str:
+        return ''
+
+    @property
+    def old(self) -> Any:
+        return self._old
+
+    def report(self, error: Invalid) -> None:
+        self.errors.append(error)
+
+
+def repeated(fields: Iterable[Field], *keys: str) -> Iterator[Field]:
+    """The fields that equal an earlier one: in their value, or in the children `keys`."""
+    seen = set()
+    for field in fields:
+        identity = tuple(field.get(key) or None for key in keys) if keys else field.value
+        if identity in seen:
+            yield field
+        seen.add(identity)
+
+
+def unique(items: Iterable[Field], key: str = '') -> None:
+    """Report each repeated item, or each repetition of the non-empty child `key`."""
+    for field in repeated([item[key] for item in items if item.get(key)] if key else items):
+        field.duplicate()

@@ -1,0 +1,135 @@
+"""Formats of texts beyond those in `kcore.meta.names`. Each function returns its complaints.
+
+Source: apimachinery pkg/util/validation/{validation,ip}.go; pkg/apis/core/validation/validation.go.
+"""
+
+from __future__ import annotations
+
+import ipaddress
+import re
+from functools import lru_cache
+
+from kcore.meta import names
+from kcore.meta.names import Complaints
+
+Address = ipaddress.IPv4Address | ipaddress.IPv6Address
+Network = ipaddress.IPv4Network | ipaddress.IPv6Network
+_LINK_LOCAL_MULTICAST = (ipaddress.ip_network('224.0.0.0/24'), ipaddress.ip_network('ff02::/16'))
+_SEARCH_LABEL = re.compile('_?[a-z0-9]([-_a-z0-9]*[a-z0-9])?')
+_ADDRESS_CHARS_MAX = 45
+_cached_address = lru_cache(maxsize=4096)(ipaddress.ip_address)
+
+
+def _pattern(pattern: str, message: str, *examples: str) -> names.NameCheck:
+    compiled, complaint = re.compile(pattern), (names.regex_error(message, pattern, *examples),)
+    return lambda text: () if compiled.fullmatch(text) else complaint
+
+
+header_name = _pattern(
+    '[-A-Za-z0-9]+', "a valid HTTP header must consist of alphanumeric characters or '-'", 'X-Header-Name'
+)
+percent = _pattern('[0-9]+%', "a valid percent string must be a numeric string followed by an ending '%'", '1%', '93%')
+_http_path = _pattern(r"[A-Za-z0-9/\-._~%!$&'()*+,;=:]+", 'Invalid path')
+
+
+def parse_ip(text: str) -> Address | None:
+    if len(text) > _ADDRESS_CHARS_MAX or '%' in text:  # Python accepts a zone, Go does not
+        return None
+    try:
+        return _cached_address(text)
+    except ValueError:
+        return None
+
+
+def parse_cidr(text: str) -> Network | None:
+    address, _, length = text.partition('/')
+    if parse_ip(address) is None or not length.isdecimal():  # Python accepts a netmask or no length, Go does not
+        return None
+    try:
+        return ipaddress.ip_network(text, strict=False)
+    except ValueError:
+        return None
+
+
+def family(text: str) -> str:
+    """Of an address or a range."""
+    return 'IPv6' if ':' in text else 'IPv4'
+
+
+def ip(text: str) -> Complaints:
+    return () if parse_ip(text) else ('must be a valid IP address, (e.g. 10.9.8.7 or 2001:db8::ffff)',)
+
+
+def cidr(text: str) -> Complaints:
+    return () if parse_cidr(text) else ('must be a valid CIDR value, (e.g. 10.9.8.0/24 or 2001:db8::/64)',)
+
+
+def endpoint_ip(text: str) -> Complaints:
+    """Loopback addresses are allowed, unlike upstream: pods have them."""
+    address = parse_ip(text)
+    if address is None:
+        return ip(text)
+    address = getattr(address, 'ipv4_mapped', None) or address
+    if address.is_unspecified:
+        return (f'may not be unspecified ({text})',)
+    if address.is_link_local:
+        return ('may not be in the link-local range (169.254.0.0/16, fe80::/10)',)
+    if address.is_multicast and any(address in network for network in _LINK_LOCAL_MULTICAST):
+        return ('may not be in the link-local multicast range (224.0.0.0/24, ff02::/10)',)
+    return ()
+
+
+def external_ip(text: str) -> Complaints:
+    address = parse_ip(text)
+    if address and (getattr(address, 'ipv4_mapped', None) or address).is_loopback:
+        return ('may not be in the loopback range (127.0.0.0/8, ::1/128)',)
+    return endpoint_ip(text)
+
+
+def host_name(text: str) -> Complaints:
+    return ('must be a DNS name, not an IP address',) if parse_ip(text) else names.dns_subdomain(text)
+
+
+def search_domain(text: str) -> Complaints:
+    """A subdomain that may have underscores and a final dot, or the root."""
+    name = text.removesuffix('.')
+    relaxed = len(name) <= names.DNS_SUBDOMAIN_MAX and all(map(_SEARCH_LABEL.fullmatch, name.split('.')))
+    return () if relaxed or text == '.' else names.dns_subdomain(name)
+
+
+def domain(text: str) -> Complaints:
+    labels = text.removesuffix('.').split('.')
+    if found := names.dns_subdomain('.'.join(labels)):
+        return found
+    if len(labels) < 2:
+        return ('should be a domain with at least two segments separated by dots',)
+    return names.dns_label(max(labels, key=len))
+
+
+def domain_prefixed_path(text: str) -> Complaints:
+    host, _, path = text.partition('/')
+    if not host or not path:
+        return ('must be a domain-prefixed path (such as "acme.io/foo")',)
+    return names.dns_subdomain(host) + _http_path(path)
+
+
+def no_backsteps(path: str) -> Complaints:
+    return ("must not contain '..'",) if '..' in path.split('/') else ()
+
+
+def absolute_path(path: str) -> Complaints:
+    return () if path.startswith('/') else ('must be an absolute path',)
+
+
+def relative_path(path: str) -> Complaints:
+    return (('must be a relative path',) if path.startswith('/') else ()) + no_backsteps(path)
+
+
+def volume_path(path: str) -> Complaints:
+    """The path of a file that the node writes into a volume, where names that start with `..` are reserved."""
+    reserved = path.startswith('..') and not path.startswith('../')
+    return relative_path(path) + (("must not start with '..'",) if reserved else ())
+
+
+def annotation_key(text: str) -> Complaints:
+    return names.label_key(text.lower())

@@ -1,0 +1,185 @@
+"""Rules for the containers of a pod spec. Source: pkg/apis/core/validation/validation.go."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Mapping, Sequence
+
+from kapi.kinds import formats
+from kapi.kinds.field import Field, repeated, unique
+from kapi.kinds.podspec.defaults import PROBES
+from kapi.kinds.podspec.environment import check_env, check_env_from
+from kapi.kinds.podspec.security import check_container_security, pod_spec_of
+from kapi.kinds.resources import check_resources
+from kapi.kinds.rules import PROTOCOLS
+from kapi.registry.kind import Obj
+from kcore.meta import names
+
+PULL_POLICIES = ('Always', 'IfNotPresent', 'Never')
+_NOT_EPHEMERAL = 'cannot be set for an Ephemeral Container'
+
+
+def check_containers(spec: Field) -> None:
+    spec['containers'].require()
+    volumes = {volume.get('name'): volume for volume in spec.get('volumes') or ()}
+    main, init, ephemeral = spec.each('containers'), spec.each('initContainers'), spec.each('ephemeralContainers')
+    for container in (*main, *init, *ephemeral):
+        _container(container, volumes)
+    unique((*main, *init, *ephemeral), 'name')
+    _host_ports(main)
+    for container in main:
+        container['restartPolicy'].forbid('may not be set for non-init containers')
+        _probes_and_hooks(container, spec)
+    for container in init:
+        _host_ports([container])
+        container['restartPolicy'].one_of('Always')
+        if container.get('restartPolicy') == 'Always':
+            _probes_and_hooks(container, spec)
+        else:
+            for field in container.present('lifecycle', *PROBES):
+                field.forbidden('may not be set for init containers without restartPolicy=Always')
+    if ephemeral:
+        _ephemeral(ephemeral, {container.get('name') for container in (*main, *init)})
+
+
+def _container(container: Field, volumes: Mapping[str, Obj]) -> None:
+    container['name'].name(names.dns_label)
+    container['image'].require()
+    container['imagePullPolicy'].choice(*PULL_POLICIES)
+    container['terminationMessagePolicy'].choice('FallbackToLogsOnError', 'File')
+    for field in container.filled(*_CHECKS):
+        _CHECKS[field.key](field)
+    if 'volumeMounts' in container:
+        _mounts(container, volumes)
+    if 'volumeDevices' in container:
+        _devices(container, volumes)
+
+
+def _ephemeral(containers: Sequence[Field], targets: Collection[str]) -> None:
+    for container in containers:
+        for field in container.filled('ports', 'resources', 'lifecycle', 'resizePolicy', 'restartPolicy', *PROBES):
+            field.forbidden(_NOT_EPHEMERAL)
+        for mount in container['volumeMounts']:
+            for field in mount.filled('subPath', 'subPathExpr'):
+                field.forbidden(_NOT_EPHEMERAL)
+        if (target := container['targetContainerName']) and target.value not in targets:
+            target.not_found()
+
+
+def _ports(ports: Field) -> None:
+    unique(ports, 'name')
+    for port in ports:
+        port['containerPort'].require()
+        for field in port.filled('name', 'containerPort', 'hostPort'):
+            field.port()
+        port['protocol'].choice(*PROTOCOLS)
+
+
+def _host_ports(containers: Sequence[Field]) -> None:
+    ports = [port for container in containers for port in container.each('ports') if port.get('hostPort')]
+    for port in repeated(ports, 'protocol', 'hostIP', 'hostPort'):
+        port['hostPort'].holding(f'{port.get("protocol")}/{port["hostIP"].text}/{port.get("hostPort")}').duplicate()
+
+
+def _mounts(container: Field, volumes: Mapping[str, Obj]) -> None:
+    mounts = container.each('volumeMounts')
+    for path in repeated([mount['mountPath'] for mount in mounts]):
+        path.invalid('must be unique')
+    for mount in mounts:
+        if mount.get('name') not in volumes and mount['name'].require():
+            mount['name'].not_found()
+        mount['mountPath'].require()
+        if mount.present('subPath', 'subPathExpr', 'mountPropagation', 'recursiveReadOnly'):
+            _mount_options(mount, container)
+
+
+def _mount_options(mount: Field, container: Field) -> None:
+    for i, path in enumerate(mount.filled('subPath', 'subPathExpr')):
+        path.matches(formats.relative_path)
+        if i:
+            path.invalid('subPathExpr and subPath are mutually exclusive')
+    propagation, recursive = mount['mountPropagation'], mount['recursiveReadOnly']
+    propagation.one_of('Bidirectional', 'HostToContainer', 'None')
+    if propagation.value == 'Bidirectional' and not container['securityContext']['privileged']:
+        propagation.forbidden('Bidirectional mount propagation is available only to privileged containers')
+    recursive.one_of('Disabled', 'Enabled', 'IfPossible')
+    if recursive.value in {'Enabled', 'IfPossible'}:
+        if not mount['readOnly']:
+            recursive.forbidden('may only be specified when readOnly is true')
+        if propagation.value not in {None, 'None'}:
+            recursive.forbidden('may only be specified when mountPropagation is None or not specified')
+
+
+def _devices(container: Field, volumes: Mapping[str, Obj]) -> None:
+    devices = container['volumeDevices']
+    for key, mount_key, how in (('name', 'name', 'in'), ('devicePath', 'mountPath', 'as a path in')):
+        mounted = {mount.get(mount_key) for mount in container['volumeMounts']}
+        for device in devices:
+            if device[key].require() and device.get(key) in mounted:
+                device[key].invalid(f'must not already exist {how} volumeMounts')
+        for device in repeated(devices, key):
+            device[key].invalid('must be unique')
+    for device in devices:
+        name, path = device['name'], device['devicePath']
+        if name.value not in volumes:
+            name.not_found()
+        elif volumes[name.value].keys().isdisjoint({'persistentVolumeClaim', 'ephemeral'}):
+            name.invalid('can only use volume source type of PersistentVolumeClaim or Ephemeral for block mode')
+        if formats.no_backsteps(path.text):
+            path.invalid("can not contain backsteps ('..')")
+
+
+def _resize_policy(policies: Field) -> None:
+    unique(policies, 'resourceName')
+    for policy in policies:
+        policy['resourceName'].choice('cpu', 'memory')
+        restart = policy['restartPolicy']
+        restart.choice('NotRequired', 'RestartContainer')
+        if restart.value != 'NotRequired' and pod_spec_of(policies.parent).get('restartPolicy') == 'Never':
+            restart.invalid("must be 'NotRequired' when `restartPolicy` is 'Never'")
+
+
+def _probes_and_hooks(container: Field, spec: Field) -> None:
+    for probe in container.present(*PROBES):
+        _handler(probe)
+        probe.not_negative(
+            'initialDelaySeconds', 'timeoutSeconds', 'periodSeconds', 'successThreshold', 'failureThreshold'
+        )
+        grace = probe['terminationGracePeriodSeconds']
+        grace.at_least(1, 'must be greater than 0')
+        if probe.key != 'readinessProbe':
+            probe['successThreshold'].between(1, 1, 'must be 1')
+        elif grace.given:
+            grace.invalid('must not be set for readinessProbes')
+    for hook in container['lifecycle'].present('postStart', 'preStop'):
+        _handler(hook)
+        limit = spec['terminationGracePeriodSeconds'].number
+        why = f'must be non-negative and less than terminationGracePeriodSeconds ({limit})'
+        hook['sleep'].holding(hook['sleep'].get('seconds')).between(0, limit, why)
+
+
+def _handler(handler: Field) -> None:
+    actions = handler.present('exec', 'httpGet', 'tcpSocket', 'grpc', 'sleep')
+    if not actions:
+        handler.required('must specify a handler type')
+        return
+    action, *others = actions
+    for other in others:
+        other.forbidden('may not specify more than 1 handler type')
+    if action.key == 'exec':
+        action['command'].require()
+    elif action.key != 'sleep':
+        action['port'].port()
+    if action.key == 'httpGet':
+        action['scheme'].choice('HTTP', 'HTTPS')
+        for header in action.each('httpHeaders'):
+            header['name'].matches(formats.header_name)
+
+
+_CHECKS: dict[str, Callable[[Field], None]] = {
+    'ports': _ports,
+    'env': check_env,
+    'envFrom': check_env_from,
+    'resources': check_resources,
+    'resizePolicy': _resize_policy,
+    'securityContext': check_container_security,
+}

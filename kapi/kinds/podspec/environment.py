@@ -1,0 +1,92 @@
+"""Rules for environment variables and the downward API. Source: pkg/apis/core/validation/validation.go."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from kapi.kinds import formats
+from kapi.kinds.field import Field
+from kapi.kinds.resources import CONTAINER_RESOURCES
+from kcore.meta import names
+from kcore.meta.quantity import canonical
+
+_IDENTITY = ('metadata.name', 'metadata.namespace', 'metadata.uid')
+_MAPS: dict[str, names.NameCheck] = {'metadata.labels': names.label_key, 'metadata.annotations': formats.annotation_key}
+FILE_FIELDS = (*_IDENTITY, *_MAPS)
+_ENV_FIELDS = (
+    *_IDENTITY,
+    'spec.nodeName',
+    'spec.serviceAccountName',
+    'status.hostIP',
+    'status.hostIPs',
+    'status.podIP',
+    'status.podIPs',
+)
+_KNOWN_FIELDS = frozenset({*_ENV_FIELDS, *_MAPS, 'spec.restartPolicy', 'spec.schedulerName', 'status.phase'})
+_RESOURCES = tuple(f'{side}.{name}' for side in ('limits', 'requests') for name in CONTAINER_RESOURCES)
+_BYTE_DIVISORS = ('1', '1k', '1M', '1G', '1T', '1P', '1E', '1Ki', '1Mi', '1Gi', '1Ti', '1Pi', '1Ei')
+_ONLY_ONE = 'may not have more than one field specified at a time'
+
+
+def check_env(env: Field) -> None:
+    for variable in env:
+        variable['name'].name(names.env_name)
+        if 'valueFrom' in variable:
+            _value_from(variable['valueFrom'])
+
+
+def check_env_from(sources: Field) -> None:
+    for source in sources:
+        source['prefix'].optional(names.env_name)
+        refs = source.present('configMapRef', 'secretRef')
+        if len(refs) != 1:
+            source.holding('').invalid(_ONLY_ONE if refs else 'must specify one of: `configMapRef` or `secretRef`')
+        for ref in refs:
+            ref['name'].name(names.generate_name(names.dns_subdomain))
+
+
+def _value_from(source: Field) -> None:
+    refs = source.present('fieldRef', 'resourceFieldRef', 'configMapKeyRef', 'secretKeyRef')
+    if not refs:
+        source.holding('').invalid(
+            'must specify one of: `fieldRef`, `resourceFieldRef`, `configMapKeyRef` or `secretKeyRef`'
+        )
+    elif source.parent['value']:
+        source.holding('').invalid('may not be specified when `value` is not empty')
+    elif len(refs) > 1:
+        source.holding('').invalid(_ONLY_ONE)
+    for ref in refs:
+        if ref.key == 'fieldRef':
+            check_field_ref(ref, _ENV_FIELDS)
+        elif ref.key == 'resourceFieldRef':
+            check_resource_ref(ref)
+        else:
+            ref['name'].matches(names.dns_subdomain)
+            ref['key'].name(names.config_key)
+
+
+def check_field_ref(ref: Field, supported: Sequence[str]) -> None:
+    """A field of the pod, or one label or annotation as `metadata.labels['key']`."""
+    path = ref['fieldPath']
+    if ref.get('apiVersion') != 'v1':
+        ref['apiVersion'].invalid(f'error converting fieldPath: unsupported pod version: {ref.get("apiVersion")}')
+    if path.value in supported or not path.require():
+        return
+    base, _, key = path.text.partition("['")
+    if key.endswith("']") and base in _MAPS:
+        ref.holding(key[:-2]).matches(_MAPS[base])
+    elif path.value in _KNOWN_FIELDS:
+        path.unsupported(*supported)
+    else:
+        why = 'does not support subscript' if key.endswith("']") else 'not supported'
+        path.invalid(f'error converting fieldPath: field label {why}: {path.text}')
+
+
+def check_resource_ref(ref: Field) -> None:
+    resource, divisor = ref['resource'], ref['divisor']
+    if not resource.text.startswith(('limits.hugepages-', 'requests.hugepages-')):
+        resource.choice(*_RESOURCES)
+    name = resource.text.partition('.')[2]
+    allowed, separator = (('1m', '1'), ' and ') if name == 'cpu' else (_BYTE_DIVISORS, ', ')
+    if divisor.amount and canonical(divisor.value) not in allowed:
+        divisor.invalid(f"only divisor's values {separator.join(allowed)} are supported with the {name} resource")

@@ -1,0 +1,134 @@
+"""Rules for tolerations, affinity and topology spread. Source: pkg/apis/core/validation/validation.go."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator
+
+from kapi.kinds.field import Field, Root, repeated
+from kapi.kinds.rules import check_requirement, check_selector
+from kapi.registry.kind import Obj
+from kcore.meta import names
+from kcore.meta.objects import labels_of
+
+EFFECTS = ('NoExecute', 'NoSchedule', 'PreferNoSchedule')
+REQUIRED = 'requiredDuringSchedulingIgnoredDuringExecution'
+PREFERRED = 'preferredDuringSchedulingIgnoredDuringExecution'
+_IN_SELECTOR = 'exists in both matchLabelKeys and labelSelector'
+
+
+def check_tolerations(tolerations: Field) -> None:
+    for toleration in tolerations:
+        key, operator, effect = toleration['key'], toleration['operator'], toleration['effect']
+        value = toleration.get('value')
+        key.optional(names.label_key)
+        if operator.value == 'Exists':
+            if value:
+                operator.holding(value).invalid("value must be empty when `operator` is 'Exists'")
+        elif operator.text not in {'', 'Equal'}:
+            operator.unsupported('Equal', 'Exists')
+        elif not key:
+            operator.invalid('operator must be Exists when `key` is empty, which means "match all values and all keys"')
+        else:
+            operator.holding(value).matches(names.label_value)
+        if effect.value != 'NoExecute':
+            if 'tolerationSeconds' in toleration:
+                effect.invalid("effect must be 'NoExecute' when `tolerationSeconds` is set")
+            if effect:
+                effect.one_of(*EFFECTS)
+
+
+def pod_affinity_terms(affinity: Field) -> Iterator[Field]:
+    for side in affinity.present('podAffinity', 'podAntiAffinity'):
+        yield from side[REQUIRED]
+        yield from (weighted['podAffinityTerm'] for weighted in side[PREFERRED])
+
+
+def check_affinity(affinity: Field) -> None:
+    for selector in affinity['nodeAffinity'].present(REQUIRED):
+        check_node_selector(selector)
+    for side in affinity.present('nodeAffinity', 'podAffinity', 'podAntiAffinity'):
+        for weighted in side[PREFERRED]:
+            weighted['weight'].holding(weighted['weight'].number).between(1, 100, 'must be in the range 1-100')
+            _node_term(weighted['preference'])
+    for term in pod_affinity_terms(affinity):
+        _pod_term(term)
+
+
+def check_node_selector(selector: Field) -> None:
+    selector['nodeSelectorTerms'].require('must have at least one node selector term')
+    for term in selector['nodeSelectorTerms']:
+        _node_term(term)
+        for requirement in term['matchExpressions']:
+            for value in requirement['values']:
+                value.matches(names.label_value)
+
+
+def _node_term(term: Field) -> None:
+    for requirement in term['matchExpressions']:
+        check_requirement(requirement, numeric=True)
+    for requirement in term['matchFields']:
+        values = requirement['values']
+        if requirement.get('operator') not in {'In', 'NotIn'}:
+            requirement['operator'].invalid('not a valid selector operator')
+        elif len(values) != 1:
+            values.required("must be only one value when `operator` is 'In' or 'NotIn' for node field selector")
+        if requirement.get('key') != 'metadata.name':
+            requirement['key'].invalid('not a valid field selector key')
+        for value in values:
+            value.matches(names.dns_subdomain)
+
+
+def _pod_term(term: Field) -> None:
+    _selector_and_keys(term, uses_max=1)  # `merge_label_keys` has added one use
+    check_selector(term['namespaceSelector'])
+    for namespace in term['namespaces']:
+        namespace.matches(names.dns_label)
+    mismatched = set(term.get('mismatchLabelKeys') or ())
+    for key in term['matchLabelKeys']:
+        if key.value in mismatched:
+            key.invalid('exists in both matchLabelKeys and mismatchLabelKeys')
+    term['topologyKey'].optional(names.label_key)
+
+
+def _selector_and_keys(term: Field, *, uses_max: int) -> None:
+    """`uses_max`: how often the selector may name a key of `matchLabelKeys`."""
+    selector = term['labelSelector']
+    check_selector(selector)
+    term['topologyKey'].require('can not be empty')
+    for keys in term.filled('matchLabelKeys', 'mismatchLabelKeys'):
+        if not selector.given:
+            keys.forbidden('must not be specified when labelSelector is not set')
+        uses = Counter([*(selector.get('matchLabels') or ()), *(e.get('key') for e in selector['matchExpressions'])])
+        for key in keys:
+            key.matches(names.label_key)
+            if keys.key == 'matchLabelKeys' and uses[key.value] > uses_max:
+                key.invalid(_IN_SELECTOR)
+
+
+def merge_label_keys(pod: Obj) -> None:
+    """Turn the label keys of a new pod's affinity terms into requirements. Source: registry/core/pod/strategy.go."""
+    labels = labels_of(pod)
+    for term in pod_affinity_terms(Root(pod)['spec']['affinity']):
+        for key in term.each('matchLabelKeys', 'mismatchLabelKeys'):
+            if key.value in labels and 'labelSelector' in term:
+                operator = 'In' if key.parent.key == 'matchLabelKeys' else 'NotIn'
+                requirement = {'key': key.value, 'operator': operator, 'values': [labels[key.value]]}
+                term.get('labelSelector').setdefault('matchExpressions', []).append(requirement)
+
+
+def check_spread(constraints: Field) -> None:
+    for constraint in constraints:
+        constraint['maxSkew'].positive()
+        action = constraint['whenUnsatisfiable']
+        action.holding(action.text).one_of('DoNotSchedule', 'ScheduleAnyway')
+        for domains in constraint.present('minDomains'):
+            domains.positive()
+            if action.value != 'DoNotSchedule':
+                domains.invalid(f'can only use minDomains if whenUnsatisfiable=DoNotSchedule, not {action.text}')
+        for policy in constraint.present('nodeAffinityPolicy', 'nodeTaintsPolicy'):
+            policy.one_of('Honor', 'Ignore')
+        _selector_and_keys(constraint, uses_max=0)
+    for constraint in repeated(reversed(list(constraints)), 'topologyKey', 'whenUnsatisfiable'):
+        pair = f'{{{constraint["topologyKey"].text}, {constraint["whenUnsatisfiable"].text}}}'
+        constraint['{topologyKey, whenUnsatisfiable}'].holding(pair).duplicate()

@@ -1,0 +1,133 @@
+"""Rules for security contexts, host namespaces and `spec.os`. Source: pkg/apis/core/validation/validation.go."""
+
+from __future__ import annotations
+
+import re
+
+from kapi.kinds import formats
+from kapi.kinds.field import INT32_MAX, Field, unique
+from kapi.kinds.podspec.defaults import CONTAINER_LISTS, containers_of
+
+_SYSCTL = re.compile(r'([a-z0-9]([-_a-z0-9]*[a-z0-9])?[\./])*[a-z0-9]([-_a-z0-9]*[a-z0-9])?')
+_SYSCTL_CHARS_MAX = 253
+_NAMESPACED_SYSCTLS = {
+    'hostNetwork': re.compile(r'net[./].*'),
+    'hostIPC': re.compile(r'kernel[./](sem|shm(all|max|mni|_rmid_forced)?|msg(max|mnb|mni)?)|fs[./]mqueue[./].*'),
+}
+"""Source: component-helpers node/util/sysctl/namespace.go."""
+_LINUX_ONLY = (
+    'allowPrivilegeEscalation', 'appArmorProfile', 'capabilities', 'fsGroup', 'fsGroupChangePolicy', 'privileged',
+    'procMount', 'readOnlyRootFilesystem', 'runAsGroup', 'runAsUser', 'seLinuxChangePolicy', 'seLinuxOptions',
+    'seccompProfile', 'supplementalGroups', 'supplementalGroupsPolicy', 'sysctls',
+)  # fmt: skip
+_WINDOWS_USER = re.compile(
+    r'(([^\\/:*?"<>|.\0-\x1f][^\\/:*?"<>|\0-\x1f]{0,14}|[a-zA-Z0-9][-.a-zA-Z0-9]{0,254})\\)?'
+    r'(?![. ]+$)[^"/\\:;|=,+*?<>@\[\]\0-\x1f]{1,104}'
+)
+
+
+def pod_spec_of(container: Field) -> Field:
+    return container.parent.parent
+
+
+def check_container_security(context: Field) -> None:
+    _shared(context)
+    context['procMount'].one_of('Default', 'Unmasked')
+    if context.get('procMount') == 'Unmasked' and pod_spec_of(context.parent).get('hostUsers') is not False:
+        context['procMount'].invalid('`hostUsers` must be false to use `Unmasked`')
+    if context.get('allowPrivilegeEscalation') is False:
+        if context['privileged']:
+            context.invalid('cannot set `allowPrivilegeEscalation` to false and `privileged` to true')
+        if 'CAP_SYS_ADMIN' in context['capabilities']['add']:
+            context.invalid('cannot set `allowPrivilegeEscalation` to false and `capabilities.Add` CAP_SYS_ADMIN')
+
+
+def check_pod_security(spec: Field) -> None:
+    if context := spec['securityContext']:
+        _shared(context)
+        _sysctls(context['sysctls'], spec)
+        context['fsGroupChangePolicy'].one_of('Always', 'OnRootMismatch')
+        context['supplementalGroupsPolicy'].one_of('Merge', 'Strict')
+        context['seLinuxChangePolicy'].one_of('Recursive')
+    if spec.get('shareProcessNamespace') and spec.get('hostPID'):
+        spec['shareProcessNamespace'].invalid('ShareProcessNamespace and HostPID cannot both be enabled')
+    if spec.get('hostUsers') is False:
+        for field in spec.filled('hostNetwork', 'hostPID', 'hostIPC'):
+            field.forbidden('when `pod.Spec.HostUsers` is false')
+    if any(
+        'windowsOptions' in holder.get('securityContext', ()) for holder in (spec.value, *containers_of(spec.value))
+    ):
+        _host_process(spec)
+
+
+def _shared(context: Field) -> None:
+    for number in (*context.present('runAsUser', 'runAsGroup', 'fsGroup'), *context.each('supplementalGroups')):
+        number.between(0, INT32_MAX)
+    for profile in context.present('seccompProfile', 'appArmorProfile'):
+        _profile(profile)
+    for options in context.present('windowsOptions'):
+        options['gmsaCredentialSpecName'].if_set()
+        credentials, user = options['gmsaCredentialSpec'], options['runAsUserName']
+        credentials.max_bytes(64 * 1024)
+        if credentials.given and not credentials:
+            credentials.invalid('gmsaCredentialSpec cannot be an empty string')
+        if user.given and not _WINDOWS_USER.fullmatch(user.text):
+            user.invalid('runAsUserName must be USER or DOMAIN\\USER, with a valid user of at most 104 characters')
+
+
+def _profile(profile: Field) -> None:
+    what = 'seccomp' if profile.key == 'seccompProfile' else 'AppArmor'
+    kind, name = profile['type'], profile['localhostProfile']
+    if kind.require(f'type is required when {profile.key} is set'):
+        kind.one_of('Localhost', 'RuntimeDefault', 'Unconfined')
+    if kind.value != 'Localhost':
+        if name.given:
+            name.invalid(f'can only be set when {what} type is Localhost')
+    elif what == 'seccomp' and name.given:
+        name.matches(formats.relative_path)
+    elif name.require(f'must be set when {what} type is Localhost'):
+        name.max_bytes(4095)
+        if name.text != name.text.strip():
+            name.invalid('must not be padded with whitespace')
+
+
+def _sysctls(sysctls: Field, spec: Field) -> None:
+    unique(sysctls, 'name')
+    for sysctl in sysctls:
+        name = sysctl['name']
+        if name.require() and (len(name) > _SYSCTL_CHARS_MAX or not _SYSCTL.fullmatch(name.text)):
+            name.invalid(f'must have at most {_SYSCTL_CHARS_MAX} characters and match regex ^{_SYSCTL.pattern}$')
+        for shared in spec.filled(*_NAMESPACED_SYSCTLS):
+            if _NAMESPACED_SYSCTLS[shared.key].fullmatch(name.text):
+                name.invalid(f"may not be specified when '{shared.key}' is true")
+
+
+def _host_process(spec: Field) -> None:
+    pod, *own = (
+        holder['securityContext']['windowsOptions']['hostProcess'] for holder in (spec, *spec.each(*CONTAINER_LISTS))
+    )
+    for flag in own:
+        if pod.given and flag.given and pod.value != flag.value:
+            flag.invalid(f'pod hostProcess value must be identical if both are specified, was {str(pod.value).lower()}')
+    effective = [flag if flag.given else pod for flag in own]
+    if any(effective) and not all(effective):
+        spec.holding('').invalid(
+            'If pod contains any hostProcess containers then all containers must be HostProcess containers'
+        )
+    if any(effective) and not spec['hostNetwork']:
+        spec['hostNetwork'].holding(False).invalid(
+            'hostNetwork must be true if pod contains any hostProcess containers'
+        )
+
+
+def check_os(system: Field) -> None:
+    spec = system.parent
+    system['name'].choice('linux', 'windows')
+    contexts = [holder['securityContext'] for holder in (spec, *spec.each(*CONTAINER_LISTS))]
+    if system.get('name') == 'linux':
+        for context in contexts:
+            context['windowsOptions'].forbid('windows options cannot be set for a linux pod')
+    elif system.get('name') == 'windows':
+        fields = [field for context in contexts for field in context.present(*_LINUX_ONLY)]
+        for field in (*fields, *spec.present('hostUsers', 'shareProcessNamespace'), *spec.filled('hostPID', 'hostIPC')):
+            field.forbidden('cannot be set for a windows pod')

@@ -1,0 +1,121 @@
+"""Rules for a whole pod spec and for a pod template. Source: pkg/apis/core/validation/validation.go."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from kapi.kinds import formats
+from kapi.kinds.field import INT32_MAX, Field, unique
+from kapi.kinds.podspec.annotated import check_pod_annotations, check_profiles_agree
+from kapi.kinds.podspec.containers import check_containers
+from kapi.kinds.podspec.placement import check_affinity, check_spread, check_tolerations
+from kapi.kinds.podspec.security import check_os, check_pod_security
+from kapi.kinds.podspec.volumes import check_volumes
+from kapi.kinds.resources import check_overhead, check_resources
+from kapi.kinds.rules import check_annotations, check_labels
+from kcore.meta import names
+
+
+def check_template(template: Field) -> None:
+    check_template_metadata(template)
+    check_profiles_agree(template)
+    check_pod_spec(template['spec'])
+    template['spec']['ephemeralContainers'].forbid('ephemeral containers not allowed in pod template')
+
+
+def check_template_metadata(template: Field) -> None:
+    """Upstream's paths leave out `metadata` here."""
+    check_labels(template['labels'].holding(template['metadata'].get('labels')))
+    check_annotations(template['annotations'].holding(template['metadata'].get('annotations')))
+    check_pod_annotations(template)
+
+
+def check_pod_spec(spec: Field) -> None:
+    check_containers(spec)
+    if not spec:
+        return
+    check_pod_security(spec)
+    for key in spec.value:
+        if key in _CHECKS:
+            _CHECKS[key](spec[key])
+
+
+def _dns_policy(policy: Field) -> None:
+    policy.choice('ClusterFirst', 'ClusterFirstWithHostNet', 'Default', 'None')
+    if policy.value != 'None':
+        return
+    if (config := policy.parent['dnsConfig']).given:
+        config['nameservers'].require('must provide at least one DNS nameserver when `dnsPolicy` is None')
+    else:
+        config.required('must provide `dnsConfig` when `dnsPolicy` is None')
+
+
+def _dns_config(config: Field) -> None:
+    servers, searches = config['nameservers'], config['searches']
+    if len(servers) > 3:
+        servers.invalid('must not have more than 3 nameservers')
+    if len(searches) > 32:
+        searches.invalid('must not have more than 32 search paths')
+    if len(' '.join(searches.value or ())) > 2048:
+        searches.invalid('must not have more than 2048 characters (including spaces) in the search list')
+    for server in servers:
+        server.matches(formats.ip)
+    for search in searches:
+        search.matches(formats.search_domain)
+    for option in config['options']:
+        if not option['name']:
+            option.required('must not be empty')
+
+
+def _host_network(shared: Field) -> None:
+    for container in shared.parent['containers'] if shared else ():
+        for port in container['ports']:
+            if port['hostPort'] and port.get('hostPort') != port.get('containerPort'):
+                port['hostPort'].invalid('must match `containerPort` when `hostNetwork` is true')
+
+
+def _host_aliases(aliases: Field) -> None:
+    for alias in aliases:
+        alias['ip'].matches(formats.ip)
+        for host in alias['hostnames']:
+            host.matches(names.dns_subdomain)
+
+
+def _readiness_gates(gates: Field) -> None:
+    for gate in gates:
+        gate['conditionType'].matches(names.label_key)
+
+
+def _scheduling_gates(gates: Field) -> None:
+    named = [gate.holding(gate['name'].text) for gate in gates]
+    unique(named)
+    for name in named:
+        name.matches(names.label_key)
+
+
+_CHECKS: dict[str, Callable[[Field], None]] = {
+    'activeDeadlineSeconds': lambda seconds: seconds.between(1, INT32_MAX),
+    'affinity': check_affinity,
+    'dnsConfig': _dns_config,
+    'dnsPolicy': _dns_policy,
+    'hostAliases': _host_aliases,
+    'hostNetwork': _host_network,
+    'hostname': lambda name: name.optional(names.dns_label),
+    'nodeName': Field.optional,
+    'nodeSelector': check_labels,
+    'os': check_os,
+    'overhead': check_overhead,
+    'preemptionPolicy': lambda policy: policy.choice('Never', 'PreemptLowerPriority'),
+    'priorityClassName': Field.optional,
+    'readinessGates': _readiness_gates,
+    'resources': check_resources,
+    'restartPolicy': lambda policy: policy.choice('Always', 'Never', 'OnFailure'),
+    'runtimeClassName': Field.if_set,
+    'schedulingGates': _scheduling_gates,
+    'serviceAccountName': Field.optional,
+    'subdomain': lambda name: name.optional(names.dns_label),
+    'tolerations': check_tolerations,
+    'topologySpreadConstraints': check_spread,
+    'volumes': check_volumes,
+}
+"""By field, so that a pod pays only for the fields that it has."""

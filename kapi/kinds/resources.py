@@ -1,0 +1,121 @@
+"""Names and amounts of resources. Source: pkg/apis/core/validation/validation.go, pkg/apis/core/helper/helpers.go."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from kapi.kinds.field import NOT_NEGATIVE, Field
+from kapi.registry.kind import Obj
+from kcore.meta import names, quantity
+
+HUGE_PAGES = 'hugepages-'
+CONTAINER_RESOURCES = ('cpu', 'memory', 'ephemeral-storage')
+COUNTED = frozenset({
+    'configmaps', 'persistentvolumeclaims', 'pods', 'replicationcontrollers', 'resourcequotas', 'secrets', 'services',
+    'services.loadbalancers', 'services.nodeports',
+})  # fmt: skip
+_IN_QUOTAS = COUNTED | {
+    'requests.storage',
+    *(side + name for side in ('', 'requests.', 'limits.') for name in CONTAINER_RESOURCES),
+}
+
+
+def normalize_resources(resources: Obj | None) -> None:
+    """Round quantities up to thousandths and write them canonically, in place. Validation reports a broken one."""
+    for name, amount in (resources or {}).items():
+        assert resources is not None
+        try:
+            text = quantity.canonical(amount)
+        except quantity.QuantityError:
+            continue
+        too_fine = text.endswith(('u', 'n')) and not text.startswith('-')
+        resources[name] = quantity.canonical(f'{quantity.milli(text)}m') if too_fine else text
+
+
+def is_extended(name: str) -> bool:
+    return '/' in name and 'kubernetes.io/' not in name
+
+
+def may_overcommit(name: str) -> bool:
+    return not is_extended(name) and not name.startswith(HUGE_PAGES)
+
+
+def is_quota_resource(name: str) -> bool:
+    return name in _IN_QUOTAS or name.removeprefix('requests.').startswith(HUGE_PAGES)
+
+
+def resource_name(name: str) -> names.Complaints:
+    known = '/' in name or name == 'storage' or is_quota_resource(name)
+    return names.label_key(name) or (() if known else ('must be a standard resource type or fully qualified',))
+
+
+def container_resource_name(name: str) -> names.Complaints:
+    if name in CONTAINER_RESOURCES:
+        return ()
+    found = resource_name(name)
+    if '/' not in name and not name.startswith(HUGE_PAGES):
+        return (*found, 'must be a standard resource for containers')
+    if is_extended(name) and (name.startswith('requests.') or names.label_key(f'requests.{name}')):
+        return (*found, "doesn't follow extended resource name standard")
+    return found
+
+
+def check_amount(entry: Field) -> None:
+    """A quantity whose key is the name of its resource."""
+    if entry.amount < 0:
+        entry.invalid(NOT_NEGATIVE)
+    if (
+        entry.key in COUNTED or (is_extended(entry.key) and not entry.key.startswith('requests.'))
+    ) and entry.amount % 1:
+        entry.invalid('must be an integer')
+
+
+def check_container_amounts(holder: Field, entries: Sequence[Field]) -> None:
+    """Requests, limits or overhead."""
+    huge = False
+    for entry in entries:
+        check_amount(entry)
+        if entry.key not in CONTAINER_RESOURCES:
+            entry.holding(entry.key).matches(container_resource_name)
+            if entry.key.startswith(HUGE_PAGES):
+                huge = True
+                if not _whole_pages(entry):
+                    entry.invalid(f'{entry.value} is not positive integer multiple of {entry.key}')
+    if huge and not any(entry.key in {'cpu', 'memory'} for entry in entries):
+        holder.forbidden('HugePages require cpu or memory')
+
+
+def _whole_pages(entry: Field) -> bool:
+    try:
+        size = quantity.parse(entry.key.removeprefix(HUGE_PAGES))
+    except quantity.QuantityError:
+        return False
+    return size > 0 and not size % 1 and not entry.amount % size
+
+
+def check_overhead(overhead: Field) -> None:
+    check_container_amounts(overhead, overhead.entries())
+
+
+def check_resources(resources: Field) -> None:
+    """A ResourceRequirements."""
+    limits, requests = resources['limits'], resources['requests'].entries()
+    check_container_amounts(resources, [*limits.entries(), *requests])
+    for request in requests:
+        name, limit = request.key, limits[request.key]
+        if not limit.given:
+            if not may_overcommit(name):
+                limits.required('Limit must be set for non overcommitable resources')
+        elif not may_overcommit(name) and request.amount != limit.amount:
+            request.parent.holding(request.value).invalid(f'must be equal to {name} limit of {limit.value}')
+        elif request.amount > limit.amount:
+            request.parent.holding(request.value).invalid(
+                f'must be less than or equal to {name} limit of {limit.value}'
+            )
+
+
+def warn_fractional_bytes(*lists: Field) -> None:
+    for amounts in lists:
+        for size in amounts.present('memory', 'ephemeral-storage', 'storage'):
+            if size.amount % 1:
+                amounts.entry(size.key).warn(f'fractional byte value "{size.value}" is invalid, must be an integer')

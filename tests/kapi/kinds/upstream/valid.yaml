@@ -1,0 +1,61 @@
+# The smallest valid object of each resource. The rows of the tables patch these.
+pods: {spec: {serviceAccountName: a, containers: [{name: c, image: i}], volumes: [{name: v}]}}
+podtemplates: {template: &template {metadata: {labels: {a: b}}, spec: {containers: [{name: c, image: i}]}}}
+replicationcontrollers: {spec: {template: *template}}
+deployments: &workload {spec: {selector: {matchLabels: {a: b}}, template: *template}}
+replicasets: *workload
+daemonsets: *workload
+statefulsets: *workload
+controllerrevisions: {data: {a: 1}}
+jobs: &job {spec: {template: {spec: {restartPolicy: Never, containers: [{name: c, image: i}]}}}}
+cronjobs: {spec: {schedule: '@daily', jobTemplate: *job}}
+horizontalpodautoscalers: {spec: {maxReplicas: 2, scaleTargetRef: {kind: K, name: a}}}
+poddisruptionbudgets: {}
+services: {spec: {ports: [{port: 80}]}}
+endpoints: {subsets: [{addresses: [{ip: 10.0.0.1}]}]}
+endpointslices: {addressType: IPv4, endpoints: [{addresses: [10.0.0.1]}]}
+ingresses: {spec: {rules: [{http: {paths: [{path: /, pathType: Prefix, backend: {service: {name: s, port: {number: 80}}}}]}}]}}
+ingressclasses: {spec: {controller: a.io/b}}
+networkpolicies: {spec: {ingress: [{}]}}
+configmaps: {}
+secrets: {}
+serviceaccounts: {}
+namespaces: {}
+nodes: {}
+events: {involvedObject: {namespace: n}}
+leases: {}
+limitranges: {spec: {limits: [{type: Container}]}}
+resourcequotas: {}
+priorityclasses: {}
+runtimeclasses: {handler: h}
+persistentvolumes: {spec: {accessModes: [ReadWriteOnce], capacity: {storage: 1Gi}, hostPath: {path: /a}}}
+persistentvolumeclaims: {spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}}
+storageclasses: {provisioner: a.io/B}
+csidrivers: {}
+csinodes: {spec: {drivers: [{name: d, nodeID: i}]}}
+csistoragecapacities: {storageClassName: s}
+volumeattachments: {spec: {attacher: d, nodeName: a, source: {persistentVolumeName: v}}}
+roles: {}
+clusterroles: {}
+rolebindings: &binding {roleRef: {kind: ClusterRole, name: r}}
+clusterrolebindings: *binding
+certificatesigningrequests: {spec: {request: YQ==, signerName: a.io/b, usages: [any]}}
+apiservices: {metadata: {name: v1.a.io}, spec: {group: a.io, version: v1, groupPriorityMinimum: 1, versionPriority: 1}}
+validatingwebhookconfigurations: &hooks
+  webhooks:
+  - name: a.b.c
+    sideEffects: None
+    admissionReviewVersions: [v1]
+    clientConfig: {url: 'https://a.example'}
+    rules: &rules [{operations: [CREATE], apiGroups: [''], apiVersions: [v1], resources: [pods]}]
+mutatingwebhookconfigurations: *hooks
+validatingadmissionpolicies: {spec: {matchConstraints: {resourceRules: *rules}, validations: [{expression: e}]}}
+mutatingadmissionpolicies:
+  spec: {matchConstraints: {resourceRules: *rules}, mutations: [{patchType: JSONPatch, jsonPatch: {expression: e}}]}
+validatingadmissionpolicybindings: {spec: {policyName: p, validationActions: [Deny]}}
+mutatingadmissionpolicybindings: {spec: {policyName: p}}
+flowschemas:
+  spec:
+    priorityLevelConfiguration: {name: p}
+    rules: [{subjects: [{kind: User, user: {name: u}}], nonResourceRules: [{verbs: ['*'], nonResourceURLs: ['*']}]}]
+prioritylevelconfigurations: {spec: {type: Limited, limited: {limitResponse: {type: Queue, queuing: {}}}}}
