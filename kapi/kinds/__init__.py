@@ -26,6 +26,7 @@ from kapi.kinds.certificates import certificatesigningrequest
 from kapi.kinds.coordination import lease
 from kapi.kinds.core import (
     binding,
+    componentstatus,
     configmap,
     endpoints,
     event,
@@ -48,7 +49,7 @@ from kapi.kinds.discovery import endpointslice
 from kapi.kinds.events import event as events_event
 from kapi.kinds.flowcontrol import flowschema, prioritylevelconfiguration
 from kapi.kinds.metrics import nodemetrics, podmetrics
-from kapi.kinds.networking import ingress, ingressclass, networkpolicy
+from kapi.kinds.networking import ingress, ingressclass, ipaddress, networkpolicy, servicecidr
 from kapi.kinds.node import runtimeclass
 from kapi.kinds.policy import poddisruptionbudget
 from kapi.kinds.rbac import clusterrole, clusterrolebinding, role, rolebinding
@@ -116,6 +117,9 @@ VIRTUAL: tuple[Kind, ...] = (
     localsubjectaccessreview.KIND,
     nodemetrics.KIND,
     podmetrics.KIND,
+    componentstatus.KIND,
+    ipaddress.KIND,
+    servicecidr.KIND,
 )
 """Kinds that are answered, never stored; each needs a handler of its own."""
 

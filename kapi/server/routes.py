@@ -18,6 +18,7 @@ from kapi.server.handlers import (
     connect,
     create,
     delete,
+    derived,
     eviction,
     get,
     log,
@@ -49,6 +50,7 @@ COMPUTED: Mapping[tuple[str, str], Mapping[str, Handler]] = {
     ('', 'bindings'): {'create': binding.bind},
     ('metrics.k8s.io', 'nodes'): usage.VERBS,
     ('metrics.k8s.io', 'pods'): usage.VERBS,
+    **dict.fromkeys(derived.SOURCES, derived.VERBS),
     **{resource: {'create': reviews.review} for resource in reviews.REVIEWS},
 }
 """Handlers of kinds that are never stored, by group and plural."""

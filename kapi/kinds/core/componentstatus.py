@@ -1,0 +1,33 @@
+"""ComponentStatus: the health of the store, the scheduler and the controller manager. Derived on each request."""
+
+from __future__ import annotations
+
+from kapi.kinds.printing import Cell
+from kapi.registry.kind import Col, Kind, Obj
+from kcore.meta.gvk import Resource
+
+
+def _health(obj: Obj) -> Obj:
+    """The one condition, which is not below `status` in this kind."""
+    return next(iter(obj.get('conditions') or ()), {})
+
+
+def _cell(key: str) -> Cell:
+    return lambda obj, _now: _health(obj).get(key, '')
+
+
+KIND = Kind(
+    resource=Resource('', 'v1', 'componentstatuses', 'ComponentStatus', namespaced=False),
+    short=('cs',),
+    verbs=('get', 'list'),
+    deprecation='v1 ComponentStatus is deprecated in v1.19+',
+    columns=(
+        Col(
+            'Status',
+            lambda obj, _now: 'Healthy' if _health(obj).get('status') == 'True' else 'Unhealthy',
+            description='Result of the check.',
+        ),
+        Col('Message', _cell('message'), description='Message of the check.'),
+        Col('Error', _cell('error'), description='Why the check failed.'),
+    ),
+)
