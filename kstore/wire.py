@@ -126,11 +126,10 @@ def frame(payload: bytes) -> bytes:
 
 def unpack(payload: bytes | memoryview) -> Any:
     """One msgpack value with nothing after it. Raises ProtocolError."""
-    most = min(ITEMS_MAX, len(payload))  # msgpack makes room for what an array claims to have
+    size = len(payload)  # msgpack allocates what an array claims to hold, so the claim must be bounded
+    most = size if size < ITEMS_MAX else ITEMS_MAX  # noqa: FURB136 — `min` is slower
     try:
-        return msgpack.unpackb(
-            payload, raw=False, use_list=True, strict_map_key=False, max_array_len=most, max_map_len=most
-        )
+        return msgpack.unpackb(payload, strict_map_key=False, max_array_len=most, max_map_len=most)
     except Exception as e:  # msgpack raises ValueError, its own tree, RecursionError-like StackError
         raise ProtocolError(f'malformed msgpack: {type(e).__name__}') from e
 

@@ -182,10 +182,8 @@ class Engine:
         return self._active.bytes + self._frozen.bytes
 
     def get(self, table: Table, key: bytes) -> bytes | None:
-        for layer in (self._active, self._frozen):
-            values = layer.values[table]
-            if key in values:
-                return values[key]
+        if key in (values := self._active.values[table]) or key in (values := self._frozen.values[table]):
+            return values[key]
         return self.backend.get(table, key)
 
     def put(self, table: Table, key: bytes, value: bytes) -> None:

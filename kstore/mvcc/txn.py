@@ -8,6 +8,7 @@ sub-revision). Source: etcd server/etcdserver/txn; differs: no nesting.
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from dataclasses import dataclass
 from typing import Any, NamedTuple
 
 from kstore.engine.layers import Table
@@ -25,14 +26,16 @@ INT_MAX = (1 << 63) - 1
 _NIL = b'\xc0'
 
 
-class Put(NamedTuple):
+@dataclass(slots=True)
+class Put:
     key: bytes
     value: bytes
     lease: int
     flags: int
 
 
-class Delete(NamedTuple):
+@dataclass(slots=True)
+class Delete:
     key: bytes
     end: bytes | None
     flags: int
