@@ -22,9 +22,9 @@ def breaks(value: Any, recorded: str) -> Iterator[str]:
     if recorded.startswith('async') != inspect.iscoroutinefunction(value):
         yield 'changed between def and async def'
     signature = inspect.signature(value)
-    named = [w.rstrip('=') for w in words if w[0] not in '*/']
+    named = [w.rstrip('=') for w in words if w[0] not in '*/_']  # the name of a `_parameter` is not public
     positional = [w.rstrip('=') for w in takewhile(lambda w: w[0] != '*', words) if w != '/']
-    unnamed = positional[: words.index('/')] if '/' in words else []
+    unnamed = positional[: words.index('/')] if '/' in words else [n for n in positional if n not in named]
     more = ['more'] * any(w[0] == '*' and w[1:].isidentifier() for w in words)
     others = ['other_keyword'] * any(w.startswith('**') for w in words)
     for args, keywords in (
