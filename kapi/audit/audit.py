@@ -64,7 +64,7 @@ class Decision:
         return self.level == 'RequestResponse'
 
 
-UNHEARD = Decision()
+NOT_AUDITED = Decision()
 
 
 @dataclass(frozen=True, slots=True)
@@ -94,10 +94,10 @@ class Policy:
                 level: Level = rule['level']
                 if level not in {'None', 'Metadata'} and (not info.is_resource or secret(info)):
                     level = 'Metadata'
-                said = rule.get('omitManagedFields')
-                omit = self.omit_managed_fields if said is None else said is True
+                of_rule = rule.get('omitManagedFields')
+                omit = self.omit_managed_fields if of_rule is None else of_rule is True
                 return Decision(level, self.omitted | frozenset(rule.get('omitStages') or ()), omit)
-        return UNHEARD
+        return NOT_AUDITED
 
 
 EVERYTHING = Policy(({'level': 'Metadata'},), frozenset({'RequestReceived'}))
@@ -134,7 +134,7 @@ def _complaints(document: Obj) -> Iterator[str]:
 
 
 def _listed(at: str, given: Obj, fields: frozenset[str]) -> Iterator[str]:
-    """Fields that nobody knows, and stages that do not exist."""
+    """Unknown fields and stages."""
     for name in given:
         if name not in fields:
             yield f'{at}{name}: unknown field'
@@ -183,7 +183,7 @@ class Rotation:
 
 
 class AuditLog:
-    """Writes events; a write that fails is told once a line and never fails the request."""
+    """Writes events; a failed write is logged and never fails the request."""
 
     def __init__(self, policy: Policy, path: Path, env: Env, rotation: Rotation) -> None:
         self.policy = policy

@@ -49,9 +49,9 @@ GROUPS: Mapping[str, tuple[Allow, ...]] = {
     ),
 }  # fmt: skip
 PUBLIC_PATHS = ('/version', '/healthz', '/livez', '/readyz')
-"""Open to everybody, also without credentials."""
+"""Open to all clients, also without credentials."""
 DISCOVERY_PATHS = ('/api', '/apis', '/openapi')
-"""Open to everybody who is authenticated."""
+"""Open to authenticated users."""
 
 
 def matches(rule: Allow, a: Attributes) -> bool:

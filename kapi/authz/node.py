@@ -52,7 +52,7 @@ GRAPH = frozenset({'secrets', 'configmaps', 'persistentvolumeclaims', 'persisten
 
 
 def node_of(groups: tuple[str, ...], user: str) -> str:
-    """The node whose agent this is, empty for everybody else."""
+    """The node whose agent this is, empty for other users."""
     return user.removeprefix(PREFIX) if GROUP in groups and user.startswith(PREFIX) else ''
 
 

@@ -67,7 +67,7 @@ class Claim:
 def share_out(total: int, claims: Sequence[Claim]) -> tuple[list[float], float]:
     """(seats of each, the fraction of its target that a level within its bounds gets); they add up to `total`.
 
-    When the bounds do not allow that, everybody gets the bound that is nearest.
+    When the bounds do not allow that, each level gets its nearest bound.
     """
     targets = [max(c.target, TARGET_MIN) for c in claims]
 

@@ -12,7 +12,7 @@ from kapi.flow.levels import Level
 PREFIX = '/debug/api_priority_and_fairness/'
 CELL_MIN = 8
 QUEUES_SHOWN_MAX = 1_000
-"""Of a level with more of them only those are shown in which somebody waits."""
+"""A level with more queues shows only those that are not empty."""
 Row = Sequence[str]
 LEVELS = ('PriorityLevelName', 'ActiveQueues', 'IsIdle', 'IsQuiescing', 'WaitingRequests', 'ExecutingRequests',
           'DispatchedRequests', 'RejectedRequests', 'TimedoutRequests', 'CancelledRequests')  # fmt: skip
@@ -40,7 +40,7 @@ def levels(all_levels: Iterable[Level], counts: Counts) -> Iterator[Row]:
 
 
 def queues(all_levels: Iterable[Level]) -> Iterator[Row]:
-    """Seats belong to levels here, so what executes is not told by queue."""
+    """Seats belong to levels here, so what executes is not reported by queue."""
     yield QUEUES
     for lv in all_levels:
         if lv.exempt:

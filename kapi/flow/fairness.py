@@ -1,7 +1,7 @@
 """API Priority and Fairness: where which request belongs, and its way in.
 
 A request is classified by the FlowSchema that matches first, which names a priority level and tells flows apart (by
-user or namespace). What happens at the level is told in `levels.py`, and the share of the thread in `turns.py`.
+user or namespace). `levels.py` queues requests within a level, and `turns.py` shares the thread.
 Source: apiserver pkg/util/flowcontrol, KEP-1040.
 """
 
@@ -19,7 +19,7 @@ from kapi.flow.demand import Claim, Demand, share_out
 from kapi.flow.levels import Level, Refused
 from kapi.flow.matching import flow_of, matches
 from kapi.flow.stats import Stats
-from kapi.flow.turns import Turns
+from kapi.flow.turns import LoopBudget
 from kapi.memo import Memo
 from kapi.requestinfo import RequestInfo
 from kapi.storage.cache import Cache
@@ -82,7 +82,7 @@ class Fairness:
         self._level_cache = cache.resource(LEVEL_PREFIX)
         self._seats = seats
         self._monotonic = monotonic
-        self.turns = Turns(lambda: cache.told)
+        self.turns = LoopBudget(lambda: cache.notified)
         self.stats: dict[tuple[str, str], Stats] = {}
         """By schema and level."""
         self.levels: dict[str, Level] = {}

@@ -18,7 +18,7 @@ from functools import lru_cache
 
 from kapi.errors import TooManyRequests
 from kapi.flow.demand import Demand
-from kapi.flow.turns import Round, Turns
+from kapi.flow.turns import LoopBudget, Round
 
 QUEUE_WAIT_S_MAX = 15.0
 """A request that found no seat by then gets 429 (a quarter of the request deadline, as upstream)."""
@@ -47,7 +47,7 @@ class Flow:
 
     requests: deque[Waiting] = field(default_factory=deque)
     owed: int = 0
-    """Turns to let pass, because the last request was wide."""
+    """LoopBudget to let pass, because the last request was wide."""
 
 
 @dataclass(slots=True, eq=False)
@@ -55,7 +55,7 @@ class Level:
     """Seats and queues. `limit` seats are its own for now; `nominal` is what its shares come to."""
 
     name: str
-    turns: Turns
+    turns: LoopBudget
     demand: Demand
     uid: str = ''
     exempt: bool = False
@@ -67,7 +67,7 @@ class Level:
     """The widest that a request may be."""
     queue_count: int = 0
     queues: dict[int, Queue] = field(default_factory=dict)
-    """Those with somebody in them."""
+    """Only those that are not empty."""
     hand: int = 8
     length_max: int = 50
     busy: int = 0
@@ -169,12 +169,12 @@ class Level:
         if not self.waiting or self.exempt:
             return False
         if self.busy + self.width_max <= self.limit:
-            return True  # whoever it is
+            return True  # for any flow
         flow = self._next()
         return flow is not None and self._fits(flow.requests[0].width)
 
     def _next(self) -> Flow | None:
-        """The flow whose turn it is, with a request at its head that nobody has given up."""
+        """The flow whose turn it is, with a request at its head that was not cancelled."""
         while self._round:
             name = self._round.first()
             flow = self._flows.get(name)
@@ -204,7 +204,7 @@ class Level:
         self.waiting_seats -= request.width
 
     def _forget(self) -> None:
-        """Who was new and who was not matters only while somebody waits."""
+        """The order of flows matters only while requests wait."""
         if not self.waiting:
             self._round.clear()
             self._flows.clear()

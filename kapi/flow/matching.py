@@ -37,7 +37,7 @@ def _rule(rule: Obj, info: RequestInfo, user: User) -> bool:
 
 
 def _subject(subject: Obj, user: User) -> bool:
-    """One that lacks what its kind needs, stored before that was checked, is nobody."""
+    """A subject without the fields of its kind, stored by an earlier release, matches no user."""
     match subject:
         case {'kind': 'User', 'user': {'name': name}}:
             return name in {'*', user.name}

@@ -1,7 +1,7 @@
 """Flow schemas and levels as stored: those that every cluster has, and whether a schema leads anywhere. Pure.
 
 Mandatory objects are as this release wants them. Of suggested ones the annotation `autoupdate-spec` tells whose they
-are: `true` ours, `false` the administrator's; without it they are ours as long as nobody has changed their spec.
+are: `true` ours, `false` the administrator's; without it they are ours as long as their spec is unchanged.
 Source: apiserver pkg/registry (flowcontrol/ensurer), pkg/util/flowcontrol/apf_controller.go.
 """
 

@@ -1,18 +1,17 @@
-"""Turns of the event loop: what a server of one thread shares out is its thread, a bit of it a turn.
+"""Limits how much work starts in one event-loop iteration (a "turn"), because the server has a single thread.
 
-Seats bound what waits for the store at once; they do not keep a flood of quick reads from filling the thread. So what
-is to begin takes a place in the present turn of the loop. There is one, so that whoever comes meanwhile waits for no
-more than one request of another, and one beside it for a newcomer, somebody of whom nothing waited. A turn in which
-changes went out to many watchers has more places: they lengthen it little, and as watchers are told once a turn of
-whatever has changed, the changes that several requests make cost hardly more than those of one. A flow that has been
-alone for a while has more as well: each turn costs something, and nobody is there to be kept waiting.
+Seats limit the requests that wait for the store. They do not stop a flood of quick reads from filling the thread. So
+each unit of work also needs a "place" in the current turn. A turn normally has one place, so a new request waits for at
+most one other request. It has one more for a newcomer: a flow that had nothing queued.
 
-Priority levels stand in line for places, and so do refusals, new connections and parts of long answers: telling a
-client that it may not costs as much as most requests, a handshake more, and a list what its length makes of it. Nobody
-must get round the line by being refused, by coming anew, or by asking for all at once.
+A turn has more places in two cases. If it notified many watchers, a few more requests hardly lengthen it, and their
+changes go out in one batch. If one flow has been alone for a while, no other flow can be delayed.
 
-Reading a request, to know whose it is, costs a third of serving it. A connection is remembered by the flow of its last
-request, and of one flow few are read in a turn; the bytes of the others wait, flows taking turns here too.
+Priority levels queue for places, and so do refusals, new connections and chunks of long responses. A refusal costs as
+much as most requests, a handshake costs more, and a list costs in proportion to its length.
+
+Parsing a request to find its flow costs a third of serving it. So a connection keeps the flow of its last request, and
+only a few requests of each flow are parsed in a turn. The bytes of the others wait, and flows take turns.
 """
 
 from __future__ import annotations
@@ -25,15 +24,15 @@ from typing import Generic, Protocol, TypeVar
 from kapi.flow.deadlines import Deadlines
 
 PLACES, PLACES_BESIDE_WATCHERS = 1, 4
-"""How many may begin in a turn, each some tenths of a millisecond of work; and when many watchers are told in it."""
+"""Places of a normal turn, and of one that notified many watchers. A place is some tenths of a millisecond."""
 READS_OF_FLOW = 2
 """Requests of one flow that are read in a turn as they come, more than usually begin in it."""
 READS_HELD = 2
-"""And of those that had to wait for that, of all flows, besides."""
+"""Held requests, of all flows together, that are also read in a turn."""
 MANY_WATCHERS = 50
-"""Telling them costs more than four requests of the usual kind."""
+"""Notifying them costs more than four requests of the usual kind."""
 PLACES_ALONE, COMPANY_TURNS = 4, 300
-"""How many when all requests of so many turns, a tenth of a second or so, were of one flow: there is nobody to wait."""
+"""Places when all requests of so many turns (about 0.1 s) came from one flow."""
 NEWCOMERS = 1
 """How many newcomers may begin in it besides."""
 
@@ -60,12 +59,12 @@ class Round(Generic[T]):
         return item in self._new or item in self._old
 
     def join(self, item: T) -> None:
-        """Wants something; whoever stands in the line already keeps the place."""
+        """Add an item. One that is queued already keeps its position."""
         if item not in self._old:
             self._new.setdefault(item)
 
     def first(self) -> T:
-        """Raises StopIteration when nobody is there."""
+        """Raises StopIteration when the round is empty."""
         return next(iter(self._new or self._old))
 
     def served(self, item: T) -> None:
@@ -92,18 +91,18 @@ class Standing(Protocol):
         """Whether another one could."""
 
 
-class Turns:
-    """Places of the present turn, and who stands in line for those of the next."""
+class LoopBudget:
+    """The places of the current turn, and the queue for those of the next."""
 
-    def __init__(self, told: Callable[[], int]) -> None:
-        """`told`: how many watchers were told of a change, since the start."""
+    def __init__(self, notified: Callable[[], int]) -> None:
+        """`notified`: returns the number of watcher notifications since the start."""
         self.deadlines = Deadlines()
         self.refusals, self.arrivals, self.pieces = Line(self), Line(self), Line(self)
-        """Clients to be told that they may not; connections to be let in; parts of long answers to be made or sent."""
+        """Queues of refusals to send, connections to accept, and chunks of long responses."""
         self.reads = Reads(self)
-        self._told, self._told_before = told, told()
+        self._notified, self._notified_before = notified, notified()
         self._flow, self._company = '', COMPANY_TURNS
-        """Whose the last request was, and for how many turns others are still reckoned with."""
+        """The flow of the last request, and the turns left until it counts as alone."""
         self._places, self._newcomers = PLACES, NEWCOMERS
         self._line: Round[Standing] = Round()
         self._open = False
@@ -120,8 +119,8 @@ class Turns:
         self.soon()
         return True
 
-    def comes(self, flow: str) -> None:
-        """A request of `flow` has come; '' for what is nobody's yet, or a part of an answer."""
+    def note_request(self, flow: str) -> None:
+        """A request of `flow` has come; '' for an unclassified request or a chunk of a response."""
         if flow != self._flow:
             self._flow, self._company = flow, COMPANY_TURNS
 
@@ -156,24 +155,24 @@ class Turns:
 
     def _shared_out(self) -> int:
         """Places of the turn that begins."""
-        told, before = self._told(), self._told_before
-        self._told_before = told
+        notified, before = self._notified(), self._notified_before
+        self._notified_before = notified
         if not self._company:
             return PLACES_ALONE
         self._company -= 1
-        return PLACES_BESIDE_WATCHERS if told - before >= MANY_WATCHERS else PLACES
+        return PLACES_BESIDE_WATCHERS if notified - before >= MANY_WATCHERS else PLACES
 
 
 class Line:
     """What needs no seat and waits for its turn in the order in which it came."""
 
-    def __init__(self, turns: Turns) -> None:
+    def __init__(self, turns: LoopBudget) -> None:
         self._turns = turns
         self._waiting: deque[asyncio.Future[None]] = deque()
 
     async def turn(self) -> None:
         """Wait for a place in a turn."""
-        self._turns.comes('')
+        self._turns.note_request('')
         if not self._waiting and self._turns.take():
             return
         turn: asyncio.Future[None] = asyncio.get_running_loop().create_future()
@@ -202,7 +201,7 @@ class Reader(Protocol):
 class Reads:
     """How much of each flow was read in this turn, and what waits to be read."""
 
-    def __init__(self, turns: Turns) -> None:
+    def __init__(self, turns: LoopBudget) -> None:
         self._turns = turns
         self._read: dict[str, int] = {}
         self._held: dict[str, deque[Reader]] = {}

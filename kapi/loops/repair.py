@@ -1,7 +1,7 @@
 """Compares the addresses of Services with their claims: releases leaked claims and restores lost ones.
 
 Claims and Services are separate keys, so a crash between the two, a restored backup or a direct write to the store
-can leave one without the other. Two Services with one address cannot be mended here (either may be in use):
+can leave one without the other. Two Services with one address cannot be repaired here (either may be in use):
 an event on the one without the claim says so. Reasons and sense of the events are upstream's
 (pkg/registry/core/service/ipallocator/controller/repair.go, portallocator/controller/repair.go).
 """
@@ -28,7 +28,7 @@ log = structlog.get_logger('kapi.repair')
 SERVICES = '/registry/services/'
 REPAIR_S = 5.0
 ORPHAN_S = 120.0
-"""Longer than any request lives: a claim without a Service for this long belongs to nobody."""
+"""Longer than any request lives: a claim without a Service for this long has leaked."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,7 +38,7 @@ class Findings:
     orphans: frozenset[str] = frozenset()
     """Claims that no Service has."""
     lost: list[tuple[str, Obj]] = field(default_factory=list)
-    """Addresses in use that nobody claims; the oldest Service has the right to each."""
+    """Addresses in use without a claim; the oldest Service has the right to each."""
     doubles: list[tuple[str, Obj]] = field(default_factory=list)
     """Services whose address is another's."""
     outside: list[tuple[str, Obj]] = field(default_factory=list)

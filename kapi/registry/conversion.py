@@ -18,7 +18,7 @@ class Conversion(Protocol):
         """Whether `seen` always knows."""
 
     def seen(self, entry: Entry) -> Entry | None:
-        """The entry in this version; None when somebody must be asked first."""
+        """The entry in this version; None when a webhook must be called first."""
 
     async def served(self, entries: Sequence[Entry]) -> list[Entry]:
         """The entries in this version. Raises InternalError."""

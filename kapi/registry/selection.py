@@ -29,7 +29,7 @@ class Selection:
     matches: Matches | None
     """None matches everything."""
     asks: bool = False
-    """Whether entries must be converted before `matches` can judge them."""
+    """Whether entries must be converted before `matches` can test them."""
 
 
 def field_text(obj: Obj, path: str | TextOf) -> str:

@@ -44,11 +44,11 @@ class Strategy:
     """A PUT of a missing object creates it (Lease, Event)."""
     default_propagation: Literal['Background', 'Orphan'] = 'Background'
     orphan_warning = ''
-    """Told when a DELETE leaves the policy to a kind that keeps what it owns."""
+    """The warning when a DELETE leaves the policy to a kind that keeps what it owns."""
     status_on_create = False
     """A create may bring its status along (Node: the agent registers itself with one)."""
     first_status: Mapping[str, Any] | None = None
-    """Status of a new object, where `prepare` gives none: what a Go server shows of a struct that nobody filled."""
+    """Status of a new object, where `prepare` gives none: what a Go server shows of an empty struct."""
     status_keeps: tuple[str, ...] = ()
     """Fields of the metadata that a write through /status leaves as they were; `*` is all of them."""
     returns_deleted_object = False

@@ -25,7 +25,7 @@ _GO_SCALARS = {'string': 'string', 'int32': 'int32', 'int64': 'int64', 'number':
 
 
 STRICT_ERRORS_MAX = 100
-"""So many unknown and duplicate fields are told; upstream's decoder remembers no more, either."""
+"""So many unknown and duplicate fields are reported; upstream's decoder remembers no more, either."""
 
 
 @dataclass(slots=True)

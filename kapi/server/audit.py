@@ -1,4 +1,4 @@
-"""The audit stage: what is told of a request when it has come in, and when it has been answered."""
+"""The audit stage: the events for the arrival of a request and for its response."""
 
 from __future__ import annotations
 
@@ -24,20 +24,20 @@ TRUNCATED = {'audit.k8s.io/truncated': 'true'}
 _APPLY = 'application/apply-patch+yaml'
 
 
-NOBODY = User('')
+UNIDENTIFIED = User('')
 """Whose credentials are no good; no rule for users or groups is about them."""
 Stage = Literal['RequestReceived', 'ResponseStarted', 'ResponseComplete', 'Panic']
 
 
 async def audit(ctx: Context) -> None:
-    """After authentication: choose the level, and tell of the arrival."""
+    """After authentication: choose the level, and log the arrival."""
     if _begin(ctx, ctx.user):
         _write(ctx, 'RequestReceived')
 
 
 def unauthenticated(ctx: Context) -> None:
     """Bad credentials end a request before it has a user; upstream tells of them as of a response that has begun."""
-    if _begin(ctx, NOBODY):
+    if _begin(ctx, UNIDENTIFIED):
         assert ctx.audit_event is not None
         ctx.audit_event['user'] = {}
         status = {'metadata': {}, 'code': HTTPStatus.UNAUTHORIZED, 'message': 'Authentication failed'}
@@ -73,7 +73,7 @@ def answered(ctx: Context, reply: Reply | web.StreamResponse, *, crashed: bool =
 
 
 def _begin(ctx: Context, user: User) -> bool:
-    """Whether the request is told of at all."""
+    """Whether the request is audited at all."""
     audit_log = ctx.server.audit_log
     if audit_log is None:
         return False
@@ -104,8 +104,8 @@ def _status(ctx: Context, reply: Reply | web.StreamResponse) -> Obj:
     if reply.status < HTTPStatus.BAD_REQUEST or secret(ctx.info) or not isinstance(reply, Reply):
         return status
     if reply.content_type == JSON and isinstance(reply.body, bytes) and reply.body:
-        told = orjson.loads(reply.body)
-        status |= {k: told[k] for k in ('status', 'reason', 'message') if k in told}
+        body = orjson.loads(reply.body)
+        status |= {k: body[k] for k in ('status', 'reason', 'message') if k in body}
     return status
 
 
@@ -122,7 +122,7 @@ def _bodies(ctx: Context, reply: Reply | web.StreamResponse) -> Iterator[tuple[s
 
 
 def _shown(ctx: Context, body: bytes, media: str) -> bytes:
-    """The body as JSON, which may be larger (YAML has aliases); empty for one that nobody could read."""
+    """The body as JSON, which may be larger (YAML has aliases); empty for an unreadable one."""
     try:
         if media == PROTOBUF:
             value = ctx.server.schemas.decode_protobuf(body)

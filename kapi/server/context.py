@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 
 from aiohttp import web
 
-from kapi.audit.audit import UNHEARD, Decision
+from kapi.audit.audit import NOT_AUDITED, Decision
 from kapi.authn.user import ANONYMOUS, User
 from kapi.flow.fairness import Seat
 from kapi.registry.kind import Kind
@@ -56,7 +56,7 @@ class Context:
     annotations: dict[str, str] = field(default_factory=dict)
     """For the audit log."""
     audit_event: Obj | None = None
-    audit: Decision = UNHEARD
+    audit: Decision = NOT_AUDITED
     audit_body: bytes = b''
     """The request's body as it came, if the audit log wants it."""
     admitted: bool = False

@@ -17,7 +17,7 @@ import structlog
 from aiohttp import EMPTY_PAYLOAD, StreamReader, web
 from aiohttp.web_protocol import RequestHandler
 
-from kapi.flow.turns import Reads, Turns
+from kapi.flow.turns import LoopBudget, Reads
 from kcore import tasks
 from kcore.net import Acceptor, Incoming, Network
 
@@ -112,7 +112,7 @@ class Listener(web.Server):
         self,
         handler: Callable[[web.BaseRequest], Awaitable[web.StreamResponse]],
         *,
-        turns: Turns | None = None,
+        turns: LoopBudget | None = None,
         connections_max: int = CONNECTIONS_MAX,
         request_s: float = REQUEST_S,
         **options: Any,
@@ -175,7 +175,7 @@ class Listener(web.Server):
 class Door:
     """Listening sockets whose connections come in by turns."""
 
-    def __init__(self, listener: Listener, tls: ssl.SSLContext, turns: Turns) -> None:
+    def __init__(self, listener: Listener, tls: ssl.SSLContext, turns: LoopBudget) -> None:
         self._listener, self._tls, self._turns = listener, tls, turns
         self._acceptors: Sequence[Acceptor] = ()
         self._handshakes = 0

@@ -81,12 +81,12 @@ async def fairness(ctx: Context) -> None:
     info, fair = ctx.info, ctx.server.fairness
     if not info.long_running or info.verb == 'watch':
         ticket = fair.classify(info, ctx.user)
-        fair.turns.comes(ticket.flow)
+        fair.turns.note_request(ticket.flow)
         if ticket.schema_uid:
             ctx.answer_headers['X-Kubernetes-PF-FlowSchema-UID'] = ticket.schema_uid
             ctx.answer_headers['X-Kubernetes-PF-PriorityLevel-UID'] = ticket.level.uid
         if isinstance(ctx.raw.protocol, Connection):
-            # Probes are exempt for everybody, so they may begin at any time, but are not all read at once.
+            # Probes are exempt for all users, so they may begin at any time, but are not all read at once.
             ctx.raw.protocol.flow = '' if MASTERS in ctx.user.groups else ticket.flow
         if not inflight.exempt(info, ctx.user):
             arrived = ctx.server.env.clock.monotonic()

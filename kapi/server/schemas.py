@@ -26,7 +26,7 @@ SUMMARY_BYTES = 30
 
 
 def _summary(body: bytes) -> str:
-    """The beginning of a body that nobody could read; in hexadecimal where it is no JSON object."""
+    """The beginning of an unreadable body; in hexadecimal where it is no JSON object."""
     if not body:
         return '<empty>'
     begin = body[:SUMMARY_BYTES]

@@ -1,6 +1,6 @@
 """Answers over a WebSocket: browsers ask for logs and watches this way, since they cannot follow a chunked answer.
 
-`Messages` has what a handler uses of a `StreamResponse`, so that one handler serves both. Whoever sends gets no
+`Messages` has what a handler uses of a `StreamResponse`, so that one handler serves both. A sender gets no
 answer: what the client says is read only to notice that it left.
 Source: apiserver pkg/endpoints/handlers/watch.go HandleWS, apimachinery pkg/util/httpstream/wsstream/stream.go Reader.
 """
@@ -20,7 +20,7 @@ from kcore import tasks
 BASE64 = 'base64.binary.k8s.io'
 STREAM_PROTOCOLS = ('', 'binary.k8s.io', BASE64)
 CLIENT_MESSAGE_BYTES_MAX = 4096
-"""Nobody has anything to say here; a longer message ends the connection."""
+"""Clients send no data here; a longer message ends the connection."""
 
 
 def wanted(raw: web.BaseRequest) -> bool:

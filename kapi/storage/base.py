@@ -142,4 +142,4 @@ class Storage(Protocol):
         """Linearizable: at least the revision of every write acknowledged before the call."""
 
     def nudge(self) -> None:
-        """Ask the watch to say how far it is: somebody waits for a revision that may concern no key of ours."""
+        """Ask the watch for its progress: a reader waits for a revision that may concern no key of ours."""

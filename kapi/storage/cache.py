@@ -1,4 +1,4 @@
-"""The watch cache: the whole registry in memory, kept current by one watch, read by everybody.
+"""The watch cache: the whole registry in memory, kept current by one watch, read by all requests.
 
 Theory: the store has one revision counter, so one watch of `/registry/` gives every resource's changes in one order,
 and its progress is the progress of all of them. Reads are linearizable because they ask the store for its revision
@@ -97,7 +97,7 @@ class ResourceCache:
         self.entries[item.key] = Entry(item.key, item.value, item.rv)
 
     def apply(self, event: Event) -> int:
-        """Take a change in and tell the watchers; how many they were."""
+        """Apply a change. Returns the number of watchers that were notified."""
         prev = self.entries.get(event.key)
         if event.deleted:
             if prev is None:
@@ -116,10 +116,10 @@ class ResourceCache:
         below = event.key[len(self.prefix) :]
         namespace = below.partition('/')[0] if '/' in below else ''
         scopes = (self.prefix, f'{self.prefix}{namespace}/', event.key) if namespace else (self.prefix, event.key)
-        told = self.hub.publish(change, scopes)
+        notified = self.hub.publish(change, scopes)
         if prev is not None:
             prev.shed()
-        return told
+        return notified
 
 
 class Cache:
@@ -133,8 +133,8 @@ class Cache:
         """What the histories of all resources hold."""
         self.revision = 0
         """The cache reflects the store at this revision."""
-        self.told = 0
-        """How often a watcher was told of a change."""
+        self.notified = 0
+        """How often a watcher was notified of a change."""
         self.closing = False
         """The server stops: watches end as at their time limit."""
         self._waiting: list[tuple[int, int, asyncio.Future[None]]] = []
@@ -179,7 +179,7 @@ class Cache:
         for old in self._resources.values():
             for watcher in old.hub.everyone():
                 watcher.cut()
-            # Whoever holds the resource's cache keeps a live one.
+            # Other parts hold references to this object, so it is updated in place.
             new = fresh.get(old.prefix) or self._opened(old.prefix, rv)
             old.entries, old.keys = new.entries, new.keys
             old.history.restart(rv)
@@ -214,7 +214,7 @@ class Cache:
     def _absorb(self, batch: Batch) -> None:
         for event in batch.events:
             if event.rv > self.revision:  # a resumed watch may repeat its last revision
-                self.told += self.resource(resource_prefix(event.key)).apply(event)
+                self.notified += self.resource(resource_prefix(event.key)).apply(event)
         trim(self._remembered, (r.history for r in self._resources.values()))
         self._advance(batch.rv)
 

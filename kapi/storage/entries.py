@@ -19,7 +19,7 @@ Render = Callable[['Entry'], bytes]
 
 
 class Entry:
-    """One version of one object: its stored bytes, its served bytes, and the decoded object once somebody asked."""
+    """One version of one object: its stored bytes, its served bytes, and the decoded object on demand."""
 
     __slots__ = ('_obj', '_raw', '_served', '_views', 'key', 'rv', 'value')
 

@@ -1,4 +1,4 @@
-"""Fan-out: who is told of which change, with no more work per watcher than appending to its buffer.
+"""Fan-out: which watcher gets which change, with no more work per watcher than appending to its buffer.
 
 A publisher never waits. A watcher whose buffer is full is cut: it gets `Overflow`, its connection is closed, and its
 client lists again or resumes from the last version it saw.
@@ -83,7 +83,7 @@ class Watcher:
 
 
 def _transition(matches: Matches, event: CacheEvent) -> EventType | None:
-    """What the change is to somebody who sees only matching objects."""
+    """What the change is to a watcher that sees only matching objects."""
     if event.type == 'ADDED':
         return 'ADDED' if matches(event.entry) else None
     if event.type == 'DELETED':
@@ -123,15 +123,15 @@ class Hub:
                 del self._groups[scope]
 
     def publish(self, event: CacheEvent, scopes: tuple[str, ...]) -> int:
-        """Tell those whom it may concern; how many they were."""
-        told = 0
+        """Offer the event to the watchers of these scopes. Returns their number."""
+        notified = 0
         for scope in scopes:
             group = self._groups.get(scope)
             if group:
-                told += len(group)
+                notified += len(group)
                 for watcher in tuple(group):
                     watcher.offer(event)
-        return told
+        return notified
 
     def everyone(self) -> Iterator[Watcher]:
         for group in tuple(self._groups.values()):

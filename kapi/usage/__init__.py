@@ -1,1 +1,1 @@
-"""The metrics API's source: the node agents' figures, asked for when somebody asks us."""
+"""The metrics API's source: the node agents' figures, fetched on demand."""

@@ -79,6 +79,6 @@ async def delete_collection(ctx: Context, kind: Kind) -> Reply:
                 stored_kind(kind), meta.get('namespace', ''), meta['name'], options, write
             )  # fmt: skip
         except NotFound:
-            continue  # somebody else was faster; gone is gone
+            continue  # another client deleted it first
         deleted.append(result)
     return await list_reply(ctx, kind, Listed(deleted, ctx.server.cache.revision, listed.continue_, listed.remaining))

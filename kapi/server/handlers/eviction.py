@@ -30,7 +30,7 @@ EVICTIONS = Kind(Resource('policy', 'v1', 'evictions', 'Eviction'))
 RETRY_AFTER_S = 10
 """When a budget that was just changed will have been counted."""
 ATTEMPTS = 5
-"""How often a pod is judged anew that changed while it was evicted."""
+"""How often an eviction is retried because the pod changed."""
 
 
 DISRUPTED_PODS_MAX = 2_000
@@ -59,7 +59,7 @@ async def evict(ctx: Context, kind: Kind) -> Reply:
         except Conflict:
             if not pinned:
                 raise
-            continue  # the pod changed since it was judged, and may be one to protect now
+            continue  # the pod changed since it was checked, and may be one to protect now
         done = {'kind': 'Status', 'apiVersion': 'v1', 'metadata': {}, 'status': 'Success', 'code': 201}
         return Reply(orjson.dumps(done), 201)
     raise _violation('The pod keeps changing.', retry_after_s=RETRY_AFTER_S)

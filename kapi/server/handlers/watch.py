@@ -41,7 +41,7 @@ BOOKMARK_INTERVAL_S = 60.0
 TIMEOUT_MIN_S = 1800
 """A watch without `timeoutSeconds` lasts between this and twice this, so that clients do not come back all at once."""
 SEAT_S_MAX = 15.0
-"""Whoever takes longer to read them keeps no seat."""
+"""A client that takes longer to read them loses its seat."""
 INITIAL_END = 'k8s.io/initial-events-end'
 
 
@@ -179,7 +179,7 @@ class _Stream:
         self.watcher = watcher
         self.response = response
         self.late = late
-        """A filter that can only judge converted entries."""
+        """A filter that works only on converted entries."""
         self.loop = asyncio.get_running_loop()
         rng = ctx.server.env.rng
         timeout_s = options.timeout_s or rng.uniform(TIMEOUT_MIN_S, 2 * TIMEOUT_MIN_S)
@@ -203,7 +203,7 @@ class _Stream:
 
     @contextlib.contextmanager
     def _seated(self) -> Iterator[None]:
-        """Keep the seat so long; what the watch costs later is the writers' affair, a slow reader its own."""
+        """Hold the seat during this block, for SEAT_S_MAX at most. Later events are charged to their writers."""
         if self.ctx.seat is None:
             yield
             return
@@ -251,7 +251,7 @@ class _Stream:
                 count.inc(len(taken))
             elif transport is None or transport.is_closing():
                 return  # the client left
-            # Also after events: while they were written, nobody heard the timer.
+            # Also after events: the timer may have fired while they were written.
             if time() >= self.due and await self._is_over():
                 return
 

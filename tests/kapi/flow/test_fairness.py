@@ -18,8 +18,8 @@ from kapi.flow.turns import (
     PLACES,
     PLACES_ALONE,
     PLACES_BESIDE_WATCHERS,
+    LoopBudget,
     Round,
-    Turns,
 )
 
 
@@ -34,13 +34,13 @@ class Told:
 
 
 @pytest.fixture
-def turns() -> Iterator[Turns]:
-    turns = Turns(lambda: 0)
+def turns() -> Iterator[LoopBudget]:
+    turns = LoopBudget(lambda: 0)
     yield turns
     turns.deadlines.close()
 
 
-def level(turns: Turns, seats: int, queues: int = 64, length: int = 50, name: str = 'l') -> Level:
+def level(turns: LoopBudget, seats: int, queues: int = 64, length: int = 50, name: str = 'l') -> Level:
     return Level(
         name, turns, Demand(lambda: 0.0), nominal=seats, limit=seats, queue_count=queues, hand=6,
         length_max=length,
@@ -72,7 +72,7 @@ async def cancel(*tasks: asyncio.Future[Any]) -> None:
     await asyncio.gather(*tasks, return_exceptions=True)
 
 
-async def test_a_quiet_flow_is_next_when_a_seat_is_free(turns: Turns) -> None:
+async def test_a_quiet_flow_is_next_when_a_seat_is_free(turns: LoopBudget) -> None:
     lv = level(turns, 1)
     await enter(lv, 'flood')
     flood = [await start(lv, 'flood') for _ in range(100)]
@@ -92,7 +92,7 @@ async def test_a_quiet_flow_is_next_when_a_seat_is_free(turns: Turns) -> None:
     assert (lv.waiting, lv.waiting_seats) == (0, 0)
 
 
-async def test_a_newcomer_need_not_wait_for_a_flood_that_waits_for_its_turns(turns: Turns) -> None:
+async def test_a_newcomer_need_not_wait_for_a_flood_that_waits_for_its_turns(turns: LoopBudget) -> None:
     low, high = (level(turns, 1_000, name=n) for n in ('low', 'high'))
     flood = [asyncio.ensure_future(enter(low, 'flood')) for _ in range(200)]
     await asyncio.sleep(0)
@@ -103,7 +103,7 @@ async def test_a_newcomer_need_not_wait_for_a_flood_that_waits_for_its_turns(tur
     assert (low.busy, low.waiting, high.busy, high.waiting) == (201, 0, 1, 0)
 
 
-async def test_a_flood_begins_one_request_a_turn_and_is_no_newcomer(turns: Turns) -> None:
+async def test_a_flood_begins_one_request_a_turn_and_is_no_newcomer(turns: LoopBudget) -> None:
     lv = level(turns, 1_000)
     flood = [asyncio.ensure_future(enter(lv, 'flood')) for _ in range(50)]
     for turn in range(1, 20):
@@ -114,7 +114,7 @@ async def test_a_flood_begins_one_request_a_turn_and_is_no_newcomer(turns: Turns
     await cancel(*flood)
 
 
-async def test_many_flows_share_a_turn_as_one_does(turns: Turns) -> None:
+async def test_many_flows_share_a_turn_as_one_does(turns: LoopBudget) -> None:
     lv = level(turns, 1_000)
     crowd = [asyncio.ensure_future(enter(lv, f'user-{n}')) for n in range(300)]
     for turn in range(1, 30):
@@ -125,7 +125,7 @@ async def test_many_flows_share_a_turn_as_one_does(turns: Turns) -> None:
 
 async def test_when_many_watchers_are_told_more_requests_share_the_turn() -> None:
     told = Told()
-    turns = Turns(told)
+    turns = LoopBudget(told)
     lv = level(turns, 1_000)
     flood = [asyncio.ensure_future(enter(lv, 'flood')) for _ in range(100)]
     await asyncio.sleep(0)
@@ -139,10 +139,10 @@ async def test_when_many_watchers_are_told_more_requests_share_the_turn() -> Non
     turns.deadlines.close()
 
 
-async def test_a_flow_that_is_alone_begins_more_a_turn_until_another_comes(turns: Turns) -> None:
+async def test_a_flow_that_is_alone_begins_more_a_turn_until_another_comes(turns: LoopBudget) -> None:
     lv = level(turns, 1_000)
     for _ in range(COMPANY_TURNS + 1):
-        turns.comes('flood')
+        turns.note_request('flood')
         turns.soon()
         await asyncio.sleep(0)
     flood = [asyncio.ensure_future(enter(lv, 'flood')) for _ in range(100)]
@@ -158,12 +158,12 @@ async def test_a_flow_that_is_alone_begins_more_a_turn_until_another_comes(turns
     refused = asyncio.ensure_future(turns.refusals.turn())  # whosoever it was
     for _ in range(3):
         await asyncio.sleep(0)
-    turns.comes('flood')
+    turns.note_request('flood')
     assert await begun_in(10) == 10 * PLACES
     await cancel(refused, *flood)
 
 
-async def test_refusals_take_turns_with_those_who_are_served(turns: Turns) -> None:
+async def test_refusals_take_turns_with_those_who_are_served(turns: LoopBudget) -> None:
     lv = level(turns, 1_000)
     served = [asyncio.ensure_future(enter(lv, 'flood')) for _ in range(60)]
     refused = [asyncio.ensure_future(turns.refusals.turn()) for _ in range(60)]
@@ -177,7 +177,7 @@ async def test_refusals_take_turns_with_those_who_are_served(turns: Turns) -> No
     await asyncio.gather(*served, *refused)
 
 
-async def test_what_wants_one_place_again_and_again_is_no_newcomer_each_time(turns: Turns) -> None:
+async def test_what_wants_one_place_again_and_again_is_no_newcomer_each_time(turns: LoopBudget) -> None:
     crowd = [asyncio.ensure_future(turns.refusals.turn()) for _ in range(60)]
     arrived = 0
 
@@ -195,7 +195,7 @@ async def test_what_wants_one_place_again_and_again_is_no_newcomer_each_time(tur
     await cancel(arriving, *crowd)
 
 
-async def test_a_turn_is_not_kept_by_those_who_gave_up_or_have_no_seat(turns: Turns) -> None:
+async def test_a_turn_is_not_kept_by_those_who_gave_up_or_have_no_seat(turns: LoopBudget) -> None:
     full, free = (level(turns, seats, queues=1, name=n) for n, seats in (('full', 1), ('free', 100)))
     await enter(full, 'a')
     stuck = [asyncio.ensure_future(enter(full, 'a')) for _ in range(5)]
@@ -210,7 +210,7 @@ async def test_a_turn_is_not_kept_by_those_who_gave_up_or_have_no_seat(turns: Tu
     assert (full.busy, full.waiting, free.waiting) == (1, 0, 0)
 
 
-async def test_full_queues_refuse_and_no_seat_is_ever_lost(turns: Turns) -> None:
+async def test_full_queues_refuse_and_no_seat_is_ever_lost(turns: LoopBudget) -> None:
     lv = level(turns, 2, queues=1, length=1)
     await enter(lv, 'a')
     await asyncio.sleep(0)
@@ -225,7 +225,7 @@ async def test_full_queues_refuse_and_no_seat_is_ever_lost(turns: Turns) -> None
     assert (lv.busy, lv.executing, lv.waiting, lv.waiting_seats) == (0, 0, 0, 0)
 
 
-async def test_a_wide_request_takes_its_seats_and_lets_as_many_turns_pass(turns: Turns) -> None:
+async def test_a_wide_request_takes_its_seats_and_lets_as_many_turns_pass(turns: LoopBudget) -> None:
     lv = level(turns, 10_000)
     lv.width_max = 10
     order: list[str] = []
@@ -242,7 +242,7 @@ async def test_a_wide_request_takes_its_seats_and_lets_as_many_turns_pass(turns:
     assert lv.busy == 10 * 10 + 100
 
 
-async def test_a_wide_request_at_the_head_is_not_passed_by_narrow_ones_for_ever(turns: Turns) -> None:
+async def test_a_wide_request_at_the_head_is_not_passed_by_narrow_ones_for_ever(turns: LoopBudget) -> None:
     lv = level(turns, 4, queues=1)
     lv.width_max = 4
     await enter(lv, 'a')

@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 from aiohttp import web
 
-from kapi.flow.turns import READS_OF_FLOW, Turns
+from kapi.flow.turns import READS_OF_FLOW, LoopBudget
 from kapi.server.listener import HANDSHAKES, HELD_BYTES_MAX, Door, Listener
 from kcore import tasks
 from kcore.net import RealNetwork
@@ -150,7 +150,7 @@ REQUEST = b'GET / HTTP/1.1\r\nHost: x\r\n\r\n'
 
 
 @contextlib.asynccontextmanager
-async def crowd(turns: Turns, flows: list[str]) -> AsyncIterator[tuple[list[str], list[asyncio.StreamWriter]]]:
+async def crowd(turns: LoopBudget, flows: list[str]) -> AsyncIterator[tuple[list[str], list[asyncio.StreamWriter]]]:
     """(flows of the requests as they are heard, a writer for each connection), each connection known by its flow."""
     heard: list[str] = []
 
@@ -182,7 +182,7 @@ async def until(heard: list[str], count: int) -> None:
 
 
 async def test_of_a_flood_that_comes_at_once_few_are_read_before_a_quiet_client():
-    turns = Turns(lambda: 0)
+    turns = LoopBudget(lambda: 0)
     async with crowd(turns, ['flood'] * 60 + ['quiet']) as (heard, writers):
         for writer in writers:  # the quiet one last
             writer.write(REQUEST)
@@ -192,7 +192,7 @@ async def test_of_a_flood_that_comes_at_once_few_are_read_before_a_quiet_client(
 
 
 async def test_a_body_that_waits_to_be_read_is_bounded_and_arrives_whole():
-    turns = Turns(lambda: 0)
+    turns = LoopBudget(lambda: 0)
     sizes: list[int] = []
 
     async def answer(request: web.BaseRequest) -> web.Response:
@@ -220,7 +220,7 @@ async def test_a_body_that_waits_to_be_read_is_bounded_and_arrives_whole():
 
 
 async def test_a_client_that_leaves_while_its_bytes_wait_is_no_loss():
-    turns = Turns(lambda: 0)
+    turns = LoopBudget(lambda: 0)
     async with crowd(turns, ['flood'] * 40) as (heard, writers):
         for writer in writers:
             writer.write(REQUEST)
@@ -230,7 +230,7 @@ async def test_a_client_that_leaves_while_its_bytes_wait_is_no_loss():
 
 
 @contextlib.asynccontextmanager
-async def door(authority: Any, turns: Turns) -> AsyncIterator[tuple[int, ssl.SSLContext]]:
+async def door(authority: Any, turns: LoopBudget) -> AsyncIterator[tuple[int, ssl.SSLContext]]:
     """(port, how to connect) of a listener behind its door."""
 
     async def answer(_: web.BaseRequest) -> web.Response:
@@ -260,7 +260,7 @@ async def connect(port: int, client: ssl.SSLContext) -> bytes:
 
 
 async def test_whoever_speaks_no_tls_or_leaves_at_the_door_disturbs_nobody(authority: Any):
-    async with door(authority, Turns(lambda: 0)) as (port, client):
+    async with door(authority, LoopBudget(lambda: 0)) as (port, client):
         for noise in (REQUEST, b'\x16\x03\x01', b''):
             reader, writer = await asyncio.open_connection('127.0.0.1', port)
             writer.write(noise)
@@ -272,7 +272,7 @@ async def test_whoever_speaks_no_tls_or_leaves_at_the_door_disturbs_nobody(autho
 
 
 async def test_connections_that_never_shake_hands_keep_nobody_out(authority: Any):
-    async with door(authority, Turns(lambda: 0)) as (port, client):
+    async with door(authority, LoopBudget(lambda: 0)) as (port, client):
         silent = [await asyncio.open_connection('127.0.0.1', port) for _ in range(3 * HANDSHAKES)]
         assert await connect(port, client)
         assert all(await asyncio.gather(*(connect(port, client) for _ in range(2 * HANDSHAKES))))
@@ -281,7 +281,7 @@ async def test_connections_that_never_shake_hands_keep_nobody_out(authority: Any
 
 
 async def test_connections_that_come_at_once_are_let_in_by_turns(authority: Any):
-    turns = Turns(lambda: 0)
+    turns = LoopBudget(lambda: 0)
     order: list[str] = []
     turn = turns.arrivals.turn
 
@@ -305,7 +305,7 @@ async def test_connections_that_come_at_once_are_let_in_by_turns(authority: Any)
 
 
 async def test_connections_that_still_wait_when_the_door_closes_are_closed_with_it(authority: Any):
-    turns = Turns(lambda: 0)
+    turns = LoopBudget(lambda: 0)
     waiting, never = asyncio.Event(), asyncio.Event()
 
     async def arrived() -> None:
