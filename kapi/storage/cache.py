@@ -15,7 +15,7 @@ from __future__ import annotations
 import asyncio
 from bisect import bisect_left, bisect_right, insort
 from collections.abc import AsyncIterator, Iterable, Iterator
-from heapq import heappop, heappush
+from heapq import heapify, heappop, heappush
 
 import structlog
 
@@ -253,6 +253,9 @@ class Cache:
             raise FutureRevision(current=self.revision) from None
         finally:
             nudge.cancel()
+            if future.cancelled():  # its revision may never come
+                self._waiting = [waiter for waiter in self._waiting if not waiter[2].done()]
+                heapify(self._waiting)
 
     def nudge(self) -> None:
         self.storage.nudge()

@@ -142,3 +142,11 @@ async def test_long_urls_do_not_pile_up_in_the_caches_of_decisions(world: Any, m
         assert (await anonymous.get(f'/{i:05000}')).status == 403
     for cached in (world.server.rbac._verdicts, world.server.fairness._tickets):
         assert 0 < sum(len(key[-1]) for key in cached) <= 20_000
+
+
+async def test_a_read_of_a_version_that_never_comes_leaves_nothing_behind(
+    world: Any, api: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr('kapi.storage.cache.FUTURE_WAIT_S', 0.01)
+    assert (await api.get(f'{MAPS}?resourceVersion={10**15}')).status == 504
+    assert not world.server.cache._waiting
