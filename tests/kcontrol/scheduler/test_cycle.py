@@ -10,6 +10,7 @@ import pytest
 
 from kclient.errors import Conflict, Invalid, NotFound, Unavailable, failure
 from kclient.model import ObjectList, WatchEvent
+from kcontrol.metrics import Metrics
 from kcontrol.scheduler.cycle import run_scheduler
 from kcontrol.volumes import COMPLETED
 from kcore.env import Env
@@ -260,3 +261,18 @@ async def test_a_scheduler_that_starts_late_counts_what_is_there(node, pod):
     await api.until(lambda: api.bindings and api.messages('FailedScheduling'))
     await stop(task)
     assert api.bindings == [('q', 'n')]
+
+
+async def test_a_bound_pod_is_counted_with_its_attempts(node, pod):
+    api, metrics = Api(), Metrics()
+    api.put('nodes', node('small', cpu='1'))
+    api.put('pods', pod('p', cpu='2'))
+    task = start_detached('scheduler', run_scheduler(api, api.env, metrics=metrics))
+    await api.until(lambda: api.messages('FailedScheduling'))
+    api.put('nodes', node('large', cpu='2'))
+    await api.until(lambda: api.bindings)
+    await stop(task)
+    value = metrics.registry.get_sample_value
+    attempts = int(value('scheduler_scheduling_algorithm_duration_seconds_count'))
+    assert attempts >= 2
+    assert value('scheduler_pod_scheduling_sli_duration_seconds_count', {'attempts': str(attempts)}) == 1
