@@ -146,7 +146,11 @@ async def test_versions_are_plain_numbers_and_parameters_few(api: Any) -> None:
         assert (refused.status, refused.json['reason']) == (422, 'Invalid')
         assert refused.json['message'].endswith(why)
     many = await api.get(f'{CM}?' + '&'.join(['a=1'] * 1_100))
-    assert (many.status, many.json['kind'], many.json['message']) == (400, 'Status', 'too many query parameters')
+    assert (many.status, many.json['kind'], many.json['message']) == (
+        400,
+        'Status',
+        'too many query parameters: 1100, the limit is 1000',
+    )
 
 
 async def test_a_refusal_tells_a_thousand_causes_at_most(api: Any) -> None:
