@@ -69,19 +69,19 @@ def _with_duplicates(body: bytes) -> Obj | None:
     return obj if repeated else None
 
 
-def conform(obj: Obj, schema: Schema, validation: Validation = 'Warn', told: str = '') -> tuple[Obj, list[str]]:
+def conform(obj: Obj, schema: Schema, validation: Validation = 'Warn', strict_error: str = '') -> tuple[Obj, list[str]]:
     """The object fit for the registry, and warnings for its sender.
 
-    `told` is what a strict parser found wrong before. `obj` may be changed in place.
+    `strict_error` is what a strict parser found wrong before. `obj` may be changed in place.
     Raises DecodeError on a wrong type, StrictError on unknown or duplicate fields.
     """
-    if not isinstance(obj, Pairs) and not told and schema.is_valid(obj):
+    if not isinstance(obj, Pairs) and not strict_error and schema.is_valid(obj):
         return obj, []
     try:
         found = schema.inspect(obj)
         if found.type_error:
             raise DecodeError(_cannot(schema, found.type_error))
-        strict = [told, *found.strict] if told else found.strict
+        strict = [strict_error, *found.strict] if strict_error else found.strict
         if strict and validation == 'Strict':
             raise StrictError(_cannot(schema, f'strict decoding error: {", ".join(strict)}'), strict)
         plain: Obj = orjson.loads(orjson.dumps(obj)) if isinstance(obj, Pairs) else obj

@@ -56,14 +56,14 @@ class Structural:
     def _has_defaults(self) -> bool:
         return _mentions(self.props, 'default')
 
-    def conform(self, obj: Obj, validation: Validation, told: str = '') -> tuple[Obj, list[str]]:
+    def conform(self, obj: Obj, validation: Validation, strict_error: str = '') -> tuple[Obj, list[str]]:
         """The object without unknown fields and out-of-place nulls, and warnings for its sender.
 
-        `told` is what a strict parser found wrong before.
+        `strict_error` is what a strict parser found wrong before.
         Wrong types below `metadata` are refused here; elsewhere they are the validation's business, as upstream.
         Raises DecodeError, StrictError.
         """
-        strict = [told] if told else []
+        strict = [strict_error] if strict_error else []
         try:
             metadata = obj.get('metadata')
             if isinstance(metadata, dict) and (isinstance(obj, Pairs) or not object_meta().is_valid(metadata)):

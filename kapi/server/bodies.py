@@ -68,7 +68,7 @@ def parse_object(data: bytes, media: str) -> tuple[Obj, str]:
     """A body that must be one object, and what `parse_yaml` says of repeated keys. Raises BadRequest."""
     if media == YAML and (plain := _plain_json(data)) is not None:
         return plain, ''
-    value, told = parse_yaml(data) if media == YAML else (parse_json(data), '')
+    value, strict_error = parse_yaml(data) if media == YAML else (parse_json(data), '')
     if media == YAML:
         try:
             value = orjson.loads(orjson.dumps(value, option=orjson.OPT_NON_STR_KEYS))
@@ -76,7 +76,7 @@ def parse_object(data: bytes, media: str) -> tuple[Obj, str]:
             raise BadRequest(f'error converting YAML to JSON: {e}') from None
     if not isinstance(value, dict):
         raise BadRequest(f"couldn't get version/kind; json parse error: expected an object, got {_json_name(value)}")
-    return value, told
+    return value, strict_error
 
 
 def _plain_json(data: bytes) -> Obj | None:

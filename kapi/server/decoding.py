@@ -23,19 +23,19 @@ async def read_object(
     """
     media = body_media(ctx.raw.headers.get('Content-Type', ''))
     data = await read_body(ctx)
-    target, told = what or kind, ''
+    target, strict_error = what or kind, ''
     if media == PROTOBUF:
         obj = ctx.server.schemas.decode_protobuf(data)
     elif media == JSON:
         obj = ctx.server.schemas.parse_json(data, target.resource.kind)
     else:
-        obj, told = await parsed(ctx, data, media)
+        obj, strict_error = await parsed(ctx, data, media)
     if not ctx.server.schemas.builtin(target.resource):
         _says_what_it_is(target, obj, data)
     if alike and obj.get('apiVersion') == alike:
         obj['apiVersion'] = target.resource.api_version
     check_type(target, obj)
-    return conform(ctx, target, obj, options.field_validation, told=told)
+    return conform(ctx, target, obj, options.field_validation, strict_error=strict_error)
 
 
 def _says_what_it_is(kind: Kind, obj: Obj, data: bytes) -> None:
@@ -67,15 +67,17 @@ def check_type(kind: Kind, obj: Obj) -> None:
 
 
 def conform(
-    ctx: Context, kind: Kind, obj: Obj, validation: Validation, *, patched: bool = False, told: str = ''
+    ctx: Context, kind: Kind, obj: Obj, validation: Validation, *, patched: bool = False, strict_error: str = ''
 ) -> Obj:
     """Types always; unknown and duplicate fields as `validation` says. The result has a `metadata` map.
 
-    `told` is what the parser has already found wrong.
+    `strict_error` is what the parser has already found wrong.
 
     Raises BadRequest; InvalidObject for unknown fields that came in by a patch, as upstream does.
     """
-    fine, warnings = ctx.server.schemas.conform(kind.resource, obj, validation, patched=patched, told=told)
+    fine, warnings = ctx.server.schemas.conform(
+        kind.resource, obj, validation, patched=patched, strict_error=strict_error
+    )
     ctx.warnings.extend(warnings)
     if fine.get('metadata') is None:
         fine['metadata'] = {}

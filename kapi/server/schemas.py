@@ -68,7 +68,7 @@ class Schemas:
             raise BadRequest(f"{what}: couldn't get version/kind; {e} ({_summary(data)})") from e
 
     def conform(
-        self, resource: Resource, obj: Obj, validation: Validation, *, patched: bool = False, told: str = ''
+        self, resource: Resource, obj: Obj, validation: Validation, *, patched: bool = False, strict_error: str = ''
     ) -> tuple[Obj, list[str]]:
         """The object without nulls and unknown fields, and warnings.
 
@@ -79,9 +79,9 @@ class Schemas:
             return obj, []
         try:
             if custom is not None:
-                return custom.conform(obj, validation, told)
+                return custom.conform(obj, validation, strict_error)
             assert schema is not None
-            return builtin.conform(obj, schema, validation, told)
+            return builtin.conform(obj, schema, validation, strict_error)
         except builtin.StrictError as e:
             raise (InvalidObject.plain(str(e)) if patched else BadRequest(str(e))) from e
         except builtin.DecodeError as e:

@@ -21,18 +21,18 @@ from kcore.meta.typed import joined, misfits
 
 Obj = dict[str, Any]
 CREATE_RACES_MAX = 5
-"""Times that the object may appear and vanish between the two attempts before the client is told."""
+"""Times that the object may appear and vanish between the two attempts before the request fails."""
 
 
 async def apply(ctx: Context, kind: Kind) -> Reply:
     """Raises Conflict for fields of other managers, unless forced."""
     options = apply_options(ctx)
-    given, told = await parsed(ctx, await read_body(ctx), YAML)
+    given, strict_error = await parsed(ctx, await read_body(ctx), YAML)
     config = _fitting(ctx, kind, checked(ctx, kind, given))
-    if told and options.field_validation == 'Strict':
-        raise BadRequest(f'error strict decoding YAML: error converting YAML to JSON: {told}')
-    if told and options.field_validation == 'Warn':
-        ctx.warnings.append(told)
+    if strict_error and options.field_validation == 'Strict':
+        raise BadRequest(f'error strict decoding YAML: error converting YAML to JSON: {strict_error}')
+    if strict_error and options.field_validation == 'Warn':
+        ctx.warnings.append(strict_error)
     config = to_stored(kind, conform(ctx, kind, config, 'Ignore'))
     write = replace(ctx.write(options), operation='Apply')
     rules = stored_kind(kind)
