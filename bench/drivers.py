@@ -1,7 +1,7 @@
 """The two stores behind one set of verbs, for the load generators.
 
 Kubeling is loaded through its real client, with everything it does for a user (request ids, failover, deadlines); etcd
-through `bench.grpc`, which does nothing but send and receive. So what the generator costs speaks against Kubeling, and
+through `bench.grpc`, which does nothing but send and receive. So the generator's cost counts against Kubeling, and
 `generator_us` shows how much.
 """
 

@@ -4,12 +4,12 @@ Three clients with certificates of their own: `quiet` reads a pod at a steady pa
 lease, and `flood` keeps a hundred times as many requests under way as either, as fast as they are answered. `ratio` is
 the 99th percentile under the flood over the one without it, measured in turn on one server, over all rounds.
 
-What is measured is the server, so the flood, which in life has a machine of its own, has a process of its own with the
-lowest priority. `..._cpu` tells what share of a core each side took, `flood_times` how many requests of the flood
-were answered for one of the quiet client's: with less than a hundred the server was too slow to be flooded more.
+The server is what is measured. A real flood comes from another machine, so here it runs in a separate process at the
+lowest priority. `..._cpu` is the share of a core that each side used. `flood_times` is the number of flood requests
+answered per quiet request: below 100, the server's speed limited the flood.
 
 Cases: `read` floods with reads of a pod, `write` with patches of it, `list` with lists of five hundred pods, `refused`
-with tokens that nobody knows, `probe` with health checks, which are exempt for everybody, `connect` with a new
+with unknown tokens, `probe` with health checks, which are exempt for all clients, `connect` with a new
 connection for each request.
 """
 
@@ -55,7 +55,7 @@ def known_as(server: Server, directory: Path, name: str) -> Server:
 
 
 async def allow(admin: Server, listed: int) -> None:
-    """The objects of the measurement, and the right for everybody to read and write pods."""
+    """The objects of the measurement, and the right for all users to read and write pods."""
     group = 'rbac.authorization.k8s.io'
     binding = {
         'metadata': {'name': 'everybody'}, 'roleRef': {'kind': 'ClusterRole', 'name': 'edit', 'apiGroup': group},

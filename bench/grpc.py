@@ -1,4 +1,4 @@
-"""A gRPC client over plain HTTP/2 with nothing in it but speed: what loads etcd.
+"""A minimal, fast gRPC client over plain HTTP/2: the load generator for etcd.
 
 `grpcio` and `grpc.aio` cost several times as much a call as etcd itself needs to answer it, so that they would measure
 themselves. Here a request is two frames with a header block that was encoded once, and a reply is found by its

@@ -1,13 +1,12 @@
 """Pods on real node agents in a real cluster: from create to Running, starts per second, logs, what an agent costs.
 
-The cluster has one store member; pods are bound at creation, so that the scheduler is no part of the figures.
-`create → Running` is seen by a watch in this process. All but the last idle figure are of one agent; 500 pods need
-three, whose CPU is summed and of whose memory the largest is shown. CPU per start is what counts on a busy machine: its
-sum over all processes divides the machine's cores into the starts a second that it can reach.
-Agents of a local cluster are forks of one process: `rss` counts what all of them share, `pss` each one's part of it.
-A start makes some fifteen files. On ext4 without a journal they cost the more, the more files anybody deleted in the
-last minutes, since the kernel passes over each freed inode: so what many pods cost is measured last, and TMPDIR names
-another file system.
+The cluster has one store member; pods are bound at creation, so that the scheduler is no part of the figures. `create →
+Running` is seen by a watch in this process. All but the last idle figure are of one agent; 500 pods need three, whose
+CPU is summed and of whose memory the largest is shown. CPU per start is what counts on a busy machine: its sum over all
+processes divides the machine's cores into the starts a second that it can reach. Agents of a local cluster are forks of
+one process: `rss` counts what all of them share, `pss` each one's part of it. A start makes some fifteen files. On ext4
+without a journal their cost grows with the number of recently deleted files, because the kernel scans each freed inode.
+So the cost of many pods is measured last. TMPDIR selects another file system.
 """
 
 from __future__ import annotations

@@ -29,7 +29,7 @@ WATCH_TIMEOUT_S = 300.0
 WATCH_SILENCE_S = 30.0
 """Grace after a watch's own timeout before this side gives up on a server that has fallen silent."""
 REQUESTS_AT_ONCE, PATIENCE_S = 16, 1.0
-"""Requests that share a few connections; one that takes longer counts no more, so that who hangs delays nobody."""
+"""Requests that share a few connections. A slow request releases its slot, so a hung one delays no others."""
 FRAME_BYTES_MAX = 16 * 1024 * 1024
 """Longest watch frame; a longer one ends the watch with Unavailable."""
 

@@ -2,8 +2,8 @@
 
 Theory: candidates never compare clocks of two machines. A candidate takes over once *it* has seen the same record for
 `lease_duration_s`; the leader stops `renew_deadline_s` after the *start* of its last successful renewal, by its own
-monotonic clock. The difference is the safety margin: `lead` is cancelled, and `check` refuses writes, before anybody
-else can have taken over, even if this process was stopped (SIGSTOP) meanwhile.
+monotonic clock. The difference is the safety margin: `lead` is cancelled, and `check` refuses writes, before another
+candidate can have taken over, even if this process was stopped (SIGSTOP) meanwhile.
 Source: client-go tools/leaderelection/leaderelection.go. Differs: `check`; rejoins instead of exiting.
 """
 
@@ -124,7 +124,7 @@ class LeaderElector:
 
     @property
     def leading(self) -> bool:
-        """Whether a write now is certainly made while nobody else can hold the lease."""
+        """Whether a write is safe now: no other candidate can hold the lease."""
         return self._env.clock.monotonic() < self._valid_until
 
     @property
@@ -183,7 +183,7 @@ class LeaderElector:
                 self._valid_until = float('-inf')
 
     async def _try(self) -> bool:
-        """Take or renew once. False when somebody else holds the lease or the API cannot be reached."""
+        """Take or renew once. False when another candidate holds the lease or the API cannot be reached."""
         try:
             won = await self._acquire()
         except Conflict:

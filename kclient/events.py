@@ -100,7 +100,7 @@ class Correlator:
             known = _Known(f'{fact.involved.get("name", "")}.{suffix}', 0, fact.at)
         known.count += 1
         self._known.remember(key, known)
-        # Last, so that what is not told still counts.
+        # Rate-limit last, so that suppressed events still count.
         return (known.name, self._event(fact, message, known), known.count) if self._allowed(fact, now) else None
 
     def forget(self, fact: Fact, message: str) -> None:

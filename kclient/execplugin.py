@@ -71,7 +71,7 @@ def _interactive(plugin: Mapping[str, Any], user: Entry) -> bool:
 
 
 def _about(files: KubeFiles, cluster: Entry) -> dict[str, Any]:
-    """The cluster, as the program is told of it."""
+    """The cluster description that is passed to the plugin."""
     authority = files.data(cluster, 'certificate-authority')
     kept = ('server', 'tls-server-name', 'insecure-skip-tls-verify', 'proxy-url')
     about = {name: cluster.body[name] for name in kept if cluster.body.get(name)}

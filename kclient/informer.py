@@ -1,7 +1,7 @@
 """Informers: one shared, indexed cache per (resource, namespace, selectors), kept in step by a reflector.
 
 Handlers run synchronously on the event loop right after the store changed; they must be quick (enqueue a key).
-After a relist they hear exactly the differences, deletions included, so a lost watch event is repaired there.
+After a relist they receive exactly the differences, deletions included, so a lost watch event is repaired there.
 """
 
 from __future__ import annotations
@@ -154,7 +154,7 @@ class Informer:
         """The store holds everything that happened to this resource up to here."""
 
     def on_change(self, handler: Handler) -> None:
-        """Call `handler(old, new)` on every change; objects already known are told at once as new."""
+        """Call `handler(old, new)` on every change; known objects are delivered at once as new."""
         self._handlers.append(handler)
         for obj in self.store.list():
             _call(handler, None, obj)
@@ -271,7 +271,7 @@ class Informer:
         if known is not None and known['metadata'].get('resourceVersion') == obj['metadata'].get('resourceVersion'):
             return
         if known is not None and known['metadata'].get('uid') != obj['metadata'].get('uid'):
-            self._remove(key_of(obj))  # deleted and created anew while nobody looked
+            self._remove(key_of(obj))  # deleted and recreated during a gap in the watch
         old = self.store.put(obj)
         for handler in self._handlers:
             _call(handler, old, obj)
@@ -284,7 +284,7 @@ class Informer:
 
 
 def _call(handler: Handler, old: Obj | None, new: Obj | None) -> None:
-    """A handler's fault must not stop the cache that everybody shares."""
+    """A handler's fault must not stop the shared cache."""
     try:
         handler(old, new)
     except Exception as e:
@@ -315,8 +315,8 @@ class InformerSet:
     ) -> Informer:
         """An informer; it runs from `start` on, or at once when the set was started already.
 
-        metadata_only: its objects may be without spec and status (PartialObjectMetadata). One that somebody else
-        keeps whole serves as well.
+        metadata_only: its objects may be without spec and status (PartialObjectMetadata). An existing informer of whole
+        objects is reused.
         """
         whole = (r, namespace, label_selector, field_selector, False)
         identity = (*whole[:4], metadata_only and whole not in self._informers)

@@ -1,4 +1,4 @@
-"""kubeconfig: which servers, whom to trust, who we are.
+"""kubeconfig: servers, trusted authorities and credentials.
 
 Source of the format: client-go tools/clientcmd/api/v1/types.go.
 """

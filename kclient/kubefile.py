@@ -1,7 +1,7 @@
 """The files behind a kubeconfig, read as one document.
 
-Of several files the first that has a context, cluster or user of a name decides what it is, and the first with a
-current-context chooses it; paths in an entry are relative to the entry's own file.
+With several files, the first definition of a context, cluster or user wins, and so does the first current-context.
+Paths in an entry are relative to the entry's own file.
 Source: client-go tools/clientcmd/loader.go (ClientConfigLoadingRules.Load), api/v1/types.go.
 """
 

@@ -1,4 +1,4 @@
-"""Changing an object that others change too.
+"""Read-modify-write with retries on conflict.
 
 Source: client-go util/retry (`RetryOnConflict` with its default of five attempts, 10 ms apart).
 """

@@ -1,8 +1,8 @@
 """Which servers of a kubeconfig belong to one cluster.
 
-A format made for one server a cluster has no place for several, and nothing that two entries share proves that they
-are one cluster: minikube signs all of its profiles with one authority. So whoever writes the file says it, in an
-extension of the cluster's entry that other programs keep. Files of the first release lack it and are known by names.
+The format has one server per cluster. No shared field proves that two entries are one cluster: minikube signs all its
+profiles with one authority. So the file's writer declares it in an extension of the cluster entry, which other programs
+preserve. Files of the first release lack the extension and are recognised by their entries' names.
 """
 
 from __future__ import annotations

@@ -2,7 +2,7 @@
 
 A request goes to the server that answered last. When a connection cannot be made the next server is tried at once:
 nothing was sent, so every method may move on. When a connection breaks later, only reads move on; a write may have
-happened, and the caller hears Unavailable. `Retry-After` on 429 and 503 is honoured for every method, since the server
+happened, and the caller gets Unavailable. `Retry-After` on 429 and 503 is honoured for every method, since the server
 says that it did nothing.
 """
 
@@ -39,7 +39,7 @@ RELOAD_S = 1.0
 _TIMEOUT = aiohttp.ClientTimeout(total=None, sock_connect=CONNECT_TIMEOUT_S)
 READS = frozenset({'GET', 'HEAD', 'OPTIONS'})
 FAILED = '<error>'
-"""The code of a request that nobody answered, as client-go counts it."""
+"""The status code label of an unanswered request, as in client-go."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,7 +84,7 @@ class HttpTransport:
     def __init__(
         self, config: ClientConfig, env: Env, user_agent: str, observe: Observer = lambda answer: None
     ) -> None:
-        """observe: hears of every attempt, whoever answered it."""
+        """observe: called for every attempt, on any server."""
         self.config = config
         """As its files were when a request last looked."""
         self._env, self._observe = env, observe
@@ -138,7 +138,7 @@ class HttpTransport:
     async def send(self, call: Call) -> aiohttp.ClientResponse:
         """Headers of the first answer that is final; the caller reads or releases the body.
 
-        Raises Unavailable (nobody reachable, or a write's connection broke) and Timeout (the deadline passed).
+        Raises Unavailable (no server reachable, or a write's connection broke) and Timeout (the deadline passed).
         """
         try:
             async with asyncio.timeout(call.deadline_s):

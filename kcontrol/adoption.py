@@ -31,7 +31,7 @@ async def carry_out(
         try:
             held.append(await c.patch(resource, obj, {'metadata': {'ownerReferences': refs, **added}}))
         except (NotFound, Conflict, Invalid):
-            continue  # gone, or taken by somebody else: its next event brings us back
+            continue  # deleted, or adopted by another owner: its next event requeues us
     for obj in claim.release:
         refs = [r for r in obj['metadata'].get('ownerReferences') or () if r.get('uid') != owner['metadata']['uid']]
         gone = {'finalizers': _others(obj, finalizer) or None} if finalizer else {}

@@ -37,7 +37,7 @@ class Claim:
 
 
 def plan_claim(owner: Obj, candidates: Iterable[Obj]) -> Claim:
-    """Pure. `candidates`: objects of the namespace that `owner` owns or nobody owns."""
+    """Pure. `candidates`: objects of the namespace that `owner` owns or that have no owner."""
     uid = owner['metadata']['uid']
     keep: list[Obj] = []
     adopt: list[Obj] = []

@@ -1,4 +1,4 @@
-"""What single controllers and the scheduler count, under the names that dashboards know from upstream.
+"""Metrics of the controllers and the scheduler, under upstream's names.
 
 Each figure is declared once, here; a controller says `c.figures.count(JOBS_FINISHED, …)`.
 """

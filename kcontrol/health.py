@@ -1,7 +1,7 @@
 """The manager's own HTTP port: /healthz (whole and by controller), /metrics, /debug/queues.
 
-A controller is healthy when nothing that it works on has been in work for too long, and when it does not work at all
-because another process leads.
+A controller is healthy unless one of its reconciles has run for too long. It is also healthy while another process
+leads.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Figures of the controller manager under upstream's names."""
+"""Metrics of the controller manager under upstream's names."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Creating and deleting many pods with slow start, and telling the owner's events about it.
+"""Creating and deleting many pods with slow start, and emitting events on their owner.
 
 Theory: creations go out in batches of 1, 2, 4, …; a batch with a failure is the last one, so that a quota or a broken
 admission is met once and not five hundred times. Source: pkg/controller/replicaset/replica_set.go (slowStartBatch).

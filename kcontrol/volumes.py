@@ -1,4 +1,4 @@
-"""What claims and volumes are to each other: names, sizes, who fits whom. Pure.
+"""Matching claims to volumes: names, sizes and compatibility. Pure.
 
 Source: pkg/controller/volume/persistentvolume/index.go (findBestMatchForClaim), component-helpers storage/volume.
 """

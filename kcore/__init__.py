@@ -1,6 +1,6 @@
-"""Foundation of Kubeling: time, chance, disk, network and processes behind one `Env`; tasks; logs; Kubernetes' nouns.
+"""Foundation of Kubeling: clock, randomness, disk, network and processes behind `Env`; tasks; logs; API basics.
 
-Knows no process of the cluster and no HTTP.
+Imports no component of the cluster. Shared HTTP code is in `http`, `serving` and `upgrade`.
 """
 
 __version__ = '0.2.0'

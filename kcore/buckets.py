@@ -1,4 +1,4 @@
-"""A histogram in the making: plain numbers, cheap enough for the path of every write and request."""
+"""Histogram buckets as plain numbers, cheap enough for the path of every write and request."""
 
 from __future__ import annotations
 

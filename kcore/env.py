@@ -1,8 +1,9 @@
-"""All ambient input of a component: clock, chance, disk, network, processes.
+"""All ambient input of a component: clock, randomness, disk, network, processes.
 
-A component takes one `Env` and asks nothing else for the time, a random number, an id, a file, a socket or a
-child process. `Env.real()` is this machine; `Env.sim(seed)` is virtual time, an in-memory disk and an in-memory
-network whose faults are inputs (see `kcore.sim`). There is no third way, and `tests/test_tidy.py` keeps it so.
+A component takes one `Env` for time, random numbers, ids, files, sockets and child processes. `Env.real()` is this
+machine; `Env.sim(seed)` is virtual time, an in-memory disk and an in-memory network whose faults are inputs (see
+`kcore.sim`). `tests/test_tidy.py` rejects the common direct calls for time, randomness and files. Code that needs the
+real kernel, such as volumes and runtimes, calls it directly.
 
 Blocking calls are plain methods of `Disk`; a caller on the event loop that must not wait for the device writes
 `await env.disk.offload(file.sync)`. Under simulation `offload` runs inline after a virtual delay.
@@ -272,8 +273,11 @@ _datasync: Callable[[int], None] = getattr(os, 'fdatasync', os.fsync)
 QUICK_S = 0.005
 """Longest time of a `sync_soon` on a quick disk, but for what the thread spent waiting for a processor."""
 SLOW_S = 0.025
-"""One that takes longer than this shows a slow disk by itself. Between the two it may have been the processor that was
-busy, not the disk, where nobody counts that or a thread waited for the interpreter's lock."""
+"""A single sync longer than this proves a slow disk.
+
+Between the two limits the cause may be a busy CPU: run-queue time is not reported everywhere, and a thread may have
+waited for the interpreter lock.
+"""
 QUICK_CALLS = 64
 """So many quick calls make a disk a quick one, after its start and after one that took longer than SLOW_S."""
 SLOW_CALLS = 8
@@ -372,7 +376,7 @@ _this_thread = threading.local()
 
 
 def _waited_s() -> float:
-    """How long this thread was ready to run and got no processor, ever; 0 where nobody counts it (Linux does)."""
+    """This thread's total time in the run queue; 0 if the system does not report it (Linux does)."""
     try:
         fd: int = _this_thread.schedstat
     except AttributeError:

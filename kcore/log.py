@@ -28,7 +28,7 @@ def _hidden(module: str) -> Iterator[None]:
             sys.modules[module] = held
 
 
-# structlog draws tracebacks with `rich` where there is one, and it cannot be told not to before it has imported it.
+# structlog draws tracebacks with `rich` if it is installed, and imports it before that can be configured.
 # Two of our dependencies bring it: every component would start 35 ms of CPU later and carry 5 MB that nothing uses.
 with _hidden('rich'):
     import structlog

@@ -1,7 +1,7 @@
 """Task supervision: one TaskGroup a process, every task *essential* or *restarting*, every task named.
 
-Returning is a failure: a task that was meant to run for ever and ends quietly is the bug that nobody sees.
-Nothing else in the tree calls `asyncio.create_task` (a tidy test sees to it).
+Returning is a failure: a task that was meant to run for ever and ends quietly would go unnoticed.
+Nothing else in the tree calls `asyncio.create_task` (a tidy test checks that).
 """
 
 from __future__ import annotations

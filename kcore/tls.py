@@ -1,8 +1,8 @@
 """TLS with certificates that are read again when their files change, so that they rotate without a restart.
 
 OpenSSL cannot make a context in use forget an authority. So a change makes a new context: a listening socket gets it at
-the next handshake, where the server-name callback may exchange contexts; a dialler asks for `client()` each time.
-Session tickets are off: a resumed session would be one that nobody has verified since the change.
+the next handshake, where the server-name callback may exchange contexts; a client calls `client()` each time.
+Session tickets are off: a resumed session would skip verification against the changed files.
 """
 
 from __future__ import annotations
@@ -130,7 +130,7 @@ def lost(transport: asyncio.BaseTransport | None, e: Exception | None) -> Except
 
 
 def trouble(e: BaseException | None) -> str:
-    """What is wrong with whose certificate, for people, when a connection to somebody failed for that; else empty."""
+    """A readable explanation if a certificate caused this connection failure; else empty."""
     if isinstance(e, BadCertificate):
         return str(e)
     if isinstance(e, Unbelieved):

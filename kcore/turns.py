@@ -1,4 +1,4 @@
-"""Whose turn it is: a few at a time, nobody waits for long."""
+"""A concurrency limit whose slots expire, so that no task waits for long."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from collections.abc import AsyncIterator
 
 class Turns:
     def __init__(self, at_once: int, patience_s: float) -> None:
-        """What takes longer than `patience_s` hangs, perhaps on somebody who waits for a turn: it counts no more.
+        """A task loses its slot after `patience_s`: it may be blocked on a task that waits for one.
 
         Who has waited that long itself goes on without a turn.
         """

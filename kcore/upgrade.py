@@ -1,7 +1,7 @@
-"""Connections beyond HTTP: what remains of one after `101 Switching Protocols` is bytes in both directions.
+"""Upgraded connections: two-way byte streams after `101 Switching Protocols`.
 
-`take_over` wins such a connection from the HTTP server that accepted it, `dial` asks another server for one. Both
-give a `Duplex`: reading stops while nobody takes what has arrived, writing waits while the other side does not read.
+`take_over` takes such a connection from the HTTP server that accepted it, `dial` asks another server for one. Both
+give a `Duplex`: reading stops while received data are unread, writing waits while the other side does not read.
 Source: RFC 9110 §7.8; apimachinery pkg/util/proxy/upgradeaware.go.
 """
 
@@ -41,7 +41,7 @@ class Duplex(asyncio.Protocol):
         self._writable.set()
         self._ended = False
         self.lost = asyncio.Event()
-        """The connection is gone. While nobody takes what arrives, only writing finds that out."""
+        """The connection is gone. While reading is paused, only a write detects that."""
 
     # — the loop's side —
 
@@ -165,7 +165,7 @@ def unchunked(raw: bytes) -> tuple[bytes, bool]:
 
 @dataclass(frozen=True, slots=True)
 class Answer:
-    """What a dialled server said to the request for an upgrade; only after status 101 the connection is ours."""
+    """A server's response to an upgrade request. The connection is upgraded only with status 101."""
 
     status: int
     headers: CIMultiDict[str]

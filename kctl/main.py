@@ -95,7 +95,7 @@ def cli(ctx: click.Context, /, **flags: Any) -> None:
 
 
 def main(args: Sequence[str] | None = None) -> int:
-    """Run; returns the exit code. Whatever is wrong is said in one line on standard error."""
+    """Run; returns the exit code. Errors are printed in one line on standard error."""
     try:
         outcome = cli.main(args=None if args is None else list(args), prog_name='kctl', standalone_mode=False)
     except click.exceptions.NoArgsIsHelpError as e:

@@ -1,4 +1,4 @@
-"""A true cluster for the tests of operators, controllers and clients.
+"""A real cluster for the tests of operators, controllers and clients.
 
 With pytest: ask for the fixture `kubeling`. Elsewhere: `with cluster() as c: …`. The cluster has ports of its own, lies
 in a temporary directory and ends with the process that started it, however that ends.
@@ -21,7 +21,7 @@ WORD_S = 120.0
 
 
 class CommandFailed(Exception):
-    """The text is what the command said."""
+    """The message is the command's output."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,1 +1,1 @@
-"""Node agent: pods that are processes."""
+"""Node agent: runs pods as processes, from container images or from programs of the machine."""

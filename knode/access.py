@@ -1,8 +1,8 @@
-"""Who may use the node's server: callers named by certificate or bearer token, let in by the API server's word.
+"""Authentication (certificate or bearer token) and authorization for the node's server.
 
-Without webhooks only the API server's own client and members of system:masters are let in. With them a token is asked
-about by TokenReview, and what its owner may do by SubjectAccessReview for `nodes/<subresource>`. Answers are kept for
-a while, as the kubelet keeps them. Source: pkg/kubelet/server/auth.go, pkg/kubelet/server/server.go InstallAuthFilter.
+Without webhooks, only the API server's client and members of system:masters are allowed. With them, TokenReview
+authenticates a token and SubjectAccessReview authorizes `nodes/<subresource>`. Results are cached, as in the kubelet.
+Source: pkg/kubelet/server/auth.go, pkg/kubelet/server/server.go InstallAuthFilter.
 """
 
 from __future__ import annotations

@@ -21,7 +21,7 @@ class ShimError(NodeError):
 
 
 class ShimGone(ShimError):
-    """The connection to the shim ended: its containers are dead or about to be adopted by nobody."""
+    """The connection to the shim ended: its containers are dead or orphaned."""
 
 
 class ImageError(NodeError):
@@ -48,7 +48,7 @@ class RegistryRefused(ImageError):
 
 
 class ImageGcFailed(NodeError):
-    """Images that nobody uses could not be removed, or not enough of them."""
+    """Unused images could not be removed, or not enough of them."""
 
 
 class InvalidImageName(ImageError):

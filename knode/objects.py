@@ -29,7 +29,7 @@ class ApiObjects:
     async def read(self, resource: Resource, name: str, namespace: str) -> Obj | None:
         """From the API: a pod that starts has to see what was written before it was made.
 
-        Nobody writes ROOT_CA and then makes a pod that needs it: it is read once for each version that a watch tells.
+        ROOT_CA is read once per version that its watch reports: users do not edit it right before creating a pod.
         """
         if name == ROOT_CA and resource == CONFIGMAPS:
             return await self._root_ca((resource, namespace, name))

@@ -1,4 +1,4 @@
-"""Graceful node shutdown: end the pods and say so, so that they are replaced at once and not after minutes of silence.
+"""Graceful node shutdown: terminate the pods and report it, so that they are replaced at once, not after minutes.
 
 Source: pkg/kubelet/nodeshutdown/nodeshutdown_manager_linux.go. Off by default: a stopped agent leaves its pods running.
 """

@@ -1,7 +1,7 @@
 """Watches of the ConfigMaps and Secrets that pods mount, one for each object: the Node authorizer opens no others.
 
-A watch says that an object is another one than before, not what is in it; who mounts it reads it. Several pods share
-one watch, and it ends with the last of them. Source: pkg/kubelet/util/manager/watch_based_manager.go.
+A watch reports only that an object has changed; each pod then reads the content. Pods share one watch, which ends with
+the last of them. Source: pkg/kubelet/util/manager/watch_based_manager.go.
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ class ObjectWatches:
         return next((obj['metadata']['resourceVersion'] for obj in known), '')
 
     def tells(self, ref: Ref) -> bool:
-        """Whether a change will be told: the object is watched, and what it is now has been seen."""
+        """Whether changes will be reported: the object is watched, and its current version has been seen."""
         return ref in self._running and self._running[ref][0].has_synced
 
     async def run(self) -> NoReturn:
@@ -74,7 +74,7 @@ class ObjectWatches:
         self._balance()
 
     def _balance(self) -> None:
-        """End what nobody follows any more, begin what there is room for."""
+        """Stop watches without followers, and start new ones up to the limit."""
         if self._group is None:
             return
         for ref in self._running.keys() - self._followers.keys():

@@ -51,7 +51,7 @@ WRITE_PAUSE_S = 0.004
 READ_KEYS = 5_000
 """Keys read at once at the end: one long list would keep a busy member from its heartbeats."""
 DEATH_CHARS_MAX = 500
-"""What is told of the last words of a member that ended by itself."""
+"""How much of a crashed member's log is reported."""
 HEAL_S = 30.0
 """Longest wait at the end until all members agree."""
 
@@ -80,7 +80,7 @@ class Member:
 
 @dataclass
 class Record:
-    """What clients were told, and what the watcher saw."""
+    """The responses that clients received, and the events that the watcher saw."""
 
     acknowledged: dict[bytes, tuple[bytes, int]] = field(default_factory=dict)
     """Key → value and revision."""
@@ -205,7 +205,7 @@ def free_ports(count: int) -> list[int]:
 
 
 async def write(client: StoreClient, name: str, record: Record, until: asyncio.Event) -> None:
-    """Put keys that nobody else writes, until told to stop."""
+    """Put keys that no other client writes, until stopped."""
     loop = asyncio.get_running_loop()
     n = 0
     while not until.is_set():

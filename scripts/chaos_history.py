@@ -23,7 +23,7 @@ from tests.sim.kstore.raft_world import Violation
 from tests.sim.kstore.workload import Workload
 
 OURS = (b'/k/', b'/l/')
-"""What the witnesses write; nobody else does."""
+"""Only the witnesses write these keys."""
 PACE_S = 0.25
 """Mean pause between two requests of one of the witnesses: the order of all of them has to be found afterwards."""
 CLIENTS = 6

@@ -1,7 +1,7 @@
 """The wires between members under test: one proxy a direction, which can be cut and healed without root.
 
 What arrives while a wire is cut waits, as TCP's bytes would; new connections across it are accepted and stay silent,
-which is what a lost packet looks like to whoever dials.
+which is what a lost packet looks like to the client.
 """
 
 from __future__ import annotations

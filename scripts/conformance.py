@@ -44,7 +44,7 @@ class Name:
     group: str
     title: str
     why: str = ''
-    """Why it is not expressed here, in place of what is said of its class."""
+    """Why it is not expressed here, in place of its class's reason."""
 
     @property
     def full(self) -> str:

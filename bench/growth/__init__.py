@@ -1,4 +1,4 @@
-"""What grows faster than the job: every case at its usual size and at ten times that.
+"""Finds superlinear cost: runs every case at its usual size and at ten times that.
 
 A figure's `growth` is what one item costs in the larger run, as a part of what it costs in the smaller one: 1 is
 linear, 10 is quadratic. A new case is one entry in `CASES` of a module here.

@@ -260,7 +260,7 @@ class Scheduler:
                 return False
             node = (found.get('spec') or {}).get('nodeName') or ''
             if node != pod.node:
-                # Bound elsewhere by somebody else, the informer will say so; not bound at all, it is tried again.
+                # If another client bound the pod, the informer will report it. An unbound pod is retried.
                 self.core.unbound(pod)
             return node == pod.node
 

@@ -1,7 +1,7 @@
 """Plugin points, and how a pod is measured against all nodes.
 
 A plugin is a record of pure functions. `filter(pod, snapshot)` looks once at the pod and answers with a check to run
-on nodes, or None when it has nothing to say about this pod: a plain pod pays only for the checks that can fail it.
+on nodes, or None when it does not apply to this pod: a plain pod pays only for the checks that can fail it.
 `score` answers with one number per feasible node, 0 to 100, which counts `weight` times.
 Source: KEP-624 (scheduling framework); kube-scheduler's sampling rule, pkg/scheduler/schedule_one.go.
 """

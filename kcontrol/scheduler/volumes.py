@@ -53,7 +53,7 @@ class Delayed:
     """The volumes that would do, best first, wherever they are."""
     storage: Obj
     rooms: Sequence[Obj] | None
-    """The CSIStorageCapacities in which it has room; None when nobody asks."""
+    """The CSIStorageCapacities in which it has room; None when capacity is not tracked."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,1 +1,1 @@
-"""Kubernetes' nouns as pure functions: names, kinds, selectors, quantities, patches, field ownership, Status."""
+"""API machinery as pure functions: names, kinds, selectors, quantities, patches, field ownership, Status."""

@@ -1,4 +1,4 @@
-"""What a node agent says about its machine, and `kctl` shows."""
+"""The machine capabilities that a node agent reports and `kctl` shows."""
 
 from __future__ import annotations
 

@@ -1,8 +1,8 @@
 """Who set which field: server-side apply and the bookkeeping of every other write, as pure functions.
 
 *Apply*: the live object is merged with a manager's configuration; a field that another manager owns and that would
-change is a conflict, unless forced; a field that this manager applied before and now leaves out goes away when nobody
-else owns it. *Update*: what a write changed becomes its manager's.
+change is a conflict, unless forced; a field that this manager applied before and now leaves out goes away when no other
+manager owns it. *Update*: what a write changed becomes its manager's.
 Source: sigs.k8s.io/structured-merge-diff merge/update.go, apimachinery/pkg/util/managedfields/internal/.
 """
 
@@ -214,7 +214,7 @@ def _is_entry(entry: Any) -> bool:
 def _own(owned: list[Owned], who: Manager) -> Owned:
     same = [o for o in owned if o.manager.identity() == who.identity()]
     found = same[0] if same else Owned(who, set())
-    for other in same[1:]:  # of a release that told the versions of an applier apart
+    for other in same[1:]:  # from a release that kept one entry per API version of an applier
         found.paths |= other.paths
         owned.remove(other)
     if not same:
@@ -317,7 +317,7 @@ def apply(live: Obj | None, config: Obj, schema: Node, who: Manager, now: dateti
 
 
 def _note_last_applied(metadata: Obj, config: Obj) -> None:
-    """Keep the annotation of client-side apply, where there is one, true for whoever goes back to that.
+    """Keep an existing client-side apply annotation current, for users who switch back.
 
     Source: lastappliedupdater.go.
     """
@@ -348,7 +348,7 @@ def _without_client_side(conflicts: list[FieldConflict], live: Obj, schema: Node
 
 
 def merge(live: Any, config: Any, schema: Node) -> Any:
-    """What applying `config` makes of `live`, whoever owns what: nothing is taken away. Raises FieldsError."""
+    """Merge `config` into `live`, ignoring ownership and removing nothing. Raises FieldsError."""
     return _merge(live, config, schema)
 
 
@@ -399,7 +399,7 @@ def _merge_list(live: list[Any], config: list[Any], node: Node) -> list[Any]:
 
 
 def _prune(obj: Obj, schema: Node, dropped: set[Path], owned: Iterable[Path]) -> Obj:
-    """Remove the dropped paths that nobody owns, and whatever map or list that leaves empty."""
+    """Remove the dropped paths that no manager owns, and whatever map or list that leaves empty."""
     kept = set(owned)
     doomed = {p for p in dropped if p not in kept and not has_descendant(p, kept)}
     return _remove(obj, schema, (), doomed) if doomed else obj

@@ -1,4 +1,4 @@
-"""What a pod asks for, or is held to, as a whole. Pure.
+"""A pod's total requests and limits. Pure.
 
 Containers run together; ordinary init containers run one after another before them; restartable init containers
 (sidecars) start in order and stay. What the pod itself asks for stands instead of its containers' sum, and overhead

@@ -1,6 +1,6 @@
-"""Let equal parts of decoded objects be the same parts: ten thousand pods of one template cost little more than one.
+"""Deduplicates equal parts of decoded objects: ten thousand pods of one template cost little more than one.
 
-Pure. Objects that share are read-only, all of them.
+Pure. All objects that share parts are read-only.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Secrets that carry the token of a service account, and how long nobody has used it.
+"""Secrets that carry a service account token, and the date of its last use.
 
 Source: pkg/serviceaccount/legacy.go, pkg/controlplane/controller/legacytokentracking.
 """

@@ -1,4 +1,4 @@
-"""Whether a configuration fits the schema as server-side apply demands: nothing is pruned there, everything is named.
+"""Schema validation for server-side apply, which reports unknown fields instead of pruning them.
 
 Texts and paths are upstream's, which people search for: `.spec.foo: field not declared in schema`.
 Source: sigs.k8s.io/structured-merge-diff typed/{validate,helpers}.go.
@@ -74,7 +74,7 @@ def _items(value: list[Any], node: Node, at: str) -> Iterator[str]:
 
 
 def _unkeyed(item: Any, node: Node) -> str:
-    """Why an item of a list that is a map or a set cannot be told from its neighbours."""
+    """Why an item of a map-type or set-type list has no usable key."""
     if node.list_type == 'set':
         return "associative list without keys has an element that's a map type" if isinstance(item, dict) else ''
     if not isinstance(item, dict):

@@ -1,4 +1,4 @@
-"""The other world behind `Env`: virtual time, an in-memory disk that forgets, a network that misbehaves.
+"""The simulated `Env`: virtual time, and an in-memory disk and network with injectable faults.
 
 A `World` is one seed: a clock, a network between hosts, and per host an `Env` with a disk of its own. `World.run` runs
 a coroutine on a loop whose time is the world's, so that hours pass in milliseconds, every interleaving follows from the

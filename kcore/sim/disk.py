@@ -1,4 +1,4 @@
-"""A disk in memory that keeps its promises and nothing more.
+"""An in-memory disk that guarantees only what `Disk` specifies.
 
 What `Disk` calls durable is durable; what was appended and not synced is, after `crash()`, there in part: some prefix
 of it, possibly with sectors missing (zeros), or gone. A file with a reservation then ends in zeros. `sync_error` makes

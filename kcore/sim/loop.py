@@ -52,7 +52,7 @@ class SimClock:
         self._now += seconds
 
     def jump_wall(self, seconds: float) -> None:
-        """Somebody set the wall clock; durations are not concerned."""
+        """Set the wall clock. Durations are not affected."""
         self._wall_offset += seconds
 
 

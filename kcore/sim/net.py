@@ -1,7 +1,7 @@
 """A network in memory: connections between hosts that are slow, stall, break, and are cut in one or both directions.
 
 It models what TCP shows to a program: bytes arrive in order or not at all. While a direction is cut its bytes wait (TCP
-would send them again); if the cut outlasts the patience of whoever waits, that is for their timeouts to notice. A
+would send them again); only the caller's own timeouts detect a long cut. A
 connection attempt across a cut times out; to a host without a listener it is refused at once.
 """
 
@@ -196,7 +196,7 @@ class SimTransport(asyncio.Transport):
         self._timer = None
         if self._lost or self._switch.is_cut(self.local, self.remote) or self.peer._reading_paused:
             return
-        if self.peer._lost:  # nobody knows this connection any more: a reset comes back
+        if self.peer._lost:  # the peer has forgotten this connection and answers with a reset
             self._loop.call_soon(self.abort, context=self._context)
             return
         segments, ended = [], False

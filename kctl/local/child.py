@@ -1,4 +1,4 @@
-"""What a fork of the supervisor does until it is a component."""
+"""Turns a fork of the supervisor into a component."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ STOP_SIGNALS = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP)
 
 
 class Gate:
-    """A pipe that holds children back which are forked before their time; nobody may be forked from it unheld."""
+    """A pipe that blocks children that were forked early. Every child forked while it is closed must wait on it."""
 
     def __init__(self) -> None:
         self._closed, self._held = os.pipe2(os.O_CLOEXEC)

@@ -1,9 +1,9 @@
-"""The claim of a running cluster, and on its block of addresses, where every cluster of this machine can see it.
+"""A running cluster's claim on its address block, visible to every cluster of this machine.
 
 Port bases 3200 apart, or within one hundred, have one block: two such clusters would give one address to two pods. A
-claim is an abstract Unix socket whose name tells whose it is. The kernel lists it to everybody who shares the loopback
-addresses, whatever container or user they are in, and takes it back when the last process that inherited it has ended.
-No file has to be there for that: a cluster is found by its claim when its directory has been moved or deleted.
+claim is an abstract Unix socket whose name identifies the cluster. The kernel lists it for every process that shares
+the loopback addresses, in any container and of any user, and releases it when the last process that inherited it has
+ended. No file has to be there for that: a cluster is found by its claim when its directory has been moved or deleted.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from kctl.local.layout import ADDRESS_BLOCKS, PORT_BASE_MAX, ClusterError, Layou
 
 SOCKETS = Path('/proc/net/unix')
 PREFIX, WITHOUT_ADDRESSES = 'kubeling-addresses-', 'kubeling-cluster-'
-"""A cluster without nodes takes no address from anybody."""
+"""A cluster without nodes claims no addresses."""
 _NAME = re.compile(
     rf'@(?P<kind>{PREFIX}|{WITHOUT_ADDRESSES})(?P<block>\d+)-(?P<base>\d+)-(?P<cluster>\w+)-(?P<pid>\d+):(?P<data>.*)'
 )
@@ -31,7 +31,7 @@ TURN = '\0kubeling-turn'
 TURN_S = 10.0
 """How long to wait before looking again whose turn it is."""
 NAME_BYTES_MAX = 107
-"""What the kernel allows a name; a longer data directory is told by its end."""
+"""The kernel's limit on a socket name. A longer data directory is identified by the end of its path."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -89,7 +89,7 @@ def check(layout: Layout, env: Env) -> None:
 
 
 def _free(layout: Layout, taken: set[int]) -> int:
-    """The next port base with a block that nobody has."""
+    """The next port base with an unclaimed address block."""
     bases = (layout.port_base + 100 * step for step in range(1, ADDRESS_BLOCKS))
     below = (base if base <= PORT_BASE_MAX else base - 100 * ADDRESS_BLOCKS for base in bases)
     return next((base for base in below if Layout(layout.data, port_base=base).block not in taken), layout.port_base)

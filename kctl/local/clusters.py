@@ -1,6 +1,6 @@
 """The supervisors that run on this machine, found by their claims and by the pid files that they hold open.
 
-Where the kernel says that such a file lies now is where the cluster's directory is, whatever happened to it since.
+The kernel reports the current path of an open file, so a cluster is found even after its directory has moved.
 """
 
 from __future__ import annotations

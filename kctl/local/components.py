@@ -130,7 +130,7 @@ class Plan:
         return max(begin for begin, _ in periods), min(end for _, end in periods)
 
     def rotate(self, *, authorities: bool) -> None:
-        """New keys and certificates for everybody, with `authorities` also for those who sign; processes notice."""
+        """Replace all keys and certificates, with `authorities` also the signing ones. Processes reload them."""
         if authorities:
             self._authority = self._authority.rotate()
             self._front_proxy = self._front_proxy.rotate()
@@ -160,8 +160,8 @@ class Plan:
 
     def components(self, machine: int | None = None) -> list[Component]:
         """All of them, or those of one machine of a three-terminal cluster."""
-        # A machine of several that stops says so, and the others replace its pods at once; of a whole cluster that
-        # stops nobody is left to replace anything.
+        # One machine of several reports its shutdown, so that the others replace its pods at once. When the whole
+        # cluster stops, no node is left to replace them.
         more = {} if machine is None else {'node': ('--shutdown-grace-period-s', f'{SHUTDOWN_GRACE_S:g}')}
         wanted = [c for c in everyone(self._layout) if machine in (None, c.number)]
         return [replace(c, flags=(*self._flags(c.role, c.number), *more.get(c.role, ()))) for c in wanted]

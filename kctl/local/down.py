@@ -35,7 +35,7 @@ def _longest_grace_s(data: Path, env: Env) -> float:
 
 
 def _stop_pods(data: Path, env: Env) -> int:
-    """Those of nodes that nobody has stopped: a shim that has ended has removed its socket."""
+    """Stop the pods that are still running. A shim that has ended has removed its socket."""
     nodes = [name for name in env.disk.listdir(data) if name.startswith('node-')]
     if not any(found for node in nodes for found in (data / node).glob('pods/*/*.sock')):
         return 0

@@ -1,4 +1,4 @@
-"""What to type next, as it works for the person who reads it."""
+"""Suggests next commands in the form that works in the user's shell."""
 
 from __future__ import annotations
 

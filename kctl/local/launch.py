@@ -1,7 +1,7 @@
 """Run the supervisor of a cluster, in this process or in the background.
 
-A cluster in the background hangs on who starts it until that one lets it go: whatever ends `up` early, be it a key, a
-signal or a fault, ends what it has started. It may hang on a further process for good (`up --with-parent`).
+A background cluster is tied to its launcher until the launcher releases it. If `up` ends early (Ctrl-C, a signal, an
+error), the cluster stops. `up --with-parent` also ties it permanently to another process.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ KEPT = b'.'
 
 
 def supervise(layout: Layout, machine: int, env: Env, report: Report) -> None:
-    """Be the supervisor of one machine of several until told to stop. Raises ClusterError."""
+    """Supervise one machine of several until a stop signal arrives. Raises ClusterError."""
     with contextlib.ExitStack() as locked:
         locked.enter_context(exclusive(layout, env))
         locked.enter_context(claims.turn())
@@ -43,7 +43,7 @@ def _supervise(
     layout: Layout, name: str, components: Sequence[Component], env: Env, report: Report, *,
     claimed: Callable[[], object], ties: Mapping[int, Callable[[], str]] | None = None,
 ) -> None:  # fmt: skip
-    """claimed: called when everybody can see that the cluster runs."""
+    """claimed: called when other processes can see that the cluster runs."""
     from kctl.local.pods import stop_pods  # noqa: PLC0415 — pulls in the node agent
 
     with claims.held(layout, env) as claim, clusters.post(layout, name, env):
@@ -86,7 +86,7 @@ def launched(
 ) -> Iterator[tuple[Layout, int]]:
     """Start the cluster; it goes on after the block unless that raises.
 
-    lock:     of `exclusive`, which nobody else gets before the cluster serves or has ended.
+    lock:     of `exclusive`, held until the cluster serves or has ended.
     owner:    a pidfd of the process that the cluster ends with.
     movable:  as of `places.choose`.
 
@@ -121,7 +121,7 @@ def _run_in_background(layout: Layout, components: Sequence[Component], env: Env
         line = f'{what} {component} {detail}'.rstrip()
         with contextlib.suppress(OSError):  # a full disk
             print(f'{env.clock.wall().isoformat(timespec="milliseconds")[:23]}Z {line}', flush=True)
-        with contextlib.suppress(OSError):  # nobody listens any more once `up` has returned
+        with contextlib.suppress(OSError):  # the pipe has no reader once `up` has returned
             os.write(inherited.feed, line.encode() + b'\n')
 
     code = 1

@@ -8,7 +8,7 @@
     <data>/logs/<component>.log    one JSON object a line
     <data>/run/<component>.pid     who runs
 
-Who owns what of 127.0.0.0/8 (`ADDRESSES`, `PORTS`); nothing of a cluster listens elsewhere unless a person asks for it:
+Allocation of 127.0.0.0/8 (`ADDRESSES`, `PORTS`). A cluster listens elsewhere only if the user configures that:
 
     127.0–63        the user's own; of 127.0.0.1 a cluster has ports from its base on: API servers, store, managers
     127.64–95       pods: what they listen at
@@ -17,8 +17,8 @@ Who owns what of 127.0.0.0/8 (`ADDRESSES`, `PORTS`); nothing of a cluster listen
     127.160–191     nodes that join by `kctl agent`: the same
     127.192–223     load balancers: their Services' ports; the first address is the ingress's: 80 and 443
 
-Of each range a cluster has a /16 whose second octet moves with the hundreds of its port base, but for joined nodes, who
-share theirs. After 32 hundreds it is the same again: `claims.py` sees to it that two such clusters do not run at once.
+A cluster has one /16 of each range, selected by the hundreds of its port base. Joined nodes share one range. The blocks
+repeat every 3,200 ports: `claims.py` keeps two clusters with the same block from running at once.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ import orjson
 from kcore.env import Env
 
 PORT_BASE = 6440
-"""API server 1 then listens on 6443, where everybody looks for it."""
+"""API server 1 then listens on 6443, the conventional port."""
 PORT_BASE_MAX = 65535 - 100
 KUBELET_PORT = 10250
 HEALTHZ_PORT = 10248
@@ -125,7 +125,7 @@ class Layout:
         return f'{self.cidr(owner).removesuffix("0/16")}{n}'
 
     def owner(self, address: str, port: int) -> str:
-        """Who of this cluster may listen there; empty: nobody."""
+        """The component of this cluster that may listen there; empty if none."""
         if address == LOCALHOST:
             return next((owner for owner, ports in PORTS.items() if port - self.port_base in ports), '')
         return next((o for o in ADDRESSES if IPv4Address(address) in IPv4Network(self.cidr(o))), '')

@@ -1,4 +1,4 @@
-"""The log of a component: written by itself, rotated by size, read by the supervisor for a dead one's last words."""
+"""A component's log: written by the component, rotated by size, read by the supervisor after a crash."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from pathlib import Path
 import orjson
 
 LAST_LINE_BYTES_MAX, ERROR_CHARS_MAX = 65_536, 600
-"""What is looked at, and what is told, of a dead component's last words."""
+"""How much of the end of a dead component's log is read, and how much is reported."""
 LOG_BYTES_MAX = 10 * 1024 * 1024
 """A component's log is rotated to `<name>.log.1` at this size; one old file is kept."""
 

@@ -102,8 +102,8 @@ class Authority:
     def rotate(self) -> Authority:
         """A new key for the same name. What the old one has signed stays good until `forget`.
 
-        The old key's last deed is a bridge: a certificate of the new authority that goes with every new leaf, so that
-        whoever knows only the old one believes the new leaves too. Then it is thrown away.
+        The old key cross-signs the new authority before it is discarded. That certificate goes with every new leaf, so
+        clients that trust only the old authority accept the new leaves.
         """
         key = new_key()
         bridge = self._authority(key, self._certificate.subject, self._key)
@@ -183,7 +183,7 @@ class Authority:
         return have.not_valid_before_utc, have.not_valid_after_utc
 
     def _signed(self, have: x509.Certificate) -> bool:
-        """Whether it is ours: somebody may have exchanged the authority."""
+        """Whether the current authority signed it: the authority may have been replaced."""
         try:
             have.verify_directly_issued_by(self._certificate)
         except (ValueError, InvalidSignature):

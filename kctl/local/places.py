@@ -1,4 +1,4 @@
-"""Addresses for a cluster that nobody else has."""
+"""Chooses free addresses and ports for a cluster."""
 
 from __future__ import annotations
 
@@ -18,9 +18,9 @@ OWN_PORTS = 80
 def choose(layout: Layout, env: Env, *, movable: bool) -> Layout:
     """The layout with ports that are free, as far as they may be chosen.
 
-    Whoever listens on all addresses (another Kubernetes' kubelet, say) takes the agents' usual ports from every node,
-    whatever the port base is.  movable: it is a new cluster, and nobody asked for a port base. Raises ClusterError when
-    each one is taken, with the reason for the first.
+    A process that listens on all addresses (another Kubernetes' kubelet, say) takes the agents' usual ports from every
+    node, whatever the port base is.  movable: it is a new cluster, and the user gave no port base. Raises ClusterError
+    when each one is taken, with the reason for the first.
     """
     problem: ClusterError | None = None
     for step in range(ADDRESS_BLOCKS if movable else 1):
@@ -31,7 +31,7 @@ def choose(layout: Layout, env: Env, *, movable: bool) -> Layout:
         if layout.nodes and not all(_free((found.spare_address, port)) for port in AGENT_PORTS):
             found = replace(found, agent_ports=base + OWN_PORTS)
         if not movable:
-            return found  # what else is in the way is said with the advice to name another base
+            return found  # other conflicts are reported later, with the advice to choose another base
         try:
             claims.check(found, env)
             check_ports(found, everyone(found))

@@ -1,4 +1,4 @@
-"""Processes by their identity, and what a new one takes over from the one that started it."""
+"""Process identity, and the state that a new process inherits from its parent."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What a person sees while something starts: one line a step, with what is waited for and for how long."""
+"""Start-up progress: one line per step, with what it waits for and how long."""
 
 from __future__ import annotations
 

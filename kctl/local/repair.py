@@ -1,6 +1,6 @@
 """`kctl cluster replace store-N`: a new member in the place of one whose data are damaged or lost.
 
-A member that lost what it promised must not come back under its old id: it might vote twice, or miss what it helped to
+A member that lost acknowledged data must not come back under its old id: it might vote twice, or miss what it helped to
 commit. So its place gets a new Raft id and an empty directory: the others remove the old id, take the new one in as a
 learner, send it a snapshot, and promote it once it has caught up. Every step looks at the present state first, so that
 the command can be given again after any interruption.

@@ -2,7 +2,7 @@
 
 Every process reads its files anew by itself (`kcore/tls.py`, `kclient/transport.py`, `kapi/authn/keys.py`,
 `kapi/storage/encryption.py`), so this
-only writes files, in an order in which nobody meets a certificate that nobody believes.
+only writes files, in an order that makes each certificate trusted before it is used.
 """
 
 from __future__ import annotations

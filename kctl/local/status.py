@@ -1,7 +1,6 @@
 """`kctl cluster status` and `kill`: who runs, who leads, and a signal for any of them.
 
-Leadership is asked of those who know it: the store's members for Raft, the Leases in kube-system for the controller
-manager and the scheduler.
+Leaders are read from the store's members (Raft) and from the Leases in kube-system (controller manager, scheduler).
 """
 
 from __future__ import annotations
@@ -52,7 +51,7 @@ async def store_leader(layout: Layout, env: Env) -> str | None:
 
 
 async def lease_holder(layout: Layout, lease: str, env: Env) -> str | None:
-    """The component that holds a leader election Lease; None when nobody does or the API server is away."""
+    """The component that holds a leader election Lease; None when it is free or the API server is down."""
     try:
         async with (
             asyncio.timeout(ASK_TIMEOUT_S),

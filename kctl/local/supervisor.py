@@ -5,7 +5,7 @@ seven processes start in the time of one. The supervisor therefore has neither t
 one `select` on its signals' wake-up pipe and on the time of the next restart.
 
 Each child leads a session of its own (a Ctrl-C at the terminal reaches the supervisor alone, which stops them in
-order) and is told by the kernel when the supervisor dies, so that `kill -9` leaves no orphan.
+order) and is signalled by the kernel when the supervisor dies, so that `kill -9` leaves no orphan.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""`kctl cluster up`: wait for each part of a new cluster by its own sign of life.
+"""`kctl cluster up`: wait until each component of a new cluster reports that it is ready.
 
 Nothing here sleeps: the store, the API server and the managers report on a pipe, nodes through a watch.
 """

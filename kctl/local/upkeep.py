@@ -1,4 +1,4 @@
-"""What a cluster that runs for years needs from time to time: its directory, and certificates that are good."""
+"""Periodic maintenance of a running cluster: check its directory and renew its certificates."""
 
 from __future__ import annotations
 

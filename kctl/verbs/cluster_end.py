@@ -1,4 +1,4 @@
-"""`kctl cluster list | down | delete`: which clusters run on this machine, and their end."""
+"""`kctl cluster list | down | delete`: list, stop and delete the clusters of this machine."""
 
 from __future__ import annotations
 

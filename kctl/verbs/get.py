@@ -93,7 +93,7 @@ class Getting:
         return self.code
 
     def _each(self, targets: Sequence[Target], ask: Callable[[Target], T]) -> Iterator[tuple[Target, T]]:
-        """The answers; of a name that is not there it is said so, and the others are shown."""
+        """Fetch each name. A missing object is reported, and the others are still shown."""
         for target in targets:
             try:
                 yield target, ask(target)

@@ -119,7 +119,7 @@ async def _listen(tunnel: Tunnel, forward: Forward, address: str) -> asyncio.Ser
 
 
 async def _pass(tunnel: Tunnel, port: int, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-    """One connection, until both sides have said everything."""
+    """Relay one connection until both sides have closed."""
     try:
         async with tunnel.connection(port) as remote, asyncio.TaskGroup() as group:
 

@@ -1,7 +1,7 @@
 """`kctl token create | list | delete`: join tokens, with which a new node introduces itself.
 
 A token is a Secret of kube-system. Beside it the cluster describes itself in the ConfigMap kube-public/cluster-info,
-open to everybody and signed with each token, so that who holds a token can tell the true cluster from a false one.
+which is public and signed with each token, so that a token's holder can authenticate the cluster.
 Source: kubeadm's bootstrap token phase, cluster-bootstrap/token/api.
 """
 
@@ -33,7 +33,7 @@ PUBLIC = '/api/v1/namespaces/kube-public/configmaps'
 RBAC = '/apis/rbac.authorization.k8s.io/v1/namespaces/kube-public'
 TYPE = 'bootstrap.kubernetes.io/token'
 READER = 'kubeadm:bootstrap-signer-clusterinfo'
-"""The Role that opens cluster-info to everybody; kubeadm's name."""
+"""The Role that makes cluster-info public; kubeadm's name."""
 
 
 @click.group('token')

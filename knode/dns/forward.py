@@ -1,4 +1,4 @@
-"""Questions about the rest of the world, handed on to the machine's own name servers, bytes as they are."""
+"""Forwards queries for external names, unchanged, to the machine's name servers."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ class _Asking(asyncio.DatagramProtocol):
         transport.sendto(self._query)
 
     def datagram_received(self, data: bytes, addr: Any) -> None:
-        """The socket is connected: nobody else can answer; the number tells an answer to an earlier question."""
+        """The socket is connected, so only that server can answer. The id filters out replies to earlier queries."""
         if len(data) >= HEAD_BYTES and data[:2] == self._query[:2] and not self.answer.done():
             self.answer.set_result(data)
 

@@ -1,4 +1,4 @@
-"""DNS messages: a question out of bytes, bytes out of an answer. Takes dnspython in: import it when a query comes."""
+"""Decodes DNS queries and encodes responses. Imports dnspython, so import this module at the first query."""
 
 from __future__ import annotations
 
@@ -99,7 +99,7 @@ def question(name: str, kind: str) -> bytes:
 
 
 def records(data: bytes) -> tuple[Record, ...]:
-    """What somebody else's answer says."""
+    """The records in another server's response."""
     try:
         message = dns.message.from_wire(data)
     except dns.exception.DNSException:

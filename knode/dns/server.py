@@ -1,6 +1,6 @@
 """The name server of one agent: UDP and TCP at an address of the node, behind the Service `kube-system/kube-dns`.
 
-What the cluster knows is answered in the very turn of the loop that brought the question; for the rest a task asks the
+Cluster names are answered in the event-loop iteration that received the query. A task forwards other queries to the
 machine's name servers.
 """
 
@@ -58,7 +58,7 @@ class DnsServer:
 
     @cached_property
     def _messages(self) -> ModuleType:
-        """Taken in with the first question: an agent that nobody asks does without."""
+        """Imported at the first query, so an agent without DNS traffic never loads it."""
         from knode.dns import messages  # noqa: PLC0415
 
         return messages

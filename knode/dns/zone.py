@@ -85,11 +85,11 @@ class Zone:
         self._of, self.domain, self._server = sources, domain, server
 
     def owns(self, name: str) -> bool:
-        """Whether nobody else is asked."""
+        """Whether this zone is authoritative for the name."""
         return name == self.domain or name.endswith(f'.{self.domain}')
 
     def answer(self, name: str, kind: str) -> Answer | None:
-        """name: in lower case, without its last dot. None: somebody else may know."""
+        """name: in lower case, without its last dot. None: forward the query."""
         if self.owns(name):
             labels = name[: -len(self.domain)].rstrip('.').split('.') if name != self.domain else []
             return self._answer(name, labels, kind)
@@ -156,7 +156,7 @@ class Zone:
         return self._addresses(name, kind, [spec['clusterIP']])
 
     def _external(self, name: str, kind: str, target: str) -> Answer:
-        """Followed as long as it leads to names of the cluster; once, since chains of them are nobody's need."""
+        """Follow an ExternalName that points into the cluster. Only one step: chains are not needed."""
         if _is_ipv4(target):
             return self._addresses(name, kind, [target])
         target = target.rstrip('.').lower()

@@ -1,4 +1,4 @@
-"""The eviction loop: levels of this node's signals in, conditions and the ends of pods out."""
+"""The eviction loop: reads this node's signals, sets its conditions and evicts pods."""
 
 from __future__ import annotations
 
@@ -45,9 +45,9 @@ class _Seen:
 
 class EvictionManager:
     """
-    tell:  called with the conditions when they have changed.
-    said:  called with the reason and text of an event about the node.
-    free_images:  removes images that nobody uses; returns how many bytes that freed.
+    set_conditions: called with the conditions when they have changed.
+    emit: called with the reason and text of an event about the node.
+    free_images:  removes unused images; returns how many bytes that freed.
     """
 
     def __init__(

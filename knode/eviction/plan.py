@@ -1,6 +1,6 @@
 """What eviction decides: pure functions of thresholds, levels and what pods use.
 
-Theory: `step` is the kubelet's synchronize loop without its edges. A threshold is met below its value and left only
+Theory: `step` is the kubelet's synchronize loop without I/O. A threshold is met below its value and left only
 when the signal is above it by the minimum reclaim; a condition lasts as long as one of its thresholds was met within
 the transition period; a soft threshold counts once it has been met for its grace. Pods that use more than they asked
 for go first, then the less important ones, then those furthest over. Source: pkg/kubelet/eviction/

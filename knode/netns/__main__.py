@@ -53,7 +53,7 @@ def main() -> None:
 
 
 def _namespaces(given: dict[str, str]) -> tuple[Spaces, Router]:
-    """Those that somebody still has, else new ones. Raises OSError."""
+    """The namespaces that a process still holds, else new ones. Raises OSError."""
     spaces = Spaces(int(given['user']), int(given['router'])) if 'router' in given else find(given['network'])
     if spaces is None:
         userns.enter(userns.Ids(given['ids']))

@@ -85,14 +85,14 @@ class Connection:
 
 
 def _close_all(future: asyncio.Future[Answer]) -> None:
-    """Nobody waits for these descriptors any more."""
+    """Close descriptors whose caller has stopped waiting."""
     if future.exception() is None:
         for fd in future.result()[1]:
             os.close(fd)
 
 
 class HolderClient:
-    """Keeps a connection to the holder of this name, whoever started it."""
+    """Keeps a connection to the holder of this name, whichever agent started it."""
 
     def __init__(self, env: Env, name: str, ids: Ids, lost: Callable[[], None]) -> None:
         """lost: called when a holder has ended; the next one may have other namespaces."""

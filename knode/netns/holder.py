@@ -1,6 +1,6 @@
 """The holder: a small process that owns the namespaces of one cluster's pods on this machine, for all agents together.
 
-It remembers no pod: agents and pods keep what is theirs. It ends when no agent is connected and no process of a pod
+It keeps no state per pod. It ends when no agent is connected and no process of a pod
 keeps the namespaces.
 """
 
@@ -44,7 +44,7 @@ class Holder:
         self._selector.register(agent, selectors.EVENT_READ, self._serve)
 
     def run(self) -> None:
-        """Until nobody needs the namespaces any more."""
+        """Serve until the namespaces are unused."""
         while self._agents or self._keepers or self._look():
             for key, _ in self._selector.select():
                 key.data(key.fileobj)

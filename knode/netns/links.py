@@ -77,7 +77,7 @@ def _address(index: int, own: str, prefix: int, scope: int) -> bytes:
 
 
 def neighbour(index: int, other: str, mac: bytes) -> Message:
-    """Who is there is said once: no ARP, and no entry of the kernel's table of limited size."""
+    """A permanent neighbour entry: it needs no ARP and does not count against the kernel's table limit."""
     head = _NEIGHBOUR.pack(socket.AF_INET, index, NUD_PERMANENT, 0, 0)
     return Message(NEWNEIGH, head + attribute(NDA_DST, ip(other)) + attribute(NDA_LLADDR, mac), CREATE | REPLACE)
 

@@ -1,4 +1,4 @@
-"""At which ports a pod listens: asked for whenever the number of its sockets has changed, which costs 3 µs to see.
+"""Finds a pod's listening ports. They are read when its socket count changes, which costs 3 µs to check.
 
 Source: linux/inet_diag.h, sock_diag.h.
 """
@@ -13,7 +13,7 @@ from knode.netns.netlink import Message, Netlink, attributes
 
 SOCK_DIAG_BY_FAMILY = 20
 LISTEN, UNCONNECTED = 10, 7
-"""States of sockets that anybody can reach, of TCP and of UDP."""
+"""States of TCP and UDP sockets that accept any peer."""
 KINDS = (('TCP', socket.IPPROTO_TCP, LISTEN), ('UDP', socket.IPPROTO_UDP, UNCONNECTED))
 SKV6ONLY = 11
 CLIENT_PORTS = 32768

@@ -1,6 +1,6 @@
-"""Which addresses are those of pods with networks of their own, whichever agent of the machine made them.
+"""Tracks the addresses of all pods with network namespaces, across the agents of this machine.
 
-The router's namespace has a route for each of them and tells of each that comes and goes.
+The router's namespace has a route for each pod, and the kernel reports route changes.
 """
 
 from __future__ import annotations

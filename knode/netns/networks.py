@@ -150,7 +150,7 @@ class PodNetworks:
             pod.close()
 
     async def remove(self, uid: str) -> None:
-        """Nobody reaches it from now on; the kernel takes its network away with its last process."""
+        """Make the pod unreachable. The kernel removes its network with its last process."""
         if uid in self.pods:
             address = self.pods[uid].address
             self.release(uid)

@@ -1,9 +1,9 @@
-"""Where what one node's pods send to others than pods comes out: a queue of TCP's first packets, and two sockets.
+"""Egress of one node's pods to non-pod addresses: a queue of TCP SYN packets, and two sockets.
 
-The router takes all such addresses for its own. Its rules for a node hold each first packet until the agent has
-decided, and then give the connection to one listening socket, which sees the address that the pod meant. Of UDP only
-the first datagram of each flow comes so. Without an agent the kernel refuses the pod. The rules are a table of their
-own, which the node's next agent replaces.
+The router treats all such addresses as local. Its rules for a node hold each first packet until the agent has decided,
+and then give the connection to one listening socket, which sees the original destination. Of UDP only the first
+datagram of each flow arrives this way. Without an agent the kernel refuses the pod. The rules are a table of their own,
+which the node's next agent replaces.
 """
 
 from __future__ import annotations
@@ -50,7 +50,7 @@ class Outlet:
         self.queue.close()
 
     def refuse(self, packet: Packet) -> None:
-        """As if nobody listened there."""
+        """Refuse the connection as a closed port would."""
         self.queue.accept(packet, REFUSED)
 
 

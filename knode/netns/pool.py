@@ -1,4 +1,4 @@
-"""Sockets of the router's namespace, kept ready: one alone takes a question to the holder, dozens take no longer."""
+"""A pool of sockets in the router's namespace. One request to the holder returns dozens as fast as one."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""The router: a network namespace to which every pod has a link, and which takes every other address for its own.
+"""The router: a network namespace to which every pod has a link, and which treats all other addresses as local.
 
-A pod has its address on `eth0` and everything but 127.0.0.0/16 behind it: so addresses of 127.0.0.0/8 are real ones
-between pods. What is no pod's ends in the router, where the agents' sockets can have any address: those of Services,
+A pod has its address on `eth0` and routes everything but 127.0.0.0/16 through it, so addresses of 127.0.0.0/8 work
+between pods. All other traffic ends in the router, where the agents' sockets can have any address: those of Services,
 and those of clients from elsewhere. Where none of them listens the client is refused by the kernel.
 """
 
@@ -18,7 +18,7 @@ from knode.netns.spaces import CLONE_NEWNET, enter, new_network
 from knode.runtime.shim import host
 
 GATEWAY = '169.254.1.1'
-"""What pods call the router; seen by nobody else."""
+"""The router's address inside pods; not visible elsewhere."""
 PROBE_ADDRESS = '127.255.255.254'
 """Of no pod: for the attempt that shows whether the kernel has all that pods need."""
 GATEWAY_MAC = bytes([2, 0, 0, 0, 0, 1])
@@ -81,7 +81,7 @@ class Router:
             inside.close()
 
     def leave(self, address: str) -> None:
-        """Refuse whoever looks for this pod. Its link goes with its namespace."""
+        """Refuse further connections to this pod. Its link goes with its namespace."""
         with contextlib.suppress(OSError):  # it has gone
             self._netlink.ask(links.no_route(address))
 
@@ -116,7 +116,7 @@ class Router:
 
 
 def index_of(address: str) -> int:
-    """Of a pod's link in the router, so that nobody has to remember it: the last three parts of the address."""
+    """The index of a pod's link in the router: the last three octets of its address, so it needs no storage."""
     return int.from_bytes(links.ip(address)[1:])
 
 

@@ -1,4 +1,4 @@
-"""What agents and the holder say to each other: packets of one JSON object, with descriptors beside them."""
+"""The protocol between agents and the holder: one JSON object per packet, with attached descriptors."""
 
 from __future__ import annotations
 

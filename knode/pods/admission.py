@@ -1,7 +1,7 @@
 """Whether this node takes a pod that was bound to it: a pure function of the pod and of what is here already.
 
-A scheduler decides on what it has heard so far; the node has the last word. A refused pod is Failed at once, with the
-reasons that upstream's kubelet gives. A critical pod is not refused for what other pods hold: they make room.
+A scheduler's cache may be stale, so the node checks again. A refused pod is Failed at once, with the
+reasons that upstream's kubelet gives. A critical pod is not refused for what other pods hold: they are preempted.
 Source: pkg/kubelet/lifecycle/predicate.go, pkg/kubelet/preemption/preemption.go, noderesources.Fits, NodePorts.
 """
 

@@ -1,4 +1,4 @@
-"""Running a command beside a container and keeping what it says: exec probes and exec hooks."""
+"""Runs a command in a container and captures its output: exec probes and exec hooks."""
 
 from __future__ import annotations
 

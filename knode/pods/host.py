@@ -26,7 +26,7 @@ from knode.watches import Ref, Tell
 Obj = Mapping[str, Any]
 
 STARTS_AT_ONCE, START_PATIENCE_S = 8, 0.5
-"""Of a hundred pods that come at once the first then run soon; one that waits for an image or the API stops nobody."""
+"""In a burst of pods the first ones then start soon. A pod that waits for an image or the API blocks no other."""
 
 
 class Objects(Protocol):
@@ -39,7 +39,7 @@ class Objects(Protocol):
         """Have `tell` called when one of these changes, and no longer for what it followed before."""
 
     def tells(self, refs: Iterable[Ref]) -> bool:
-        """Whether a change of each of them is told, so that nobody has to look."""
+        """Whether all of them are watched, so that polling is unnecessary."""
 
     async def token(self, pod: Obj, audience: str, expires_s: int) -> str:
         """A token of the pod's service account, bound to the pod."""

@@ -1,4 +1,4 @@
-"""The edges of a container's life: its postStart hook, and its end with preStop hook, signal and grace.
+"""A container's start and stop: postStart hook, preStop hook, signal and grace period.
 
 Both take time and neither holds up the pod's worker: a pod whose hook hangs can still be deleted. A container whose
 postStart hook is under way is neither started nor ready, so that what waits for it goes on waiting. Of a pod that ends

@@ -1,7 +1,8 @@
 """The pods of this node: one worker each, fed by the API's view of what is bound here.
 
-Pods are told apart by uid, never by name. At the start the checkpoints come first, so that running pods are adopted
-(and restarted when they crash) even while the API is away; once the API has been heard, what it does not know ends.
+Pods are identified by uid, never by name. At the start the checkpoints come first, so that running pods are adopted
+(and restarted when they crash) even while the API is down. After the first sync, pods that the API does not know are
+terminated.
 """
 
 from __future__ import annotations
@@ -96,7 +97,7 @@ class PodManager:
         return self._workers.images_in_use().union(*(worker.images() for worker in self._workers.values()))
 
     async def terminate(self, verdict: Verdict, phases: Mapping[int, float]) -> None:
-        """End every pod and return once the API has been told that each of them has ended.
+        """Terminate every pod and return once the API has each final status.
 
         phases:  most seconds by the priority from which on pods have them; the least important go first. A pod below
                  all of them goes with the first.

@@ -1,4 +1,4 @@
-"""What the pod worker's pure parts speak about: a view of a pod, and actions."""
+"""Data types of the pod worker's pure functions: a view of a pod, and actions."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ class Verdict:
     grace_s: float | None = None
     """What the containers get; None: the pod's own grace."""
     disruption: str = ''
-    """Reason of the DisruptionTarget condition; empty: the pod was not in anybody's way."""
+    """Reason of the DisruptionTarget condition; empty: the pod was not disrupted."""
     disruption_message: str = ''
     """Where it is not `message`."""
     refused: bool = False

@@ -109,7 +109,7 @@ def _wanted(view: View) -> tuple[list[Action], list[float]]:
     wakes: list[float] = []
     needed = _needs_init(view)
     kinds = containers_of(view.spec)
-    for c, kind in kinds:  # they wait for nobody: what holds the others up may be what they are to look into
+    for c, kind in kinds:  # they start at once: they may be there to debug what blocks the others
         r = view.latest(c['name'])
         if kind == 'ephemeral' and (r is None or (not r.running and not r.finished_ns)):
             _consider(view, c, kind, starts, wakes)

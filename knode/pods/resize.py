@@ -1,4 +1,4 @@
-"""In-place resizes: the API says what a pod wants, the node holds it to what it has granted.
+"""In-place resizes: the spec has the desired resources, and the node enforces the allocated ones.
 
 What would not fit even on the empty node is Infeasible; what does not fit beside the other pods is Deferred, and
 judged again whenever one of them leaves or shrinks. Source: pkg/kubelet/kubelet.go handlePodResourcesResize and

@@ -1,4 +1,4 @@
-"""What pods and containers ask for and are held to: requests, limits, QoS class, oom_score_adj. Pure.
+"""Resources of pods and containers: requests, limits, QoS class, oom_score_adj. Pure.
 
 Source: component-helpers/resource/helpers.go, pkg/apis/core/v1/helper/qos, pkg/kubelet/qos/policy.go.
 """
@@ -23,7 +23,7 @@ DATA_FACTOR, DATA_SPARE_BYTES = 2, 1 << 30
 
 
 def requests(pod: Obj) -> dict[str, int]:
-    """What a pod asks for: cpu in thousandths, everything else in units. A limit stands where no request is said."""
+    """A pod's requests: cpu in thousandths, all else in units. A missing request defaults to the limit."""
     spec = pod['spec']
     return pod_total({**spec, 'resources': {'requests': _said(spec)}}, 'requests', in_integers, _asked)
 
@@ -103,7 +103,7 @@ def rlimits(c: Obj) -> dict[str, tuple[int, int]]:
     """What of the limits a single process can be held to without any privilege.
 
     No core dumps beside the program; and, where memory is limited, a generous bound on a process's own writable memory:
-    one that grows faster than anybody looks gets ENOMEM. It is generous because stacks of threads count in full.
+    a process that outruns the watchdog gets ENOMEM. It is generous because stacks of threads count in full.
     """
     found = dict(NO_CORE_DUMPS)
     if memory := limit(c, 'memory'):

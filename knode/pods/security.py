@@ -1,4 +1,4 @@
-"""What a container's securityContext comes to on this node: honoured, announced, or refused — never dropped in silence.
+"""Applies a container's securityContext. Each setting is honoured, reported or refused, never silently dropped.
 
 A container of a privileged agent keeps the capabilities that container engines give by default, plus `add`, minus
 `drop`; the others leave its bounding set. A default profile that is not applied (AppArmor; seccomp for programs of the

@@ -1,4 +1,4 @@
-"""Static pods: what the node's manifests ask for against the pods that are here."""
+"""Static pods: reconciles the node's pods with its manifests."""
 
 from __future__ import annotations
 

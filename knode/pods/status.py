@@ -209,7 +209,7 @@ OWN_CONDITIONS = (
     'PodResizePending',
     'PodResizeInProgress',
 )
-"""What we said last counts, not the API's copy, which lags: two versions would answer each other for ever."""
+"""Use the last reported value, not the API's lagging copy: the two would overwrite each other for ever."""
 RESIZES = frozenset({'PodResizePending', 'PodResizeInProgress'})
 
 

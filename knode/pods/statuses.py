@@ -1,8 +1,8 @@
 """Sends pod statuses to the API: the latest one of each pod, in order, until the API has it.
 
-A worker never waits for the API; an outage of any length costs one pending status a pod. A finished pod's last
-status is followed by its deletion with grace 0 and its uid as precondition. What somebody else makes of a status (a
-silent node's pods are said to be unready) is put right when it is heard.
+A worker never waits for the API; an outage of any length costs one pending status a pod. A finished pod's last status
+is followed by its deletion with grace 0 and its uid as precondition. If another writer changes a status (a silent
+node's pods are marked unready), it is corrected when the watch shows it.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ class _Pending:
     since: float
     """Monotonic second of the first change that the API has not got."""
     heard: Obj | None = None
-    """The latest the API said while this was on its way."""
+    """The latest watch event that arrived while this status was in flight."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -120,7 +120,7 @@ class Statuses:
                 self._metrics.status_sent(self._env.clock.monotonic() - item.since)
             if item.finished:
                 await self._client.delete(PODS, meta['name'], meta['namespace'], grace_period_s=0, uid=uid)
-        except (NotFound, Conflict) as e:  # deleted, or another pod of the same name: nobody to tell
+        except (NotFound, Conflict) as e:  # deleted, or replaced by a pod of the same name
             log.debug('status has no addressee', uid=uid, err=str(e))
         except ApiError as e:
             if not 400 <= e.code < 500 or e.code == 429:

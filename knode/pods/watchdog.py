@@ -1,8 +1,8 @@
-"""Memory limits where no kernel holds containers to them: look once a second, kill what is over its limit.
+"""Enforces memory limits without cgroups: samples once a second and kills containers over their limit.
 
-The victim's record says OOMKilled and its exit code is 137, as if the kernel had done it. Between two looks a container
-can use more than it may: `RLIMIT_DATA` bounds how much. Memory that processes of a container share is counted once
-before anything is killed.
+The victim's record says OOMKilled and its exit code is 137, as if the kernel had done it. Between two samples a
+container can use more than it may: `RLIMIT_DATA` bounds how much. Memory that processes of a container share is counted
+once before anything is killed.
 """
 
 from __future__ import annotations

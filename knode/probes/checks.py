@@ -1,4 +1,4 @@
-"""One check, once: exec, HTTP or TCP. Returns whether it passed and what to say when it did not.
+"""One check, once: exec, HTTP or TCP. Returns whether it passed and the failure message.
 
 Source: pkg/probe/{http,tcp,exec}; the texts are what `kubectl describe` is known to show.
 """

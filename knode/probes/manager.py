@@ -2,8 +2,8 @@
 
 A verdict changes after `failureThreshold` failures or `successThreshold` successes in a row; liveness and readiness
 wait for the startup probe. A probe that cannot be made (no such command, no such port) says nothing about the
-container: it is told, and not counted. Once a container is condemned, or its pod ends, only readiness is still asked
-for. A container that was ready when the agent went away stays so until its probe says otherwise.
+container: it is reported, and not counted. Once a container is condemned, or its pod ends, only readiness is still
+probed. A container that was ready when the agent went away stays so until its probe says otherwise.
 Source: pkg/kubelet/prober/worker.go, prober.go.
 """
 

@@ -1,1 +1,1 @@
-"""The service proxy: Services and EndpointSlices → who listens where, and the connections that come of it."""
+"""The service proxy: turns Services and EndpointSlices into listeners, and relays their connections."""

@@ -1,7 +1,7 @@
-"""Which of several backends a new connection or flow goes to: in turn, or where its client has been before. Pure.
+"""Picks the backend for a new connection or flow: round robin, or session affinity. Pure.
 
-Clients that are not known go where a hash of both sends them, so that a proxy that takes over from a dead one, or has
-forgotten, sends most clients where they have been.
+An unknown client is placed by a hash of client and backend. So most clients keep their backend when a proxy takes over
+from a dead one or loses its table.
 """
 
 from __future__ import annotations

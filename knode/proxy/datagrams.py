@@ -1,4 +1,4 @@
-"""What pods with networks of their own send by UDP to others than such pods.
+"""UDP from pods with network namespaces to destinations outside the pod network.
 
 The first datagram of a flow comes out of the pods' network with its destination beside it. Then a socket of that
 network takes the destination's address for this one client, and is served as a port of a Service is.

@@ -1,4 +1,4 @@
-"""The way to a backend: one after the other is tried until one answers."""
+"""Connects to a backend, trying each in order until one accepts."""
 
 from __future__ import annotations
 

@@ -1,7 +1,8 @@
-"""What pods with networks of their own send to others than such pods: to Services, the host, the world.
+"""Traffic from pods with network namespaces to Services, the host and external addresses.
 
 The kernel holds a connection's first packet until the other side has answered: so a pod is refused when, and only when,
-the other side refuses. Then the connection is accepted under the address that the pod meant, and its bytes are relayed.
+the other side refuses. Then the connection is accepted under the original destination address, and its bytes are
+relayed.
 """
 
 from __future__ import annotations
@@ -66,7 +67,7 @@ class Gate:
         self._datagrams.follow(frontend, lead)
 
     def _lead(self, protocol: str, server: Address) -> Lead | None:
-        """None: nobody is there for a pod."""
+        """None: a pod can reach nothing at this address."""
         found = self._known(Frontend(protocol, *server))
         if found is not None or not may_reach(server[0]):
             return found
@@ -114,7 +115,7 @@ class Gate:
             sink, timer = answered
             timer.cancel()
             Relay(sock, sink, self._work)
-        elif lead := self._lead('TCP', server):  # its first packet passed while nobody held it
+        elif lead := self._lead('TCP', server):  # its first packet passed without being queued
             join(sock, client[0], lead, self._work)
         else:
             sock.close()

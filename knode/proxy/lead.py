@@ -1,4 +1,4 @@
-"""Where the clients of a frontend are led."""
+"""The route from a frontend to its backends."""
 
 from __future__ import annotations
 

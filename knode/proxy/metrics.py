@@ -34,7 +34,7 @@ class ProxyMetrics:
 
 
 class TrafficMetrics(Collector):
-    """What goes through, read when somebody asks."""
+    """Traffic counters, read at scrape time."""
 
     def __init__(self, work: Work, listening: Callable[[], int]) -> None:
         self._work, self._listening = work, listening

@@ -1,4 +1,4 @@
-"""What the planner says and the data path does: frontends, where they lead, and how one of several is chosen."""
+"""Data shared by the planner and the data path: frontends, their backends, and the balancing policy."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ class Target:
     near: bool = False
     """Only backends of the client's own node (internalTrafficPolicy Local)."""
     sources: tuple[ipaddress.IPv4Network, ...] = ()
-    """Who may come; empty: anybody."""
+    """Allowed source ranges; empty: all."""
 
     def allows(self, client: str) -> bool:
         if not self.sources:

@@ -1,7 +1,7 @@
 """A Service, its EndpointSlices and what this node knows of itself → its frontends and where they lead. Pure.
 
 Source: pkg/proxy/topology.go (CategorizeEndpoints), pkg/proxy/endpointslicecache.go, pkg/proxy/serviceport.go.
-Differs: which node a client of a ClusterIP is on is told by its address, since the agents of one machine listen
+Differs: the node of a ClusterIP's client is derived from its address, since the agents of one machine listen
 together; a client without an address of a pod may use every node of the machine (`Target.near`, `near`).
 """
 
@@ -166,7 +166,7 @@ def _networks(ranges: Iterable[str]) -> Iterator[ipaddress.IPv4Network]:
     for text in ranges:
         try:
             yield ipaddress.IPv4Network(text.strip(), strict=False)
-        except ValueError:  # of the other family, or not checked by whoever wrote it: it lets nobody in
+        except ValueError:  # the other IP family, or invalid: it admits no client
             continue
 
 

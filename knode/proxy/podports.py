@@ -1,4 +1,4 @@
-"""Pods with networks of their own on the host's network: their addresses answer there at every port they listen at.
+"""Exposes pods with network namespaces on the host's network, at every port on which they listen.
 
 The kernel sends no event when a program begins to listen. So the sockets of a pod are counted: often while it is new,
 whenever a probe has reached it, and else once a second.

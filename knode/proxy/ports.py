@@ -14,7 +14,7 @@ from knode.proxy.work import Work
 
 KINDS: dict[str, type[TcpPort] | type[UdpPort]] = {'TCP': TcpPort, 'UDP': UdpPort}
 Refused = Callable[[str, Frontend, str], None]
-"""Called with a Service, one of its frontends, and why nobody listens there."""
+"""Called with a Service, one of its frontends, and why listening there failed."""
 
 
 class Ports:
@@ -29,7 +29,7 @@ class Ports:
         self.on_change: Callable[[Frontend, Lead | None], None] = lambda frontend, lead: None
         """Called with each frontend that leads elsewhere now; None: nowhere."""
         self.closed: dict[Frontend, str] = {}
-        """Where nobody listens though somebody should, and why."""
+        """Frontends at which listening failed, with the reason."""
 
     def __len__(self) -> int:
         return len(self._open)
@@ -50,7 +50,7 @@ class Ports:
             self._choices.pop(name, None)
 
     def lead(self, frontend: Frontend) -> Lead | None:
-        """Where its clients go, also where nobody could listen; None: it leads nowhere."""
+        """The route of a frontend, even if listening there failed; None if it has none."""
         claims = self._claims.get(frontend)
         if not claims:
             return None

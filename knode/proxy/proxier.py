@@ -1,4 +1,4 @@
-"""The service proxy of one node agent: hears of Services and EndpointSlices, and keeps the sockets in line.
+"""The service proxy of one node agent: watches Services and EndpointSlices, and updates the sockets.
 
 It asks the API nothing but the two watches. Only Services that changed, or whose slices did, are planned again.
 """
@@ -31,7 +31,7 @@ from knode.proxy.work import Work
 log = structlog.get_logger('knode.proxy')
 
 RETRY_S = 30.0
-"""Where nobody could listen it is tried again after this, and with every change."""
+"""A failed listen is retried after this, and at every change."""
 TURN = 64
 """Services planned before others have their turn."""
 SERVICE_INDEX = 'service'
@@ -173,7 +173,7 @@ class Proxier:
             self._health[number] = port
 
     def _refused(self, key: str, frontend: Frontend, why: str) -> None:
-        """Not told of: an address of a load balancer or another machine, where another process listens."""
+        """No event for an address of a load balancer or another machine: another process listens there."""
         log.warning('service is not served', object=key, frontend=str(frontend), err=why)
         if key.startswith(POD):
             self._not_answered(key, frontend, why)

@@ -35,7 +35,7 @@ class Acceptor:
         self._listen()
 
     def close(self) -> None:
-        """Connections that wait to be taken are taken first: their clients have been told that somebody listens."""
+        """Accept the pending connections first: their clients have completed the handshake."""
         self._accept(BACKLOG)
         if self._pause is not None:
             self._pause.cancel()
@@ -52,7 +52,7 @@ class Acceptor:
                 sock, client = self._sock.accept()
             except (BlockingIOError, ConnectionAbortedError):
                 return
-            except OSError:  # no descriptors: the listening socket stays readable, and nobody could be served
+            except OSError:  # out of descriptors: the socket stays readable, and no client could be served
                 if self._pause is None:
                     self._work.loop.remove_reader(self._sock.fileno())
                     self._pause = self._work.loop.call_later(ACCEPT_RETRY_S, self._listen)

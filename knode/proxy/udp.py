@@ -15,7 +15,7 @@ from knode.proxy.sockets import listen_udp
 from knode.proxy.work import Work
 
 IDLE_S = 30.0
-"""A flow ends when neither side has said anything for that long."""
+"""A flow ends when neither side has sent anything for that long."""
 SWEEP_S = 10.0
 DATAGRAMS_MAX = 64
 """Datagrams taken from one socket before others have their turn."""

@@ -16,7 +16,7 @@ CONNECTIONS_MAX = 4_000
 FLOWS_MAX = 2_000
 """Flows of datagrams through one agent, a descriptor each; for one more the one silent longest ends."""
 PORTS_MAX = 8_000
-"""Frontends that one agent listens at, a descriptor each; one more is told by an event."""
+"""Frontends that one agent listens at, a descriptor each; an event reports any beyond that."""
 CHUNK_BYTES = 256 * 1024
 """Most that one way of a connection holds back, and reads at once."""
 

@@ -1,8 +1,8 @@
 """The `process` driver: containers are processes under one shim a pod, in an image or in the files of the machine.
 
-A shim that dies takes its containers with it. Where it does not lead a PID namespace, what they had put elsewhere is
-found by the mark in its environment and killed before the pod gets a new sandbox, and at the agent's start for pods
-that nobody knows.
+A shim that dies takes its containers with it. Where it does not lead a PID namespace, their detached processes are
+found by a mark in their environment and killed before the pod gets a new sandbox, and at the agent's start for unknown
+pods.
 """
 
 from __future__ import annotations
@@ -139,7 +139,7 @@ class ProcessDriver:
         return handle
 
     def _restore(self, sandbox: Sandbox) -> None:
-        """Write down what is known of earlier attempts, should somebody have removed the pod's directory."""
+        """Rewrite the records of earlier attempts if the pod's directory was removed."""
         pod, path = self._pods.get(sandbox.uid), Path(sandbox.directory) / STATE_FILE
         if pod is not None and not self._env.disk.exists(path):
             last = {'version': 1, 'pid': pod.handle.pid, 'start_ticks': pod.handle.start_ticks}

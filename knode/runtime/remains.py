@@ -1,4 +1,4 @@
-"""Ending shims that nobody talks to any more, with whatever they ran."""
+"""Terminates abandoned shims and their processes."""
 
 from __future__ import annotations
 

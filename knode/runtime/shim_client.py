@@ -55,7 +55,7 @@ class ShimConnection(asyncio.Protocol):
 
     @classmethod
     async def open(cls, directory: str, name: str) -> ShimConnection:
-        """Raises ShimGone when nobody listens."""
+        """Raises ShimGone when the socket has no listener."""
         try:
             sock = connect_socket(directory, name)
         except OSError as e:
@@ -66,7 +66,7 @@ class ShimConnection(asyncio.Protocol):
 
     @classmethod
     async def born(cls, sock: socket.socket) -> tuple[ShimConnection, Any]:
-        """The connection that a shim is born with, and what it says first: the answer to a question nobody asked.
+        """Take over a new shim's first connection, and read the status that the shim sends unasked.
 
         Raises ShimError (it could not be made) or ShimGone.
         """

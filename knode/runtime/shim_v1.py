@@ -1,7 +1,7 @@
-"""What shims of the first protocol have to be told: those that an agent up to commit 7cb9d41 has started.
+"""Requests for shims of protocol version 1, which agents up to commit 7cb9d41 started.
 
-They run on when the agent is replaced. They remember nothing of a container's surroundings, so its facts say what a
-command beside it has in common with it, and each container has a host name of its own.
+Such shims keep running when the agent is upgraded. They do not store a container's execution context, so an exec
+request takes it from the container's facts. Each container has its own host name.
 """
 
 from __future__ import annotations

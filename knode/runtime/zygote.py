@@ -1,7 +1,7 @@
 """The agent's end of the zygote: asks it to fork shims, starts a new one when it dies.
 
-Each question goes with one end of a new connection, and the answer comes on the other: a shim's first connection is
-there before it is, and the zygote itself has nothing to wait for.
+Each request carries one end of a new connection, and the reply arrives on the other. So a shim's first connection
+exists before the shim does, and the zygote never waits.
 """
 
 from __future__ import annotations

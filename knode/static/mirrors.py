@@ -1,7 +1,7 @@
 """Mirror pods: what the API shows of static pods. Deleting one through the API ends nothing: it comes back.
 
-One worker over the names of pods: which static pods are here (`keep`, `drop`) against which mirrors the API holds.
-Also the way of statuses to the API, since a static pod's status belongs into its mirror. Source: pkg/kubelet/pod/
+One worker, keyed by pod name, reconciles the API's mirrors with the node's static pods (`keep`, `drop`). Statuses also
+pass through here, because a static pod's status is written to its mirror. Source: pkg/kubelet/pod/
 mirror_client.go, kubelet.go tryReconcileMirrorPods.
 """
 

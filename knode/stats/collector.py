@@ -106,7 +106,7 @@ class Collector:
         return Snapshot(self._node(machine, agent, pods), agent, pods)
 
     def _node(self, machine: Use, agent: Use, pods: Iterable[PodUse]) -> Use:
-        """A node that is told its capacity is a part of the machine: what it uses is what runs on its behalf."""
+        """A node with a configured capacity is a share of the machine: only its own processes count as its usage."""
         return together([agent, *(p.use for p in pods)], machine.at) if self._budget else machine
 
     def _pod(self, target: _Target, readings: Mapping[str, Reading], now: Reading) -> PodUse:
@@ -119,7 +119,7 @@ class Collector:
             record = target.records[container_id]
             if container_id not in meters.containers:
                 age = now.at.timestamp() - record.started_ns / NS
-                # A container that ran before the agent did has used what nobody saw: only a young one began at zero.
+                # A container older than the agent has unobserved usage. Only a new one starts at zero.
                 fresh = self.snapshot is not None and age <= 2 * self._period_s
                 meters.containers[container_id] = Meter(now.monotonic_s - age if fresh else None)
             use = meters.last[container_id] = meters.containers[container_id].add(reading)

@@ -1,6 +1,6 @@
 """What is on the node's disk: of the node, and of each pod by container, log and volume.
 
-Pods' parts are found by walking directories, which costs: whoever asks within a minute gets what the last one got.
+Measuring pods walks their directories, which is slow. The result is cached for a minute.
 """
 
 from __future__ import annotations

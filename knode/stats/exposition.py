@@ -224,7 +224,7 @@ class Counts:
 
 
 class AgentMetrics(Exposed):
-    """What of the kubelet's own figures is counted when somebody asks."""
+    """The kubelet metrics that are computed at scrape time."""
 
     def __init__(self, node_name: str, counts: Callable[[], Counts]) -> None:
         self._node_name, self._counts = node_name, counts

@@ -1,4 +1,4 @@
-"""The kubelet API's paths about use and health figures."""
+"""The kubelet API's routes for statistics and metrics."""
 
 from __future__ import annotations
 

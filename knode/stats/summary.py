@@ -1,6 +1,6 @@
 """`/stats/summary`: the kubelet's own statistics document. Source: k8s.io/kubelet/pkg/apis/stats/v1alpha1/types.go.
 
-One field is ours: `cpu.windowSeconds` says what `usageNanoCores` is the average of; metrics.k8s.io tells it on.
+One field is an extension: `cpu.windowSeconds`, the averaging window of `usageNanoCores`. metrics.k8s.io reports it.
 """
 
 from __future__ import annotations

@@ -39,7 +39,7 @@ async def read(fd: int) -> bytes:
 
 
 async def write(fd: int, data: bytes) -> bool:
-    """All of `data` to a non-blocking descriptor. False: nobody reads any more."""
+    """All of `data` to a non-blocking descriptor. False: the reader is gone."""
     view = memoryview(data)
     while view:
         try:

@@ -85,7 +85,7 @@ class RemoteStreams(ABC):
 
     @abstractmethod
     async def _lost(self) -> None:
-        """Return once the connection is known to be dead, also while nobody takes what arrives."""
+        """Return once the connection is known to be dead, even while reading is paused."""
 
     @abstractmethod
     async def _finish(self, outcome: dict[str, Any]) -> None:

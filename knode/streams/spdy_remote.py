@@ -28,7 +28,7 @@ STREAMS: Mapping[str, int] = {'stdin': STDIN, 'stdout': STDOUT, 'stderr': STDERR
 CREATION_S = 30.0
 """How long a client may take to open its streams (upstream's figure)."""
 LINGER_S = 2.0
-"""How long a client that was told the outcome may take to close."""
+"""How long a client may take to close after it has received the outcome."""
 HEARTBEAT_S = 30.0
 SIZES_BYTES_MAX = 4096
 """Terminal sizes that have not been understood yet."""

@@ -1,7 +1,7 @@
 """SPDY/3.1 on a connection of its own: the upgrade, the choice of a protocol, frames in and out.
 
-Clients say in `X-Stream-Protocol-Version` what they can speak, best first; the answer names the first of those that
-we can too. Source: apimachinery pkg/util/httpstream/httpstream.go, spdy/upgrade.go.
+Clients list their protocols in `X-Stream-Protocol-Version`, preferred first. The response names the first supported
+one. Source: apimachinery pkg/util/httpstream/httpstream.go, spdy/upgrade.go.
 """
 
 from __future__ import annotations

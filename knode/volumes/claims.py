@@ -1,4 +1,4 @@
-"""What is behind a claim: a directory of this machine, when its persistent volume is of a kind that is one.
+"""Resolves a claim to a directory of this machine, if its persistent volume is backed by one.
 
 Source: pkg/kubelet/volumemanager/populator/desired_state_of_world_populator.go.
 """

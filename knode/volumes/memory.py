@@ -1,9 +1,9 @@
-"""Where volumes lie that must not reach a disk: a directory of the node's own on a tmpfs that the machine has anyway.
+"""Storage for volumes that must not reach a disk: a private directory of the node on an existing tmpfs.
 
-Upstream mounts a tmpfs for each volume of Secrets, tokens or pod fields, which takes privilege. /dev/shm is there for
-everybody, so its owner and mode are looked at: one that somebody else has made ahead of us is not used. In it
-`<pod uid>/<volume>`; the node's data directory has a link to it. It is there while a pod is. A reboot empties it, and
-ends all who have read it.
+Upstream mounts a tmpfs for each volume of Secrets, tokens or pod fields, which needs privilege. All users can write to
+/dev/shm, so the directory's owner and mode are checked: one that another user created first is not used. It holds `<pod
+uid>/<volume>`, and the node's data directory links to it. It exists while the node has a pod. A reboot empties it, and
+also ends every process that used it.
 """
 
 from __future__ import annotations
@@ -91,7 +91,7 @@ def _file_system(path: Path) -> str:
 
 
 def _make_private(path: Path) -> None:
-    """A directory that its owner alone can enter. Raises OSError, also when somebody else's is there."""
+    """A directory that its owner alone can enter. Raises OSError, also if another user owns it."""
     try:
         path.mkdir(0o700)
     except FileExistsError:

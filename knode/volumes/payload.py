@@ -44,7 +44,7 @@ def write(directory: Path, payload: Payload, stamp: str, *, gid: int | None = No
     """Make `directory` hold exactly `payload`. Returns whether anything changed.
 
     stamp:  distinguishes this version; unique within the directory.
-    gid:    the group that may read all of it; None: nobody in particular.
+    gid:    the group that may read all of it; None: no particular group.
     """
     wanted = dict(payload) if gid is None else {name: file.shared() for name, file in payload.items()}
     old = (directory / '..data').is_dir()

@@ -25,7 +25,7 @@ from kcore.meta.gvk import NODES, PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES, POD
 from kcore.meta.objects import condition_is, get_path, name_of
 
 RETRY_S = 15.0
-"""A volume that another node has is asked for again, even if nobody says that it is free."""
+"""A volume attached to another node is retried after this, even without an event."""
 UNMOUNT_S = 360.0
 """How long a node that is not ready may keep mounted what its pods need no more."""
 

@@ -117,7 +117,7 @@ def asked_permission(csr: Obj, request: x509.CertificateSigningRequest) -> Obj |
 
 
 def serves_only(request: x509.CertificateSigningRequest, taken: Collection[str]) -> bool:
-    """Whether a node asks to serve under its own name, and at addresses where nobody else (`taken`) is reached."""
+    """Whether a node requests only its own name, and no address that belongs to another server (`taken`)."""
     held = alternatives(request)
     if held is None:
         return False

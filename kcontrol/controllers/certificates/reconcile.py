@@ -23,7 +23,7 @@ APPROVALS = {
 }
 """By the permission that was asked for."""
 ASK_AGAIN_S = 60.0
-"""Somebody may be given the permission later."""
+"""The requester may be granted the permission later."""
 
 
 def parse(csr: Obj) -> x509.CertificateSigningRequest | None:
@@ -77,7 +77,7 @@ async def _allowed(c: Ctx, csr: Obj, attributes: Obj) -> bool:
 
 
 async def _of_others(c: Ctx, request: x509.CertificateSigningRequest) -> set[str]:
-    """Addresses at which somebody else is reached: other nodes, the API servers, Services."""
+    """Addresses of other nodes, the API servers and Services."""
     name = p.names(request)[0].removeprefix(p.NODE_PREFIX)
     nodes = [n for n in (await c.client.list(NODES)).items if n['metadata']['name'] != name]
     taken = {a['address'] for n in nodes for a in (n.get('status') or {}).get('addresses') or ()}

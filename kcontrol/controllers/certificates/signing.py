@@ -81,7 +81,7 @@ class Authority:
 
 
 def _key_usage(usages: set[str]) -> x509.KeyUsage | None:
-    """None where nothing is said of the key itself: an extension without a single bit makes a certificate unusable."""
+    """None if no key usage is requested: an extension without any bit makes a certificate unusable."""
     flags = {field: any(w in usages for w in words) for field, words in _KEY_FIELDS.items()}
     if not any(flags.values()):
         return None

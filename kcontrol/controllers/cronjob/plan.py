@@ -1,6 +1,6 @@
 """One pass over a CronJob: which Job to start, which to stop or delete, and when to look again. Pure.
 
-Only the latest time that was missed is made up for. A Job's name follows from its time, so that no crash can start it
+Only the latest missed run is started. A Job's name is derived from its scheduled time, so a crash cannot start it
 twice. Source: pkg/controller/cronjob/cronjob_controllerv2.go, utils.go.
 """
 

@@ -1,7 +1,7 @@
 """Which nodes a DaemonSet's pod belongs on, and how a pod is tied to its node. Pure.
 
-The scheduler binds the pods; an affinity to `metadata.name` names the node, so that room, ports and volumes are checked
-by the one who knows them.
+The scheduler binds the pods; an affinity to `metadata.name` names the node, so that the scheduler checks resources,
+ports and volumes.
 Source: pkg/controller/daemon/util/daemonset_util.go, daemon_controller.go (NodeShouldRunDaemonPod).
 """
 

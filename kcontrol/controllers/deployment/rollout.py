@@ -74,7 +74,7 @@ def rolling_step(deployment: Obj, new: Obj, old: Sequence[Obj]) -> Sizes:
 
 
 def _shrink_old(deployment: Obj, new: Obj, old: Sequence[Obj]) -> Sizes:
-    """Unhealthy pods of old sets go first: they help nobody; then healthy ones, as far as availability allows."""
+    """Unhealthy pods of old sets go first: they serve no traffic; then healthy ones, as far as availability allows."""
     if not old:
         return {}
     _, unavailable = bounds(deployment)

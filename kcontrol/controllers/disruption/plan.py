@@ -29,7 +29,7 @@ GRANT_S = 120.0
 
 
 STALE_S = 120.0
-"""A pod that was said to be disrupted, and after this is still not going away, was not."""
+"""A pod that is marked as disrupted and not terminating after this counts as not disrupted."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,7 +67,7 @@ def granted(budget: Obj, pods: Sequence[Obj], now: datetime) -> tuple[dict[str, 
 
 
 def unmanaged(budget: Obj, pods: Sequence[Obj]) -> str:
-    """What is wrong when pods that nobody controls have to be counted as part of a whole; empty when nothing is."""
+    """The error if a budget needs the total scale of pods that have no controller; empty otherwise."""
     if not needs_scale(budget) or all(controller_of(p) is not None for p in pods):
         return ''
     selector = go_selector((budget.get('spec') or {}).get('selector'))

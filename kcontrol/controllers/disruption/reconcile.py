@@ -152,7 +152,7 @@ async def _there(c: Ctx, resource: Resource, ref: Obj, namespace: str) -> bool:
 
 
 def disrupted(_: Ctx, _old: Obj | None, new: Obj | None) -> Iterable[str]:
-    """A pod that was said to be disrupted."""
+    """A pod that is marked as disrupted."""
     return (key_of(new),) if new is not None and condition_is(new, 'DisruptionTarget') else ()
 
 

@@ -19,7 +19,7 @@ def of_endpoints(_: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
 
 
 def of_service(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
-    """The Service itself. Its Endpoints go with it, whoever wrote them."""
+    """The Service itself. Its Endpoints are deleted with it, even if another client wrote them."""
     key = key_of(new or old or {})
     if new is None:
         _gone(c).add(key)

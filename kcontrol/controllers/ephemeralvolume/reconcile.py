@@ -21,7 +21,7 @@ from kcore.meta.objects import (
 )
 
 RETRY_S = 60.0
-"""A claim of somebody else's in the way may have gone."""
+"""A conflicting claim of another owner may have been deleted."""
 
 
 def pod_of_claim(_: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:

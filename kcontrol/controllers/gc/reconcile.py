@@ -91,7 +91,7 @@ class Collector:
             if resource == CRDS:
                 self._look_again.set()
 
-        # Owners and finalizers are all that counts here; kinds that nobody else watches are not held whole.
+        # Only owners and finalizers matter here. Kinds that no other controller watches are cached as metadata.
         self._c.informers.get(resource, metadata_only=True).on_change(changed)
 
     async def _listed(self) -> None:
@@ -207,7 +207,7 @@ class Collector:
 
 
 class UnknownOwnerKind(ClientError):
-    """The owner's kind is not served (yet): nothing can be said about the owner."""
+    """The owner's kind is not served (yet): whether the owner exists is unknown."""
 
 
 __all__ = ['Collector', 'run']

@@ -1,4 +1,4 @@
-"""From what the metrics ask for to what is done: stabilisation windows, rates, minimum and maximum. Pure.
+"""Limits on a scaling recommendation: stabilisation windows, rates, minimum and maximum. Pure.
 
 Without `behavior` the older algorithm holds: up at most to twice as many (four from one), and never below the highest
 recommendation of the last five minutes.
@@ -36,7 +36,7 @@ class Past:
     downs: list[tuple[datetime, int]] = field(default_factory=list)
 
     def begin(self, current: int, now: datetime) -> None:
-        """What there is counts as recommended: somebody new to the job must not scale down at once."""
+        """Record the current scale as a recommendation, so that a new leader does not scale down at once."""
         if not self.recommendations:
             self.recommendations.append((now, current))
 

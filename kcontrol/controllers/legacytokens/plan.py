@@ -1,7 +1,7 @@
 """Which tokens are called invalid, and which are deleted. Pure.
 
-Only tokens that were made by themselves: their Secret is listed in the ServiceAccount. One that nobody has used for a
-period is marked; after another one it goes.
+Only auto-generated tokens are affected: their Secret is listed in the ServiceAccount. A token that is unused for one
+period is marked invalid. It is deleted after a second period.
 Source: pkg/controller/serviceaccount/legacy_serviceaccount_token_cleaner.go.
 """
 

@@ -1,1 +1,1 @@
-"""Namespace: empty it, then let it go."""
+"""Namespace: delete its content, then remove its finalizer."""

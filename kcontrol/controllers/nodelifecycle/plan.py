@@ -1,8 +1,8 @@
 """Conditions, taints and zones of nodes. Pure.
 
-A node's heart beats in its Lease and in its Ready condition; after a silence longer than the grace its conditions are
+A node's heartbeats are its Lease and its Ready condition; after a silence longer than the grace its conditions are
 Unknown. Conditions become NoSchedule taints at once. NoExecute taints, which evict, go through a limiter per zone: a
-zone that lost most of its nodes rather has a network problem than dead nodes.
+zone that lost most of its nodes more likely has a network problem than dead nodes.
 Source: pkg/controller/nodelifecycle/node_lifecycle_controller.go.
 """
 
@@ -55,7 +55,7 @@ class Heart:
 
 
 def silent(node: Obj, heart: Heart, now: float, grace_s: float, startup_grace_s: float) -> bool:
-    """Whether the node has said nothing for too long. A node that never posted a status gets longer."""
+    """Whether the node has sent no heartbeat for too long. A node that never posted a status gets longer."""
     posted = get_condition(node, 'Ready') is not None
     return now - heart.since > (grace_s if posted else startup_grace_s)
 

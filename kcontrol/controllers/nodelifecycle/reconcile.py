@@ -88,7 +88,7 @@ async def _look(c: Ctx, monitor: Monitor, nodes: list[Obj], now: float) -> None:
     nodes = [await _tried(node, _listen(c, monitor, node, now)) or node for node in nodes]
     down = all_down(nodes)
     if monitor.all_down and not down:
-        # What the others said meanwhile may not have reached us: they get the grace once more.
+        # Heartbeats of the other nodes may not have reached us meanwhile: restart their grace period.
         for heart in monitor.hearts.values():
             heart.since = now
     monitor.all_down = down
@@ -162,7 +162,7 @@ async def _judge(c: Ctx, monitor: Monitor, node: Obj, rates: dict[str, float], n
     if ready != 'True' and turned and monitor.ready.get(uid) == 'True':
         text = f'Node {name_of(node)} status is now: NodeNotReady'
         c.event(node, 'Normal', 'NodeNotReady', text)
-    # An agent that is alive answers for its own pods after the first time; for a silent one nobody else does.
+    # After the first marking, a live agent reports its own pods. Those of a silent agent stay our job.
     if ready == 'Unknown' or (ready == 'False' and turned):
         await _mark_pods(c, node)
     monitor.ready[uid] = ready
@@ -175,7 +175,7 @@ async def _judge(c: Ctx, monitor: Monitor, node: Obj, rates: dict[str, float], n
 
 
 async def _mark_pods(c: Ctx, node: Obj) -> None:
-    """Pods of a node that is not ready are not ready either, though nobody is there to say so."""
+    """Mark the pods of an unready node as unready, since its agent cannot."""
     for pod in c.informer(PODS).store.by_index(NODE_INDEX, name_of(node)):
         status = not_ready_pod_status(pod, c.now())
         if status is None:

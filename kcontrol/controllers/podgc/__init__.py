@@ -1,1 +1,1 @@
-"""Pod garbage collection: pods whose node is gone, that nobody will ever finish, or that nobody reads any more."""
+"""Pod garbage collection: pods of deleted nodes, pods stuck in termination, and surplus finished pods."""

@@ -1,1 +1,1 @@
-"""ReplicaSet: keep so many pods of one template."""
+"""ReplicaSet: keep a given number of pods of one template."""

@@ -1,1 +1,1 @@
-"""ReplicationController: the ReplicaSet's elder, with equality selectors."""
+"""ReplicationController: the ReplicaSet's predecessor, with equality selectors."""

@@ -1,1 +1,1 @@
-"""ResourceQuota: what a namespace uses of what it may hold."""
+"""ResourceQuota: a namespace's usage against its limits."""

@@ -15,7 +15,7 @@ from kcore.meta.objects import is_pod_finished, key_of, namespace_of
 from kcore.meta.podresources import long_running
 
 RECOUNT_S = 300.0
-"""Everything is counted again after this, whatever the events said."""
+"""Usage is fully recounted after this, regardless of events."""
 
 
 def quotas_of(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:

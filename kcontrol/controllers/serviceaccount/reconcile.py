@@ -1,4 +1,4 @@
-"""The ServiceAccount controller: creates `default` in every active namespace, again when somebody deletes it."""
+"""The ServiceAccount controller: creates `default` in every active namespace, and recreates it if deleted."""
 
 from __future__ import annotations
 

@@ -1,8 +1,8 @@
 """Which volume a claim gets, and the phases of both. Pure.
 
 The binding is written in an order that a crash cannot break: first the volume names the claim (by uid), which is the
-decision; then the claim names the volume. Whoever finds half of it completes it.
-A claim that waits for its first consumer is given a volume for the node on which that one was placed.
+decision; then the claim names the volume. The next pass completes a half-written binding.
+A claim that waits for its first consumer is given a volume for the node on which that pod was placed.
 Source: pkg/controller/volume/persistentvolume/pv_controller.go, index.go (findBestMatchForClaim).
 """
 
@@ -51,7 +51,7 @@ class ClaimPlan:
     provisioner: str = ''
     """Who is asked to make a volume."""
     node: str = ''
-    """Where it is to be; empty: anywhere, or where a scheduler has said already."""
+    """The node for the volume; empty: any node, or the one that a scheduler has already selected."""
     note: Note | None = None
 
 
@@ -179,7 +179,7 @@ def plan_volume(volume: Obj, claim: Obj | None) -> VolumePlan:
     if not chosen or chosen == name_of(volume):
         return VolumePlan('Bound')
     if annotations_of(volume).get(PROVISIONED_BY) and _policy(volume) == 'Delete':
-        return _released(volume)  # it was made for this claim, and nobody needs it
+        return _released(volume)  # provisioned for this claim, which does not need it
     if annotations_of(volume).get(BY_CONTROLLER):
         return VolumePlan('Available', unbind=True)
     return VolumePlan('Available', claim_ref={k: v for k, v in ref.items() if k not in ('uid', 'resourceVersion')})
@@ -190,7 +190,7 @@ def _policy(volume: Obj) -> str:
 
 
 def _released(volume: Obj) -> VolumePlan:
-    """Nobody claims it any more. Whoever provisioned it deletes it, when that is the policy."""
+    """The volume has lost its claim. Its provisioner deletes it if the reclaim policy is Delete."""
     if _policy(volume) == 'Recycle':
         return VolumePlan('Failed', note=('Warning', 'VolumeFailedRecycle', 'No recycler plugin found for the volume!'))
     if _policy(volume) == 'Delete' and not annotations_of(volume).get(PROVISIONED_BY):

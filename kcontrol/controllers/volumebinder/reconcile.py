@@ -20,7 +20,7 @@ RETRY_S = 15.0
 
 
 def claims_for_volume(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
-    """The claim that a volume is for; every waiting claim when it is for nobody."""
+    """The claim that a volume is reserved for; all pending claims if it is not reserved."""
     volume = new if new is not None else old
     ref = get_path(volume, 'spec.claimRef') if volume is not None else None
     if ref:
@@ -75,7 +75,7 @@ async def bind_claims(c: Ctx, key: str) -> Result | None:
         if given:
             await _give_class(c, claim, given)
             return None
-    if step.note is not None and not (step.phase == 'Lost' == get_path(claim, 'status.phase')):  # a loss is told once
+    if step.note is not None and not (step.phase == 'Lost' == get_path(claim, 'status.phase')):  # report a loss once
         kind, reason, message = step.note
         c.event(claim, 'Normal' if kind == 'Normal' else 'Warning', reason, message)
     if step.provisioner and (step.node or annotations_of(claim).get(p.PROVISIONER) != step.provisioner):
@@ -164,7 +164,7 @@ async def _claim(c: Ctx, volume: Obj, ref: Obj) -> Obj | None:
 
 @controller('persistentvolumeexpander', primary=PERSISTENTVOLUMECLAIMS)
 async def expand(c: Ctx, key: str) -> Result | None:
-    """Growing a volume is its driver's: said here, so that a claim which never grows does not puzzle anybody."""
+    """Only its driver can expand a volume. Emit an event that explains why the claim does not grow."""
     claim = c.get(PERSISTENTVOLUMECLAIMS, key)
     if claim is not None and p.needs_growth(claim):
         c.event(claim, 'Normal', 'ExternalExpanding', 'waiting for an external controller to expand this PVC')

@@ -38,7 +38,7 @@ def in_use(claim: Obj, pods: Iterable[Obj]) -> bool:
 
 
 def _foreign(claim: Obj, pod: Obj) -> bool:
-    """An ephemeral volume whose claim belongs to somebody else never gets that claim."""
+    """An ephemeral volume whose claim has another owner never gets that claim."""
     named = {f'{name_of(pod)}-{v.get("name")}' for v in pod['spec'].get('volumes') or () if v.get('ephemeral')}
     owner = controller_of(claim)
     return name_of(claim) in named and (owner is None or owner.get('uid') != uid_of(pod))

@@ -1,4 +1,4 @@
-"""Errors of the command line, and how they are said: one line, as kubectl says it, and exit code 1."""
+"""Command-line errors: one line in kubectl's format, and exit code 1."""
 
 from __future__ import annotations
 

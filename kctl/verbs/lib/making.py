@@ -1,4 +1,4 @@
-"""Create objects and say so; shared by `create`, `run` and `expose`."""
+"""Create objects and print the result; shared by `create`, `run` and `expose`."""
 
 from __future__ import annotations
 

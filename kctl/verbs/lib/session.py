@@ -1,4 +1,4 @@
-"""A command's view of the cluster: who we are, where, in which namespace; made from flags, late and once."""
+"""A command's credentials, server and namespace, built lazily from its flags."""
 
 from __future__ import annotations
 

@@ -29,7 +29,7 @@ class Connection:
         self._tunnel, self.data, self.error = tunnel, data, error
         self.arrived: asyncio.Queue[bytes] = asyncio.Queue(WAITING_FRAMES_MAX)
         self.over = False
-        """Nobody takes what arrives any more."""
+        """Incoming data have no reader any more."""
         self.problem = ''
 
     async def receive(self) -> bytes:

@@ -1,4 +1,4 @@
-"""What the kernel holds a container to."""
+"""The container's limits that the kernel enforces."""
 
 from __future__ import annotations
 

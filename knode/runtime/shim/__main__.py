@@ -32,7 +32,7 @@ from knode.runtime.shim.core import SOCKET_FILE, Shim  # noqa: E402
 
 REQUEST_BYTES_MAX = 1 << 16
 SHIM_LOG_FILE = 'shim.log'
-"""Made for last words; nothing else is ever said on a shim's own streams."""
+"""Created when a shim crashes. A shim writes nothing else to its own streams."""
 
 
 def main() -> None:

@@ -116,7 +116,7 @@ class Children:
         """Orphans of all containers that share a PID namespace with the shim have become its children."""
         known = {c.record['pid'] for c in alive} | {s.host_pid for s in self.sessions.values()}
         for pid in self.pids.orphans(known):
-            # Without a mark it cannot be told whose it is: it lives as long as any container does.
+            # Without a mark its container is unknown: it lives as long as any container does.
             mark = host.environ(pid)
             if not alive or any(c.marks(mark) for c in self._containers.values() if not c.running):
                 self.pids.kill_orphan(pid)

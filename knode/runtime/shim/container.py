@@ -94,7 +94,7 @@ class Container:
         return list(self._out)
 
     def output(self, fd: int, data: bytes, now_ns: int) -> None:
-        """Log `data` (empty: the stream ended) and copy it to whoever is attached."""
+        """Log `data` (empty: the stream ended) and copy it to attached clients."""
         splitter = self._out[fd]
         record = splitter.feed(data, now_ns) if data else splitter.end(now_ns)
         if record and self._log:

@@ -1,7 +1,7 @@
-"""Who a container's process is: user, groups, capabilities.
+"""The identity of a container's process: user, groups, capabilities.
 
-An ordinary user's node may have a single user id to give. The kernel lets a process call it by any number, in a user
-namespace of its own: files of that id then are its own, too.
+An unprivileged node may have only one user id. A nested user namespace can map that id to any number, and the id's
+files then appear under that number too.
 Source: user_namespaces(7), capabilities(7).
 """
 

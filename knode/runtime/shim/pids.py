@@ -2,7 +2,7 @@
 
 A shim is the first process of its pod's namespace: with it the kernel ends whatever is left there, wherever in the
 process tree it went. In a pod of the machine's own namespace (`hostPID`, or a kernel that gives no other) that is done
-by hand: the shim is a child subreaper there, and a mark in the environment tells whose an orphan is.
+by hand: the shim is a child subreaper there, and a mark in the environment identifies an orphan's container.
 Source: pid_namespaces(7).
 """
 

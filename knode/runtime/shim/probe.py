@@ -1,4 +1,4 @@
-"""What this kernel gives containers, found out by doing it. Only for a child that ends afterwards."""
+"""Probes the kernel's container features by trying them. Run it only in a child that exits afterwards."""
 
 from __future__ import annotations
 

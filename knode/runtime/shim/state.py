@@ -1,7 +1,7 @@
-"""The shim's book, `shim.json`: one JSON object a line, each the whole state, of which the last whole one counts.
+"""The shim's state log, `shim.json`: each line is the whole state as JSON, and the last complete line counts.
 
-A line appended costs a third of a file replaced: no file is made, none deleted, and on ext4 both cost the more, the
-more of it has been done of late (the kernel passes over every freed inode).
+Appending a line costs a third of replacing the file, because no file is created or deleted. On ext4 both operations
+slow down after many recent deletions (the kernel scans every freed inode).
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from knode.runtime.shim import host
 
 STATE_FILE = 'shim.json'
 STATE_BYTES_MAX = 64 * 1024
-"""Longer than this the book is begun anew with the next state."""
+"""Beyond this size the next write replaces the file."""
 
 State = dict[str, Any]
 
