@@ -135,7 +135,7 @@ class Agent:
         self._objects = ApiObjects(client)
         self._statuses = Statuses(client, env, metrics)
         self._pods = Informer(client, PODS, field_selector=f'spec.nodeName={config.name}')
-        self._pods.on_change(self._statuses.heard)
+        self._pods.on_change(self._statuses.observe)
         self._mirrors = Mirrors(client, env, self._pods, self._statuses, keeper.known_node)
         self._network = None
         if config.proxy_mode != 'none':
@@ -150,8 +150,8 @@ class Agent:
             env, images, GcPolicy.of(config), in_use=self._images_in_use, metrics=metrics, warn=warn
         )
         self._eviction = EvictionManager(
-            config, env, workers.values, collector, metrics=metrics, tell=keeper.set_pressure,
-            said=warn, free_images=self._garbage.free,
+            config, env, workers.values, collector, metrics=metrics, set_conditions=keeper.set_pressure,
+            emit=warn, free_images=self._garbage.free,
         )  # fmt: skip
         cluster_dns, name_server = self._network.name_server() if self._network else ('', '')
         host = Host(

@@ -11,7 +11,7 @@ from kclient.informer import Informer, by_namespace
 from kcore.meta.gvk import CONFIGMAPS, SERVICEACCOUNTS, SERVICES, Resource
 from kcore.meta.objects import key_of
 from knode.pods.model import Obj
-from knode.watches import ObjectWatches, Ref, Tell
+from knode.watches import ObjectWatches, OnChange, Ref
 
 MASTER_SERVICE = 'default/kubernetes'
 ROOT_CA = 'kube-root-ca.crt'
@@ -51,11 +51,11 @@ class ApiObjects:
             self._roots[ref] = found
         return found
 
-    def follow(self, refs: frozenset[Ref], tell: Tell) -> None:
-        self.watches.follow(refs, tell)
+    def follow(self, refs: frozenset[Ref], on_change: OnChange) -> None:
+        self.watches.follow(refs, on_change)
 
-    def tells(self, refs: Iterable[Ref]) -> bool:
-        return all(self.watches.tells(ref) for ref in refs)
+    def is_watching(self, refs: Iterable[Ref]) -> bool:
+        return all(self.watches.is_watching(ref) for ref in refs)
 
     async def token(self, pod: Obj, audience: str, expires_s: int) -> str:
         meta = pod['metadata']

@@ -21,15 +21,15 @@ WATCHES_MAX = 64
 
 Ref = tuple[Resource, str, str]
 """Resource, namespace, name."""
-Tell = Callable[[Ref, str], None]
+OnChange = Callable[[Ref, str], None]
 """Called with the resourceVersion that an object has now; also with the one it had when the watch began."""
 
 
 class ObjectWatches:
     def __init__(self, client: Client) -> None:
         self._client = client
-        self._refs: dict[Tell, frozenset[Ref]] = {}
-        self._followers: dict[Ref, dict[Tell, None]] = {}
+        self._refs: dict[OnChange, frozenset[Ref]] = {}
+        self._followers: dict[Ref, dict[OnChange, None]] = {}
         self._running: dict[Ref, tuple[Informer, asyncio.Task[NoReturn]]] = {}
         self._group: asyncio.TaskGroup | None = None
 
@@ -42,7 +42,7 @@ class ObjectWatches:
         known = self._running[ref][0].store.list() if ref in self._running else ()
         return next((obj['metadata']['resourceVersion'] for obj in known), '')
 
-    def tells(self, ref: Ref) -> bool:
+    def is_watching(self, ref: Ref) -> bool:
         """Whether changes will be reported: the object is watched, and its current version has been seen."""
         return ref in self._running and self._running[ref][0].has_synced
 
@@ -58,19 +58,19 @@ class ObjectWatches:
                 self._running.clear()
         raise AssertionError('nothing ends the wait')
 
-    def follow(self, refs: frozenset[Ref], tell: Tell) -> None:
-        """From now on `tell` hears of exactly these."""
-        before = self._refs.pop(tell, frozenset())
+    def follow(self, refs: frozenset[Ref], on_change: OnChange) -> None:
+        """From now on `on_change` is called for exactly these objects."""
+        before = self._refs.pop(on_change, frozenset())
         if refs:
-            self._refs[tell] = refs
+            self._refs[on_change] = refs
         for ref in before - refs:
-            del self._followers[ref][tell]
+            del self._followers[ref][on_change]
             if not self._followers[ref]:
                 del self._followers[ref]
         for ref in refs - before:
-            self._followers.setdefault(ref, {})[tell] = None
+            self._followers.setdefault(ref, {})[on_change] = None
             for obj in self._running[ref][0].store.list() if ref in self._running else ():
-                tell(ref, obj['metadata']['resourceVersion'])
+                on_change(ref, obj['metadata']['resourceVersion'])
         self._balance()
 
     def _balance(self) -> None:
@@ -91,8 +91,8 @@ class ObjectWatches:
 
         def changed(_: Obj | None, new: Obj | None) -> None:
             if new is not None:  # files of an object that is gone stay
-                for tell in [*self._followers.get(ref, ())]:
-                    tell(ref, new['metadata']['resourceVersion'])
+                for on_change in [*self._followers.get(ref, ())]:
+                    on_change(ref, new['metadata']['resourceVersion'])
 
         informer.on_change(changed)
         task = start_restarting(group, f'watch {resource.plural} {namespace}/{name}', informer.run, self._client.env)

@@ -85,7 +85,7 @@ class DnsServer:
         """What serves a further UDP socket while `run` does."""
         return _Datagrams(self)
 
-    def hear(self, data: bytes, reply: Reply, *, stream: bool) -> None:
+    def handle_query(self, data: bytes, reply: Reply, *, stream: bool) -> None:
         began = self._env.clock.monotonic()
         query = self._messages.parse(data)
         if query is None:
@@ -154,7 +154,7 @@ class _Datagrams(asyncio.DatagramProtocol):
             if not self._transport.is_closing():
                 self._transport.sendto(answer, addr)
 
-        self._server.hear(data, reply, stream=False)
+        self._server.handle_query(data, reply, stream=False)
 
 
 class _Stream(asyncio.Protocol):
@@ -179,7 +179,7 @@ class _Stream(asyncio.Protocol):
             if len(self._held) < end:
                 return
             query, self._held = self._held[2:end], self._held[end:]
-            self._server.hear(query, self._reply, stream=True)
+            self._server.handle_query(query, self._reply, stream=True)
 
     def _reply(self, answer: bytes) -> None:
         if self._transport.is_closing():

@@ -58,12 +58,12 @@ class EvictionManager:
         collector: Collector,
         *,
         metrics: KubeletMetrics,
-        tell: Callable[[frozenset[str]], None],
-        said: Callable[[str, str], None],
+        set_conditions: Callable[[frozenset[str]], None],
+        emit: Callable[[str, str], None],
         free_images: Callable[[], Awaitable[int]],
     ) -> None:
         self._config, self._env, self._workers, self._collector = config, env, workers, collector
-        self._metrics, self._tell, self._said, self._free_images = metrics, tell, said, free_images
+        self._metrics, self._set_conditions, self._emit, self._free_images = metrics, set_conditions, emit, free_images
         self._thresholds = thresholds(
             config.eviction_hard, config.eviction_soft, config.eviction_soft_grace_period,
             config.eviction_minimum_reclaim,
@@ -96,7 +96,7 @@ class EvictionManager:
         if found.conditions != self.conditions:
             log.warning('node pressure changed', before=sorted(self.conditions), after=sorted(found.conditions))
             self.conditions = found.conditions
-            self._tell(self.conditions)
+            self._set_conditions(self.conditions)
         greedy = [(living[uid], why) for uid, u in seen.used.items() if (why := over_own_limit(u))[0]]
         for worker, (signal, text) in greedy:
             self._evict(worker, text, 0.0, signal)
@@ -106,7 +106,7 @@ class EvictionManager:
 
     async def _reclaim(self, due: Threshold, seen: _Seen, living: Mapping[str, PodWorker]) -> bool:
         resource = RESOURCES[due.signal]
-        self._said('EvictionThresholdMet', f'Attempting to reclaim {resource}')
+        self._emit('EvictionThresholdMet', f'Attempting to reclaim {resource}')
         if CONDITIONS[due.signal] == 'DiskPressure' and await self._images_freed():
             return True
         order = ranked(seen.used.values(), due.signal)

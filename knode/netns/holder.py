@@ -106,7 +106,7 @@ class Holder:
 
     def _add(self, *, address: str) -> list[int]:
         pod = self._router.add(address)
-        return [pod, *self._inside(pod, _ears)]
+        return [pod, *self._inside(pod, _port_monitors)]
 
     def _probe(self) -> list[int]:
         if not self._probed:
@@ -116,7 +116,7 @@ class Holder:
 
     def _join(self, pod: int, *, address: str) -> list[int]:
         self._router.join(address, pod)
-        return self._inside(pod, _ears)
+        return self._inside(pod, _port_monitors)
 
     def _leave(self, *, address: str) -> list[int]:
         self._router.leave(address)
@@ -138,7 +138,7 @@ class Holder:
             enter(self._spaces.router, CLONE_NEWNET)
 
 
-def _ears() -> list[int]:
+def _port_monitors() -> list[int]:
     """What `knode.netns.listening` needs to know of the present namespace."""
     counts = os.open('/proc/thread-self/net/sockstat', os.O_RDONLY | os.O_CLOEXEC)
     return [counts, socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, NETLINK_SOCK_DIAG).detach()]

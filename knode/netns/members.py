@@ -20,17 +20,17 @@ class Members:
         self._sock, self._netlink = sock, Netlink(sock)
         self._known: set[str] = set()
         sock.bind((0, GROUP_LINK | GROUP_IPV4_ROUTE))
-        self._netlink.tell(all_routes())
-        self._hear()
+        self._netlink.send(all_routes())
+        self._on_readable()
         self._loop = asyncio.get_running_loop()
-        self._loop.add_reader(sock, self._hear)
+        self._loop.add_reader(sock, self._on_readable)
 
     def __contains__(self, address: str) -> bool:
         return address in self._known
 
-    def _hear(self) -> None:
+    def _on_readable(self) -> None:
         try:
-            for kind, body in self._netlink.heard():
+            for kind, body in self._netlink.received():
                 if kind == NEWROUTE and (address := pod_of_route(body)):
                     self._known.add(address)
                 elif kind == DELROUTE:
@@ -39,7 +39,7 @@ class Members:
                     self._known.discard(pod_of_link(body))
         except OSError:  # more news than the socket holds
             self._known.clear()
-            self._netlink.tell(all_routes())
+            self._netlink.send(all_routes())
 
     def close(self) -> None:
         self._loop.remove_reader(self._sock)

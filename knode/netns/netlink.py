@@ -109,11 +109,11 @@ class Netlink:
                     raise failed
                 found.append(body)
 
-    def tell(self, message: Message) -> None:
-        """Without an answer, or with answers that `heard` brings. Raises OSError."""
+    def send(self, message: Message) -> None:
+        """Without an answer, or with answers that `received` brings. Raises OSError."""
         self._send((message,), 0)
 
-    def heard(self) -> Iterator[tuple[int, bytes]]:
+    def received(self) -> Iterator[tuple[int, bytes]]:
         """Kind and body of what has come; the socket must not block. Raises OSError: some of it was lost (ENOBUFS)."""
         while True:
             try:
@@ -150,8 +150,8 @@ def _error(body: bytes, flags: int) -> OSError | None:
     number = -struct.unpack_from('=i', body)[0]
     if not number:
         return None
-    told = b''
+    detail = b''
     if flags & NLM_F_ACK_TLVS:
         sent = _HEAD.size if flags & NLM_F_CAPPED else struct.unpack_from('=I', body, 4)[0]
-        told = attributes(body[4 + sent :]).get(NLMSGERR_ATTR_MSG, b'').rstrip(b'\0')
-    return OSError(number, os.strerror(number) + (f': {told.decode()}' if told else ''))
+        detail = attributes(body[4 + sent :]).get(NLMSGERR_ATTR_MSG, b'').rstrip(b'\0')
+    return OSError(number, os.strerror(number) + (f': {detail.decode()}' if detail else ''))

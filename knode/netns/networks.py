@@ -118,8 +118,8 @@ class PodNetworks:
 
     async def add(self, uid: str, address: str) -> int:
         """The descriptor of the pod's new network namespace; the caller closes it. Raises NetworkError."""
-        namespace, *ears = await self._holder.ask('add', address=address)
-        self._keep(uid, address, namespace, ears)
+        namespace, *monitors = await self._holder.ask('add', address=address)
+        self._keep(uid, address, namespace, monitors)
         return os.dup(namespace)
 
     async def adopt(self, uid: str, address: str, shim_pid: int) -> None:
@@ -129,15 +129,15 @@ class PodNetworks:
         except OSError as e:
             raise NetworkError(f'the network of the pod is gone: {e.strerror}') from e
         try:
-            ears = await self._holder.ask('join', [namespace], address=address)
+            monitors = await self._holder.ask('join', [namespace], address=address)
         except BaseException:
             os.close(namespace)
             raise
-        self._keep(uid, address, namespace, ears)
+        self._keep(uid, address, namespace, monitors)
 
-    def _keep(self, uid: str, address: str, namespace: int, ears: Sequence[int]) -> None:
+    def _keep(self, uid: str, address: str, namespace: int, monitors: Sequence[int]) -> None:
         self.release(uid)
-        counts, sock = ears
+        counts, sock = monitors
         self.pods[uid] = Pod(address, namespace, Listening(address, counts, socket.socket(fileno=sock)))
         self._own[address] = uid
         self.changed(uid)

@@ -52,7 +52,7 @@ class PacketQueue:
     def packets(self) -> Iterator[Packet]:
         """All that have come."""
         with contextlib.suppress(OSError):  # lost ones are sent again by their clients
-            for kind, body in self._netlink.heard():
+            for kind, body in self._netlink.received():
                 if kind == SUBSYSTEM << 8 | PACKET:
                     yield _parse(body)
 
@@ -65,7 +65,7 @@ class PacketQueue:
 
     def _decide(self, packet: Packet, verdict: int, more: bytes = b'') -> None:
         with contextlib.suppress(OSError):
-            self._netlink.tell(
+            self._netlink.send(
                 self._message(VERDICT, attribute(VERDICT_HEAD, struct.pack('>II', verdict, packet.id)) + more)
             )
 

@@ -51,10 +51,10 @@ def find(name: str) -> Spaces | None:
     """The namespaces of a cluster that some process still keeps."""
     for pid in keepers(name):
         try:
-            said = _ARGUMENTS.search(host.read_file(f'/proc/{pid}/cmdline').decode())
-            assert said is not None
-            router = _open(f'/proc/{pid}/fd/{said["router"]}')
-            return Spaces(NO_USER if int(said['user']) == NO_USER else _open(f'/proc/{pid}/ns/user'), router)
+            matched = _ARGUMENTS.search(host.read_file(f'/proc/{pid}/cmdline').decode())
+            assert matched is not None
+            router = _open(f'/proc/{pid}/fd/{matched["router"]}')
+            return Spaces(NO_USER if int(matched['user']) == NO_USER else _open(f'/proc/{pid}/ns/user'), router)
         except OSError:  # it has ended just now
             continue
     return None
@@ -65,10 +65,10 @@ def keepers(name: str) -> list[int]:
     found = []
     for pid in (int(entry) for entry in os.listdir('/proc') if entry.isdigit()):
         try:
-            said = _ARGUMENTS.search(host.read_file(f'/proc/{pid}/cmdline').decode(errors='replace'))
+            matched = _ARGUMENTS.search(host.read_file(f'/proc/{pid}/cmdline').decode(errors='replace'))
         except OSError:
             continue
-        if said and said['name'] == name and pid != os.getpid() and _is_trusted(pid):
+        if matched and matched['name'] == name and pid != os.getpid() and _is_trusted(pid):
             found.append(pid)
     return found
 
@@ -77,10 +77,10 @@ def _is_trusted(pid: int) -> bool:
     """Whether it is a process of this user outside of containers: any process may have such arguments."""
     try:
         own, its = os.stat('/'), os.stat(f'/proc/{pid}/root')
-        said = _UID.search(host.read_file(f'/proc/{pid}/status').decode(errors='replace'))
+        matched = _UID.search(host.read_file(f'/proc/{pid}/status').decode(errors='replace'))
     except OSError:
         return False
-    return said is not None and int(said[1]) == os.geteuid() and os.path.samestat(own, its)
+    return matched is not None and int(matched[1]) == os.geteuid() and os.path.samestat(own, its)
 
 
 def new_network() -> int:

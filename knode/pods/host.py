@@ -21,7 +21,7 @@ from knode.probes.metrics import ProbeMetrics
 from knode.runtime.driver import RuntimeDriver
 from knode.runtime.registry import DEFAULT
 from knode.volumes.memory import Memory
-from knode.watches import Ref, Tell
+from knode.watches import OnChange, Ref
 
 Obj = Mapping[str, Any]
 
@@ -35,10 +35,10 @@ class Objects(Protocol):
     async def read(self, resource: Resource, name: str, namespace: str) -> Obj | None:
         """None: there is none. Raises kclient errors when it cannot be known."""
 
-    def follow(self, refs: frozenset[Ref], tell: Tell) -> None:
-        """Have `tell` called when one of these changes, and no longer for what it followed before."""
+    def follow(self, refs: frozenset[Ref], on_change: OnChange) -> None:
+        """Have `on_change` called when one of these changes, and no longer for what it followed before."""
 
-    def tells(self, refs: Iterable[Ref]) -> bool:
+    def is_watching(self, refs: Iterable[Ref]) -> bool:
         """Whether all of them are watched, so that polling is unnecessary."""
 
     async def token(self, pod: Obj, audience: str, expires_s: int) -> str:

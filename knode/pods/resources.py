@@ -25,14 +25,14 @@ DATA_FACTOR, DATA_SPARE_BYTES = 2, 1 << 30
 def requests(pod: Obj) -> dict[str, int]:
     """A pod's requests: cpu in thousandths, all else in units. A missing request defaults to the limit."""
     spec = pod['spec']
-    return pod_total({**spec, 'resources': {'requests': _said(spec)}}, 'requests', in_integers, _asked)
+    return pod_total({**spec, 'resources': {'requests': _declared(spec)}}, 'requests', in_integers, _asked)
 
 
 def _asked(c: Obj) -> dict[str, int]:
-    return in_integers(_said(c))
+    return in_integers(_declared(c))
 
 
-def _said(c: Obj) -> dict[str, str]:
+def _declared(c: Obj) -> dict[str, str]:
     resources = c.get('resources') or {}
     return {**(resources.get('limits') or {}), **(resources.get('requests') or {})}
 
@@ -115,8 +115,8 @@ def rlimits(c: Obj) -> dict[str, tuple[int, int]]:
 def priority(pod: Obj) -> int:
     """Static pods have the priority of the system, whatever they say."""
     source = (pod['metadata'].get('annotations') or {}).get('kubernetes.io/config.source', 'api')
-    said = int(pod['spec'].get('priority') or 0)
-    return said if source == 'api' else max(said, SYSTEM_CRITICAL_PRIORITY)
+    declared = int(pod['spec'].get('priority') or 0)
+    return declared if source == 'api' else max(declared, SYSTEM_CRITICAL_PRIORITY)
 
 
 def is_critical(pod: Obj) -> bool:

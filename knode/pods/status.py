@@ -34,7 +34,7 @@ class Place:
     start_time: str
     messages: Mapping[str, str]
     """Termination messages by container id."""
-    told: Mapping[str, Any] | None = None
+    reported: Mapping[str, Any] | None = None
     """The status computed before this one; the API's copy may lag behind it."""
 
 
@@ -217,7 +217,7 @@ def _conditions(
     view: View, place: Place, now_phase: str, lists: Mapping[str, list[dict[str, Any]]]
 ) -> list[dict[str, Any]]:
     previous = {c['type']: c for c in (view.pod.get('status') or {}).get('conditions') or ()}
-    previous |= {c['type']: c for c in (place.told or {}).get('conditions') or () if c['type'] in OWN_CONDITIONS}
+    previous |= {c['type']: c for c in (place.reported or {}).get('conditions') or () if c['type'] in OWN_CONDITIONS}
     stamp = format_time(datetime.fromtimestamp(view.now, UTC))
     found = {
         'PodReadyToStartContainers': (bool(view.sandbox), '', ''),
@@ -294,6 +294,6 @@ def _ready(view: View, previous: Mapping[str, Obj], containers: tuple[bool, str,
         kind = gate['conditionType']
         if kind not in previous:
             problems.append(f'corresponding condition of pod readiness gate "{kind}" does not exist.')
-        elif (said := previous[kind].get('status')) != 'True':
-            problems.append(f'the status of pod readiness gate "{kind}" is not "True", but {said}')
+        elif (value := previous[kind].get('status')) != 'True':
+            problems.append(f'the status of pod readiness gate "{kind}" is not "True", but {value}')
     return not problems, 'ReadinessGatesNotReady' if problems else '', ', '.join(problems)

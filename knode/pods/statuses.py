@@ -39,12 +39,12 @@ class _Pending:
     finished: bool
     since: float
     """Monotonic second of the first change that the API has not got."""
-    heard: Obj | None = None
+    observed: Obj | None = None
     """The latest watch event that arrived while this status was in flight."""
 
 
 @dataclass(frozen=True, slots=True)
-class _Told:
+class _Reported:
     revision: int
     """From this resourceVersion on the API has it."""
     status: Mapping[str, Any]
@@ -55,7 +55,7 @@ class Statuses:
         self._client, self._env, self._metrics = client, env, metrics
         self._queue: WorkQueue[str] = WorkQueue(env, cap_s=10.0)
         self._pending: dict[str, _Pending] = {}
-        self._told: dict[str, _Told] = {}
+        self._reported: dict[str, _Reported] = {}
         self._progress = asyncio.Event()
 
     def push(self, pod: Obj, status: Mapping[str, Any], *, finished: bool) -> None:
@@ -72,19 +72,23 @@ class Statuses:
         """A pod that has to go and of which nothing is here."""
         self.push(pod, {}, finished=True)
 
-    def heard(self, old: Obj | None, new: Obj | None) -> None:
+    def observe(self, old: Obj | None, new: Obj | None) -> None:
         """A handler for an informer of pods."""
         uid = new['metadata']['uid'] if new is not None else ''
         if old is not None and old['metadata']['uid'] != uid:
-            self._told.pop(old['metadata']['uid'], None)
-        told, pending = self._told.get(uid), self._pending.get(uid)
-        if new is None or told is None:
+            self._reported.pop(old['metadata']['uid'], None)
+        reported, pending = self._reported.get(uid), self._pending.get(uid)
+        if new is None or reported is None:
             return
         if pending is not None:
-            pending.heard = new
-        elif _revision(new) >= told.revision and not _ended_by_others(new, told) and not _says(new, told.status):
+            pending.observed = new
+        elif (
+            _revision(new) >= reported.revision
+            and not _ended_by_others(new, reported)
+            and not _has_status(new, reported.status)
+        ):
             log.info('status was changed by somebody else', uid=uid)
-            self.push(new, told.status, finished=False)
+            self.push(new, reported.status, finished=False)
 
     async def run(self) -> NoReturn:
         async with asyncio.TaskGroup() as group:
@@ -116,7 +120,7 @@ class Statuses:
                 now = await self._client.patch(
                     PODS, meta['name'], patch, meta['namespace'], kind='strategic', subresource='status'
                 )
-                self._told[uid] = _Told(_revision(now), item.status)
+                self._reported[uid] = _Reported(_revision(now), item.status)
                 self._metrics.status_sent(self._env.clock.monotonic() - item.since)
             if item.finished:
                 await self._client.delete(PODS, meta['name'], meta['namespace'], grace_period_s=0, uid=uid)
@@ -129,8 +133,8 @@ class Statuses:
         if self._pending.get(uid) is item:
             del self._pending[uid]
             self._progress.set()
-            if item.heard is not None:
-                self.heard(None, item.heard)
+            if item.observed is not None:
+                self.observe(None, item.observed)
 
     async def sent(self, uids: Collection[str]) -> None:
         """Return once the API has the latest status of each of these pods."""
@@ -150,13 +154,13 @@ def _revision(pod: Obj) -> int:
     return int(pod['metadata'].get('resourceVersion') or 0)
 
 
-def _ended_by_others(pod: Obj, told: _Told) -> bool:
+def _ended_by_others(pod: Obj, reported: _Reported) -> bool:
     """Then its worker ends it, and has the last word."""
     phase = (pod.get('status') or {}).get('phase')
-    return phase in TERMINAL and told.status.get('phase') not in TERMINAL
+    return phase in TERMINAL and reported.status.get('phase') not in TERMINAL
 
 
-def _says(pod: Obj, status: Mapping[str, Any]) -> bool:
+def _has_status(pod: Obj, status: Mapping[str, Any]) -> bool:
     """Whether the API's pod has this status, whatever else others have added to it."""
     return not obsolete(pod, status) and _holds(pod.get('status') or {}, status)
 

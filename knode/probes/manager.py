@@ -98,16 +98,16 @@ class Prober:
             try:
                 ok, text = await self._once(probe, c, r)
             except ProbeError as e:  # it says nothing about the container: the counts stay
-                self._tell(c, f'{KINDS[key]} probe errored and resulted in unknown state: {e}')
+                self._emit(c, f'{KINDS[key]} probe errored and resulted in unknown state: {e}')
                 await asyncio.sleep(float(probe.get('periodSeconds') or 10))
                 continue
             took = self._host.env.clock.monotonic() - begun
             self._host.probe_metrics.observe(KINDS[key], self._identity(r), took, passed=ok)
             good, bad = (good + 1, 0) if ok else (0, bad + 1)
             if not ok:
-                self._tell(c, f'{KINDS[key]} probe failed: {text}')
+                self._emit(c, f'{KINDS[key]} probe failed: {text}')
             elif text:
-                self._tell(c, f'{KINDS[key]} probe warning: {text}', reason='ProbeWarning')
+                self._emit(c, f'{KINDS[key]} probe warning: {text}', reason='ProbeWarning')
             if good >= int(probe.get('successThreshold') or 1):
                 await self._verdict(key, r, state, passed=True)
             elif bad >= int(probe.get('failureThreshold') or 3):
@@ -122,7 +122,7 @@ class Prober:
             return False
         return self._pod.ending or bool(state.failed) or (key == 'startupProbe' and state.started)
 
-    def _tell(self, c: Obj, message: str, *, reason: str = 'Unhealthy') -> None:
+    def _emit(self, c: Obj, message: str, *, reason: str = 'Unhealthy') -> None:
         where = next((WHERE[kind] for known, kind in containers_of(self._pod.pod['spec']) if known is c), 'containers')
         self._host.emit(self._pod.pod, 'Warning', reason, message, container=c['name'], where=where)
 

@@ -68,14 +68,14 @@ class Datagrams:
             except BlockingIOError:
                 return
             port, ip = _ADDRESS.unpack(beside[0][2])
-            self._hear(view[:read], client, (socket.inet_ntoa(ip), port))
+            self._dispatch(view[:read], client, (socket.inet_ntoa(ip), port))
 
-    def _hear(self, data: memoryview, client: Address, server: Address) -> None:
+    def _dispatch(self, data: memoryview, client: Address, server: Address) -> None:
         """What comes while the socket is on its way is lost, but for the first datagram."""
         known = self._ports.get(server, {})
         if client in known:
             if port := known[client]:
-                port.hear(data, client)
+                port.receive(data, client)
             return
         lead, first = self._lead(server), bytes(data)
         if lead is None or self._work.flows >= self._work.flows_max:
@@ -86,7 +86,7 @@ class Datagrams:
             waited = client in self._ports.get(server, {})
             if sock is not None and waited:
                 port = self._ports[server][client] = UdpPort(server, lead, self._work, sock)
-                port.hear(memoryview(first), client)
+                port.receive(memoryview(first), client)
             elif sock is not None:
                 sock.close()
             elif waited:

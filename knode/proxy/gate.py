@@ -52,7 +52,7 @@ class Gate:
         """Connections to servers whose clients are about to be accepted, and when they are given up."""
         self._acceptor = Acceptor(outlet.listener, work, self._take)
         self._datagrams = Datagrams(outlet.datagrams, between, partial(self._lead, 'UDP'), work)
-        work.loop.add_reader(outlet.queue.fileno(), self._hear)
+        work.loop.add_reader(outlet.queue.fileno(), self._on_queued)
 
     def close(self) -> None:
         self._work.loop.remove_reader(self._outlet.queue.fileno())
@@ -73,7 +73,7 @@ class Gate:
             return found
         return Lead(Target('', '', (Backend(*server),)), Choice())
 
-    def _hear(self) -> None:
+    def _on_queued(self) -> None:
         for packet in self._outlet.queue.packets():
             if (packet.client, packet.server) in self._held:  # sent again
                 self._outlet.queue.drop(packet)

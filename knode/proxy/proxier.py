@@ -165,7 +165,7 @@ class Proxier:
             try:
                 port = HealthPort((facts.address, number), health)
             except OSError as e:
-                self._say(
+                self._emit(
                     key, 'FailedToStartServiceHealthcheck', f'node {facts.node} cannot listen at {number}: {reason(e)}'
                 )
                 continue
@@ -181,7 +181,7 @@ class Proxier:
         service = self._services.store.get(key)
         inside = service is not None and frontend.ip == service['spec'].get('clusterIP')
         if inside or why != reason(OSError(errno.EADDRNOTAVAIL, '')):
-            self._say(key, 'ServiceNotServed', f'nobody listens at {frontend}: {why}')
+            self._emit(key, 'ServiceNotServed', f'nobody listens at {frontend}: {why}')
 
     def _not_answered(self, key: str, frontend: Frontend, why: str) -> None:
         """A port of a pod or of its node; without the privilege for low ports that is no fault of the pod's."""
@@ -190,6 +190,6 @@ class Proxier:
             text = f'nobody on this machine reaches the pod at {frontend}: {why}; other pods and port-forward do'
             self._events.event({'apiVersion': 'v1', 'kind': 'Pod', **pod}, kind, 'PodPortNotServed', text)
 
-    def _say(self, key: str, kind: str, text: str) -> None:
+    def _emit(self, key: str, kind: str, text: str) -> None:
         if service := self._services.store.get(key):
             self._events.event({'apiVersion': 'v1', 'kind': 'Service', **service}, 'Warning', kind, text)

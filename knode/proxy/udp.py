@@ -69,9 +69,9 @@ class UdpPort:
                 return
             except OSError:  # what became of an earlier reply
                 continue
-            self.hear(view[:read], client)
+            self.receive(view[:read], client)
 
-    def hear(self, data: memoryview, client: Address) -> None:
+    def receive(self, data: memoryview, client: Address) -> None:
         flow = self._flows.pop(client, None)
         if flow is None:
             flow = self._begin(client)

@@ -145,12 +145,12 @@ class SpdyStreams(RemoteStreams):
     async def _finish(self, outcome: dict[str, Any]) -> None:
         for stream in (STDOUT, STDERR):
             await self._end(stream)
-        told = b''
+        payload = b''
         if self._protocol.startswith('v4'):
-            told = orjson.dumps(outcome)
+            payload = orjson.dumps(outcome)
         elif outcome['status'] != 'Success':
-            told = str(outcome['message']).encode()
-        await self._spdy.send(self._ids[ERROR], told, fin=True)
+            payload = str(outcome['message']).encode()
+        await self._spdy.send(self._ids[ERROR], payload, fin=True)
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(LINGER_S):
                 await self.left.wait()

@@ -106,7 +106,7 @@ class Volumes:
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(min(period_s, CHECK_S, self._tokens.due_in_s() or CHECK_S) + 0.001):
                     await self.stale.wait()
-            periods = WATCHED_PERIODS if self._host.objects.tells(self._changeable()) else 1
+            periods = WATCHED_PERIODS if self._host.objects.is_watching(self._changeable()) else 1
             old = clock.monotonic() >= refreshed_at + periods * period_s
             due = self.stale.is_set() or old or not complete or not self._tokens.due_in_s()
             self.stale.clear()

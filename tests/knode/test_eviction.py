@@ -188,7 +188,7 @@ def test_what_a_pod_wrote_is_counted_once(tmp_path):
 
 def test_a_pod_goes_when_images_cannot_be_removed_and_how_old_the_figures_were_is_counted(tmp_path):
     node = VirtualNode(tmp_path)
-    said = []
+    emitted = []
 
     async def stuck():
         raise ImageGcFailed('wanted to free much')
@@ -203,7 +203,7 @@ def test_a_pod_goes_when_images_cannot_be_removed_and_how_old_the_figures_were_i
         )
         manager = EvictionManager(
             config, node.env, node.workers.values, SimpleNamespace(**figures), metrics=node.host.metrics,
-            tell=lambda conditions: None, said=lambda *words: said.append(words), free_images=stuck,
+            set_conditions=lambda conditions: None, emit=lambda *words: emitted.append(words), free_images=stuck,
         )  # fmt: skip
         node.create('p')
         await asyncio.sleep(7)
@@ -211,7 +211,7 @@ def test_a_pod_goes_when_images_cannot_be_removed_and_how_old_the_figures_were_i
 
     node.run(script)
     assert node.status('p')['reason'] == 'Evicted'
-    assert said == [('EvictionThresholdMet', 'Attempting to reclaim ephemeral-storage')]
+    assert emitted == [('EvictionThresholdMet', 'Attempting to reclaim ephemeral-storage')]
     text = render(node.host.metrics.registry).decode()
     assert 'kubelet_evictions{eviction_signal="nodefs.available"} 1.0' in text
     assert 'kubelet_eviction_stats_age_seconds_sum{eviction_signal="nodefs.available"} 7.' in text

@@ -46,26 +46,26 @@ class Api:
 
 async def test_how_long_the_api_did_not_have_a_status_is_counted():
     metrics = KubeletMetrics()
-    await tell(Statuses(Api(), Env.real(seed=1), metrics))  # type: ignore[arg-type]
+    await report(Statuses(Api(), Env.real(seed=1), metrics))  # type: ignore[arg-type]
     assert 'kubelet_pod_status_sync_duration_seconds_count 1.0' in render(metrics.registry).decode()
 
 
-async def tell(statuses: Statuses) -> None:
+async def report(statuses: Statuses) -> None:
     running = start_detached('statuses', statuses.run())
     statuses.push(pod(1), STATUS, finished=False)
     await statuses.sent({'u'})
     await stop(running)
 
 
-async def written(*heard: dict[str, Any]) -> list[dict[str, Any]]:
+async def written(*observed: dict[str, Any]) -> list[dict[str, Any]]:
     """What is sent after STATUS was sent as revision 10 and then these pods are heard."""
     api = Api()
     statuses = Statuses(api, Env.real(seed=1), KubeletMetrics())  # type: ignore[arg-type]
-    await tell(statuses)
+    await report(statuses)
     running = start_detached('statuses', statuses.run())
     try:
-        for p in heard:
-            statuses.heard(None, p)
+        for p in observed:
+            statuses.observe(None, p)
             await statuses.sent({'u'})
     finally:
         await stop(running)
@@ -98,9 +98,9 @@ async def test_a_condition_that_holds_no_more_is_taken_away_once_it_is_seen():
 async def test_what_is_heard_while_a_status_is_on_its_way_is_not_forgotten():
     api = Api()
     statuses = Statuses(api, Env.real(seed=1), KubeletMetrics())  # type: ignore[arg-type]
-    await tell(statuses)
+    await report(statuses)
     statuses.push(pod(10), STATUS, finished=False)
-    statuses.heard(None, pod(12, **shown(phase='Pending')))
+    statuses.observe(None, pod(12, **shown(phase='Pending')))
     running = start_detached('statuses', statuses.run())
     try:
         await statuses.sent({'u'})

@@ -74,7 +74,7 @@ class Objects:
     def __init__(self, **maps):
         self.maps = maps
         self.version = '1'
-        self.followed, self.tell = frozenset(), None
+        self.followed, self.on_change = frozenset(), None
         self.immutable = False
         self.watched = set()
 
@@ -83,10 +83,10 @@ class Objects:
         meta = {'name': name, 'resourceVersion': self.version}
         return None if data is None else {'metadata': meta, 'data': data, 'immutable': self.immutable}
 
-    def follow(self, refs, tell):
-        self.followed, self.tell = refs, tell
+    def follow(self, refs, on_change):
+        self.followed, self.on_change = refs, on_change
 
-    def tells(self, refs):
+    def is_watching(self, refs):
         return self.watched >= {name for _, _, name in refs}
 
     async def token(self, pod, audience, expires_s):
@@ -120,11 +120,11 @@ async def test_a_changed_object_reaches_its_files_without_waiting_for_the_next_r
     await volumes.set_up(pod)
     volumes._state.take(pod)
     (ref,) = volumes.objects.followed
-    volumes.objects.tell(ref, '1')
+    volumes.objects.on_change(ref, '1')
     assert not volumes.stale.is_set()  # that is the one it has read
     fresh = start_detached('fresh', volumes.keep_fresh())
     volumes.objects.maps, volumes.objects.version = {'one': {'k': '2'}}, '2'
-    volumes.objects.tell(ref, '2')
+    volumes.objects.on_change(ref, '2')
     await eventually(lambda: content(volumes.path('one')) == {'k': '2'})
     await stop(fresh)
 
@@ -157,7 +157,7 @@ def token_volume(seconds):
 @pytest.mark.parametrize(('watched', 'period'), [(True, 600), (False, 60)])
 def test_a_watched_object_is_read_less_often(tmp_path, watched, period):
     node = VirtualNode(tmp_path)
-    node.host.objects.tells = lambda refs: watched
+    node.host.objects.is_watching = lambda refs: watched
     assert requests_of(node, {'configMap': {'name': 'm'}}, lambda: asyncio.sleep(1210)) == [*range(0, 1210, period)]
 
 

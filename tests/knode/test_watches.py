@@ -62,26 +62,26 @@ async def followed(api):
 
 
 async def test_pods_share_a_watch_and_it_ends_with_the_last_of_them(api, followed, eventually):
-    heard: list[tuple[str, str]] = []
+    changes: list[tuple[str, str]] = []
 
     def one(ref, version):
-        heard.append(('one', version))
+        changes.append(('one', version))
 
     def two(ref, version):
-        heard.append(('two', version))
+        changes.append(('two', version))
 
     followed.follow(frozenset({A}), one)
     await eventually(lambda: [*api.open] == ['configmaps/default/a'])
     api.change('configmaps/default/a', '5', 'ADDED')
-    await eventually(lambda: heard == [('one', '5')])
+    await eventually(lambda: changes == [('one', '5')])
     followed.follow(frozenset({A, B}), two)  # what the watch has already seen it is told at once
-    assert heard == [('one', '5'), ('two', '5')]
+    assert changes == [('one', '5'), ('two', '5')]
     await eventually(lambda: len(api.open) == 2)
     api.change('configmaps/default/a', '6')
-    await eventually(lambda: heard[2:] == [('one', '6'), ('two', '6')])
+    await eventually(lambda: changes[2:] == [('one', '6'), ('two', '6')])
     followed.follow(frozenset(), one)
     api.change('configmaps/default/a', '7')
-    await eventually(lambda: heard[4:] == [('two', '7')])
+    await eventually(lambda: changes[4:] == [('two', '7')])
     followed.follow(frozenset({B}), two)
     await eventually(lambda: [*api.open] == ['secrets/default/b'])
     followed.follow(frozenset(), two)
@@ -91,13 +91,13 @@ async def test_pods_share_a_watch_and_it_ends_with_the_last_of_them(api, followe
 
 
 async def test_a_deleted_object_is_not_told_but_the_one_after_it_is(api, followed, eventually):
-    heard: list[str] = []
-    followed.follow(frozenset({A}), lambda ref, version: heard.append(version))
+    changes: list[str] = []
+    followed.follow(frozenset({A}), lambda ref, version: changes.append(version))
     await eventually(lambda: api.open)
     api.change('configmaps/default/a', '5', 'ADDED')
     api.change('configmaps/default/a', '6', 'DELETED')
     api.change('configmaps/default/a', '7', 'ADDED')
-    await eventually(lambda: heard == ['5', '7'])
+    await eventually(lambda: changes == ['5', '7'])
 
 
 async def test_beyond_the_bound_an_object_waits_for_a_free_watch(api, followed, eventually, monkeypatch):

@@ -71,8 +71,8 @@ class VirtualNode:
         mirrors = SimpleNamespace(keep=lambda pod: None, drop=lambda pod: None, settle=lambda: None)
         objects = SimpleNamespace(
             read=self._read,
-            follow=lambda refs, tell: None,
-            tells=lambda refs: True,
+            follow=lambda refs, on_change: None,
+            is_watching=lambda refs: True,
             token=_nothing,
             services=lambda namespace, own_network: (),
         )

@@ -24,7 +24,7 @@ from knode.runtime.shim.container import Container, Record
 from knode.runtime.shim.loop import Loop
 from knode.runtime.shim.pids import KILL, kill, kill_group
 from knode.runtime.shim.server import BadRequest, Server
-from knode.runtime.shim.state import STATE_FILE, Book, State, latest
+from knode.runtime.shim.state import STATE_FILE, State, StateLog, latest
 
 KEEP_ATTEMPTS = 2
 """Records and logs kept per container name: the current attempt and the one before (`logs --previous`)."""
@@ -43,7 +43,7 @@ class Shim:
     """One pod's parent process; its working directory is the pod's directory."""
 
     def __init__(self, listener: socket.socket) -> None:
-        self._book = Book()
+        self._state_log = StateLog()
         self._loop = Loop()
         self._server = Server(self._loop, listener, self, self._end_sessions)
         self._containers: dict[str, Container] = {}
@@ -61,7 +61,7 @@ class Shim:
         self._save(sync=False)
         agent.send({'id': 0, 'ok': self._state()})
         self._server.serve(agent)
-        host.tell_removals('.')
+        host.watch_removals('.')
         self._end_without_directory()
         while not self._closing or self._children.left:
             self._loop.run_once(self._timeout_ms())
@@ -106,7 +106,7 @@ class Shim:
         if self._homeless:  # a new file would make the removal of the directory fail
             return
         try:
-            self._book.write(self._state(), sync=sync)
+            self._state_log.write(self._state(), sync=sync)
             self._unsaved = False
         except OSError:  # the disk is full
             self._unsaved = True

@@ -181,7 +181,7 @@ def replace_file(path: str, data: bytes, *, mode: int = 0o600, sync: bool) -> No
     os.replace(draft, path)
 
 
-def tell_removals(directory: str) -> None:
+def watch_removals(directory: str) -> None:
     """SIGIO whenever an entry of `directory` goes, where the kernel tells. Other than with inotify, of which a user has
     128, any number of processes can ask.
     """

@@ -19,9 +19,9 @@ STATE_BYTES_MAX = 64 * 1024
 State = dict[str, Any]
 
 
-def latest(book: bytes) -> State:
+def latest(content: bytes) -> State:
     """The last whole state: of the one after it only a part may have been written. Raises ValueError: there is none."""
-    for line in reversed(book.splitlines()):
+    for line in reversed(content.splitlines()):
         try:
             state: State = json.loads(line)
         except ValueError:
@@ -30,7 +30,7 @@ def latest(book: bytes) -> State:
     raise ValueError('no whole state')
 
 
-class Book:
+class StateLog:
     """Writes states; begun anew by each shim. In the working directory."""
 
     def __init__(self) -> None:
