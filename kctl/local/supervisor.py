@@ -28,7 +28,7 @@ from kctl.local.layout import Layout
 from kctl.local.logs import last_error
 from kctl.local.processes import call_oneself, die_with_parent, identity
 from kctl.local.stopping import STOP_GRACE_S
-from knode.runtime.shim.host import tell_removals
+from knode.runtime.shim.host import watch_removals
 
 RESTART_FIRST_S, RESTART_CAP_S = 0.2, 10.0
 STABLE_AFTER_S = 30.0
@@ -77,7 +77,7 @@ class Supervisor:
             self._selector.register(wakeup, selectors.EVENT_READ)
             for tie in self.ties:
                 self._selector.register(tie, selectors.EVENT_READ, tie)
-            tell_removals(str(self.layout.data))
+            watch_removals(str(self.layout.data))
             self._start_all()
             while not self._stopping:
                 self._wait(self._pause())
