@@ -22,6 +22,7 @@ from knode.runtime.shim.children import Children, Session
 from knode.runtime.shim.client import Client
 from knode.runtime.shim.container import Container, Record
 from knode.runtime.shim.loop import Loop
+from knode.runtime.shim.outputs import Outputs
 from knode.runtime.shim.pids import KILL, kill, kill_group
 from knode.runtime.shim.server import BadRequest, Server
 from knode.runtime.shim.state import STATE_FILE, State, StateLog, latest
@@ -46,6 +47,7 @@ class Shim:
         self._state_log = StateLog()
         self._loop = Loop()
         self._server = Server(self._loop, listener, self, self._end_sessions)
+        self._outputs = Outputs(self._loop, self._server.publish)
         self._containers: dict[str, Container] = {}
         self._children = Children(self._containers)
         self._ticks = host.start_ticks(self._children.pids.shim)
@@ -167,7 +169,7 @@ class Shim:
     def _finish(self, c: Container, code: int) -> None:
         c.make_room()
         for fd in c.output_fds():
-            self._read_output(c, fd, drain=True)
+            self._outputs.read(c, fd, drain=True)
         c.record.update(
             finished_ns=host.wall_ns(),
             exit_code=code if code >= 0 else 128 - code,
@@ -216,48 +218,6 @@ class Shim:
         for c in self._containers.values():
             self._stop(c, grace_s)
 
-    # --- output
-
-    def _watch_output(self, c: Container, fd: int) -> None:
-        self._loop.watch(fd, lambda _: self._on_output(c, fd))
-
-    def _on_output(self, c: Container, fd: int) -> None:
-        """The output waits while an attached client is behind, as with containerd."""
-        if (full := c.full_reader(fd)) is None:
-            self._read_output(c, fd, drain=False)
-            return
-        pipe = os.dup(full)
-
-        def resume(events: int) -> None:
-            self._loop.unwatch(pipe)
-            os.close(pipe)
-            if fd in c.output_fds():
-                self._watch_output(c, fd)
-
-        self._loop.unwatch(fd)
-        self._loop.watch(pipe, resume, select.POLLOUT)
-
-    def _read_output(self, c: Container, fd: int, *, drain: bool) -> None:
-        """One read, or all there is; at the end of the stream the descriptor goes."""
-        lost = c.lost_bytes
-        while True:
-            try:
-                data = os.read(fd, select.PIPE_BUF if c.readers(fd) else 1 << 16)
-            except BlockingIOError:
-                break
-            except OSError:  # EIO: a terminal whose last process is gone
-                data = b''
-            c.output(fd, data, host.wall_ns())
-            if not data:
-                self._loop.unwatch(fd)
-                c.end_output(fd)
-                break
-            if not drain:
-                break
-        if c.lost_bytes and not lost:
-            c.record['message'] = 'log output was lost: the disk is full or failing'
-            self._server.publish(c.record)
-
     # --- operations
 
     def _end_sessions(self, client: Client) -> None:
@@ -295,7 +255,7 @@ class Shim:
                 os.close(fd)
         for fd in c.output_fds():
             os.set_blocking(fd, False)
-            self._watch_output(c, fd)
+            self._outputs.watch(c, fd)
         if c.switch is not None:
             self._loop.watch(c.switch.listener, lambda events: self._on_setuid(c, events))
         self._save(sync=False)
