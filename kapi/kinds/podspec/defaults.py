@@ -149,8 +149,6 @@ def default_volume(volume: Obj) -> None:
         default_claim_spec(spec_of(volume['ephemeral']['volumeClaimTemplate']))
     if 'sizeLimit' in volume.get('emptyDir', ()):
         _size_limit(volume['emptyDir'])
-    if 'image' in volume:
-        fill_empty(volume['image'], pullPolicy=pull_policy(volume['image'].get('reference') or ''))
 
 
 def _size_limit(source: Obj) -> None:

@@ -7,7 +7,6 @@ from kapi.kinds.compare import without
 from kapi.kinds.core.claim_spec import check_claim_spec
 from kapi.kinds.core.storage_sources import check_storage_source, only_source
 from kapi.kinds.field import Field, repeated, unique
-from kapi.kinds.podspec.containers import PULL_POLICIES
 from kapi.kinds.podspec.environment import FILE_FIELDS, check_field_ref, check_resource_ref
 from kapi.kinds.rules import check_annotations, check_labels, check_token_lifetime
 from kcore.meta import names
@@ -36,8 +35,8 @@ def _source(source: Field) -> None:
             source['claimName'].require()
         case 'ephemeral':
             _claim_template(source['volumeClaimTemplate'])
-        case 'image':
-            source['pullPolicy'].choice(*PULL_POLICIES)
+        case 'image':  # upstream drops the field, since its feature gate is off
+            source.parent.required('must specify a volume type')
         case _:
             check_storage_source(source, source.parent['name'].text, persistent=False)
 
@@ -113,8 +112,6 @@ def check_volumes_of_pod(pod: Field) -> None:
     for volume in volumes:
         if generated and (name := volume['persistentVolumeClaim']['claimName']).value in generated:
             name.invalid('must not reference a PVC that gets created for an ephemeral volume')
-        if 'image' in volume:
-            volume['image']['reference'].require()
         if not spec.get('serviceAccountName'):
             for projection in volume['projected']['sources']:
                 projection['serviceAccountToken'].forbid('must not be specified when serviceAccountName is not set')
