@@ -63,10 +63,22 @@ def status(view: View, place: Place) -> dict[str, Any]:
         del result['containerStatuses']
         return result
     if lists['init']:
-        result['initContainerStatuses'] = lists['init']
+        result['initContainerStatuses'] = _still_completed(view, lists['init'], old)
     if lists['ephemeral']:
         result['ephemeralContainerStatuses'] = lists['ephemeral']
     return result
+
+
+def _still_completed(view: View, statuses: list[dict[str, Any]], old: Obj) -> list[dict[str, Any]]:
+    """Init containers run again in a new sandbox, but the API accepts that only under the policy Always.
+
+    Source: pkg/apis/core/validation, ValidateInitContainerStateTransition.
+    """
+    if view.restart_policy == 'Always':
+        return statuses
+    inits = {c['name'] for c, kind in containers_of(view.spec) if kind == 'init'}
+    done = {s['name']: s for s in old.get('initContainerStatuses') or () if s['name'] in inits and s.get('ready')}
+    return [s if 'terminated' in s['state'] else done.get(s['name'], s) for s in statuses]
 
 
 def _settled(view: View) -> View:
@@ -147,6 +159,8 @@ def _states(
         return {'waiting': {'reason': 'RunContainerError', 'message': latest.message}}, ended
     if why := latest.facts.post_start_error:
         return {'waiting': {'reason': 'PostStartHookError', 'message': why}}, ended
+    if latest.facts.replaced:  # under the policy Never, the API takes a terminated state as final
+        return {'waiting': {'reason': 'ContainerCreating'}}, ended
     return ended, last
 
 

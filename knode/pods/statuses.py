@@ -8,7 +8,8 @@ node's pods are marked unready), it is corrected when the watch shows it.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Collection, Mapping
+import contextlib
+from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any, NoReturn
 
@@ -19,6 +20,7 @@ from kclient.errors import ApiError, ClientError, Conflict, NotFound
 from kclient.queue import WorkQueue
 from kcore.env import Env
 from kcore.meta.gvk import PODS
+from kcore.meta.objects import key_of
 from kcore.tasks import start_restarting
 from knode.pods.metrics import KubeletMetrics
 from knode.pods.model import Obj
@@ -114,22 +116,17 @@ class Statuses:
         if item is None:
             return
         meta = item.pod['metadata']
-        try:
-            if item.status:
+        if item.status:
+            with _unless_refused(item.pod):
                 patch = {'metadata': {'uid': uid}, 'status': _without(item.status, obsolete(item.pod, item.status))}
                 now = await self._client.patch(
                     PODS, meta['name'], patch, meta['namespace'], kind='strategic', subresource='status'
                 )
                 self._reported[uid] = _Reported(_revision(now), item.status)
                 self._metrics.status_sent(self._env.clock.monotonic() - item.since)
-            if item.finished:
+        if item.finished:  # also after a refused status: the pod must not stay Terminating
+            with _unless_refused(item.pod):
                 await self._client.delete(PODS, meta['name'], meta['namespace'], grace_period_s=0, uid=uid)
-        except (NotFound, Conflict) as e:  # deleted, or replaced by a pod of the same name
-            log.debug('status has no addressee', uid=uid, err=str(e))
-        except ApiError as e:
-            if not 400 <= e.code < 500 or e.code == 429:
-                raise
-            log.error('status was refused', object=f'{meta["namespace"]}/{meta["name"]}', err=str(e))
         if self._pending.get(uid) is item:
             del self._pending[uid]
             self._progress.set()
@@ -141,6 +138,19 @@ class Statuses:
         while any(uid in self._pending for uid in uids):
             self._progress.clear()
             await self._progress.wait()
+
+
+@contextlib.contextmanager
+def _unless_refused(pod: Obj) -> Iterator[None]:
+    """Logs the errors that another attempt would not change, and raises the others."""
+    try:
+        yield
+    except (NotFound, Conflict) as e:  # deleted, or another pod has its name
+        log.debug('pod is gone from the API', object=key_of(pod), err=str(e))
+    except ApiError as e:
+        if not 400 <= e.code < 500 or e.code == 429:
+            raise
+        log.error('status was refused', object=key_of(pod), err=str(e))
 
 
 def _without(status: Mapping[str, Any], kinds: Collection[str]) -> Mapping[str, Any]:

@@ -241,3 +241,17 @@ def test_a_container_that_never_started_has_failed_with_its_pod_if_its_turn_had_
     inits = [{'name': 'i', 'image': 'x'}]
     assert state(initContainers=inits) == {'waiting': {'reason': 'PodInitializing'}}
     assert state(make_record('i', ended=0), initContainers=inits)['terminated']['exitCode'] == 137
+
+
+def test_a_container_that_will_be_replaced_is_not_reported_as_terminated(make_pod, make_record, make_view):
+    view = make_view(make_pod(restartPolicy='Never'), make_record(ended=0, facts={'replaced': True}))
+    assert [*status(view, PLACE)['containerStatuses'][0]['state']] == ['waiting']
+
+
+@pytest.mark.parametrize(('policy', 'shown'), [('OnFailure', 'terminated'), ('Always', 'running')])
+def test_an_init_container_that_runs_again_has_a_state_that_the_api_takes(
+    make_pod, make_record, make_view, policy, shown
+):
+    pod, first = make_pod(restartPolicy=policy, initContainers=[{'name': 'i', 'image': 'x'}]), make_record('i', ended=0)
+    pod['status'] = status(make_view(pod, first), PLACE)
+    assert [*status(make_view(pod, first, make_record('i', 1)), PLACE)['initContainerStatuses'][0]['state']] == [shown]

@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 import asyncio
+from types import SimpleNamespace
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 
+from kclient.errors import ApiError
 from kcore.env import Env
 from kcore.metrics import render
 from kcore.tasks import start_detached, stop
@@ -109,3 +112,13 @@ async def test_what_is_heard_while_a_status_is_on_its_way_is_not_forgotten():
     finally:
         await stop(running)
     assert len(api.patches) == 3
+
+
+async def test_a_finished_pod_is_deleted_although_its_last_status_is_refused():
+    api = SimpleNamespace(patch=AsyncMock(side_effect=ApiError({'code': 422})), delete=AsyncMock())
+    statuses = Statuses(api, Env.real(seed=1), KubeletMetrics())
+    running = start_detached('statuses', statuses.run())
+    statuses.push(pod(1), STATUS, finished=True)
+    await statuses.sent({'u'})
+    await stop(running)
+    api.delete.assert_awaited_once()
