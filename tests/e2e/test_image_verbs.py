@@ -57,7 +57,9 @@ def test_images_are_loaded_run_listed_pulled_and_removed(new_cluster, tmp_path, 
     assert listed() == {'app:1': (True, 2), 'tool:1': (False, 1)}
 
     second = gzip.compress(tar(saved(b'second', app, 'alias:1')), 1)
-    subprocess.run([sys.executable, '-m', 'kctl', 'image', 'load'], input=second, check=True, timeout=60)
+    subprocess.run(
+        [sys.executable, '-m', 'kctl', 'image', 'load'], input=second, env=cluster.environment, check=True, timeout=60
+    )
     assert 'node-1: untagged alias:1' in kctl('image', 'rm', 'alias:1')
     kctl('image', 'rm', app, f'{MIRRORED}/tool:1')
     assert 'not found' in kctl('image', 'rm', app, code=1)
