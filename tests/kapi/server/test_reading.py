@@ -140,11 +140,11 @@ async def test_metadata_only_and_what_nobody_serves(api: Any) -> None:
 
 
 async def test_yaml_goes_in_and_out(api: Any) -> None:
-    body = b'metadata:\n  name: y\ndata:\n  when: "2020-01-01"\n'
+    body = b'metadata:\n  name: "y"\ndata:\n  when: "2020-01-01"\n'
     made = await api.post(CM, body, content_type='application/yaml')
     assert made.status == 201
     read = await api.get(f'{CM}/y', headers={'Accept': 'application/yaml'})
-    assert 'name: y' in read.text
+    assert 'name: "y"' in read.text
 
 
 async def test_people_get_indented_json_and_programs_do_not(api: Any) -> None:
