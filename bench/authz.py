@@ -27,7 +27,6 @@ from kapi.storage.codec import encode
 from kapi.storage.memory import MemoryStorage
 from kcore.env import Env
 
-Obj = dict[str, Any]
 GROUP = '/registry/rbac.authorization.k8s.io/'
 ROLES, PODS = 1_000, 5_000
 ISSUER = 'https://kubernetes.default.svc'

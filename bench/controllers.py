@@ -10,7 +10,6 @@ import asyncio
 import json
 import re
 from pathlib import Path
-from typing import Any
 
 import psutil
 
@@ -20,10 +19,9 @@ from kclient.informer import Informer
 from kclient.kubeconfig import load
 from kcore.env import Env
 from kcore.meta.gvk import REPLICASETS
+from kcore.meta.objects import Obj
 from kcore.tasks import start
 from scripts.localcluster import cluster
-
-Obj = dict[str, Any]
 
 PODS_EACH = 10
 SETS = 1_000

@@ -17,7 +17,6 @@ import json
 import os
 from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
-from typing import Any
 
 import psutil
 
@@ -26,11 +25,10 @@ from kclient.api import Client
 from kclient.kubeconfig import load
 from kcore.env import Env
 from kcore.meta.gvk import PODS
+from kcore.meta.objects import Obj
 from kcore.tasks import start
 from knode.runtime.shim import host
 from scripts.localcluster import cluster
-
-Obj = dict[str, Any]
 
 
 class BenchError(Exception):

@@ -7,13 +7,11 @@ pods with required anti-affinity to their own kind per host. Each at 1,000 and 5
 from __future__ import annotations
 
 import random
-from typing import Any
 
 from bench.common import Figures, Settings, emit
 from kcontrol.scheduler.core import Bind, Core
 from kcore.env import Env
-
-Obj = dict[str, Any]
+from kcore.meta.objects import Obj
 
 ZONE, HOST = 'topology.kubernetes.io/zone', 'kubernetes.io/hostname'
 SIZES = (1_000, 5_000)

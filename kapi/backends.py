@@ -19,9 +19,8 @@ from urllib.parse import urlsplit
 from kapi.storage.cache import Cache
 from kcore import http
 from kcore.env import Env
+from kcore.meta.objects import Obj, spec_of
 from kcore.trust import foreign_client
-
-Obj = dict[str, Any]
 
 CONNECTIONS_MAX = 256
 """Concurrent requests to all such servers; further ones wait for a free connection."""
@@ -93,7 +92,7 @@ class Resolver:
         entry = self._cache.peek(f'{_SERVICES}{namespace}/{name}')
         if entry is None:
             raise EndpointUnknown(f'service "{name}" not found in namespace "{namespace}"')
-        spec = entry.obj.get('spec') or {}
+        spec = spec_of(entry.obj)
         wanted = next((p for p in spec.get('ports') or () if p.get('port') == port), None)
         if wanted is None:
             raise EndpointUnknown(f'no service port {port} found for service "{name}"')

@@ -13,9 +13,8 @@ from kapi.registry.strategy import Cause, Invalid
 from kapi.storage import base as storage
 from kcore.meta import status
 from kcore.meta.gvk import Resource
+from kcore.meta.objects import Obj
 from kcore.meta.selectors import SelectorError
-
-Obj = dict[str, Any]
 
 
 class ApiError(Exception):

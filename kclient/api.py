@@ -15,10 +15,11 @@ import orjson
 
 from kclient.errors import ApiError, Timeout, Unavailable, failure, from_status
 from kclient.kubeconfig import ClientConfig
-from kclient.model import Obj, ObjectList, PatchKind, Propagation, WatchEvent
+from kclient.model import ObjectList, PatchKind, Propagation, WatchEvent
 from kclient.transport import READS, Call, HttpTransport, Observer
 from kcore.env import Env
 from kcore.meta.gvk import Resource
+from kcore.meta.objects import Obj
 from kcore.turns import Turns
 
 __all__ = ['Client', 'Obj', 'ObjectList', 'WatchEvent']

@@ -8,7 +8,6 @@ from __future__ import annotations
 import base64
 import ipaddress
 from collections.abc import Sequence
-from typing import Any
 
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
@@ -16,8 +15,8 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 
 from kcore.meta.gvk import Resource
+from kcore.meta.objects import Obj, status_of
 
-Obj = dict[str, Any]
 REQUESTS = Resource(
     'certificates.k8s.io', 'v1', 'certificatesigningrequests', 'CertificateSigningRequest', namespaced=False
 )
@@ -85,7 +84,7 @@ def request(
 
 def issued(csr: Obj) -> bytes | None:
     """The certificate (PEM); None while it is under way. Raises NotIssued."""
-    status = csr.get('status') or {}
+    status = status_of(csr)
     if status.get('certificate'):
         return base64.b64decode(status['certificate'])
     for condition in status.get('conditions') or ():

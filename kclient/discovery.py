@@ -8,8 +8,8 @@ import orjson
 
 from kclient.api import Client
 from kclient.errors import ApiError, Unavailable, failure, from_status
-from kclient.model import Obj
 from kcore.meta.gvk import Resource
+from kcore.meta.objects import Obj
 
 
 @dataclass(frozen=True, slots=True)

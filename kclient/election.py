@@ -19,10 +19,10 @@ import structlog
 
 from kclient.api import Client
 from kclient.errors import AlreadyExists, ClientError, Conflict, Deposed, NotFound
-from kclient.model import Obj
 from kcore.backoff import Backoff
 from kcore.env import Env
 from kcore.meta.gvk import LEASES
+from kcore.meta.objects import Obj, spec_of
 from kcore.meta.times import format_micro
 from kcore.tasks import start_detached, stop
 
@@ -62,7 +62,7 @@ class Observer:
 
     def observe(self, lease: Obj, now: float) -> None:
         """Note a Lease as read at `now` (monotonic seconds)."""
-        spec = lease.get('spec') or {}
+        spec = spec_of(lease)
         record = (str(spec.get('holderIdentity') or ''), str(spec.get('renewTime') or ''))
         if record != self._seen:
             self._seen, self._since = record, now
@@ -76,14 +76,14 @@ class Observer:
         holder = self.holder
         if holder in ('', self._identity):
             return True
-        spec = lease.get('spec') or {}
+        spec = spec_of(lease)
         duration = max(float(spec.get('leaseDurationSeconds') or 0), self._timing.lease_duration_s)
         return now - self._since > duration
 
 
 def claim(lease: Obj, identity: str, timing: Timing, now: datetime) -> Obj:
     """Pure: the Lease as `identity` writes it to take or renew it; unknown fields are kept."""
-    spec = dict(lease.get('spec') or {})
+    spec = dict(spec_of(lease))
     stamp = format_micro(now)
     if spec.get('holderIdentity') != identity:
         spec['acquireTime'] = stamp

@@ -20,9 +20,9 @@ import structlog
 
 from kclient.api import Client
 from kclient.errors import AlreadyExists, ApiError, ClientError, Forbidden, NotFound
-from kclient.model import Obj
 from kcore.env import Env
 from kcore.meta.gvk import EVENTS
+from kcore.meta.objects import Obj
 from kcore.meta.times import format_time
 from kcore.tasks import start
 

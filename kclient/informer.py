@@ -15,11 +15,10 @@ import structlog
 
 from kclient.api import Client
 from kclient.errors import BadRequest, ClientError, Expired, Invalid
-from kclient.model import Obj
 from kclient.reflector import Begin, Commit, Delete, List, Lost, Put, Reflector, Refused, StoreOp, Stream, Watch
 from kcore.backoff import Backoff
 from kcore.meta.gvk import Resource
-from kcore.meta.objects import key_of
+from kcore.meta.objects import Obj, key_of
 from kcore.meta.sharing import share
 from kcore.tasks import start_restarting, stop
 

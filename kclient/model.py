@@ -4,10 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import dataclass
-from typing import Any, Literal
+from typing import Literal
 
-Obj = dict[str, Any]
-"""An object as the JSON decoder made it. Objects from an informer's store are shared: never change them."""
+from kcore.meta.objects import Obj
 
 PatchKind = Literal['merge', 'strategic', 'json', 'apply']
 Propagation = Literal['Background', 'Foreground', 'Orphan']

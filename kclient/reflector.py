@@ -12,7 +12,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from kclient.model import Obj, ObjectList, WatchEvent
+from kclient.model import ObjectList, WatchEvent
+from kcore.meta.objects import Obj
 
 PAGE_ITEMS = 500
 """Objects asked for in one page of a list."""

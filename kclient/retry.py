@@ -11,10 +11,10 @@ from typing import TypeVar
 
 from kclient.api import Client
 from kclient.errors import Conflict, NotFound, failure
-from kclient.model import Obj
 from kcore.backoff import Backoff
 from kcore.env import Env
 from kcore.meta.gvk import Resource
+from kcore.meta.objects import Obj
 
 ATTEMPTS = 5
 PAUSE_S = 0.01

@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 from kclient.errors import Conflict, Invalid, NotFound
-from kclient.model import Obj
 from kcontrol.claim import Claim
 from kcontrol.controller import Ctx
 from kcore.meta.gvk import Resource
-from kcore.meta.objects import deleting, owner_ref
+from kcore.meta.objects import Obj, deleting, owner_ref
 
 
 async def carry_out(

@@ -8,14 +8,13 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import dataclass
 
-from kclient.model import Obj
-from kcore.meta.objects import controller_of, deleting, labels_of
+from kcore.meta.objects import Obj, controller_of, deleting, labels_of, spec_of
 from kcore.meta.selectors import LabelSelector, from_label_selector, from_labels
 
 
 def selector_of(owner: Obj) -> LabelSelector:
     """`spec.selector` of any workload: a LabelSelector, or the plain map of a ReplicationController."""
-    raw = (owner.get('spec') or {}).get('selector')
+    raw = spec_of(owner).get('selector')
     if owner.get('kind') == 'ReplicationController':
         return from_labels(raw)
     return from_label_selector(raw)

@@ -16,7 +16,6 @@ from kclient.api import Client
 from kclient.discovery import Discovery, discover
 from kclient.events import EventRecorder
 from kclient.informer import IndexFn, Informer, InformerSet, by_namespace
-from kclient.model import Obj
 from kclient.queue import WorkQueue
 from kcontrol.claim import selects
 from kcontrol.config import ControlConfig
@@ -24,7 +23,7 @@ from kcontrol.expectations import Expectations
 from kcontrol.figures import Figures
 from kcore.env import Env
 from kcore.meta.gvk import Resource
-from kcore.meta.objects import controller_of, key_of, namespace_of
+from kcore.meta.objects import Obj, controller_of, key_of, namespace_of, status_of
 from kcore.meta.patch import two_way_merge_patch
 
 CONTROLLER_INDEX = 'controller'
@@ -218,7 +217,7 @@ class Ctx:
 
     async def patch_status(self, r: Resource, obj: Obj, status: Obj, *, conditional: bool = True) -> bool:
         """Bring `obj.status` to `status`; fields that `status` lacks are removed. False when nothing differs."""
-        change = two_way_merge_patch({'status': obj.get('status') or {}}, {'status': status})
+        change = two_way_merge_patch({'status': status_of(obj)}, {'status': status})
         if not change:
             return False
         await self.patch(r, obj, change, conditional=conditional, subresource='status')

@@ -11,8 +11,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import Protocol
 
-from kclient.model import Obj
-from kcore.meta.objects import key_of
+from kcore.meta.objects import Obj, key_of
 
 TIMEOUT_S = 300.0
 """An expectation that the cache never meets is dropped then: acting twice beats never acting again."""

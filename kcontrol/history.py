@@ -5,14 +5,13 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable
 
 from kclient.errors import AlreadyExists, NotFound
-from kclient.model import Obj
 from kcontrol.adoption import carry_out
 from kcontrol.claim import plan_claim
 from kcontrol.controller import Ctx
 from kcontrol.kinds import CONTROLLERREVISIONS
 from kcontrol.revisions import data_of, equal_to, new_revision, next_number, obsolete
 from kcore.meta.gvk import Resource
-from kcore.meta.objects import name_of, namespace_of
+from kcore.meta.objects import Obj, name_of, namespace_of, status_of
 
 
 async def sync_revisions(c: Ctx, owner: Obj, resource: Resource) -> tuple[list[Obj], Obj] | None:
@@ -40,8 +39,8 @@ async def _create(c: Ctx, owner: Obj, resource: Resource, number: int) -> Obj | 
     uids = {r.get('uid') for r in there['metadata'].get('ownerReferences') or ()}
     if there.get('data') == data_of(owner) and owner['metadata']['uid'] in uids:
         return there  # our own write, which the cache does not show yet
-    collisions = int((owner.get('status') or {}).get('collisionCount') or 0)
-    await c.patch_status(resource, owner, {**(owner.get('status') or {}), 'collisionCount': collisions + 1})
+    collisions = int(status_of(owner).get('collisionCount') or 0)
+    await c.patch_status(resource, owner, {**status_of(owner), 'collisionCount': collisions + 1})
     return None
 
 

@@ -10,10 +10,9 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
 from prometheus_client.registry import Collector
 
 from kclient.metrics import RequestMetrics
-from kclient.model import Obj
 from kclient.queue import WorkQueue
 from kcontrol.figures import Figures
-from kcore.meta.objects import get_path, namespace_of
+from kcore.meta.objects import Obj, get_path, namespace_of
 from kcore.metrics import CollectorRegistry, describe_process
 
 Family = CounterMetricFamily | GaugeMetricFamily

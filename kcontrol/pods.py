@@ -11,10 +11,9 @@ from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 
 from kclient.errors import AlreadyExists, ApiError, Conflict, Forbidden, NotFound
-from kclient.model import Obj
 from kcontrol.controller import Ctx
 from kcore.meta.gvk import PODS
-from kcore.meta.objects import key_of, name_of
+from kcore.meta.objects import Obj, key_of, name_of
 
 PARALLEL_MAX = 50
 """Requests in flight for one owner."""

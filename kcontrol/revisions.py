@@ -9,11 +9,10 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Sequence
 
-from kclient.model import Obj
 from kcontrol.controllers.deployment.history import template_hash
 from kcontrol.kinds import CONTROLLERREVISIONS
 from kcore.meta.gvk import Resource
-from kcore.meta.objects import annotations_of, labels_of, name_of, namespace_of, owner_ref
+from kcore.meta.objects import Obj, annotations_of, labels_of, name_of, namespace_of, owner_ref, spec_of, status_of
 
 HASH_LABEL = 'controller-revision-hash'
 LAST_APPLIED = 'kubectl.kubernetes.io/last-applied-configuration'
@@ -53,7 +52,7 @@ def equal_to(owner: Obj, revisions: Iterable[Obj]) -> Obj | None:
 
 def new_revision(owner: Obj, resource: Resource, number: int) -> Obj:
     """The object to create. Its name follows from the template, so that creating it twice is harmless."""
-    collisions = int((owner.get('status') or {}).get('collisionCount') or 0)
+    collisions = int(status_of(owner).get('collisionCount') or 0)
     template = owner['spec']['template']
     mark = template_hash(template, collisions)
     labels = (template.get('metadata') or {}).get('labels') or {}
@@ -75,6 +74,6 @@ def new_revision(owner: Obj, resource: Resource, number: int) -> Obj:
 
 def obsolete(owner: Obj, revisions: Iterable[Obj], live: Collection[str]) -> list[Obj]:
     """Revisions beyond `revisionHistoryLimit` that no pod uses, oldest first. live: names in use."""
-    limit = int((owner.get('spec') or {}).get('revisionHistoryLimit', DEFAULT_LIMIT))
+    limit = int(spec_of(owner).get('revisionHistoryLimit', DEFAULT_LIMIT))
     unused = [r for r in by_number(revisions) if name_of(r) not in live]
     return unused[: max(0, len(unused) - limit)] if limit >= 0 else []

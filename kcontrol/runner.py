@@ -17,7 +17,6 @@ from kclient.discovery import Discovery
 from kclient.errors import ApiError, Conflict, Deposed, NotFound
 from kclient.events import EventRecorder
 from kclient.informer import Handler, InformerSet, strip_managed_fields
-from kclient.model import Obj
 from kclient.queue import WorkQueue
 from kcontrol.config import ControlConfig
 from kcontrol.controller import Controller, Ctx, Keys, Loop, Terminal, controller_keys
@@ -25,6 +24,7 @@ from kcontrol.figures import RUNNING
 from kcontrol.metrics import Metrics
 from kcore.env import Env
 from kcore.meta.gvk import PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES
+from kcore.meta.objects import Obj
 from kcore.tasks import start_essential, start_restarting
 
 log = structlog.get_logger('kcontrol')

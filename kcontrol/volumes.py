@@ -8,10 +8,19 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from decimal import Decimal
 
-from kclient.model import Obj
 from kcontrol.scheduler.terms import parse_node_term
 from kcore.meta import quantity
-from kcore.meta.objects import annotations_of, deleting, get_path, labels_of, name_of, namespace_of, uid_of
+from kcore.meta.objects import (
+    Obj,
+    annotations_of,
+    deleting,
+    get_path,
+    labels_of,
+    name_of,
+    namespace_of,
+    spec_of,
+    uid_of,
+)
 from kcore.meta.selectors import from_label_selector
 
 COMPLETED = 'pv.kubernetes.io/bind-completed'
@@ -29,7 +38,7 @@ def claims_of(pod: Obj) -> list[str]:
 
 def claims_by_origin(pod: Obj) -> Iterable[tuple[str, bool]]:
     """Names of claims, and whether each is made for this pod (an ephemeral volume)."""
-    for volume in (pod.get('spec') or {}).get('volumes') or ():
+    for volume in spec_of(pod).get('volumes') or ():
         if volume.get('persistentVolumeClaim'):
             yield str(volume['persistentVolumeClaim'].get('claimName')), False
         elif volume.get('ephemeral'):
@@ -49,7 +58,7 @@ def refers_to(volume: Obj, claim: Obj) -> bool:
 
 def mismatch(volume: Obj, claim: Obj) -> str:
     """Why the volume cannot serve the claim, as the API's users read it; empty when it can."""
-    spec, wanted = volume.get('spec') or {}, claim.get('spec') or {}
+    spec, wanted = spec_of(volume), spec_of(claim)
     if deleting(volume):
         return f'the volume is marked for deletion "{name_of(volume)}"'
     if size_of(volume) < asked_of(claim):

@@ -11,10 +11,9 @@ from collections.abc import Iterable, Sequence
 from typing import Any
 
 from kcore import goyaml
+from kcore.meta.objects import Obj
 from kctl.verbs.lib import jsonpath
 from kctl.verbs.lib.errors import CliError
-
-Obj = dict[str, Any]
 
 PADDING = 3
 COLUMN_MIN = 6

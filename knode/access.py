@@ -18,6 +18,7 @@ from kclient.api import Client
 from kclient.errors import ClientError
 from kcore.env import Env
 from kcore.meta.gvk import Resource
+from kcore.meta.objects import status_of
 from knode.config import NodeConfig
 
 T = TypeVar('T')
@@ -111,7 +112,7 @@ class Access:
 
     async def _review(self, token: str) -> User | None:
         answer = await self._client.create(TOKEN_REVIEWS, {'metadata': {}, 'spec': {'token': token}})
-        status = answer.get('status') or {}
+        status = status_of(answer)
         found = status.get('user') or {}
         if not status.get('authenticated'):
             return None
@@ -141,6 +142,6 @@ class Access:
             'extra': {k: list(v) for k, v in user.extra}, 'resourceAttributes': about,
         }  # fmt: skip
         answer = await self._client.create(ACCESS_REVIEWS, {'metadata': {}, 'spec': spec})
-        allowed = bool((answer.get('status') or {}).get('allowed'))
+        allowed = bool(status_of(answer).get('allowed'))
         self._verdicts.keep(key, allowed, ALLOWED_TTL_S if allowed else DENIED_TTL_S)
         return allowed

@@ -13,14 +13,14 @@ from typing import Any, NoReturn
 
 import structlog
 
-from kclient.api import Client, Obj
+from kclient.api import Client
 from kclient.errors import AlreadyExists, ClientError, Conflict, NotFound
 from kclient.events import EventType
 from kclient.informer import Informer
 from kcore.backoff import Backoff
 from kcore.env import Env
 from kcore.meta.gvk import LEASES, NODES
-from kcore.meta.objects import owner_ref
+from kcore.meta.objects import Obj, owner_ref, status_of
 from kcore.meta.times import format_micro
 from knode.addresses import AddressPool
 from knode.config import NodeConfig
@@ -184,11 +184,11 @@ class NodeKeeper:
         node = self._node
         if node is None:
             return
-        status = self._status((node.get('status') or {}).get('conditions') or [])
+        status = self._status(status_of(node).get('conditions') or [])
         essence = _essence(status)
         now = self._env.clock.monotonic()
         # What others made of the status (a lost node's conditions become Unknown) has to be put right at once.
-        agreed = _essence(node.get('status') or {})
+        agreed = _essence(status_of(node))
         same = essence == self._sent and all(agreed.get(k) == v for k, v in essence.items())
         if same and now - self._sent_at < self._config.status_period_s:
             return
@@ -199,7 +199,7 @@ class NodeKeeper:
         except NotFound:
             self._node = None
             raise
-        self._announce(node.get('status') or {}, status)
+        self._announce(status_of(node), status)
         self._sent, self._sent_at = essence, now
         self.registered.set()
         if any(c['message'] == SHUTTING_DOWN for c in status['conditions']):

@@ -9,8 +9,7 @@ from kclient.api import Client
 from kclient.errors import NotFound
 from kclient.informer import Informer, by_namespace
 from kcore.meta.gvk import CONFIGMAPS, SERVICEACCOUNTS, SERVICES, Resource
-from kcore.meta.objects import key_of
-from knode.pods.model import Obj
+from kcore.meta.objects import Obj, key_of
 from knode.watches import ObjectWatches, OnChange, Ref
 
 MASTER_SERVICE = 'default/kubernetes'

@@ -12,8 +12,8 @@ from typing import NoReturn
 
 from kclient.api import Client
 from kclient.informer import Informer
-from kclient.model import Obj
 from kcore.meta.gvk import Resource
+from kcore.meta.objects import Obj
 from kcore.tasks import start_restarting
 
 WATCHES_MAX = 64

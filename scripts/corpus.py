@@ -16,14 +16,13 @@ import time
 from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
-from typing import Any
 
 from bench.api import Server, serving
+from kcore.meta.objects import Obj
 from kctl.verbs.lib import manifests
 from kctl.verbs.lib.errors import CliError
 from kctl.verbs.lib.manifests import Manifest
 
-Obj = dict[str, Any]
 DEFINITION = ('apiextensions.k8s.io/v1', 'CustomResourceDefinition')
 CREATED = (DEFINITION, ('v1', 'Namespace'), ('v1', 'ServiceAccount'), ('scheduling.k8s.io/v1', 'PriorityClass'),
            ('node.k8s.io/v1', 'RuntimeClass'))  # fmt: skip

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
-from typing import Any, Literal
+from typing import Literal
 
 import structlog
 
@@ -16,8 +16,8 @@ from kapi.authn.user import User
 from kapi.registry.kind import Kind
 from kapi.storage.base import StorageError
 from kcore.meta.gvk import Resource
+from kcore.meta.objects import Obj
 
-Obj = dict[str, Any]
 log = structlog.get_logger('kapi.admission')
 Operation = Literal['CREATE', 'UPDATE', 'DELETE', 'CONNECT']
 OPERATIONS: tuple[Operation, ...] = ('CREATE', 'UPDATE', 'DELETE', 'CONNECT')

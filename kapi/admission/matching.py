@@ -12,9 +12,9 @@ from kapi.admission.chain import Attributes
 from kapi.registry.kind import Kind
 from kapi.storage.cache import Cache
 from kcore.meta.gvk import Resource
+from kcore.meta.objects import Obj
 from kcore.meta.selectors import SelectorError, from_label_selector
 
-Obj = dict[str, Any]
 Equivalents = Callable[[Kind], Sequence[Kind]]
 """All kinds that show the same objects as one."""
 CONFIGURATION_GROUP = 'admissionregistration.k8s.io'

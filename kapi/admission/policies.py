@@ -7,7 +7,6 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import dataclass
-from typing import Any
 
 from kapi.admission.cel import CelError, Scope
 from kapi.admission.celauthz import Decisions
@@ -18,9 +17,9 @@ from kapi.errors import ApiError, Forbidden, InvalidObject
 from kapi.registry.catalog import key_prefix
 from kapi.registry.kind import Kind
 from kapi.storage.cache import Cache
+from kcore.meta.objects import Obj, spec_of
 from kcore.meta.selectors import from_label_selector
 
-Obj = dict[str, Any]
 CODES = {'Unauthorized': 401, 'Forbidden': 403, 'Invalid': 422, 'RequestEntityTooLarge': 413}
 
 
@@ -36,11 +35,11 @@ class Bound:
 
     @property
     def rules(self) -> Obj:
-        return self.policy.get('spec') or {}
+        return spec_of(self.policy)
 
     @property
     def spec(self) -> Obj:
-        return self.binding.get('spec') or {}
+        return spec_of(self.binding)
 
     @property
     def name(self) -> str:
@@ -64,11 +63,11 @@ class Policies:
 
     def bound(self, a: Attributes) -> Iterator[Bound]:
         for entry in self._cache.resource(self._bindings).select(self._bindings):
-            spec = entry.obj.get('spec') or {}
+            spec = spec_of(entry.obj)
             found = self._cache.peek(f'{self._policies}{spec.get("policyName")}')
             if found is None:
                 continue
-            constraints = (found.obj.get('spec') or {}).get('matchConstraints')
+            constraints = spec_of(found.obj).get('matchConstraints')
             wanted = self._selection.constrained(a, constraints)
             if wanted is not None and self._selection.constrained(a, spec.get('matchResources')) is not None:
                 yield Bound(self._kind, found.obj, entry.obj, wanted)

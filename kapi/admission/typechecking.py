@@ -7,14 +7,13 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
 from itertools import islice, product
-from typing import Any
 
 from kapi.cel.checker import DYN, Checker, Type, type_of
 from kapi.registry.kind import Kind
 from kcore.meta.gvk import NAMESPACES, Resource
+from kcore.meta.objects import Obj, spec_of
 from kcore.meta.schema import ANY, Node
 
-Obj = dict[str, Any]
 TYPES_MAX = 10
 """Kinds against which a policy is checked; upstream's figure."""
 _TEXT, _BOOL = Node('string'), Node('boolean')
@@ -48,7 +47,7 @@ class TypeChecking:
 
     def status(self, policy: Obj) -> Obj:
         """`{}` when nothing is wrong."""
-        spec = policy.get('spec') or {}
+        spec = spec_of(policy)
         kinds = list(islice(self._kinds(spec), TYPES_MAX))
         warnings = []
         for i, validation in enumerate(spec.get('validations') or ()):

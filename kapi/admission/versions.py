@@ -7,13 +7,11 @@ Source: apiserver pkg/admission/plugin/webhook/generic/{webhook,conversion}.go.
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import Any
 
 from kapi.admission.chain import Attributes
 from kapi.registry.alias import to_served, to_stored
 from kapi.registry.kind import Kind
-
-Obj = dict[str, Any]
+from kcore.meta.objects import Obj
 
 
 async def seen_as(a: Attributes, kind: Kind) -> Attributes:

@@ -7,13 +7,10 @@ from __future__ import annotations
 
 from collections import Counter
 from dataclasses import dataclass, field
-from typing import Any
 
 from kapi.backends import Backend, Transport
 from kapi.storage.cache import Cache
-from kcore.meta.objects import condition_is
-
-Obj = dict[str, Any]
+from kcore.meta.objects import Obj, condition_is, spec_of
 
 PREFIX = '/registry/apiregistration.k8s.io/apiservices/'
 
@@ -66,7 +63,7 @@ class Aggregator:
         self._changes = resource.changes
         found: dict[tuple[str, str], Remote] = {}
         for entry in resource.entries.values():
-            spec = entry.obj.get('spec') or {}
+            spec = spec_of(entry.obj)
             backend = backend_of(spec)
             if backend is None:
                 continue

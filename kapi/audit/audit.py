@@ -18,10 +18,10 @@ import yaml
 from kapi.authn.user import User
 from kapi.requestinfo import RequestInfo
 from kcore.env import AppendFile, Env
+from kcore.meta.objects import Obj
 from kcore.meta.times import format_micro
 from kcore.tasks import BadSetting
 
-Obj = dict[str, Any]
 Level = Literal['None', 'Metadata', 'Request', 'RequestResponse']
 LEVELS = frozenset({'None', 'Metadata', 'Request', 'RequestResponse'})
 STAGES = frozenset({'RequestReceived', 'ResponseStarted', 'ResponseComplete', 'Panic'})

@@ -22,8 +22,8 @@ from kapi.authn.remote import Remote, RemoteError
 from kapi.authn.tokens import TOKEN_BYTES_MAX, BadToken
 from kapi.authn.user import AUTHENTICATED, User
 from kcore.env import Env
+from kcore.meta.objects import Obj
 
-Obj = dict[str, Any]
 log = structlog.get_logger('kapi.authn.oidc')
 REFRESH_S = 10.0
 ISSUERS_MAX = 16

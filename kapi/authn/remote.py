@@ -12,7 +12,6 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from functools import lru_cache
 from pathlib import Path
-from typing import Any
 
 import aiohttp
 import orjson
@@ -21,10 +20,10 @@ import yaml
 
 from kcore import http
 from kcore.env import Env
+from kcore.meta.objects import Obj
 from kcore.tasks import BadSetting
 from kcore.trust import foreign_client
 
-Obj = dict[str, Any]
 log = structlog.get_logger('kapi.authn')
 TIMEOUT_S = 10.0
 ANSWER_BYTES_MAX = 1024 * 1024

@@ -10,17 +10,16 @@ import base64
 import hmac
 from collections.abc import Awaitable, Callable, Sequence
 from datetime import timedelta
-from typing import Any
 
 from kapi.authn.bearer import Identified
 from kapi.authn.tokens import BadToken, Bound, Claims, Tokens
 from kapi.authn.user import AUTHENTICATED, User
 from kapi.storage.cache import Cache
 from kcore.env import Env
+from kcore.meta.objects import Obj
 from kcore.meta.times import parse_time
 from kcore.meta.tokensecrets import INVALID_SINCE, TYPE
 
-Obj = dict[str, Any]
 GROUP = 'system:serviceaccounts'
 DELETED_GRACE = timedelta(seconds=60)
 """A pod that is being deleted may still speak for its grace period and this much longer."""

@@ -10,14 +10,13 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from datetime import timedelta
-from typing import Any
 
 import jwt
 
 from kapi.authn.keys import KeySet, KeySource
 from kcore.env import Env
+from kcore.meta.objects import Obj
 
-Obj = dict[str, Any]
 PRIVATE = 'kubernetes.io'
 LEGACY_ISSUER = 'kubernetes/serviceaccount'
 LEGACY = 'kubernetes.io/serviceaccount'

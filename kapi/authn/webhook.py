@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Sequence
-from typing import Any
 
 import structlog
 
@@ -13,8 +12,8 @@ from kapi.authn.remote import Remote, RemoteError
 from kapi.authn.tokens import BadToken
 from kapi.authn.user import AUTHENTICATED, User
 from kcore.env import Env
+from kcore.meta.objects import Obj, status_of
 
-Obj = dict[str, Any]
 log = structlog.get_logger('kapi.authn.webhook')
 CACHE_S = 120.0
 CACHED_MAX = 4_096
@@ -46,7 +45,7 @@ class WebhookTokens:
         spec = {'token': token, 'audiences': list(audiences)}
         review = {'apiVersion': 'authentication.k8s.io/v1', 'kind': 'TokenReview', 'spec': spec}
         try:
-            status: Obj = (await self._remote.post(review)).get('status') or {}
+            status: Obj = status_of(await self._remote.post(review))
         except RemoteError as e:
             log.warning('token webhook failed', err=str(e))
             raise BadToken('the token webhook did not answer') from e

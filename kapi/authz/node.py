@@ -10,15 +10,14 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterator
-from typing import Any
 
 from kapi.authz.masters import ALLOW
 from kapi.authz.union import NO_OPINION, Attributes, Decision
 from kapi.storage.cache import Cache
+from kcore.meta.objects import Obj, spec_of
 from kcore.meta.podrefs import named_in
 from kcore.meta.selectors import SelectorError, parse_field_selector
 
-Obj = dict[str, Any]
 Ref = tuple[str, str, str, str]
 """(node, resource, namespace, name): a pod of the node refers to it."""
 PODS = '/registry/pods/'
@@ -99,7 +98,7 @@ class NodeGraph:
 
 def references(pod: Obj) -> Iterator[Ref]:
     """What a bound pod refers to. Mirror pods refer to nothing: the agent itself has made them up."""
-    spec, meta = pod.get('spec') or {}, pod['metadata']
+    spec, meta = spec_of(pod), pod['metadata']
     node, namespace = spec.get('nodeName'), meta.get('namespace', '')
     if not node or 'kubernetes.io/config.mirror' in (meta.get('annotations') or {}):
         return
@@ -160,7 +159,7 @@ class NodeAuthorizer:
         if resource != 'persistentvolumes':
             return self._graph.refers((node, resource, namespace, name))
         entry = self._cache.peek(f'/registry/persistentvolumes/{name}')
-        claim = ((entry.obj.get('spec') or {}).get('claimRef') if entry is not None else None) or {}
+        claim = (spec_of(entry.obj).get('claimRef') if entry is not None else None) or {}
         ref = (node, 'persistentvolumeclaims', str(claim.get('namespace')), str(claim.get('name')))
         return self._graph.refers(ref)
 

@@ -12,15 +12,13 @@ from dataclasses import dataclass
 from functools import lru_cache
 from itertools import product
 from sys import getsizeof
-from typing import Any
 
 from kapi.authn.user import User
 from kapi.authz.union import NO_OPINION, Attributes, Decision
 from kapi.memo import Memo
 from kapi.storage.cache import Cache
+from kcore.meta.objects import Obj
 from kcore.meta.selectors import from_label_selector
-
-Obj = dict[str, Any]
 
 _GROUP = '/registry/rbac.authorization.k8s.io/'
 ROLES, CLUSTER_ROLES = f'{_GROUP}roles/', f'{_GROUP}clusterroles/'

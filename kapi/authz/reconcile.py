@@ -5,12 +5,9 @@ An object with the annotation `autoupdate: "false"` is left alone. Source: compo
 
 from __future__ import annotations
 
-from typing import Any
-
 from kapi.authz.policy import AUTOUPDATE
 from kapi.authz.rbac import rule_of, uncovered
-
-Obj = dict[str, Any]
+from kcore.meta.objects import Obj
 
 
 def complete(stored: Obj, wanted: Obj) -> None:

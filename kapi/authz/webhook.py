@@ -6,15 +6,13 @@ Source: apiserver plugin/pkg/authorizer/webhook.
 
 from __future__ import annotations
 
-from typing import Any
-
 import structlog
 
 from kapi.authn.remote import Remote, RemoteError
 from kapi.authz.union import NO_OPINION, Attributes, Decision
 from kcore.env import Env
+from kcore.meta.objects import Obj, status_of
 
-Obj = dict[str, Any]
 log = structlog.get_logger('kapi.authz.webhook')
 ALLOWED_S, OTHERS_S = 300.0, 30.0
 """How long an answer is kept."""
@@ -38,7 +36,7 @@ class WebhookAuthorizer:
         if kept is not None and kept[0] > now:
             return kept[1]
         try:
-            status: Obj = (await self._remote.post(_review(a))).get('status') or {}
+            status: Obj = status_of(await self._remote.post(_review(a)))
         except RemoteError as e:
             log.warning('access webhook failed', err=str(e))
             return Decision('no opinion', 'the access webhook did not answer')

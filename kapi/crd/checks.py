@@ -27,8 +27,6 @@ from kapi.schemas.structural import (
     unknown,
 )
 
-Obj = dict[str, Any]
-
 SELECTABLE_FIELDS_MAX = 8
 SCHEMA_DEPTH_MAX = 100
 """Nesting of a schema; deeper ones are refused."""

@@ -13,7 +13,8 @@ from typing import Any
 
 import orjson
 
-from kapi.registry.kind import CellOf, Col, Obj
+from kapi.registry.kind import CellOf, Col
+from kcore.meta.objects import Obj
 from kcore.meta.times import age
 
 _STEP = re.compile(

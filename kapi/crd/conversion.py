@@ -17,8 +17,7 @@ from kapi.errors import InternalError
 from kapi.schemas.structural import Structural
 from kapi.storage.codec import encode
 from kapi.storage.entries import Entry
-
-Obj = dict[str, Any]
+from kcore.meta.objects import Obj
 
 
 class Converter(Protocol):

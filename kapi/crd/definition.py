@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import Any
 
 from kapi.crd.columns import columns_of
 from kapi.crd.conversion import Converter, VersionView
@@ -13,9 +12,8 @@ from kapi.crd.strategy import CustomStrategy
 from kapi.registry.kind import STANDARD_VERBS, Kind, Scale, Status
 from kapi.schemas.structural import PRESERVE, Props, Structural
 from kcore.meta.gvk import Resource
-from kcore.meta.objects import condition_is, get_path
+from kcore.meta.objects import Obj, condition_is, get_path
 
-Obj = dict[str, Any]
 ANYTHING: Props = {'type': 'object', PRESERVE: True}
 """Stands in for a version without a schema (status of an old object; new ones must have one)."""
 

@@ -9,9 +9,7 @@ from collections.abc import Iterable
 from datetime import datetime
 from typing import Any
 
-from kcore.meta.objects import condition_is, get_condition, set_condition
-
-Obj = dict[str, Any]
+from kcore.meta.objects import Obj, condition_is, get_condition, set_condition, status_of
 
 
 def accept(crd: Obj, others: Iterable[Obj], now: datetime) -> bool:
@@ -20,7 +18,7 @@ def accept(crd: Obj, others: Iterable[Obj], now: datetime) -> bool:
     others:  the definitions beside this one, of any group.
     """
     group, wanted = crd['spec']['group'], crd['spec']['names']
-    neighbours = [(o.get('status') or {}).get('acceptedNames') or {} for o in others if o['spec'].get('group') == group]
+    neighbours = [status_of(o).get('acceptedNames') or {} for o in others if o['spec'].get('group') == group]
     resources = {n for a in neighbours for n in (a.get('plural'), a.get('singular'), *(a.get('shortNames') or ())) if n}
     kinds = {n for a in neighbours for n in (a.get('kind'), a.get('listKind')) if n}
     status = crd.setdefault('status', {})

@@ -10,7 +10,6 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Any
 
 import structlog
 
@@ -23,9 +22,8 @@ from kapi.registry.catalog import Catalog, key_prefix
 from kapi.server.schemas import Schemas
 from kapi.storage.cache import Cache
 from kapi.storage.entries import Entry
-from kcore.meta.objects import condition_is, get_path
+from kcore.meta.objects import Obj, condition_is, get_path
 
-Obj = dict[str, Any]
 log = structlog.get_logger('kapi.crd')
 
 PREFIX = '/registry/apiextensions.k8s.io/customresourcedefinitions/'

@@ -3,16 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Any
 
 from kapi.crd.rules import Evaluation, RuleNode
 from kapi.crd.values import MISSING, Values
 from kapi.registry.metadata import STANDARD_FINALIZERS
 from kapi.registry.strategy import Invalid, Strategy
 from kapi.schemas.structural import Structural
-from kcore.meta.objects import get_path
+from kcore.meta.objects import Obj, get_path
 
-Obj = dict[str, Any]
 INT32_MAX = 2**31 - 1
 _NOT_COUNTED = frozenset({'metadata', 'apiVersion', 'kind'})
 

@@ -16,8 +16,7 @@ from kapi.backends import SUCCESS, Backend, EndpointUnknown, Transport
 from kapi.crd.conversion import check_converted
 from kapi.errors import InternalError
 from kcore.http import failure_text, read_all
-
-Obj = dict[str, Any]
+from kcore.meta.objects import Obj
 
 TIMEOUT_S = 30
 """Upstream's deadline of one conversion."""

@@ -5,9 +5,8 @@ Agents, leases and controllers have levels of their own, so that no flood of ord
 
 from __future__ import annotations
 
-from typing import Any
+from kcore.meta.objects import Obj
 
-Obj = dict[str, Any]
 AUTOUPDATE = 'apf.kubernetes.io/autoupdate-spec'
 ANNOTATIONS = {AUTOUPDATE: 'true'}
 

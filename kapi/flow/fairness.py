@@ -10,7 +10,6 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Any
 
 from kapi.authn.user import User
 from kapi.flow import work
@@ -23,9 +22,8 @@ from kapi.flow.turns import LoopBudget
 from kapi.memo import Memo
 from kapi.requestinfo import RequestInfo
 from kapi.storage.cache import Cache
-from kcore.meta.objects import get_path
+from kcore.meta.objects import Obj, get_path
 
-Obj = dict[str, Any]
 GROUP = '/registry/flowcontrol.apiserver.k8s.io/'
 SCHEMA_PREFIX, LEVEL_PREFIX = f'{GROUP}flowschemas/', f'{GROUP}prioritylevelconfigurations/'
 FLOW_CHARS_MAX = 512

@@ -3,12 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Any
 
 from kapi.authn.user import User
 from kapi.requestinfo import RequestInfo
-
-Obj = dict[str, Any]
+from kcore.meta.objects import Obj
 
 
 def matches(schema: Obj, info: RequestInfo, user: User) -> bool:

@@ -9,13 +9,11 @@ from __future__ import annotations
 
 from collections.abc import Container
 from datetime import datetime
-from typing import Any
 
 from kapi.flow.defaults import AUTOUPDATE, MANDATORY
 from kapi.flow.fairness import level_of
-from kcore.meta.objects import get_condition, set_condition
+from kcore.meta.objects import Obj, get_condition, set_condition
 
-Obj = dict[str, Any]
 DANGLING = 'Dangling'
 
 

@@ -9,9 +9,9 @@ from typing import Any
 import orjson
 
 from kapi.kinds.field import Field, Root
-from kapi.registry.kind import Obj
 from kapi.registry.strategy import Invalid, Strategy
 from kcore.meta import names
+from kcore.meta.objects import Obj
 from kcore.meta.quantity import QuantityError
 
 
@@ -91,7 +91,7 @@ def _run(new: Obj, old: Obj | None, checks: Iterable[Callable[[Field], None]]) -
     return root.errors
 
 
-def spec_of(obj: Obj) -> Obj:
+def ensure_spec(obj: Obj) -> Obj:
     """`spec`, created when it is missing, so that defaults have a place."""
     found = obj.get('spec')
     if not isinstance(found, dict):

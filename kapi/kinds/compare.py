@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from kapi.registry.kind import Obj
+from kcore.meta.objects import Obj
 from kcore.meta.quantity import parse
 
 _OMITTED_WHEN_ZERO = frozenset({

@@ -11,9 +11,9 @@ from typing import Any
 
 from kapi.kinds.compare import differences
 from kapi.registry import broken
-from kapi.registry.kind import Obj
 from kapi.registry.strategy import Invalid
 from kcore.meta import names
+from kcore.meta.objects import Obj
 from kcore.meta.quantity import parse
 
 IMMUTABLE = 'field is immutable'

@@ -6,8 +6,8 @@ from collections.abc import Callable, Mapping
 from datetime import datetime
 from typing import Any
 
-from kapi.registry.kind import Col, Obj, TextOf
-from kcore.meta.objects import get_path
+from kapi.registry.kind import Col, TextOf
+from kcore.meta.objects import Obj, get_path
 from kcore.meta.selectors import format_selector
 from kcore.meta.times import age
 

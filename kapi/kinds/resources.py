@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from kapi.kinds.field import NOT_NEGATIVE, Field
-from kapi.registry.kind import Obj
 from kcore.meta import names, quantity
+from kcore.meta.objects import Obj
 
 HUGE_PAGES = 'hugepages-'
 CONTAINER_RESOURCES = ('cpu', 'memory', 'ephemeral-storage')

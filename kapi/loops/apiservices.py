@@ -25,7 +25,7 @@ from kapi.registry.catalog import Catalog
 from kapi.registry.own import OwnWrites
 from kapi.storage.base import StorageError
 from kcore.http import failure_text, read_all
-from kcore.meta.objects import Obj, condition_is, get_condition, set_condition
+from kcore.meta.objects import Obj, condition_is, get_condition, set_condition, spec_of
 
 log = structlog.get_logger('kapi.aggregation')
 
@@ -115,7 +115,7 @@ class ApiServices:
             name, labels = entry.obj['metadata']['name'], entry.obj['metadata'].get('labels') or {}
             if labels.get(MANAGED) == 'true' and name not in wanted:
                 await self._own.delete(KIND, entry.obj)
-            elif not (entry.obj.get('spec') or {}).get('service') and not condition_is(entry.obj, 'Available'):
+            elif not spec_of(entry.obj).get('service') and not condition_is(entry.obj, 'Available'):
                 why = 'Local APIServices are always available'
                 await self._set(name, Health('True', 'Local', why))
 

@@ -17,9 +17,7 @@ from kapi.registry.broken import invalid
 from kapi.storage.base import KeyExists, KeyMissing
 from kapi.storage.cache import Cache
 from kcore.env import Env
-from kcore.meta.objects import key_of, name_of
-
-Obj = dict[str, Any]
+from kcore.meta.objects import Obj, key_of, name_of, spec_of
 
 RANGES = '/registry/ranges/'
 IPS = f'{RANGES}serviceips/'
@@ -43,7 +41,7 @@ class ServiceAddresses:
         return str(self.network[1])
 
     def held(self, obj: Obj) -> list[str]:
-        spec = obj.get('spec') or {}
+        spec = spec_of(obj)
         found = []
         ip = spec.get('clusterIP')
         if ip and ip != 'None' and spec.get('type') != 'ExternalName':
@@ -56,7 +54,7 @@ class ServiceAddresses:
         """Reserve what `new` asks for and fill in what it leaves open. Raises InvalidObject, InternalError."""
         spec = new.setdefault('spec', {})
         if spec.get('type') != 'ExternalName':
-            self._families(new, (old or {}).get('spec') or {})
+            self._families(new, spec_of(old or {}))
         before = set(self.held(old)) if old else set()
         claimed: list[str] = []
         try:

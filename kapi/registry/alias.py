@@ -6,13 +6,10 @@ on its way in and out. The converted bytes of an entry are made once and shared 
 
 from __future__ import annotations
 
-from typing import Any
-
 from kapi.registry.kind import Kind
 from kapi.storage.codec import encode
 from kapi.storage.entries import Entry
-
-Obj = dict[str, Any]
+from kcore.meta.objects import Obj
 
 
 def stored_kind(kind: Kind) -> Kind:

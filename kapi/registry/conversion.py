@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Any, Protocol
+from typing import Protocol
 
 from kapi.storage.entries import Entry
-
-Obj = dict[str, Any]
+from kcore.meta.objects import Obj
 
 
 class Conversion(Protocol):

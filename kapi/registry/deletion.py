@@ -7,15 +7,13 @@ Source: apiserver pkg/registry/rest/delete.go (BeforeDelete), registry/generic/r
 from __future__ import annotations
 
 from datetime import datetime, timedelta
-from typing import Any
 
 from kapi.errors import Conflict
 from kapi.registry.kind import Kind
 from kapi.registry.options import DeleteOptions
 from kapi.storage.codec import clone
+from kcore.meta.objects import Obj, spec_of
 from kcore.meta.times import format_time, parse_time
-
-Obj = dict[str, Any]
 
 ORPHAN = 'orphan'
 FOREGROUND = 'foregroundDeletion'
@@ -109,4 +107,4 @@ def finished(kind: Kind, obj: Obj) -> bool:
         or metadata.get('deletionGracePeriodSeconds')
     ):
         return False
-    return not (_is_namespace(kind) and (obj.get('spec') or {}).get('finalizers'))
+    return not (_is_namespace(kind) and spec_of(obj).get('finalizers'))

@@ -14,9 +14,7 @@ from typing import Any
 from kapi.registry.conversion import Conversion
 from kapi.registry.strategy import Strategy
 from kcore.meta.gvk import Resource
-
-Obj = dict[str, Any]
-"""An object in its canonical form: what the JSON decoder made."""
+from kcore.meta.objects import Obj
 
 STANDARD_VERBS = ('create', 'delete', 'deletecollection', 'get', 'list', 'patch', 'update', 'watch')
 READ_WRITE = ('get', 'patch', 'update')

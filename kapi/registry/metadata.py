@@ -8,16 +8,14 @@ from __future__ import annotations
 import random
 from collections.abc import Iterator, Sequence
 from datetime import datetime
-from typing import Any
 
 from kapi.errors import MODIFIED, BadRequest, Conflict
 from kapi.registry.broken import complaints, forbidden, invalid, too_long
 from kapi.registry.kind import Kind
 from kapi.registry.strategy import Invalid
 from kcore.meta import names
+from kcore.meta.objects import Obj
 from kcore.meta.times import format_time
-
-Obj = dict[str, Any]
 
 STANDARD_FINALIZERS = frozenset({'kubernetes', 'orphan', 'foregroundDeletion'})
 EXTENDING_GROUPS = frozenset({'admissionregistration.k8s.io', 'apiextensions.k8s.io'})

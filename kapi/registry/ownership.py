@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any
 
 from kapi.errors import BadRequest, Conflict
 from kapi.registry.kind import Kind
@@ -11,9 +10,9 @@ from kapi.registry.write import Write
 from kcore.env import Env
 from kcore.meta import fields
 from kcore.meta.gvk import Resource
+from kcore.meta.objects import Obj
 from kcore.meta.schema import Node
 
-Obj = dict[str, Any]
 UNKNOWN = 'unknown'
 
 

@@ -8,10 +8,8 @@ from kapi.errors import InvalidObject
 from kapi.registry.kind import Col, Kind, Scale
 from kapi.registry.strategy import Invalid
 from kcore.meta.gvk import Resource
-from kcore.meta.objects import get_path
+from kcore.meta.objects import Obj, get_path, spec_of
 from kcore.meta.selectors import SelectorError, from_label_selector, from_labels
-
-Obj = dict[str, Any]
 
 SCALES = Kind(
     Resource('autoscaling', 'v1', 'scales', 'Scale'),
@@ -54,7 +52,7 @@ def _selector_text(selector: Any) -> str:
 
 def apply_scale(scale: Scale, wanted: Obj, obj: Obj) -> Obj:
     """`obj` with the replicas and the version of the Scale. Raises InvalidObject for a negative number."""
-    replicas = (wanted.get('spec') or {}).get('replicas') or 0
+    replicas = spec_of(wanted).get('replicas') or 0
     name = obj['metadata']['name']
     if not isinstance(replicas, int) or replicas < 0:
         why = f'Invalid value: {replicas}: must be greater than or equal to 0'

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import Any
 
 from kapi.errors import BadRequest
 from kapi.registry.conversion import Conversion
@@ -12,10 +11,9 @@ from kapi.registry.kind import Kind, TextOf
 from kapi.registry.options import ListOptions
 from kapi.storage.entries import Entry
 from kapi.storage.watchers import Matches
-from kcore.meta.objects import get_path
+from kcore.meta.objects import Obj, get_path
 from kcore.meta.selectors import FieldSelector, LabelSelector, SelectorError, parse_field_selector, parse_label_selector
 
-Obj = dict[str, Any]
 SELECTOR_CHARS_MAX = 32_768
 """Longer selector texts are refused before they are parsed."""
 

@@ -9,7 +9,7 @@ Source: apiserver pkg/registry/generic/registry/store.go, pkg/registry/rest/{cre
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
-from typing import Any, Protocol
+from typing import Protocol
 
 import orjson
 
@@ -28,9 +28,9 @@ from kapi.storage.codec import clone, decode, encode
 from kapi.storage.entries import Entry
 from kcore.env import Env
 from kcore.meta.gvk import Resource
+from kcore.meta.objects import Obj
 from kcore.meta.schema import Node
 
-Obj = dict[str, Any]
 Transform = Callable[[Obj], Awaitable[Obj]]
 """From a private copy of the stored object to the wanted one; may run several times."""
 

@@ -11,10 +11,8 @@ from typing import Any
 
 from kapi.errors import BadRequest
 from kapi.registry.kind import Col, Kind
-from kcore.meta.objects import get_path
+from kcore.meta.objects import Obj, get_path
 from kcore.meta.times import age
-
-Obj = dict[str, Any]
 
 NAME = Col('Name', 'metadata.name', format='name', description='Name, unique within its namespace.')
 CREATED_AT = Col('Created At', 'metadata.creationTimestamp', type='date', description='When the object was created.')

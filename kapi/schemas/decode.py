@@ -13,9 +13,9 @@ from typing import Any, Literal
 import orjson
 
 from kapi.schemas.schema import Pairs, Schema
+from kcore.meta.objects import Obj
 
 Validation = Literal['Strict', 'Warn', 'Ignore']
-Obj = dict[str, Any]
 
 MAX_DEPTH = 254
 """Nesting of objects and lists in a body; the encoder's own bound, so deeper ones could never be stored."""

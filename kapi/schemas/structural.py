@@ -17,9 +17,9 @@ import orjson
 from kapi.schemas.builtin import definitions
 from kapi.schemas.decode import DecodeError, StrictError, Validation
 from kapi.schemas.schema import STRICT_ERRORS_MAX, Pairs, Schema
+from kcore.meta.objects import Obj
 from kcore.meta.schema import Node, NodeType
 
-Obj = dict[str, Any]
 Props = dict[str, Any]
 """A JSONSchemaProps as the definition spells it."""
 

@@ -15,9 +15,9 @@ from kapi.errors import ApiError
 from kapi.server.bodies import parse_yaml
 from kapi.server.context import Context, Reply
 from kapi.server.negotiation import JSON, PROTOBUF, YAML
+from kcore.meta.objects import Obj
 from kcore.meta.times import format_micro
 
-Obj = dict[str, Any]
 BODY_BYTES_MAX = 100 * 1024
 """A larger body is left out and the event annotated as truncated (upstream's figure for an event)."""
 TRUNCATED = {'audit.k8s.io/truncated': 'true'}

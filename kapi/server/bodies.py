@@ -13,8 +13,7 @@ from kapi.schemas.schema import Pairs
 from kapi.server import yamlbody
 from kapi.server.context import Context
 from kapi.server.negotiation import JSON, YAML
-
-Obj = dict[str, Any]
+from kcore.meta.objects import Obj
 
 BODY_BYTES_MAX = 3 * 1024 * 1024
 """Upstream's limit on a resource request body; beyond it is 413."""

@@ -2,16 +2,13 @@
 
 from __future__ import annotations
 
-from typing import Any
-
 from kapi.errors import BadRequest
 from kapi.registry.kind import Kind
 from kapi.registry.options import Validation, WriteOptions
 from kapi.server.bodies import parsed, read_body
 from kapi.server.context import Context
 from kapi.server.negotiation import JSON, PROTOBUF, body_media
-
-Obj = dict[str, Any]
+from kcore.meta.objects import Obj
 
 
 async def read_object(

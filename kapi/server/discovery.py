@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Callable, Iterable, Sequence
-from typing import Any, Protocol
+from typing import Protocol
 
 import orjson
 
@@ -17,8 +17,7 @@ from kapi.registry.catalog import Catalog
 from kapi.registry.kind import Kind
 from kapi.server.negotiation import clauses
 from kcore.meta.gvk import Resource
-
-Obj = dict[str, Any]
+from kcore.meta.objects import Obj
 
 GROUP_PRIORITY = (
     '', 'apiregistration.k8s.io', 'apps', 'events.k8s.io', 'authentication.k8s.io', 'authorization.k8s.io',

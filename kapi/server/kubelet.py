@@ -14,9 +14,8 @@ from kapi.errors import InternalError
 from kapi.usage.figures import Unreachable
 from kcore import http
 from kcore.env import Env
+from kcore.meta.objects import Obj, status_of
 from kcore.tls import Identity
-
-Obj = dict[str, Any]
 
 KUBELET_PORT = 10250
 CONNECTIONS_MAX = 256
@@ -63,7 +62,7 @@ class Kubelets:
 
 def url_of(node: Obj) -> str:
     """`https://address:port` of a node's agent. Raises InternalError when the node does not say."""
-    status = node.get('status') or {}
+    status = status_of(node)
     port = (((status.get('daemonEndpoints') or {}).get('kubeletEndpoint')) or {}).get('Port') or KUBELET_PORT
     addresses = {a['type']: a['address'] for a in status.get('addresses') or ()}
     for kind in ('InternalIP', 'Hostname', 'ExternalIP'):

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import platform
 from datetime import timedelta
-from typing import Any
 
 import orjson
 
@@ -17,10 +16,9 @@ from kapi.server.discovery import asked_version
 from kapi.server.health import health
 from kapi.server.negotiation import JSON, PLAIN, negotiate
 from kcore import KUBERNETES
+from kcore.meta.objects import Obj
 from kcore.meta.times import format_micro
 from kcore.metrics import CONTENT_TYPE, render
-
-Obj = dict[str, Any]
 
 GIT_VERSION = f'v{KUBERNETES}'
 VERSION: Obj = {

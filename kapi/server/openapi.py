@@ -11,7 +11,7 @@ from __future__ import annotations
 import hashlib
 import re
 from collections.abc import Callable, Iterable
-from typing import Any, Protocol
+from typing import Protocol
 
 import orjson
 
@@ -24,8 +24,7 @@ from kapi.server.discovery import groups_of
 from kapi.server.schemas import Schemas
 from kcore import KUBERNETES
 from kcore.meta.gvk import Resource
-
-Obj = dict[str, Any]
+from kcore.meta.objects import Obj
 
 JSON_PATCH = 'application/json-patch+json'
 MERGE_PATCH = 'application/merge-patch+json'

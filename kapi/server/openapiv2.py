@@ -14,8 +14,7 @@ from typing import Any
 import orjson
 
 from kapi.schemas.structural import EMBEDDED, OBJECT_META, child
-
-Obj = dict[str, Any]
+from kcore.meta.objects import Obj
 
 MEDIA_TYPE = 'application/com.github.proto-openapi.spec.v2@v1.0+protobuf'
 SENT_TYPE = 'application/com.github.proto-openapi.spec.v2.v1.0+protobuf'

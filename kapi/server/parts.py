@@ -5,11 +5,11 @@ from __future__ import annotations
 from kapi.kinds.core import namespace
 from kapi.kinds.core.pod import pod_ephemeral, pod_resize
 from kapi.registry.write import Part
-from kcore.meta.objects import Obj
+from kcore.meta.objects import Obj, spec_of
 
 
 def _copy_ephemeral(wanted: Obj, pod: Obj) -> None:
-    given = (wanted.get('spec') or {}).get('ephemeralContainers') or []
+    given = spec_of(wanted).get('ephemeralContainers') or []
     if given or 'ephemeralContainers' in pod['spec']:
         pod['spec']['ephemeralContainers'] = given
 
@@ -17,7 +17,7 @@ def _copy_ephemeral(wanted: Obj, pod: Obj) -> None:
 def _copy_resources(wanted: Obj, pod: Obj) -> None:
     """Also copies names and extra containers, so that validation can refuse them."""
     for field in ('containers', 'initContainers'):
-        present, asked = pod['spec'].get(field) or [], (wanted.get('spec') or {}).get(field) or []
+        present, asked = pod['spec'].get(field) or [], spec_of(wanted).get(field) or []
         if len(present) != len(asked):
             pod['spec'][field] = asked
             continue
@@ -30,7 +30,7 @@ def _copy_resources(wanted: Obj, pod: Obj) -> None:
 
 
 def _copy_finalizers(wanted: Obj, namespace: Obj) -> None:
-    namespace.setdefault('spec', {})['finalizers'] = list((wanted.get('spec') or {}).get('finalizers') or ())
+    namespace.setdefault('spec', {})['finalizers'] = list(spec_of(wanted).get('finalizers') or ())
 
 
 EPHEMERAL_CONTAINERS = Part(_copy_ephemeral, pod_ephemeral)

@@ -19,8 +19,7 @@ from kapi.server.context import Context, Parts, Reply
 from kapi.server.negotiation import ACCEPTED, JSON, PARTIAL, YAML, Form
 from kapi.storage.entries import Entry
 from kcore import goyaml
-
-Obj = dict[str, Any]
+from kcore.meta.objects import Obj
 
 INTERACTIVE_AGENTS = ('curl', 'Wget', 'Mozilla/5.0')
 """Answered in indented JSON, as upstream does."""

@@ -6,7 +6,6 @@ One object per server, so that schemas of custom resources can come and go witho
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import Any
 
 from kapi import schemas as builtin
 from kapi.crd.openapi import component_name, components
@@ -17,10 +16,8 @@ from kapi.schemas.builtin import find
 from kapi.schemas.protobuf import ProtobufError, decode
 from kapi.schemas.structural import Structural
 from kcore.meta.gvk import Resource
+from kcore.meta.objects import Obj
 from kcore.meta.schema import ANY, Node
-
-Obj = dict[str, Any]
-
 
 SUMMARY_BYTES = 30
 

@@ -7,11 +7,9 @@ occurrence is the object's own because the two values before it are names checke
 
 from __future__ import annotations
 
-from typing import Any
-
 import orjson
 
-Obj = dict[str, Any]
+from kcore.meta.objects import Obj
 
 _METADATA = b'"metadata":{'
 

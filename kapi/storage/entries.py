@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any, Literal
+from typing import Literal
 
 import orjson
 
 from kapi.storage.base import Versioned
 from kapi.storage.codec import stamp
+from kcore.meta.objects import Obj
 
-Obj = dict[str, Any]
 EventType = Literal['ADDED', 'MODIFIED', 'DELETED']
 VIEWS_MAX = 16
 """Versions in which one custom resource is kept; definitions that change leave old ones behind."""

@@ -9,14 +9,13 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Collection, Mapping
 from dataclasses import dataclass
-from typing import Any
 
 import structlog
 
 from kcore import tasks
 from kcore.env import Clock
+from kcore.meta.objects import Obj
 
-Obj = dict[str, Any]
 Fetch = Callable[[Obj], Awaitable[Obj]]
 log = structlog.get_logger('kapi.usage')
 

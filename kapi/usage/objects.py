@@ -9,14 +9,13 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from datetime import datetime
 from decimal import Decimal
-from typing import Any
 
 from kapi.kinds.metrics import nodemetrics, podmetrics
 from kapi.registry.kind import Kind
 from kcore.meta import quantity
+from kcore.meta.objects import Obj, spec_of, status_of
 from kcore.meta.times import format_time
 
-Obj = dict[str, Any]
 _NANO = Decimal('1e-9')
 
 
@@ -66,8 +65,8 @@ def of_pods(pods: Iterable[Obj], summaries: Mapping[str, Obj], now: datetime) ->
     found = []
     for pod in pods:
         meta = pod['metadata']
-        stats = known.get(((pod.get('spec') or {}).get('nodeName') or '', meta['namespace'], meta['name']))
-        if stats is None or (pod.get('status') or {}).get('phase') != 'Running':
+        stats = known.get((spec_of(pod).get('nodeName') or '', meta['namespace'], meta['name']))
+        if stats is None or status_of(pod).get('phase') != 'Running':
             continue
         usages = [(c['name'], _usage(c)) for c in stats['containers']]
         if usages and all(u is not None for _, u in usages):

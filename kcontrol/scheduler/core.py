@@ -9,7 +9,7 @@ from __future__ import annotations
 import random
 from collections import deque
 from collections.abc import Callable
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from kcontrol.scheduler.framework import Framework, Happening, Placement, Plugin
 from kcontrol.scheduler.plugins import PLUGINS
@@ -20,9 +20,7 @@ from kcontrol.scheduler.resources import held
 from kcontrol.scheduler.snapshot import Cache, Snapshot
 from kcontrol.scheduler.volumes import Choice, is_bound
 from kcontrol.volumes import SELECTED_NODE
-from kcore.meta.objects import annotations_of, is_pod_finished, key_of, name_of
-
-Obj = dict[str, Any]
+from kcore.meta.objects import Obj, annotations_of, is_pod_finished, key_of, name_of, spec_of, status_of
 
 ASSUMPTION_S = 30.0
 """How long the informer may take to show a binding that the API has accepted."""
@@ -174,7 +172,7 @@ class Core:
             gone = new or old
             if gone is not None:
                 self._pod_gone(gone['metadata'].get('uid', ''))
-        elif (new.get('spec') or {}).get('nodeName'):
+        elif spec_of(new).get('nodeName'):
             self._pod_placed(old, new)
         elif (new['spec'].get('schedulerName') or 'default-scheduler') != self.name:
             self._pod_gone(new['metadata'].get('uid', ''))  # another scheduler's: nothing of it is worth reading
@@ -246,7 +244,7 @@ class Core:
     def service_changed(self, old: Obj | None, new: Obj | None) -> None:
         obj = new or old
         if obj is not None:
-            selector = ((new.get('spec') or {}).get('selector') or {}) if new else None
+            selector = (spec_of(new).get('selector') or {}) if new else None
             self.cache.workloads.set_service(obj['metadata']['namespace'], obj['metadata']['name'], selector)
 
     def owner_changed(self, kind: str, old: Obj | None, new: Obj | None) -> None:
@@ -254,7 +252,7 @@ class Core:
         obj = new or old
         if obj is None:
             return
-        selector = ((new.get('spec') or {}).get('selector') or {}) if new else None
+        selector = (spec_of(new).get('selector') or {}) if new else None
         if selector is not None and kind == 'ReplicationController':
             selector = {'matchLabels': selector}
         self.cache.workloads.set_owner(kind, obj['metadata']['namespace'], obj['metadata']['name'], selector)
@@ -325,7 +323,7 @@ def _same_for_us(old: Obj, new: Obj) -> bool:
     return (
         before.get('labels') == after.get('labels')
         and before.get('deletionTimestamp') == after.get('deletionTimestamp')
-        and (old.get('status') or {}).get('startTime') == (new.get('status') or {}).get('startTime')
+        and status_of(old).get('startTime') == status_of(new).get('startTime')
         and old.get('spec') == new.get('spec')
         and held(old) == held(new)
     )

@@ -10,7 +10,7 @@ import asyncio
 import contextlib
 from collections.abc import Callable
 from functools import partial
-from typing import Any, NoReturn
+from typing import NoReturn
 
 import structlog
 
@@ -51,13 +51,12 @@ from kcore.meta.gvk import (
     SERVICES,
     Resource,
 )
-from kcore.meta.objects import annotations_of, get_condition, name_of, namespace_of
+from kcore.meta.objects import Obj, annotations_of, get_condition, name_of, namespace_of, spec_of
 from kcore.meta.times import format_time
 from kcore.tasks import start_essential, start_restarting
 
 log = structlog.get_logger('kcontrol.scheduler')
 
-Obj = dict[str, Any]
 
 OPTIONAL = frozenset(
     {STATEFULSETS, REPLICATIONCONTROLLERS, PODDISRUPTIONBUDGETS, STORAGECLASSES, CSIDRIVERS, CSISTORAGECAPACITIES}
@@ -258,7 +257,7 @@ class Scheduler:
             if found['metadata'].get('uid') != pod.uid:
                 self.core.lost(pod)
                 return False
-            node = (found.get('spec') or {}).get('nodeName') or ''
+            node = spec_of(found).get('nodeName') or ''
             if node != pod.node:
                 # If another client bound the pod, the informer will report it. An unbound pod is retried.
                 self.core.unbound(pod)

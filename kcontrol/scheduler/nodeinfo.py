@@ -4,14 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
-from typing import Any
 
 from kcontrol.scheduler.podinfo import HostPort, PodInfo
 from kcontrol.scheduler.resources import CPU, EPHEMERAL, MEMORY, PODS
 from kcontrol.scheduler.terms import Labels, Taint, parse_taints
+from kcore.meta.objects import Obj, spec_of, status_of
 from kcore.meta.podresources import in_integers
-
-Obj = dict[str, Any]
 
 ZONE, REGION, HOSTNAME = 'topology.kubernetes.io/zone', 'topology.kubernetes.io/region', 'kubernetes.io/hostname'
 
@@ -109,7 +107,7 @@ def _changed(used: Mapping[str, int] | None, amounts: Iterable[tuple[str, int]],
 
 def parse_node(obj: Obj, pods: Iterable[PodInfo] = ()) -> NodeInfo:
     """The view of `obj`, a node as the API server stores it, carrying `pods`."""
-    meta, spec, status = obj['metadata'], obj.get('spec') or {}, obj.get('status') or {}
+    meta, spec, status = obj['metadata'], spec_of(obj), status_of(obj)
     taints = parse_taints(spec.get('taints'))
     room = in_integers(status.get('allocatable') or status.get('capacity'))
     info = NodeInfo(

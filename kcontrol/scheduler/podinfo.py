@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from dataclasses import dataclass, replace
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from kcontrol.scheduler import resources
 from kcontrol.scheduler.resources import CPU, EPHEMERAL, MEMORY
@@ -20,9 +20,8 @@ from kcontrol.scheduler.terms import (
     parse_tolerations,
 )
 from kcontrol.volumes import claims_by_origin
+from kcore.meta.objects import Obj, spec_of, status_of
 from kcore.meta.podresources import long_running
-
-Obj = dict[str, Any]
 
 
 class HostPort(NamedTuple):
@@ -100,7 +99,7 @@ class PodInfo:
 
 def parse_pod(obj: Obj) -> PodInfo:
     """The view of `obj`, a pod as the API server stores it."""
-    meta, spec, status = obj['metadata'], obj.get('spec') or {}, obj.get('status') or {}
+    meta, spec, status = obj['metadata'], spec_of(obj), status_of(obj)
     namespace, labels = meta.get('namespace', ''), meta.get('labels') or {}
     affinity = spec.get('affinity') or {}
     nodes = affinity.get('nodeAffinity') or {}

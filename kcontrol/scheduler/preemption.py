@@ -10,15 +10,14 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from kcontrol.scheduler.framework import Check, Framework, Refused, Rejection, refusal_text
 from kcontrol.scheduler.nodeinfo import NodeInfo
 from kcontrol.scheduler.podinfo import PodInfo
 from kcontrol.scheduler.snapshot import Snapshot
 from kcontrol.scheduler.terms import Labels, pod_selector
-
-Obj = dict[str, Any]
+from kcore.meta.objects import Obj, spec_of, status_of
 
 CANDIDATES_MIN = 100
 CANDIDATES_PERCENT = 10
@@ -40,7 +39,7 @@ class Budget:
 
 
 def parse_budget(obj: Obj) -> Budget:
-    spec, status = obj.get('spec') or {}, obj.get('status') or {}
+    spec, status = spec_of(obj), status_of(obj)
     selector = pod_selector(spec.get('selector'), ())
     return Budget(
         obj['metadata'].get('namespace', ''),

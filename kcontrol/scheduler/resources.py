@@ -2,12 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from typing import Any
-
+from kcore.meta.objects import Obj, spec_of, status_of
 from kcore.meta.podresources import in_integers, pod_total
 
-Obj = Mapping[str, Any]
 Amounts = dict[str, int]
 
 CPU, MEMORY, EPHEMERAL, PODS = 'cpu', 'memory', 'ephemeral-storage', 'pods'
@@ -25,7 +22,7 @@ def pod_requests(pod: Obj, *, assume_defaults: bool = False) -> Amounts:
     """
     given = held(pod)
     if not given and not assume_defaults:
-        return pod_total(pod.get('spec') or {}, 'requests', in_integers)
+        return pod_total(spec_of(pod), 'requests', in_integers)
     hopeless = bool(given) and _is_infeasible(pod)
 
     def of(container: Obj) -> Amounts:
@@ -36,12 +33,12 @@ def pod_requests(pod: Obj, *, assume_defaults: bool = False) -> Amounts:
             asked = {CPU: DEFAULT_CPU_MILLI, MEMORY: DEFAULT_MEMORY, **asked}
         return asked
 
-    return pod_total(pod.get('spec') or {}, 'requests', in_integers, of)
+    return pod_total(spec_of(pod), 'requests', in_integers, of)
 
 
 def held(pod: Obj) -> dict[str, Amounts]:
     """What the node has given containers, by name, where it is not what they ask for: of most pods nothing."""
-    spec, status = pod.get('spec') or {}, pod.get('status') or {}
+    spec, status = spec_of(pod), status_of(pod)
     statuses = [*(status.get('containerStatuses') or ()), *(status.get('initContainerStatuses') or ())]
     if not statuses:
         return {}
@@ -57,5 +54,5 @@ def held(pod: Obj) -> dict[str, Amounts]:
 
 
 def _is_infeasible(pod: Obj) -> bool:
-    conditions = (pod.get('status') or {}).get('conditions') or ()
+    conditions = status_of(pod).get('conditions') or ()
     return any(c.get('type') == 'PodResizePending' and c.get('reason') == 'Infeasible' for c in conditions)

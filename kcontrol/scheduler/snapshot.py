@@ -12,7 +12,6 @@ from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import chain, zip_longest
-from typing import Any
 
 from kcontrol.scheduler.nodeinfo import NodeInfo, parse_node
 from kcontrol.scheduler.podinfo import PodInfo
@@ -20,8 +19,7 @@ from kcontrol.scheduler.tally import HELD, Held, Question, Tallies, Tally, Trial
 from kcontrol.scheduler.terms import Labels, PodSelector, PodTerm
 from kcontrol.scheduler.volumes import Volumes
 from kcontrol.scheduler.workloads import Workloads
-
-Obj = dict[str, Any]
+from kcore.meta.objects import Obj
 
 
 @dataclass(frozen=True, slots=True, eq=False)

@@ -11,11 +11,11 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from kcore.meta import selectors
+from kcore.meta.objects import Obj
 
-Obj = dict[str, Any]
 Labels = Mapping[str, str]
 
 

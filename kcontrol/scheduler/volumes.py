@@ -9,17 +9,14 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
-from typing import Any
 
 from kcontrol.scheduler.nodeinfo import NodeInfo
 from kcontrol.scheduler.podinfo import PodInfo
 from kcontrol.scheduler.terms import Labels
 from kcontrol.volumes import COMPLETED, DELAYED, SELECTED_NODE, admits, asked_of, class_of, matches, reserved_for
 from kcore.meta import quantity
-from kcore.meta.objects import annotations_of, controller_of, deleting, get_path, key_of, name_of, uid_of
+from kcore.meta.objects import Obj, annotations_of, controller_of, deleting, get_path, key_of, name_of, uid_of
 from kcore.meta.selectors import from_label_selector
-
-Obj = dict[str, Any]
 
 NO_PROVISIONER = 'kubernetes.io/no-provisioner'
 NODE_CONFLICT = 'node(s) had volume node affinity conflict'

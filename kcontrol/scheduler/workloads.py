@@ -3,12 +3,10 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field
-from typing import Any
 
 from kcontrol.scheduler.podinfo import PodInfo
 from kcontrol.scheduler.terms import Labels, PodSelector, pod_selector
-
-Obj = dict[str, Any]
+from kcore.meta.objects import Obj
 
 
 @dataclass(slots=True)

@@ -29,10 +29,9 @@ from kcore.meta.fieldsets import (
     show,
 )
 from kcore.meta.names import ANNOTATIONS_MAX_BYTES
+from kcore.meta.objects import Obj
 from kcore.meta.schema import ANY, Node
 from kcore.meta.times import format_time
-
-Obj = dict[str, Any]
 
 UPDATE_MANAGERS_MAX = 10
 """More managers of plain updates than this are merged into one, oldest first."""

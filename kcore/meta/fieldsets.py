@@ -12,9 +12,9 @@ from typing import Any
 
 import orjson
 
+from kcore.meta.objects import Obj
 from kcore.meta.schema import ANY, Node
 
-Obj = dict[str, Any]
 Path = tuple[str, ...]
 Leaves = dict[Path, Any]
 """Every owned path of an object, with its value (None for the item of a list, whose fields are listed themselves)."""

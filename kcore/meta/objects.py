@@ -20,6 +20,14 @@ def meta(obj: AnyObj) -> dict[str, Any]:
     return obj.get('metadata') or {}
 
 
+def spec_of(obj: AnyObj) -> Obj:
+    return obj.get('spec') or {}
+
+
+def status_of(obj: AnyObj) -> Obj:
+    return obj.get('status') or {}
+
+
 def name_of(obj: AnyObj) -> str:
     return str(meta(obj).get('name', ''))
 
@@ -87,7 +95,7 @@ def get_path(obj: AnyObj, path: str) -> Any:
 
 def get_condition(obj: AnyObj, kind: str) -> dict[str, Any] | None:
     """The entry of `status.conditions` whose type is `kind`."""
-    conditions = (obj.get('status') or {}).get('conditions') or ()
+    conditions = status_of(obj).get('conditions') or ()
     return next((c for c in conditions if c.get('type') == kind), None)
 
 
@@ -121,4 +129,4 @@ def is_pod_ready(pod: AnyObj) -> bool:
 
 def is_pod_finished(pod: AnyObj) -> bool:
     """Succeeded or Failed: its containers will never run again."""
-    return (pod.get('status') or {}).get('phase') in {'Succeeded', 'Failed'}
+    return status_of(pod).get('phase') in {'Succeeded', 'Failed'}

@@ -14,9 +14,8 @@ from typing import Any, cast
 
 import orjson
 
+from kcore.meta.objects import Obj
 from kcore.meta.schema import ANY, Node
-
-Obj = dict[str, Any]
 
 MAX_JSON_PATCH_OPERATIONS = 10_000
 COPIED_BYTES_MAX = 3 * 1024 * 1024

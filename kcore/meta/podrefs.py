@@ -6,9 +6,8 @@ Source: pkg/api/v1/pod/util.go (VisitPodSecretNames, VisitPodConfigmapNames).
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Any
 
-Obj = dict[str, Any]
+from kcore.meta.objects import Obj
 
 SECRET_FIELDS = {
     'cephfs': 'secretRef', 'cinder': 'secretRef', 'flexVolume': 'secretRef', 'iscsi': 'secretRef', 'rbd': 'secretRef',

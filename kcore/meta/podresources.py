@@ -13,9 +13,9 @@ from decimal import Decimal
 from typing import Any, Literal, TypeVar
 
 from kcore.meta import quantity
+from kcore.meta.objects import Obj
 
 N = TypeVar('N', int, Decimal)
-Obj = Mapping[str, Any]
 Side = Literal['requests', 'limits']
 
 

@@ -7,12 +7,10 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from decimal import Decimal
-from typing import Any
 
-from kcore.meta.objects import is_pod_finished
+from kcore.meta.objects import Obj, is_pod_finished, spec_of, status_of
 from kcore.meta.podresources import exactly, pod_total
 
-Obj = dict[str, Any]
 Amounts = dict[str, Decimal]
 ONE = Decimal(1)
 STORAGE_CLASS = '.storageclass.storage.k8s.io/'
@@ -40,7 +38,7 @@ def usage_of(resource: str, obj: Obj) -> Amounts:
 
 
 def _service(obj: Obj) -> Amounts:
-    spec = obj.get('spec') or {}
+    spec = spec_of(obj)
     ports = spec.get('ports') or ()
     kind = spec.get('type')
     if kind == 'NodePort':
@@ -54,7 +52,7 @@ def _service(obj: Obj) -> Amounts:
 
 def _claim(obj: Obj) -> Amounts:
     """What a claim may have grown to counts, even while its spec asks for less again."""
-    spec, status = obj.get('spec') or {}, obj.get('status') or {}
+    spec, status = spec_of(obj), status_of(obj)
     asked = exactly((spec.get('resources') or {}).get('requests')).get('storage', Decimal(0))
     amount = max(asked, exactly(status.get('allocatedResources')).get('storage', Decimal(0)))
     used = {'requests.storage': amount}
@@ -69,7 +67,7 @@ def _pod(obj: Obj) -> Amounts:
     """A finished pod counts as an object only."""
     if is_pod_finished(obj):
         return {}
-    spec = obj.get('spec') or {}
+    spec = spec_of(obj)
     used: Amounts = {'pods': ONE}
     for name, amount in pod_total(spec, 'requests', exactly).items():
         used[f'requests.{name}'] = amount
@@ -91,7 +89,7 @@ def sum_up(parts: Iterable[Amounts]) -> Amounts:
 
 def in_scope(quota: Obj, resource: str, obj: Obj) -> bool:
     """Whether the quota's scopes select the object: VolumeAttributesClass is about claims, all others about pods."""
-    spec = quota.get('spec') or {}
+    spec = spec_of(quota)
     wanted = [{'scopeName': s, 'operator': 'Exists'} for s in spec.get('scopes') or ()]
     wanted += (spec.get('scopeSelector') or {}).get('matchExpressions') or []
     if not wanted:
@@ -99,12 +97,12 @@ def in_scope(quota: Obj, resource: str, obj: Obj) -> bool:
     if resource == 'persistentvolumeclaims':
         classes = _attributes_classes(obj)
         return all(w['scopeName'] == 'VolumeAttributesClass' and _selects(w, classes) for w in wanted)
-    return resource == 'pods' and all(_matches(w, obj.get('spec') or {}) for w in wanted)
+    return resource == 'pods' and all(_matches(w, spec_of(obj)) for w in wanted)
 
 
 def _attributes_classes(claim: Obj) -> set[str]:
     """The class asked for, the one that the volume has, and the one on the way to it."""
-    spec, status = claim.get('spec') or {}, claim.get('status') or {}
+    spec, status = spec_of(claim), status_of(claim)
     modifying = (status.get('modifyVolumeStatus') or {}).get('targetVolumeAttributesClassName')
     named = (spec.get('volumeAttributesClassName'), status.get('currentVolumeAttributesClassName'), modifying)
     return {n for n in named if n}

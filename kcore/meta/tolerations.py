@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
-from typing import Any
+from collections.abc import Iterable
 
-Obj = Mapping[str, Any]
+from kcore.meta.objects import Obj, spec_of
 
 
 def tolerates(toleration: Obj, taint: Obj) -> bool:
@@ -23,5 +22,5 @@ def tolerates(toleration: Obj, taint: Obj) -> bool:
 
 def tolerated(pod: Obj, taint: Obj) -> bool:
     """One of the pod's tolerations covers it, for however long."""
-    tolerations: Iterable[Obj] = (pod.get('spec') or {}).get('tolerations') or ()
+    tolerations: Iterable[Obj] = spec_of(pod).get('tolerations') or ()
     return any(tolerates(t, taint) for t in tolerations)

@@ -2,15 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
-from typing import Any
+from collections.abc import Iterable
 
 import orjson
 
 from kcore.meta.capabilities import ANNOTATION
+from kcore.meta.objects import Obj
 from kctl.printers import aligned
 
-Obj = Mapping[str, Any]
 HEADER = ('CONTAINERS', 'ON THIS MACHINE', 'TO CHANGE IT, AS ROOT')
 
 

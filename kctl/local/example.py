@@ -8,12 +8,13 @@ from collections.abc import Iterable
 from functools import partial
 from pathlib import Path
 
-from kclient.api import Client, Obj
+from kclient.api import Client
 from kclient.errors import AlreadyExists, Forbidden, Invalid
 from kclient.kubeconfig import load
 from kcore import goyaml
 from kcore.env import Env
 from kcore.meta.gvk import CONFIGMAPS, DEPLOYMENTS, SECRETS, SERVICES, Resource
+from kcore.meta.objects import Obj
 from kctl.local.cluster import holder_of
 from kctl.local.layout import ClusterError, Layout
 from kctl.local.progress import Progress

@@ -11,18 +11,17 @@ import os
 import re
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Any
 
 import yaml
 
 from kclient.kubefile import SECTIONS
 from kcore import goyaml
 from kcore.env import Env
+from kcore.meta.objects import Obj
 from kctl.local.components import ADMIN
 from kctl.local.layout import ClusterError, Layout
 from kctl.local.pki import ALIAS
 
-Obj = dict[str, Any]
 CA_FILE = 'ca.crt'
 _SHORT = re.compile(rf'{ALIAS}(-\d+)?')
 

@@ -14,11 +14,12 @@ from pathlib import Path
 import structlog
 
 from kcore.env import Env
+from kcore.meta.objects import Obj
 from kcore.tasks import start
 from knode.errors import ShimError
 from knode.pods.checkpoint import Checkpoint
 from knode.pods.hooks import HookFailed, run_hook
-from knode.pods.model import SIGNAL_GRACE_S, Obj, containers_of
+from knode.pods.model import SIGNAL_GRACE_S, containers_of
 from knode.pods.paths import Paths
 from knode.pods.state import PodState
 from knode.runtime.driver import Record

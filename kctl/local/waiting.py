@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from kclient.api import Client, Obj
+from kclient.api import Client
 from kcore.meta.gvk import Resource
-from kcore.meta.objects import get_condition
+from kcore.meta.objects import Obj, get_condition
 from kctl.local.layout import ClusterError
 from kctl.local.progress import Progress
 

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
+from kcore.meta.objects import Obj
 from kctl.verbs.lib import manifests
 from kctl.verbs.lib.errors import CliError, Refused
 from kctl.verbs.lib.manifests import Manifest
@@ -21,7 +22,6 @@ from kctl.verbs.lib.session import Session, Verb, say, warn, with_session
 if TYPE_CHECKING:
     from kctl.verbs.lib.discovery import Known
 
-Obj = dict[str, Any]
 
 LAST_APPLIED = 'kubectl.kubernetes.io/last-applied-configuration'
 MANAGER = 'kubectl-client-side-apply'

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import click
 
+from kcore.meta.objects import spec_of
 from kctl.verbs.lib.session import Session, Verb, say, with_session
 from kctl.verbs.lib.targets import named
 
@@ -31,7 +32,7 @@ def _set(session: Session, nodes: tuple[str, ...], *, unschedulable: bool) -> No
     for name in nodes:
         target = named(session, [name], default_kind='nodes')[0]
         node = session.http.get(target.path)
-        if bool((node.get('spec') or {}).get('unschedulable')) == unschedulable:
+        if bool(spec_of(node).get('unschedulable')) == unschedulable:
             say(f'{target.label} already {word}')
             continue
         patch = {'spec': {'unschedulable': True if unschedulable else None}}

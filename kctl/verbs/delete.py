@@ -9,13 +9,12 @@ from typing import Any
 import click
 
 from kcore.env import Env
+from kcore.meta.objects import Obj
 from kctl.verbs.lib import manifests
 from kctl.verbs.lib.durations import seconds
 from kctl.verbs.lib.errors import CliError, Refused
 from kctl.verbs.lib.session import Session, Verb, say, warn, with_session
 from kctl.verbs.lib.targets import Target, expand, parse
-
-Obj = dict[str, Any]
 
 POLL_S = 0.1
 """First pause between looks whether an object is gone; it doubles up to a second."""

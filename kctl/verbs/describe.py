@@ -6,14 +6,13 @@ from typing import Any
 
 import click
 
+from kcore.meta.objects import Obj
 from kctl.verbs.lib import manifests
 from kctl.verbs.lib.describers import DESCRIBERS, GENERIC
 from kctl.verbs.lib.describers.page import Page
 from kctl.verbs.lib.errors import Refused
 from kctl.verbs.lib.session import Session, Verb, say, warn, with_session
 from kctl.verbs.lib.targets import Target, expand, parse
-
-Obj = dict[str, Any]
 
 
 @click.command('describe', cls=Verb)

@@ -22,6 +22,7 @@ import click
 
 from kcore import tasks
 from kcore.meta.gvk import PODS
+from kcore.meta.objects import Obj
 from kctl.verbs.lib.errors import CliError, Refused, Unreachable
 from kctl.verbs.lib.session import Session, Verb, warn, with_session
 from kctl.verbs.lib.targets import named
@@ -30,7 +31,6 @@ from kctl.verbs.logs import default_container, pods_of
 if TYPE_CHECKING:
     import aiohttp
 
-Obj = dict[str, Any]
 
 STDIN, STDOUT, STDERR, STATUS, RESIZE, CLOSE = 0, 1, 2, 3, 4, 255
 PROTOCOLS = ('v5.channel.k8s.io', 'v4.channel.k8s.io')

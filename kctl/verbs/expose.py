@@ -10,13 +10,12 @@ from typing import Any
 
 import click
 
+from kcore.meta.objects import Obj, spec_of
 from kctl.verbs.lib import manifests
 from kctl.verbs.lib.errors import CliError
 from kctl.verbs.lib.making import DRY_RUN, create
 from kctl.verbs.lib.session import Session, Verb, with_session
 from kctl.verbs.lib.targets import named
-
-Obj = dict[str, Any]
 
 
 @click.command('expose', cls=Verb)
@@ -47,8 +46,8 @@ def command(session: Session, **options: Any) -> int:
 
 
 def _selector(obj: Obj) -> Obj:
-    spec = obj.get('spec') or {}
-    selector = spec.get('selector') or {}
+    spec = spec_of(obj)
+    selector: Obj = spec.get('selector') or {}
     if obj['kind'] == 'Pod':
         return obj['metadata'].get('labels') or {}
     if 'matchExpressions' in selector:
@@ -69,10 +68,10 @@ def _ports(obj: Obj, options: dict[str, Any]) -> list[Obj]:
 
 
 def _declared(obj: Obj) -> Iterator[tuple[int, str]]:
-    spec = obj.get('spec') or {}
+    spec = spec_of(obj)
     for port in spec.get('ports') or ():  # of a Service
         yield port['port'], port.get('protocol') or 'TCP'
-    template = spec if obj['kind'] == 'Pod' else (spec.get('template') or {}).get('spec') or {}
+    template = spec if obj['kind'] == 'Pod' else spec_of(spec.get('template') or {})
     for container in template.get('containers') or ():
         for port in container.get('ports') or ():
             yield port['containerPort'], port.get('protocol') or 'TCP'

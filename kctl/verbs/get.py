@@ -8,13 +8,13 @@ from typing import Any, TypeVar
 
 import click
 
+from kcore.meta.objects import Obj
 from kctl import printers
 from kctl.verbs.lib import manifests
 from kctl.verbs.lib.errors import CliError, Refused
 from kctl.verbs.lib.session import Session, Verb, say, warn, with_session
 from kctl.verbs.lib.targets import Target, parse
 
-Obj = dict[str, Any]
 T = TypeVar('T')
 
 TABLE = ','.join(f'application/json;as=Table;v={v};g=meta.k8s.io' for v in ('v1', 'v1beta1')) + ',application/json'

@@ -8,11 +8,11 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
-from typing import Any
 
 import click
 
 from kcore.env import RealClock
+from kcore.meta.objects import Obj
 from kctl.printers import aligned, to_json
 from kctl.verbs.lib.errors import CliError, Refused, Unreachable
 from kctl.verbs.lib.http import Http
@@ -22,7 +22,6 @@ from knode.images.archive import ArchivedImage, open_archive
 from knode.images.registry.manifests import wrong_platform
 from knode.images.registry.reference import parse
 
-Obj = dict[str, Any]
 MB = 1_000_000
 TERMINAL_PERIOD_S, LOG_PERIOD_S = 0.1, 2.0
 NODES = click.option('--node', 'nodes', multiple=True, help='Only this node; may be repeated. Default: all nodes.')

@@ -7,12 +7,12 @@ from typing import Any, Literal
 
 import click
 
+from kcore.meta.objects import Obj
 from kctl.verbs.lib.errors import CliError, Refused
 from kctl.verbs.lib.session import Session, Verb, say, warn, with_session
 from kctl.verbs.lib.targets import Target, expand, parse
 
 Field = Literal['labels', 'annotations']
-Obj = dict[str, Any]
 
 MERGE = {'Content-Type': 'application/merge-patch+json'}
 

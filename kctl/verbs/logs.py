@@ -11,12 +11,11 @@ import click
 
 from kcore.meta import selectors
 from kcore.meta.gvk import PODS
+from kcore.meta.objects import Obj, spec_of, status_of
 from kctl.verbs.lib.durations import seconds
 from kctl.verbs.lib.errors import CliError, Refused, Unreachable
 from kctl.verbs.lib.session import Session, Verb, warn, with_session
 from kctl.verbs.lib.targets import named
-
-Obj = dict[str, Any]
 
 STREAMS_MAX = 5
 """Logs followed at once unless --max-log-requests says otherwise; more is an error."""
@@ -98,7 +97,7 @@ def pods_of(session: Session, obj: Obj, label: str) -> list[Obj]:
 
 
 def _selector(obj: Obj, label: str) -> str:
-    selector = (obj.get('spec') or {}).get('selector')
+    selector = spec_of(obj).get('selector')
     if not selector:
         raise CliError(f'cannot get the logs from {label}: it does not select pods')
     if obj['kind'] in ('Service', 'ReplicationController'):
@@ -108,7 +107,7 @@ def _selector(obj: Obj, label: str) -> str:
 
 def _preference(pod: Obj) -> tuple[bool, bool, str]:
     """Running ones first, and of those the one that has run longest."""
-    status = pod.get('status') or {}
+    status = status_of(pod)
     ready = any(c.get('type') == 'Ready' and c.get('status') == 'True' for c in status.get('conditions') or ())
     return status.get('phase') != 'Running', not ready, status.get('startTime') or '~'
 

@@ -8,11 +8,12 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 import click
 
 from kcore.meta.gvk import PODS
+from kcore.meta.objects import Obj
 from kctl.verbs.lib.errors import CliError, Refused, Unreachable
 from kctl.verbs.lib.session import Session, Verb, say, warn, with_session
 from kctl.verbs.lib.targets import named
@@ -20,7 +21,6 @@ from kctl.verbs.lib.targets import named
 if TYPE_CHECKING:
     from kctl.verbs.lib.tunnel import Tunnel
 
-Obj = dict[str, Any]
 READ_BYTES = 32 * 1024
 
 

@@ -4,14 +4,13 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable
-from typing import Any
 
 import click
 
 from kcore.env import Env
 from kcore.meta import selectors
 from kcore.meta.gvk import DEPLOYMENTS, REPLICASETS
-from kcore.meta.objects import controller_of, get_condition
+from kcore.meta.objects import Obj, controller_of, get_condition, spec_of, status_of
 from kcore.meta.times import format_time
 from kctl import printers
 from kctl.verbs.lib.durations import seconds
@@ -19,8 +18,6 @@ from kctl.verbs.lib.errors import CliError
 from kctl.verbs.lib.session import Session, Verb, say, with_session
 from kctl.verbs.lib.targets import Target, named
 from kctl.verbs.lib.watching import states
-
-Obj = dict[str, Any]
 
 STRATEGIC = {'Content-Type': 'application/strategic-merge-patch+json'}
 JSON_PATCH = {'Content-Type': 'application/json-patch+json'}
@@ -65,10 +62,10 @@ def progress(obj: Obj) -> tuple[str, bool]:
     watcher = {'Deployment': _deployment, 'StatefulSet': _statefulset, 'DaemonSet': _daemonset}.get(kind)
     if watcher is None:
         raise CliError(f'no status viewer has been implemented for {kind}')
-    seen = (obj.get('status') or {}).get('observedGeneration') or 0
+    seen = status_of(obj).get('observedGeneration') or 0
     if (obj['metadata'].get('generation') or 0) > seen:
         return f'Waiting for {kind.lower()} spec update to be observed...', False
-    return watcher(name, obj.get('spec') or {}, obj.get('status') or {}, obj)
+    return watcher(name, spec_of(obj), status_of(obj), obj)
 
 
 def _deployment(name: str, spec: Obj, status: Obj, obj: Obj) -> tuple[str, bool]:
@@ -139,7 +136,7 @@ def resume(session: Session, args: tuple[str, ...]) -> None:
 def _patch_all(session: Session, args: tuple[str, ...], patch: Callable[[Obj], Obj], done: str) -> None:
     for target in named(session, args):
         obj = session.http.get(target.path)
-        paused = bool((obj.get('spec') or {}).get('paused'))
+        paused = bool(spec_of(obj).get('paused'))
         if done == 'restarted' and paused:
             raise CliError(f"{target.label} can't restart paused deployment (run rollout resume first)")
         if (done, paused) in (('paused', True), ('resumed', False)):

@@ -6,6 +6,7 @@ from typing import Any
 
 import click
 
+from kcore.meta.objects import spec_of
 from kctl.verbs.lib import manifests
 from kctl.verbs.lib.errors import CliError, Refused
 from kctl.verbs.lib.session import Session, Verb, say, warn, with_session
@@ -49,7 +50,7 @@ def _scale(session: Session, target: Target, replicas: int, current: int | None)
     patch: dict[str, Any] = {'spec': {'replicas': replicas}}
     if current is not None:
         scale = session.http.get(path)
-        present = (scale.get('spec') or {}).get('replicas', 0)
+        present = spec_of(scale).get('replicas', 0)
         if present != current:
             raise CliError(f'Expected replicas to be {current}, was {present}')
         patch['metadata'] = {'resourceVersion': scale['metadata']['resourceVersion']}

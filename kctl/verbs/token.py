@@ -11,12 +11,13 @@ import base64
 import secrets
 import string
 from datetime import timedelta
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 import click
 
 from kcore.env import Env
 from kcore.meta.clusterdns import NAMESPACE, SERVICE
+from kcore.meta.objects import Obj
 from kcore.meta.times import format_time
 from kctl.printers import aligned
 from kctl.verbs.lib.durations import seconds
@@ -26,7 +27,6 @@ from kctl.verbs.lib.session import Session, Verb, say, warn, with_session
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-Obj = dict[str, Any]
 ALPHABET = string.ascii_lowercase + string.digits
 SECRETS = '/api/v1/namespaces/kube-system/secrets'
 PUBLIC = '/api/v1/namespaces/kube-public/configmaps'

@@ -11,11 +11,11 @@ from typing import Any
 import click
 
 from kcore.meta import quantity
+from kcore.meta.objects import Obj, status_of
 from kctl.printers import aligned
 from kctl.verbs.lib.errors import CliError, Refused
 from kctl.verbs.lib.session import Session, Verb, say, warn, with_session
 
-Obj = dict[str, Any]
 Use = Mapping[str, int]
 
 METRICS = '/apis/metrics.k8s.io/v1beta1'
@@ -38,7 +38,7 @@ def node(session: Session, name: str, **options: Any) -> None:
     """CPU and memory of nodes, and the share of what they can give to pods."""
     items = _ask(session, f'{METRICS}/nodes', name, options['selector'])
     nodes = session.items(session.catalog.find('nodes'), labels=options['selector'])
-    allocatable = {n['metadata']['name']: (n.get('status') or {}).get('allocatable') or {} for n in nodes}
+    allocatable = {n['metadata']['name']: status_of(n).get('allocatable') or {} for n in nodes}
     used = _sorted([(i['metadata']['name'], _use([i['usage']])) for i in items], options['sort_by'])
     rows = [_node_row(who, use, allocatable.get(who, {})) for who, use in used]
     silent = [] if name else sorted(allocatable.keys() - {who for who, _ in used})

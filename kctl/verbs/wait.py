@@ -6,14 +6,13 @@ from typing import Any
 
 import click
 
+from kcore.meta.objects import Obj, status_of
 from kctl.verbs.lib import jsonpath, manifests
 from kctl.verbs.lib.durations import seconds
 from kctl.verbs.lib.errors import CliError, Refused
 from kctl.verbs.lib.session import Session, Verb, say, warn, with_session
 from kctl.verbs.lib.targets import Target, expand, parse
 from kctl.verbs.lib.watching import states
-
-Obj = dict[str, Any]
 
 WEEK_S = 7 * 24 * 3600.0
 
@@ -95,7 +94,7 @@ def _condition(text: str) -> Any:
 
 def _has(obj: Obj, name: str, value: str) -> bool:
     """Old news does not count: a condition observed before the latest change of the spec is not met."""
-    for condition in (obj.get('status') or {}).get('conditions') or ():
+    for condition in status_of(obj).get('conditions') or ():
         if str(condition.get('type')).lower() == name.lower():
             seen = condition.get('observedGeneration') or (obj['status'].get('observedGeneration') or 0)
             stale = seen and seen < (obj['metadata'].get('generation') or 0)

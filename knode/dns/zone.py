@@ -11,8 +11,7 @@ from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from typing import Literal
 
-from kcore.meta.objects import key_of, labels_of, name_of, namespace_of
-from knode.pods.model import Obj
+from kcore.meta.objects import Obj, key_of, labels_of, name_of, namespace_of
 
 VERSION = '1.1.0'
 TTL_S = 5

@@ -14,13 +14,14 @@ import structlog
 
 from kcore.env import Env
 from kcore.meta import quantity
+from kcore.meta.objects import Obj
 from knode.config import NodeConfig
 from knode.errors import ImageGcFailed
 from knode.eviction import disk
 from knode.eviction.plan import State, Used, message, over_own_limit, ranked, refusal, step
 from knode.eviction.thresholds import CONDITIONS, RESOURCES, Level, Threshold, thresholds
 from knode.pods.metrics import KubeletMetrics
-from knode.pods.model import Obj, Verdict, containers_of
+from knode.pods.model import Verdict, containers_of
 from knode.pods.resources import limit
 from knode.pods.state import PodState
 from knode.pods.worker import PodWorker

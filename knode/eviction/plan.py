@@ -11,16 +11,14 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any
 
 from kcore.meta import quantity
+from kcore.meta.objects import Obj
 from kcore.meta.podresources import in_integers, pod_total
 from kcore.meta.tolerations import tolerated
 from knode.eviction.thresholds import CONDITIONS, RESOURCES, Level, Threshold
 from knode.pods.model import containers_of
 from knode.pods.resources import is_critical, limit, qos_class, requests
-
-Obj = Mapping[str, Any]
 
 TRANSITION_S = 300.0
 MEMORY_PRESSURE_TAINT = {'key': 'node.kubernetes.io/memory-pressure', 'effect': 'NoSchedule'}

@@ -10,16 +10,14 @@ from __future__ import annotations
 import platform
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass
-from typing import Any
 
+from kcore.meta.objects import Obj, spec_of, status_of
 from kcore.meta.selectors import LabelOp, Requirement
 from kcore.meta.tolerations import tolerated
 from knode.pods.isolation import forbidden_sysctl
 from knode.pods.model import Verdict, containers_of
 from knode.pods.resources import amount, is_critical, qos_class, requests
 from knode.static.manifest import is_static
-
-Obj = Mapping[str, Any]
 
 OPERATORS: Mapping[str, LabelOp] = {
     'In': 'in', 'NotIn': 'notin', 'Exists': 'exists', 'DoesNotExist': '!', 'Gt': 'gt', 'Lt': 'lt',
@@ -92,7 +90,7 @@ def _system(pod: Obj) -> Verdict | None:
 
 def _groups(pod: Obj, node: Obj | None) -> Verdict | None:
     wanted = (pod['spec'].get('securityContext') or {}).get('supplementalGroupsPolicy')
-    can = node is None or ((node.get('status') or {}).get('features') or {}).get('supplementalGroupsPolicy')
+    can = node is None or (status_of(node).get('features') or {}).get('supplementalGroupsPolicy')
     if wanted == 'Strict' and not can:
         text = 'SupplementalGroupsPolicy=Strict is not supported in this node'
         return Verdict('SupplementalGroupsPolicyNotSupported', PREFIX + text)
@@ -152,7 +150,7 @@ def _host_ports(pod: Obj) -> set[tuple[str, str, int]]:
 
 def _tainted(pod: Obj, node: Obj | None) -> Verdict | None:
     """Only what ends pods counts here: a taint that merely keeps new ones away is the scheduler's affair."""
-    for taint in (((node or {}).get('spec') or {}).get('taints') or ()) if not is_static(pod) else ():
+    for taint in (spec_of(node or {}).get('taints') or ()) if not is_static(pod) else ():
         if taint.get('effect') == 'NoExecute' and not tolerated(pod, taint):
             return _predicate('TaintToleration', "node(s) had taints that the pod didn't tolerate")
     return None

@@ -6,7 +6,6 @@ a pod was ended is synced: a power cut ends every container anyway, and the API 
 
 from __future__ import annotations
 
-from collections.abc import Mapping
 from dataclasses import astuple, dataclass, replace
 from pathlib import Path
 from typing import Any
@@ -15,6 +14,7 @@ import orjson
 import structlog
 
 from kcore.env import Env
+from kcore.meta.objects import Obj
 from knode.pods.model import Verdict
 from knode.removal import remove_tree
 from knode.runtime.driver import Handle
@@ -26,7 +26,7 @@ FILE = 'pod.json'
 
 @dataclass(frozen=True, slots=True)
 class Checkpoint:
-    pod: Mapping[str, Any]
+    pod: Obj
     """The API object as last seen, with the resources that the node has granted."""
     address: str = ''
     start_time: str = ''

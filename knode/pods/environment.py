@@ -12,13 +12,12 @@ import re
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from decimal import Decimal
-from typing import Any
 
 from kcore.meta import quantity
+from kcore.meta.objects import Obj
 from knode.errors import ContainerConfigError
 from knode.pods.expand import expand
 
-Obj = Mapping[str, Any]
 _SUBSCRIPT = re.compile(r"metadata\.(labels|annotations)\['(.*)'\]")
 
 

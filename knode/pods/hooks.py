@@ -10,9 +10,9 @@ import json
 from typing import Literal
 
 from kcore.env import Env
+from kcore.meta.objects import Obj
 from knode.errors import NodeError, ShimError
 from knode.pods.execute import capture
-from knode.pods.model import Obj
 from knode.pods.state import PodState
 from knode.probes.checks import http_get, port_number
 from knode.probes.network import toward

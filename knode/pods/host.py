@@ -9,6 +9,7 @@ from typing import Any, Protocol
 from kclient.events import EventRecorder
 from kcore.env import Env
 from kcore.meta.gvk import CONFIGMAPS, RUNTIMECLASSES, SECRETS, Resource
+from kcore.meta.objects import Obj
 from kcore.turns import Turns
 from knode.addresses import AddressPool
 from knode.errors import ShimError
@@ -22,8 +23,6 @@ from knode.runtime.driver import RuntimeDriver
 from knode.runtime.registry import DEFAULT
 from knode.volumes.memory import Memory
 from knode.watches import OnChange, Ref
-
-Obj = Mapping[str, Any]
 
 STARTS_AT_ONCE, START_PATIENCE_S = 8, 0.5
 """In a burst of pods the first ones then start soon. A pod that waits for an image or the API blocks no other."""

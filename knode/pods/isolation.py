@@ -7,10 +7,11 @@ from __future__ import annotations
 
 from typing import Literal
 
+from kcore.meta.objects import Obj
 from knode.errors import ShimError
 from knode.images.catalogue import is_program
 from knode.images.environments import SCHEME
-from knode.pods.model import Obj, Verdict, containers_of
+from knode.pods.model import Verdict, containers_of
 
 Network = Literal['auto', 'own', 'host']
 NETWORK = 'kubeling.dev/network'

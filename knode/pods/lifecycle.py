@@ -14,22 +14,12 @@ from collections.abc import Callable
 
 import structlog
 
+from kcore.meta.objects import Obj
 from kcore.tasks import start
 from knode.errors import ShimError
 from knode.pods.hooks import HookFailed, run_hook
 from knode.pods.host import Host
-from knode.pods.model import (
-    MINIMUM_GRACE_S,
-    SIGNAL_GRACE_S,
-    WHERE,
-    Checks,
-    Kind,
-    Obj,
-    Start,
-    Stop,
-    View,
-    containers_of,
-)
+from knode.pods.model import MINIMUM_GRACE_S, SIGNAL_GRACE_S, WHERE, Checks, Kind, Start, Stop, View, containers_of
 from knode.pods.state import PodState
 from knode.runtime.driver import Record
 

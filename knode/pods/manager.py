@@ -18,12 +18,12 @@ from typing import NoReturn
 import structlog
 
 from kclient.informer import Informer
-from kcore.meta.objects import deleting, is_pod_finished, key_of
+from kcore.meta.objects import Obj, deleting, is_pod_finished, key_of
 from kcore.tasks import start
 from knode.pods.admission import PREEMPTED, PREFIX, Judgement, judge, no_room, victims
 from knode.pods.checkpoint import Checkpoint
 from knode.pods.host import Host
-from knode.pods.model import Obj, Verdict
+from knode.pods.model import Verdict
 from knode.pods.resize import objection
 from knode.pods.resources import priority
 from knode.pods.state import PodState

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any, Literal
+from typing import Literal
 
+from kcore.meta.objects import Obj
 from knode.runtime.driver import Record
 
-Obj = Mapping[str, Any]
 Kind = Literal['init', 'sidecar', 'main', 'ephemeral']
 
 WHERE: Mapping[str, str] = {

@@ -10,19 +10,8 @@ client-go util/flowcontrol/backoff.go.
 
 from __future__ import annotations
 
-from knode.pods.model import (
-    Action,
-    CloseSandbox,
-    Decision,
-    Kind,
-    Obj,
-    OpenSandbox,
-    Resize,
-    Start,
-    Stop,
-    View,
-    containers_of,
-)
+from kcore.meta.objects import Obj
+from knode.pods.model import Action, CloseSandbox, Decision, Kind, OpenSandbox, Resize, Start, Stop, View, containers_of
 from knode.runtime.driver import Record
 
 BACKOFF_BASE_S = 10.0

@@ -16,12 +16,13 @@ import structlog
 from kclient.errors import ClientError
 from kcore.backoff import Backoff
 from kcore.meta.gvk import SECRETS
+from kcore.meta.objects import Obj
 from knode.errors import ImageError, InvalidImageName, RegistryRefused
 from knode.images.catalogue import Image
 from knode.images.registry.keyring import Keyring, of_secrets
 from knode.images.store import Pull, Secrets
 from knode.pods.host import Host
-from knode.pods.model import WHERE, Obj, Start, Wait
+from knode.pods.model import WHERE, Start, Wait
 
 log = structlog.get_logger('knode.pulls')
 

@@ -6,10 +6,11 @@ import asyncio
 from collections.abc import Callable, Mapping
 from typing import Any
 
+from kcore.meta.objects import Obj, status_of
 from kcore.meta.times import format_time, parse_time
 from knode.pods.host import Host
 from knode.pods.messages import termination_message
-from knode.pods.model import Obj, View, containers_of
+from knode.pods.model import View, containers_of
 from knode.pods.state import PodState
 from knode.pods.status import TERMINAL, Place, status
 from knode.static.manifest import is_static
@@ -53,7 +54,7 @@ class Reporter:
         """
         if self._observed:
             return
-        shown = (pod.get('status') or {}).get('containerStatuses') or ()
+        shown = status_of(pod).get('containerStatuses') or ()
         if not shown or not all('running' in (c.get('state') or {}) for c in shown):
             return
         self._observed = True

@@ -6,13 +6,11 @@ Source: component-helpers/resource/helpers.go, pkg/apis/core/v1/helper/qos, pkg/
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Any
 
 from kcore.meta import quantity
+from kcore.meta.objects import Obj
 from kcore.meta.podresources import in_integers, pod_total
 from knode.runtime.driver import Limits
-
-Obj = Mapping[str, Any]
 
 COMPUTE = ('cpu', 'memory')
 GUARANTEED_SCORE, BEST_EFFORT_SCORE = -997, 1000

@@ -9,13 +9,12 @@ Source: capabilities(7), containerd oci.WithDefaultSpec.
 from __future__ import annotations
 
 import os
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from typing import Any
 
+from kcore.meta.objects import Obj
 from knode.errors import ContainerConfigError, RunError
 from knode.runtime.driver import Capabilities
-
-Obj = Mapping[str, Any]
 
 NAMES = (
     'CHOWN', 'DAC_OVERRIDE', 'DAC_READ_SEARCH', 'FOWNER', 'FSETID', 'KILL', 'SETGID', 'SETUID', 'SETPCAP',

@@ -8,9 +8,10 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any
 
+from kcore.meta.objects import Obj, status_of
 from knode.errors import NetworkError
 from knode.pods.checkpoint import Checkpoint
-from knode.pods.model import MINIMUM_GRACE_S, Obj, Verdict, Wait
+from knode.pods.model import MINIMUM_GRACE_S, Verdict, Wait
 from knode.pods.paths import Paths
 from knode.pods.status import TERMINAL
 from knode.runtime.driver import Handle, Record, RuntimeDriver
@@ -97,7 +98,7 @@ class PodState:
     @property
     def status(self) -> Mapping[str, Any]:
         """As last reported; before the first report, as the API has it."""
-        return self.reported or self.pod.get('status') or {}
+        return self.reported or status_of(self.pod)
 
     def records(self) -> dict[str, list[Record]]:
         """By container name, oldest attempt first."""

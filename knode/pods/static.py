@@ -4,8 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 
-from kcore.meta.objects import key_of
-from knode.pods.model import Obj
+from kcore.meta.objects import Obj, key_of
 from knode.pods.workers import Workers
 from knode.static.manifest import is_static
 from knode.static.mirrors import Mirrors

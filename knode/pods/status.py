@@ -7,8 +7,9 @@ from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from typing import Any
 
+from kcore.meta.objects import Obj, status_of
 from kcore.meta.times import format_time
-from knode.pods.model import Kind, Obj, View, containers_of
+from knode.pods.model import Kind, View, containers_of
 from knode.pods.phase import phase
 from knode.pods.plan import resized, restarts, resume_at
 from knode.pods.resources import qos_class
@@ -41,7 +42,7 @@ class Place:
 def status(view: View, place: Place) -> dict[str, Any]:
     """The whole status; conditions of other writers are kept from the pod."""
     view = _settled(view)
-    old: Obj = view.pod.get('status') or {}
+    old: Obj = status_of(view.pod)
     lists: dict[str, list[dict[str, Any]]] = {'init': [], 'main': [], 'ephemeral': []}
     for c, kind in containers_of(view.spec):
         lists['init' if kind == 'sidecar' else kind].append(_container(view, place, c, kind))
@@ -230,7 +231,7 @@ RESIZES = frozenset({'PodResizePending', 'PodResizeInProgress'})
 def _conditions(
     view: View, place: Place, now_phase: str, lists: Mapping[str, list[dict[str, Any]]]
 ) -> list[dict[str, Any]]:
-    previous = {c['type']: c for c in (view.pod.get('status') or {}).get('conditions') or ()}
+    previous = {c['type']: c for c in status_of(view.pod).get('conditions') or ()}
     previous |= {c['type']: c for c in (place.reported or {}).get('conditions') or () if c['type'] in OWN_CONDITIONS}
     stamp = format_time(datetime.fromtimestamp(view.now, UTC))
     found = {
@@ -270,9 +271,9 @@ def _resizes(view: View) -> dict[str, tuple[bool, str, str]]:
     return found
 
 
-def obsolete(pod: Obj, now: Obj) -> list[str]:
+def obsolete(pod: Obj, now: Mapping[str, Any]) -> list[str]:
     """Types of conditions that the API's pod has and that do not hold any more."""
-    present = {c['type'] for c in (pod.get('status') or {}).get('conditions') or () if c['type'] in RESIZES}
+    present = {c['type'] for c in status_of(pod).get('conditions') or () if c['type'] in RESIZES}
     return sorted(present - {c['type'] for c in now.get('conditions') or ()}) if present else []
 
 

@@ -20,10 +20,9 @@ from kclient.errors import ApiError, ClientError, Conflict, NotFound
 from kclient.queue import WorkQueue
 from kcore.env import Env
 from kcore.meta.gvk import PODS
-from kcore.meta.objects import key_of
+from kcore.meta.objects import Obj, key_of, status_of
 from kcore.tasks import start_restarting
 from knode.pods.metrics import KubeletMetrics
-from knode.pods.model import Obj
 from knode.pods.status import TERMINAL, obsolete
 
 log = structlog.get_logger('knode.statuses')
@@ -166,13 +165,13 @@ def _revision(pod: Obj) -> int:
 
 def _ended_by_others(pod: Obj, reported: _Reported) -> bool:
     """Then its worker ends it, and has the last word."""
-    phase = (pod.get('status') or {}).get('phase')
+    phase = status_of(pod).get('phase')
     return phase in TERMINAL and reported.status.get('phase') not in TERMINAL
 
 
 def _has_status(pod: Obj, status: Mapping[str, Any]) -> bool:
     """Whether the API's pod has this status, whatever else others have added to it."""
-    return not obsolete(pod, status) and _holds(pod.get('status') or {}, status)
+    return not obsolete(pod, status) and _holds(status_of(pod), status)
 
 
 def _holds(found: Any, wanted: Any) -> bool:

@@ -15,9 +15,9 @@ from typing import NoReturn
 import structlog
 
 from kcore.env import Env
-from kcore.meta.objects import key_of
+from kcore.meta.objects import Obj, key_of
 from knode.errors import ShimError
-from knode.pods.model import Obj, containers_of
+from knode.pods.model import containers_of
 from knode.pods.resources import limit
 from knode.pods.state import PodState
 from knode.runtime.driver import Handle, Record, RuntimeDriver, Stats

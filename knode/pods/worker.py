@@ -16,14 +16,14 @@ import structlog
 
 from kclient.errors import ClientError
 from kcore.backoff import Backoff
-from kcore.meta.objects import deleting, is_pod_finished
+from kcore.meta.objects import Obj, deleting, is_pod_finished
 from kcore.tasks import start
 from knode.errors import NodeError
 from knode.pods.checkpoint import Checkpoint
 from knode.pods.deadline import EXCEEDED, deadline, is_overdue
 from knode.pods.host import Host
 from knode.pods.lifecycle import Lifecycle
-from knode.pods.model import Action, CloseSandbox, Decision, Obj, OpenSandbox, Resize, Start, Stop, Verdict, View
+from knode.pods.model import Action, CloseSandbox, Decision, OpenSandbox, Resize, Start, Stop, Verdict, View
 from knode.pods.paths import Paths
 from knode.pods.plan import decide
 from knode.pods.pulls import Pulls

@@ -8,7 +8,6 @@ from __future__ import annotations
 import asyncio
 import socket
 from collections.abc import Mapping
-from typing import Any
 
 import aiohttp
 from multidict import CIMultiDict
@@ -16,9 +15,9 @@ from yarl import URL
 
 from kcore import http
 from kcore.env import Env
+from kcore.meta.objects import Obj
 from knode.errors import os_text
 
-Obj = Mapping[str, Any]
 Outcome = tuple[bool, str]
 """Whether it passed, and why not; a text beside one that passed is a warning."""
 

@@ -16,11 +16,12 @@ from typing import Any, Literal
 
 import structlog
 
+from kcore.meta.objects import Obj, status_of
 from kcore.tasks import start_detached
 from knode.errors import ProbeError, ShimError
 from knode.pods.execute import capture
 from knode.pods.host import Host
-from knode.pods.model import WHERE, Checks, Obj, View, containers_of
+from knode.pods.model import WHERE, Checks, View, containers_of
 from knode.pods.state import PodState
 from knode.probes.checks import Outcome, http_get, port_number, tcp_connect
 from knode.probes.grpc import grpc_health
@@ -83,7 +84,7 @@ class Prober:
         known = r.facts.ready if what == 'ready' else r.facts.started
         if known is not None:
             return known
-        statuses: Any = (self._pod.pod.get('status') or {}).get('containerStatuses') or ()
+        statuses: Any = status_of(self._pod.pod).get('containerStatuses') or ()
         return any(s.get('containerID', '').endswith(r.id) and s.get(what) for s in statuses)
 
     async def _probe(self, key: str, c: Obj, r: Record, state: _State) -> None:

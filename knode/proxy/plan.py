@@ -8,14 +8,11 @@ together; a client without an address of a pod may use every node of the machine
 from __future__ import annotations
 
 import ipaddress
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
-from typing import Any
 
-from kcore.meta.objects import is_pod_finished, is_pod_ready, key_of, labels_of, name_of
+from kcore.meta.objects import Obj, is_pod_finished, is_pod_ready, key_of, labels_of, name_of, status_of
 from knode.proxy.model import LOOPBACK, NOTHING, Backend, Frontend, Health, Plan, Target
-
-Obj = Mapping[str, Any]
 
 SERVICE_LABEL = 'kubernetes.io/service-name'
 OTHER_PROXY_LABEL = 'service.kubernetes.io/service-proxy-name'
@@ -117,7 +114,7 @@ def host_ports(pod: Obj, facts: Facts, *, own: bool = False) -> Plan:
     own:  the pod has a network of its own. In the host's, a port of the same number as the container's is left alone:
           the program takes it itself where it binds all addresses, and could not if another process had it.
     """
-    address = (pod.get('status') or {}).get('podIP')
+    address = status_of(pod).get('podIP')
     if not address or pod['spec'].get('hostNetwork') or not is_pod_ready(pod) or is_pod_finished(pod):
         return NOTHING
     targets: dict[Frontend, Target] = {}
@@ -150,7 +147,7 @@ def _targets(service: Obj, port: Port) -> Iterator[tuple[Frontend, Target]]:
         yield Frontend(port.protocol, port.facts.address, entry['nodePort']), outside
     sources = tuple(_networks(spec.get('loadBalancerSourceRanges') or ()))
     balanced = Target(key, name, outside.backends, outside.affinity_s, sources=sources)
-    for ingress in ((service.get('status') or {}).get('loadBalancer') or {}).get('ingress') or ():
+    for ingress in (status_of(service).get('loadBalancer') or {}).get('ingress') or ():
         if ingress.get('ip') and ingress.get('ipMode', 'VIP') == 'VIP':
             yield Frontend(port.protocol, ingress['ip'], entry['port']), balanced
 

@@ -15,9 +15,8 @@ from prometheus_client import CollectorRegistry
 
 from kclient.events import EventRecorder, EventType
 from kclient.informer import Informer
-from kclient.model import Obj
 from kcore.env import Env
-from kcore.meta.objects import key_of, labels_of, namespace_of
+from kcore.meta.objects import Obj, key_of, labels_of, namespace_of, status_of
 from kcore.tasks import start_detached, stop
 from knode.proxy.health import HealthPort
 from knode.proxy.metrics import ProxyMetrics, TrafficMetrics
@@ -149,7 +148,7 @@ class Proxier:
         return NOTHING if service is None else plan(service, self._slices.store.by_index(SERVICE_INDEX, key), facts)
 
     def _has_own_network(self, pod: Obj) -> bool:
-        return self._side is not None and self._side.has((pod.get('status') or {}).get('podIP') or '')
+        return self._side is not None and self._side.has(status_of(pod).get('podIP') or '')
 
     async def _keep_health(self, key: str, wanted: dict[int, Health], facts: Facts) -> None:
         before = self._health_of.pop(key, {})

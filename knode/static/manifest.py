@@ -18,9 +18,8 @@ import orjson
 import yaml
 
 from kcore import goyaml
+from kcore.meta.objects import Obj, spec_of
 from kcore.meta.times import format_time
-
-Obj = Mapping[str, Any]
 
 HASH = 'kubernetes.io/config.hash'
 SEEN = 'kubernetes.io/config.seen'
@@ -56,7 +55,7 @@ def _annotations(pod: Obj) -> Mapping[str, str]:
 def static_pod(data: bytes, path: str, node: str, now: datetime) -> dict[str, Any]:
     """The pod of one file. Raises ManifestError."""
     given = _decode(data)
-    meta, spec = given.get('metadata') or {}, given.get('spec') or {}
+    meta, spec = given.get('metadata') or {}, spec_of(given)
     name = f'{meta.get("name") or ""}-{node.lower()}'
     if given.get('kind') != 'Pod' or given.get('apiVersion') != 'v1':
         raise ManifestError(f'not a Pod of v1 but {given.get("kind")!r} of {given.get("apiVersion")!r}')

@@ -18,9 +18,9 @@ from kclient.informer import Informer
 from kclient.queue import WorkQueue
 from kcore.env import Env
 from kcore.meta.gvk import PODS
-from kcore.meta.objects import key_of, split_key
+from kcore.meta.objects import Obj, key_of, split_key
 from knode.pods.statuses import Statuses
-from knode.static.manifest import HASH, MIRROR, Obj, is_mirror, is_static, mirror_of
+from knode.static.manifest import HASH, MIRROR, is_mirror, is_static, mirror_of
 
 log = structlog.get_logger('knode.mirrors')
 

@@ -14,8 +14,9 @@ from typing import NoReturn
 import structlog
 
 from kcore.env import Env
+from kcore.meta.objects import Obj
 from knode.inotify import DirectoryWatch
-from knode.static.manifest import ManifestError, Obj, static_pod
+from knode.static.manifest import ManifestError, static_pod
 
 log = structlog.get_logger('knode.static')
 

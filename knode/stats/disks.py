@@ -11,9 +11,9 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from datetime import datetime
 from pathlib import Path
-from typing import Any
 
 from kcore.env import Env
+from kcore.meta.objects import Obj
 from knode.eviction.disk import usage
 from knode.pods.model import containers_of
 from knode.pods.state import PodState
@@ -21,7 +21,6 @@ from knode.runtime.shim import host
 from knode.volumes import claims
 from knode.volumes.types.empty_dir import in_memory
 
-Obj = Mapping[str, Any]
 KEPT_S = 60.0
 
 

@@ -11,6 +11,7 @@ from prometheus_client.registry import Collector as Exposed
 
 from kcore.env import Env
 from kcore.meta import quantity
+from kcore.meta.objects import Obj
 from kcore.metrics import CONTENT_TYPE, CollectorRegistry, describe_process, render
 from knode.config import NodeConfig, shutdown_phases
 from knode.pods.host import Host
@@ -22,7 +23,6 @@ from knode.stats.disks import Disks
 from knode.stats.exposition import AgentMetrics, CadvisorMetrics, Counts, ResourceMetrics, SpaceMetrics
 from knode.stats.summary import summary, with_disks
 
-Obj = dict[str, Any]
 AGENT, CADVISOR = '/metrics', '/metrics/cadvisor'
 
 

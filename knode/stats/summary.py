@@ -7,17 +7,15 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime
-from typing import Any
 
 import psutil
 
+from kcore.meta.objects import Obj
 from kcore.meta.times import format_time
 from knode.runtime.shim import host
 from knode.stats.disks import Found, PodSpace, Space
 from knode.stats.model import NS, ContainerUse, PodUse, Snapshot, Use
 from knode.stats.network import Interface, interfaces, of_pod
-
-Obj = dict[str, Any]
 
 
 def summary(snapshot: Snapshot, node_name: str, capacity_bytes: int) -> Obj:

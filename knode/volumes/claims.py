@@ -6,10 +6,9 @@ Source: pkg/kubelet/volumemanager/populator/desired_state_of_world_populator.go.
 from __future__ import annotations
 
 from kcore.meta.gvk import PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES
-from kcore.meta.objects import controller_of, deleting
+from kcore.meta.objects import Obj, controller_of, deleting, status_of
 from knode.errors import ClaimError, VolumeError
 from knode.pods.host import Objects
-from knode.pods.model import Obj
 
 
 def name_of(pod: Obj, volume: Obj) -> str | None:
@@ -33,7 +32,7 @@ async def source(objects: Objects, pod: Obj, volume: Obj, name: str) -> Obj:
     if deleting(claim):
         raise ClaimError(f'{where}: PVC is being deleted')
     volume_name = claim['spec'].get('volumeName')
-    if (claim.get('status') or {}).get('phase') != 'Bound' or not volume_name:
+    if status_of(claim).get('phase') != 'Bound' or not volume_name:
         raise ClaimError(f'{where}: PVC is not bound')
     found = await objects.read(PERSISTENTVOLUMES, volume_name, '')
     if found is None:

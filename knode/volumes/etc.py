@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from kcore.meta.clusterdns import DOMAIN
-from knode.pods.model import Obj
+from kcore.meta.objects import Obj
 
 HOSTNAME_CHARS_MAX = 63
 SERVERS_MAX, SEARCHES_MAX = 3, 32

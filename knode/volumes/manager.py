@@ -16,9 +16,9 @@ import structlog
 
 from kclient.errors import ClientError
 from kcore.meta.gvk import Resource
+from kcore.meta.objects import Obj
 from knode.errors import ClaimError, NodeError, VolumeError, os_text
 from knode.pods.host import Host
-from knode.pods.model import Obj
 from knode.pods.state import PodState
 from knode.volumes.tokens import Tokens
 from knode.volumes.types.content import CONTENT_KINDS

@@ -8,8 +8,8 @@ from __future__ import annotations
 import math
 from dataclasses import dataclass
 
+from kcore.meta.objects import Obj
 from knode.pods.host import Host
-from knode.pods.model import Obj
 
 TOKEN_AGE = 0.8
 """The part of its lifetime after which a token is renewed."""

@@ -13,9 +13,9 @@ from kclient.errors import NotFound
 from kclient.kubeconfig import load
 from kcore.env import Env
 from kcore.meta.gvk import NAMESPACES, PODS
+from kcore.meta.objects import Obj
 from tests.e2e.conftest import LocalCluster
 
-Obj = dict[str, Any]
 WITHIN_S = 90.0
 
 

@@ -12,10 +12,10 @@ import orjson
 import pytest
 from aiohttp import web
 
+from kcore.meta.objects import Obj
 from tests.conformance.test_api_operations import life
 
 conformance = pytest.mark.conformance
-Obj = dict[str, Any]
 SUITE = 'AdmissionWebhook [Privileged:ClusterAdmin]'
 CREATE = 'should be able to create and update'
 GROUP = 'admissionregistration.k8s.io/v1'

@@ -15,9 +15,9 @@ from aiohttp import web
 
 from kapi.loops.trust import publish
 from kcore import tasks
+from kcore.meta.objects import Obj
 
 conformance = pytest.mark.conformance
-Obj = dict[str, Any]
 GROUP, VERSION, NAME = 'wardle.example.com', 'v1alpha1', 'v1alpha1.wardle.example.com'
 BASE = f'/apis/{GROUP}/{VERSION}'
 FLUNDERS = f'{BASE}/namespaces/default/flunders'

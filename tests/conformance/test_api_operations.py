@@ -11,10 +11,10 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 
+from kcore.meta.objects import Obj
 from tests.hush import hushed
 
 conformance = pytest.mark.conformance
-Obj = dict[str, Any]
 GONE = 'gracePeriodSeconds=0&propagationPolicy=Background'
 
 

@@ -10,8 +10,9 @@ from typing import Any
 import orjson
 import pytest
 
+from kcore.meta.objects import Obj
+
 conformance = pytest.mark.conformance
-Obj = dict[str, Any]
 CRDS = '/apis/apiextensions.k8s.io/v1/customresourcedefinitions'
 ADDED = ('metadata', 'apiVersion', 'kind')
 PRESERVE = 'x-kubernetes-preserve-unknown-fields'

@@ -17,7 +17,8 @@ import pytest
 
 from kclient.errors import Invalid
 from kcore.meta.gvk import CONFIGMAPS, NODES, PODS, SECRETS, SERVICES
-from tests.conformance.pods import WITHIN_S, Obj, World, condition, ended, first, open_world
+from kcore.meta.objects import Obj
+from tests.conformance.pods import WITHIN_S, World, condition, ended, first, open_world
 from tests.e2e.conftest import LocalCluster
 from tests.hush import hushed
 

@@ -12,7 +12,8 @@ from typing import Any
 import pytest
 
 from kcore.meta.gvk import CONFIGMAPS, ENDPOINTS, PODS, SECRETS, SERVICEACCOUNTS, SERVICES
-from tests.conformance.pods import WITHIN_S, Obj, World, condition, ended, first, says
+from kcore.meta.objects import Obj
+from tests.conformance.pods import WITHIN_S, World, condition, ended, first, says
 from tests.conformance.scenarios import Ends, Scenario, Scenarios
 from tests.e2e.conftest import LocalCluster
 from tests.hush import hushed

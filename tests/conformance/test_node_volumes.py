@@ -16,7 +16,8 @@ from dataclasses import dataclass, field
 import pytest
 
 from kcore.meta.gvk import CONFIGMAPS, SECRETS
-from tests.conformance.pods import Obj, World, first, open_world
+from kcore.meta.objects import Obj
+from tests.conformance.pods import World, first, open_world
 from tests.e2e.conftest import LocalCluster
 from tests.hush import MARK, hushed
 

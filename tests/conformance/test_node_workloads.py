@@ -12,7 +12,8 @@ import pytest
 
 from kcontrol.kinds import JOBS, REPLICATIONCONTROLLERS
 from kcore.meta.gvk import CONFIGMAPS, PODS, REPLICASETS, Resource
-from tests.conformance.pods import WITHIN_S, Obj, World, condition, first, open_world, says
+from kcore.meta.objects import Obj
+from tests.conformance.pods import WITHIN_S, World, condition, first, open_world, says
 from tests.conformance.scenarios import Ends, Scenario, Scenarios
 from tests.e2e.conftest import LocalCluster
 

@@ -6,8 +6,9 @@ from typing import Any
 
 import pytest
 
+from kcore.meta.objects import Obj
+
 conformance = pytest.mark.conformance
-Obj = dict[str, Any]
 SUITE = 'ValidatingAdmissionPolicy [Privileged:ClusterAdmin]'
 GROUP = '/apis/admissionregistration.k8s.io/v1'
 MARKED = {'namespaceSelector': {'matchLabels': {'policies': 'yes'}}}

@@ -17,7 +17,8 @@ import pytest
 
 from kclient.errors import ApiError
 from kcore.meta.gvk import DEPLOYMENTS, NODES, PODS, SERVICES
-from tests.conformance.pods import WITHIN_S, Obj, World, condition, says
+from kcore.meta.objects import Obj
+from tests.conformance.pods import WITHIN_S, World, condition, says
 from tests.conformance.scenarios import Ends, Scenarios
 from tests.e2e.conftest import LocalCluster
 

@@ -30,8 +30,7 @@ from kapi.storage.base import Storage, Versioned
 from kapi.storage.urls import open_storage
 from kcore import tasks
 from kcore.env import Env
-
-Obj = dict[str, Any]
+from kcore.meta.objects import Obj
 
 
 class Authority:

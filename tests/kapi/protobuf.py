@@ -10,8 +10,7 @@ from typing import Any
 import orjson
 
 from kapi.schemas.protobuf import MAGIC, _message_name, _table
-
-Obj = dict[str, Any]
+from kcore.meta.objects import Obj
 
 
 def encode(obj: Obj) -> bytes:

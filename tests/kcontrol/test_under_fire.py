@@ -13,11 +13,10 @@ from kcontrol.controllers import CONTROLLERS
 from kcontrol.kinds import STATEFULSETS
 from kcontrol.manager import MANAGER_LEASE, Manager
 from kcore.meta.gvk import DEPLOYMENTS, LEASES, PODS, Resource
-from kcore.meta.objects import deleting, is_pod_ready, name_of
+from kcore.meta.objects import Obj, deleting, is_pod_ready, name_of
 from kcore.meta.times import parse_time
 from tests.kcontrol.virtual import Nodes, Plane, run_virtually
 
-Obj = dict[str, Any]
 ROLLS = 10
 CRASH_EVERY_S = (1.0, 8.0)
 START_S = 4

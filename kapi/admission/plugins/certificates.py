@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import base64
 import binascii
-from typing import Any
 
 from cryptography import x509
 from cryptography.x509.oid import NameOID
@@ -19,9 +18,9 @@ from kapi.authz.union import Union
 from kapi.errors import Forbidden, InvalidObject
 from kapi.registry.strategy import Invalid
 from kcore.env import Env
+from kcore.meta.objects import Obj, spec_of, status_of
 from kcore.meta.times import format_time
 
-Obj = dict[str, Any]
 GROUP, PLURAL = 'certificates.k8s.io', 'certificatesigningrequests'
 DECISIONS = frozenset({'Approved', 'Denied', 'Failed'})
 API_CLIENT_SIGNER = 'kubernetes.io/kube-apiserver-client'
@@ -49,9 +48,9 @@ class CertificateRequests(Plugin):
 
     def _complete(self, obj: Obj, old: Obj, *, approval: bool) -> None:
         """Times of new conditions. Who approves writes conditions only: a certificate takes somebody who may sign."""
-        given = obj.get('status') or {}
+        given = status_of(obj)
         conditions = given.get('conditions') or []
-        before = {c.get('type'): c for c in (old.get('status') or {}).get('conditions') or ()}
+        before = {c.get('type'): c for c in status_of(old).get('conditions') or ()}
         now = format_time(self._env.clock.wall())
         for condition in conditions:
             same = before.get(condition.get('type'), {})
@@ -61,7 +60,7 @@ class CertificateRequests(Plugin):
             if not condition.get('lastTransitionTime'):
                 condition['lastTransitionTime'] = (unchanged and same.get('lastTransitionTime')) or now
         if approval:
-            status = {k: v for k, v in (old.get('status') or {}).items() if k != 'conditions'}
+            status = {k: v for k, v in status_of(old).items() if k != 'conditions'}
             obj['status'] = {**status, 'conditions': conditions} if conditions else status
 
     async def validate(self, a: Attributes) -> None:
@@ -71,7 +70,7 @@ class CertificateRequests(Plugin):
         if a.operation == 'CREATE':
             _check_request(a.obj)
             return
-        old, new = (a.old or {}).get('status') or {}, a.obj.get('status') or {}
+        old, new = status_of(a.old or {}), status_of(a.obj)
         if a.subresource == 'approval':
             await self._need(a, 'approve')
         elif a.subresource == 'status' and any(old.get(k) != new.get(k) for k in ('certificate', 'conditions')):
@@ -81,7 +80,7 @@ class CertificateRequests(Plugin):
     async def _need(self, a: Attributes, verb: str) -> None:
         """On `signers` with the signer's name, or `domain/*`."""
         assert a.obj is not None
-        signer = str((a.obj.get('spec') or {}).get('signerName') or '')
+        signer = str(spec_of(a.obj).get('signerName') or '')
         for name in (signer, f'{signer.partition("/")[0]}/*'):
             question = Question(a.user, verb, GROUP, '*', 'signers', '', '', name)
             if (await self._authz.decide(question)).verdict == 'allow':
@@ -91,7 +90,7 @@ class CertificateRequests(Plugin):
 
 
 def _check_request(obj: Obj) -> None:
-    spec, name = obj.get('spec') or {}, obj['metadata'].get('name', '')
+    spec, name = spec_of(obj), obj['metadata'].get('name', '')
     request = _parsed(spec.get('request') or '')
     if request is None:
         why = 'Invalid value: "": PEM block type must be CERTIFICATE REQUEST, properly signed'

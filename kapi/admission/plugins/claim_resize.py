@@ -10,10 +10,9 @@ from decimal import Decimal
 from kapi.admission.chain import Attributes, Operation, Plugin
 from kapi.admission.plugins.default_classes import DefaultStorageClass
 from kapi.errors import Forbidden
-from kapi.registry.kind import Obj
 from kapi.storage.cache import Cache
 from kcore.meta import quantity
-from kcore.meta.objects import annotations_of, get_path
+from kcore.meta.objects import Obj, annotations_of, get_path
 
 
 class ClaimResize(Plugin):

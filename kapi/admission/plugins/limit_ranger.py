@@ -7,16 +7,15 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from decimal import Decimal
-from typing import Any
 
 from kapi.admission.chain import Attributes, Operation, Plugin
 from kapi.errors import Forbidden
 from kapi.storage.cache import Cache
 from kcore.meta import quantity
+from kcore.meta.objects import Obj, spec_of
 from kcore.meta.podresources import exactly, pod_total
 from kcore.meta.quantity import QuantityError, parse
 
-Obj = dict[str, Any]
 LIMIT_RANGES = '/registry/limitranges/'
 ANNOTATION = 'kubernetes.io/limit-ranger'
 
@@ -31,7 +30,7 @@ class LimitRanger(Plugin):
 
     def _limits(self, namespace: str) -> Iterator[Obj]:
         for entry in self._cache.resource(LIMIT_RANGES).select(f'{LIMIT_RANGES}{namespace}/'):
-            yield from (entry.obj.get('spec') or {}).get('limits') or ()
+            yield from spec_of(entry.obj).get('limits') or ()
 
     async def mutate(self, a: Attributes) -> None:
         if a.operation != 'CREATE' or not a.is_for('', 'pods') or a.obj is None:
@@ -46,7 +45,7 @@ class LimitRanger(Plugin):
             return
         faults: list[str] = []
         for limit in self._limits(a.namespace):
-            faults += _broken(limit, a.kind.resource.plural, a.obj.get('spec') or {})
+            faults += _broken(limit, a.kind.resource.plural, spec_of(a.obj))
         if faults:
             text = faults[0] if len(faults) == 1 else f'[{", ".join(faults)}]'
             raise Forbidden.on(a.kind.resource, a.name, text)

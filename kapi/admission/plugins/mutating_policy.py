@@ -24,9 +24,8 @@ from kapi.storage.cache import Cache
 from kapi.storage.codec import clone
 from kcore.meta import fields, patch
 from kcore.meta.gvk import Resource
+from kcore.meta.objects import Obj
 from kcore.meta.schema import Node
-
-Obj = dict[str, Any]
 
 
 class NotApplicable(Exception):

@@ -7,6 +7,7 @@ from kapi.errors import Forbidden, NotFound
 from kapi.storage.cache import Cache
 from kapi.storage.entries import Entry
 from kcore.meta.gvk import NAMESPACES
+from kcore.meta.objects import status_of
 
 IMMORTAL = frozenset({'default', 'kube-system', 'kube-public'})
 
@@ -30,7 +31,7 @@ class NamespaceLifecycle(Plugin):
         if namespace is None:
             raise NotFound.of(NAMESPACES, a.namespace)
         meta = namespace.obj['metadata']
-        if (namespace.obj.get('status') or {}).get('phase') == 'Terminating' or meta.get('deletionTimestamp'):
+        if status_of(namespace.obj).get('phase') == 'Terminating' or meta.get('deletionTimestamp'):
             why = f'unable to create new content in namespace {a.namespace} because it is being terminated'
             cause = {
                 'reason': 'NamespaceTerminating',

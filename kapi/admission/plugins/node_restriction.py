@@ -6,7 +6,6 @@ Reading is limited by the Node authorizer (`kapi/authz/node.py`). Source: plugin
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Any
 
 from kapi.admission.chain import Attributes, Operation, Plugin
 from kapi.authz import union
@@ -14,10 +13,9 @@ from kapi.authz.node import node_of
 from kapi.errors import Forbidden
 from kapi.storage.cache import Cache
 from kcore.meta.gvk import PODS
-from kcore.meta.objects import get_path
+from kcore.meta.objects import Obj, get_path, spec_of
 from kcore.meta.podrefs import named_in
 
-Obj = dict[str, Any]
 RESTRICTED = 'node-restriction.kubernetes.io'
 KUBELET_LABELS = frozenset({
     'kubernetes.io/hostname', 'kubernetes.io/arch', 'kubernetes.io/os', 'beta.kubernetes.io/instance-type',
@@ -69,9 +67,9 @@ class NodeRestriction(Plugin):
             raise self._refusal(a, f'is not allowed to modify labels: {", ".join(bad)}')
         if a.operation == 'CREATE':
             return
-        if (new.get('spec') or {}).get('taints') != (old.get('spec') or {}).get('taints'):
+        if spec_of(new).get('taints') != spec_of(old).get('taints'):
             raise self._refusal(a, f'node "{node}" is not allowed to modify taints')
-        if (new.get('spec') or {}).get('configSource') != (old.get('spec') or {}).get('configSource'):
+        if spec_of(new).get('configSource') != spec_of(old).get('configSource'):
             raise self._refusal(a, f'node "{node}" is not allowed to update configSource')
         if new['metadata'].get('ownerReferences') != old['metadata'].get('ownerReferences'):
             raise self._refusal(a, f'node "{node}" is not allowed to modify ownerReferences')
@@ -80,7 +78,7 @@ class NodeRestriction(Plugin):
         if a.operation == 'CREATE':
             await self._check_mirror(a, node)
             return
-        if ((a.old or {}).get('spec') or {}).get('nodeName') != node:
+        if spec_of(a.old or {}).get('nodeName') != node:
             what = 'delete' if a.operation == 'DELETE' else 'update'
             raise self._refusal(a, f'node "{node}" can only {what} pods with spec.nodeName set to itself')
         if a.operation == 'UPDATE':
@@ -91,7 +89,7 @@ class NodeRestriction(Plugin):
 
     async def _check_mirror(self, a: Attributes, node: str) -> None:
         """A pod made by a node stands for one that runs there already: it is the node's own and names nothing else."""
-        spec, meta = (a.obj or {}).get('spec') or {}, (a.obj or {}).get('metadata', {})
+        spec, meta = spec_of(a.obj or {}), (a.obj or {}).get('metadata', {})
         if 'kubernetes.io/config.mirror' not in (meta.get('annotations') or {}) or spec.get('nodeName') != node:
             raise self._refusal(a, f'node "{node}" can only create mirror pods bound to itself')
         owners = meta.get('ownerReferences') or ()
@@ -120,12 +118,12 @@ class NodeRestriction(Plugin):
 
     def _check_eviction(self, a: Attributes, node: str) -> None:
         entry = self._cache.peek(f'/registry/pods/{a.namespace}/{a.name}')
-        if entry is not None and (entry.obj.get('spec') or {}).get('nodeName') != node:
+        if entry is not None and spec_of(entry.obj).get('nodeName') != node:
             raise self._refusal(a, f'node {node} can only evict pods with spec.nodeName set to itself')
 
     async def _check_token(self, a: Attributes, node: str) -> None:
         """A node gets tokens only for its own pods, bound to them."""
-        ref = ((a.obj or {}).get('spec') or {}).get('boundObjectRef') or {}
+        ref = spec_of(a.obj or {}).get('boundObjectRef') or {}
         if (ref.get('apiVersion'), ref.get('kind')) != ('v1', 'Pod'):
             raise self._refusal(a, 'node requested token not bound to a pod')
         if not ref.get('uid'):
@@ -138,14 +136,14 @@ class NodeRestriction(Plugin):
         pod = entry.obj if entry is not None else None
         if pod is None or pod['metadata']['uid'] != ref['uid']:
             raise self._refusal(a, f'the pod {a.namespace}/{ref.get("name")} with uid {ref["uid"]} is not there')
-        if (pod.get('spec') or {}).get('nodeName') != node:
+        if spec_of(pod).get('nodeName') != node:
             why = 'node requested token bound to a pod scheduled on a different node'
             raise Forbidden.on(PODS, str(ref.get('name')), why)
         await self._check_audience(a, pod)
 
     async def _check_audience(self, a: Attributes, pod: Obj) -> None:
         """Those that the pod's volumes ask for, and what somebody has granted the node by RBAC."""
-        audiences = ((a.obj or {}).get('spec') or {}).get('audiences') or ['']
+        audiences = spec_of(a.obj or {}).get('audiences') or ['']
         if len(audiences) > 1:
             raise self._refusal(a, 'node may only request 0 or 1 audiences')
         (audience,) = audiences

@@ -7,7 +7,6 @@ Source: plugin/pkg/admission/gc/gc_admission.go.
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any
 
 from kapi.admission.chain import Attributes, Operation, Plugin
 from kapi.authn.user import MASTERS
@@ -15,8 +14,8 @@ from kapi.authz.union import Attributes as Question
 from kapi.authz.union import Union
 from kapi.errors import Forbidden
 from kapi.registry.kind import Kind
+from kcore.meta.objects import Obj
 
-Obj = dict[str, Any]
 Find = Callable[[str, str, str], Kind | None]
 """(group, version, kind) → the kind served."""
 

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from itertools import islice
-from typing import Any
 
 from kapi.admission.chain import Attributes, Operation, Plugin
 from kapi.admission.podsecurity.checks import LATEST, LEVELS, Level, Violation, version_of, violations
@@ -16,8 +15,8 @@ from kapi.errors import Forbidden, InvalidObject
 from kapi.registry.strategy import Invalid
 from kapi.storage.cache import Cache
 from kcore.meta.gvk import NAMESPACES
+from kcore.meta.objects import Obj, spec_of
 
-Obj = dict[str, Any]
 PREFIX = 'pod-security.kubernetes.io/'
 MODES = ('enforce', 'audit', 'warn')
 PODS_MAX = 3_000
@@ -56,7 +55,7 @@ class PodSecurity(Plugin):
         self._judge(a, labels, template, pod=pod)
 
     def _judge(self, a: Attributes, labels: Obj, template: Obj, *, pod: bool) -> None:
-        meta, spec = template.get('metadata') or {}, template.get('spec') or {}
+        meta, spec = template.get('metadata') or {}, spec_of(template)
         warned = ''
         for mode in MODES:
             level = labels.get(f'{PREFIX}{mode}')
@@ -87,9 +86,7 @@ class PodSecurity(Plugin):
         faulty: dict[str, list[str]] = {}
         prefix = f'/registry/pods/{name}/'
         for entry in islice(self._cache.resource('/registry/pods/').select(prefix), PODS_MAX):
-            broken = violations(
-                level, version_of(version) or LATEST, entry.obj['metadata'], entry.obj.get('spec') or {}
-            )
+            broken = violations(level, version_of(version) or LATEST, entry.obj['metadata'], spec_of(entry.obj))
             if broken:
                 reasons = ', '.join(dict.fromkeys(v.reason for v in broken))
                 faulty.setdefault(reasons, []).append(entry.obj['metadata']['name'])
@@ -125,9 +122,9 @@ def _same(new: Obj, old: Obj) -> bool:
 def _template(obj: Obj) -> Obj:
     if 'template' in obj:
         return obj.get('template') or {}
-    spec = obj.get('spec') or {}
+    spec = spec_of(obj)
     if 'jobTemplate' in spec:
-        spec = (spec.get('jobTemplate') or {}).get('spec') or {}
+        spec = spec_of(spec.get('jobTemplate') or {})
     return spec.get('template') or {}
 
 

@@ -2,14 +2,11 @@
 
 from __future__ import annotations
 
-from typing import Any
-
 from kapi.admission.chain import Attributes, Operation, Plugin
 from kapi.errors import Forbidden
 from kapi.storage.cache import Cache
 from kcore.meta.gvk import PODS
-
-Obj = dict[str, Any]
+from kcore.meta.objects import Obj
 
 PREFIX = '/registry/scheduling.k8s.io/priorityclasses/'
 

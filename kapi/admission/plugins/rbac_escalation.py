@@ -7,7 +7,6 @@ Source: pkg/registry/rbac/escalation_check.go.
 from __future__ import annotations
 
 from itertools import islice
-from typing import Any
 
 from kapi.admission.chain import Attributes, Operation, Plugin
 from kapi.authn.user import MASTERS
@@ -16,8 +15,8 @@ from kapi.authz.union import Attributes as Question
 from kapi.authz.union import Union
 from kapi.errors import CAUSES_MAX, Forbidden, NotFound
 from kcore.meta.gvk import Resource
+from kcore.meta.objects import Obj
 
-Obj = dict[str, Any]
 GROUP = 'rbac.authorization.k8s.io'
 ROLES = frozenset({'roles', 'clusterroles'})
 BINDINGS = frozenset({'rolebindings', 'clusterrolebindings'})

@@ -16,7 +16,8 @@ from kapi.errors import Forbidden
 from kapi.registry.catalog import key_prefix
 from kapi.storage.cache import Cache
 from kcore.env import Env
-from kcore.meta.quota import Amounts, Obj, in_scope, usage_of
+from kcore.meta.objects import Obj, spec_of
+from kcore.meta.quota import Amounts, in_scope, usage_of
 
 
 class ResourceQuota(Plugin):
@@ -35,11 +36,11 @@ class ResourceQuota(Plugin):
         resource = a.kind.storage or a.kind.resource
         change = Change(resource, f'{key_prefix(resource)}{a.namespace}/{a.name}', _wanted(a))
         for quota in sorted(quotas, key=lambda q: str(q['metadata']['name'])):
-            hard = (quota.get('spec') or {}).get('hard') or {}
+            hard = spec_of(quota).get('hard') or {}
             if not in_scope(quota, resource.qualified, a.obj):
                 continue
             if a.operation == 'CREATE' and a.is_for('', 'pods'):
-                _insist(a, quota['metadata']['name'], _missing(hard, a.obj.get('spec') or {}))
+                _insist(a, quota['metadata']['name'], _missing(hard, spec_of(a.obj)))
             if not any(name in hard and amount > 0 for name, amount in change.amounts.items()):
                 continue
             key = f'{QUOTAS}{a.namespace}/{quota["metadata"]["name"]}'

@@ -2,14 +2,12 @@
 
 from __future__ import annotations
 
-from typing import Any
-
 from kapi.admission.chain import Attributes, Operation, Plugin
 from kapi.errors import Forbidden
 from kapi.storage.cache import Cache
 from kcore.meta.gvk import PODS
+from kcore.meta.objects import Obj
 
-Obj = dict[str, Any]
 CLASSES = '/registry/node.k8s.io/runtimeclasses/'
 
 

@@ -7,16 +7,14 @@ namespace; see docs/divergences.md. Source: plugin/pkg/admission/serviceaccount/
 
 from __future__ import annotations
 
-from typing import Any
-
 from kapi.admission.chain import Attributes, Operation, Plugin
 from kapi.errors import Forbidden
 from kapi.registry.metadata import generated_name
 from kapi.storage.cache import Cache
 from kcore.env import Env
 from kcore.meta.gvk import PODS
+from kcore.meta.objects import Obj, spec_of
 
-Obj = dict[str, Any]
 DEFAULT = 'default'
 MOUNT_PATH = '/var/run/secrets/kubernetes.io/serviceaccount'
 VOLUME_PREFIX = 'kube-api-access-'
@@ -60,7 +58,7 @@ class ServiceAccount(Plugin):
 
     def _check_mirror(self, a: Attributes) -> None:
         """A mirror pod's containers run without the API, so it may name nothing of it."""
-        spec = (a.obj or {}).get('spec') or {}
+        spec = spec_of(a.obj or {})
         if spec.get('serviceAccountName'):
             raise Forbidden.on(PODS, a.name, 'a mirror pod may not reference service accounts')
         if any('secret' in v for v in spec.get('volumes') or ()):

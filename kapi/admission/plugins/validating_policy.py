@@ -8,7 +8,6 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import dataclass
 from functools import partial
-from typing import Any
 
 import orjson
 
@@ -25,8 +24,7 @@ from kapi.cel.checker import DYN, Checker
 from kapi.errors import InvalidObject
 from kapi.registry.strategy import Invalid
 from kapi.storage.cache import Cache
-
-Obj = dict[str, Any]
+from kcore.meta.objects import Obj, spec_of
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,7 +76,7 @@ class ValidatingPolicies(Plugin):
     def _check_syntax(self, kind: str, obj: Obj, old: Obj) -> None:
         """Raises InvalidObject for new expressions that do not compile."""
         broken = []
-        declared = {v.get('name') or '': DYN for v in (obj.get('spec') or {}).get('variables') or ()}
+        declared = {v.get('name') or '': DYN for v in spec_of(obj).get('variables') or ()}
         stored = {text for _, text in _expressions(old)}
         for field, text in _expressions(obj):
             if text in stored:
@@ -121,7 +119,7 @@ def _expressions(obj: Obj) -> Iterator[tuple[str, str]]:
     for i, hook in enumerate(obj.get('webhooks') or ()):
         for j, condition in enumerate(hook.get('matchConditions') or ()):
             yield f'webhooks[{i}].matchConditions[{j}].expression', condition.get('expression') or ''
-    spec = obj.get('spec') or {}
+    spec = spec_of(obj)
     for field, key in (('matchConditions', 'expression'), ('variables', 'expression'), ('validations', 'expression'),
                        ('validations', 'messageExpression'), ('auditAnnotations', 'valueExpression')):  # fmt: skip
         for i, item in enumerate(spec.get(field) or ()):

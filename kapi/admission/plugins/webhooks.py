@@ -30,9 +30,9 @@ from kapi.storage.codec import clone
 from kcore.env import Env
 from kcore.meta import patch as patches
 from kcore.meta.gvk import Resource
+from kcore.meta.objects import Obj, status_of
 from kcore.meta.selectors import SelectorError
 
-Obj = dict[str, Any]
 Conform = Callable[[Resource, Obj], Obj]
 log = structlog.get_logger('kapi.admission.webhook')
 
@@ -133,7 +133,7 @@ class _Webhooks(Plugin):
         for key, value in (response.get('auditAnnotations') or {}).items():
             a.annotations[f'{hook.name}/{key}'] = str(value)
         if not response.get('allowed'):
-            raise _denial(hook.name, response.get('status') or {})
+            raise _denial(hook.name, status_of(response))
         return response
 
     def passed_over(self, hook: Hook, a: Attributes, round_: int, why: CallFailed) -> None:

@@ -8,9 +8,10 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
-from typing import Any, Literal
+from typing import Literal
 
-Obj = dict[str, Any]
+from kcore.meta.objects import Obj
+
 Level = Literal['privileged', 'baseline', 'restricted']
 LEVELS: tuple[Level, ...] = ('privileged', 'baseline', 'restricted')
 

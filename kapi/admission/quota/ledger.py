@@ -24,10 +24,10 @@ from kapi.storage.cache import Cache
 from kapi.storage.codec import decode, encode
 from kcore.env import Env
 from kcore.meta.gvk import Resource
+from kcore.meta.objects import Obj, spec_of, status_of
 from kcore.meta.quantity import QuantityError, format, format_of, parse
 from kcore.meta.quota import Amounts, in_scope, sum_up, usage_of
 
-Obj = dict[str, Any]
 QUOTAS = '/registry/resourcequotas/'
 PENDING = 'quota.kubeling.dev/pending'
 UNDER_WAY_S = 75.0
@@ -86,7 +86,7 @@ class Ledger:
             return
 
     def _enter(self, quota: Obj, change: Change) -> None:
-        hard = (quota.get('spec') or {}).get('hard') or {}
+        hard = spec_of(quota).get('hard') or {}
         wanted = {k: v for k, v in change.amounts.items() if k in hard and v > 0}
         if not wanted:
             return
@@ -115,7 +115,7 @@ class Ledger:
                 return current.value
             pending.remove(mine)
             quota['metadata']['annotations'][PENDING] = orjson.dumps(pending).decode()
-            used = (quota.get('status') or {}).get('used') or {}
+            used = status_of(quota).get('used') or {}
             for name, amount in _amounts(mine).items():
                 if name in used:
                     used[name] = format(max(Decimal(0), parse(used[name]) - amount), format_of(used[name]))

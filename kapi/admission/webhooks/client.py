@@ -8,7 +8,6 @@ from __future__ import annotations
 import asyncio
 import base64
 import binascii
-from typing import Any
 
 import aiohttp
 import orjson
@@ -17,8 +16,8 @@ from kapi.backends import SUCCESS, Backend, EndpointUnknown, Transport
 from kapi.storage.cache import Cache
 from kcore.env import Env
 from kcore.http import failure_text, read_all
+from kcore.meta.objects import Obj
 
-Obj = dict[str, Any]
 TIMEOUT_S = 10
 VERSIONS = ('v1', 'v1beta1')
 """Of AdmissionReview; a webhook gets the first of its list that is one of them."""

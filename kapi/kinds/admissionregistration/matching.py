@@ -5,8 +5,8 @@ from __future__ import annotations
 from kapi.kinds.base import put_defaults
 from kapi.kinds.field import Field, unique
 from kapi.kinds.rules import check_selector, check_wildcard
-from kapi.registry.kind import Obj
 from kcore.meta import names
+from kcore.meta.objects import Obj
 
 
 def default_match(match: Obj | None) -> None:

@@ -9,8 +9,9 @@ from kapi.kinds.admissionregistration.webhooks import GROUP
 from kapi.kinds.base import put_defaults
 from kapi.kinds.field import Field
 from kapi.kinds.printing import AGE, count_of
-from kapi.registry.kind import Col, Kind, Obj
+from kapi.registry.kind import Col, Kind
 from kcore.meta.gvk import Resource
+from kcore.meta.objects import Obj
 
 PATCHES = {'ApplyConfiguration': 'applyConfiguration', 'JSONPatch': 'jsonPatch'}
 

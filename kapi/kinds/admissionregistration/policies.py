@@ -8,12 +8,11 @@ from kapi.kinds.admissionregistration.matching import (
     default_match,
     require_expression,
 )
-from kapi.kinds.base import BuiltinStrategy, put_defaults, spec_of
+from kapi.kinds.base import BuiltinStrategy, ensure_spec, put_defaults
 from kapi.kinds.field import Field
 from kapi.kinds.rules import check_selector
-from kapi.registry.kind import Obj
 from kcore.meta import names
-from kcore.meta.objects import get_path
+from kcore.meta.objects import Obj, get_path
 
 _CEL_RESERVED = frozenset({
     'as', 'break', 'const', 'continue', 'else', 'false', 'for', 'function', 'if', 'import', 'in', 'let', 'loop',
@@ -26,7 +25,7 @@ class PolicyStrategy(BuiltinStrategy):
     matches_deletes = True
 
     def default(self, obj: Obj) -> None:
-        spec = spec_of(obj)
+        spec = ensure_spec(obj)
         put_defaults(spec, failurePolicy='Fail')
         default_match(spec.get('matchConstraints'))
 

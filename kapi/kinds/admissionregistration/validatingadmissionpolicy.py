@@ -10,10 +10,10 @@ from kapi.kinds.admissionregistration.webhooks import GROUP
 from kapi.kinds.field import Field, unique
 from kapi.kinds.printing import AGE, UNSET, count_of
 from kapi.kinds.rules import check_conditions
-from kapi.registry.kind import Col, Kind, Obj, Status
+from kapi.registry.kind import Col, Kind, Status
 from kcore.meta import names
 from kcore.meta.gvk import Resource
-from kcore.meta.objects import get_path, name_of
+from kcore.meta.objects import Obj, get_path, name_of
 
 
 class ValidatingAdmissionPolicyStrategy(PolicyStrategy):

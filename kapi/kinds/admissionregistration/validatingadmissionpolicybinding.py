@@ -8,9 +8,9 @@ from kapi.kinds.admissionregistration.policies import PolicyBindingStrategy
 from kapi.kinds.admissionregistration.webhooks import GROUP
 from kapi.kinds.field import Field, unique
 from kapi.kinds.printing import AGE, UNSET, text
-from kapi.registry.kind import Col, Kind, Obj
+from kapi.registry.kind import Col, Kind
 from kcore.meta.gvk import Resource
-from kcore.meta.objects import get_path
+from kcore.meta.objects import Obj, get_path
 from kcore.meta.selectors import format_selector
 
 

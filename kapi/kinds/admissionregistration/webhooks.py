@@ -8,8 +8,9 @@ from kapi.kinds.admissionregistration.matching import check_match, check_match_c
 from kapi.kinds.base import BuiltinStrategy, put_defaults
 from kapi.kinds.field import Field, repeated, unique
 from kapi.kinds.printing import AGE, count_of
-from kapi.registry.kind import Col, Obj
+from kapi.registry.kind import Col
 from kcore.meta import names
+from kcore.meta.objects import Obj
 
 GROUP = 'admissionregistration.k8s.io'
 TIMEOUT_S = 10

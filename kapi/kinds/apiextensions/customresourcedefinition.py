@@ -7,15 +7,15 @@ from typing import Any
 
 from kapi.crd.budget import check_costs
 from kapi.crd.checks import check_columns, check_conversion, check_schema, check_selectable, check_subresources
-from kapi.kinds.base import BuiltinStrategy, spec_of
+from kapi.kinds.base import BuiltinStrategy, ensure_spec
 from kapi.kinds.field import IMMUTABLE, Field
 from kapi.kinds.printing import CREATED_AT
 from kapi.registry.broken import complaints, duplicate, invalid, required
-from kapi.registry.kind import Kind, Obj, Status
+from kapi.registry.kind import Kind, Status
 from kapi.registry.strategy import Invalid
 from kcore.meta import names
 from kcore.meta.gvk import Resource
-from kcore.meta.objects import condition_is, get_path
+from kcore.meta.objects import Obj, condition_is, get_path, spec_of, status_of
 
 FINALIZER = 'customresourcecleanup.apiextensions.k8s.io'
 APPROVED = 'api-approved.kubernetes.io'
@@ -29,7 +29,7 @@ class CustomResourceDefinitionStrategy(BuiltinStrategy):
     deletion_finalizers = (FINALIZER,)
 
     def default(self, obj: Obj) -> None:
-        spec = spec_of(obj)
+        spec = ensure_spec(obj)
         found = spec.setdefault('names', {})
         kind = found.get('kind') or ''
         if not found.get('singular'):
@@ -43,7 +43,7 @@ class CustomResourceDefinitionStrategy(BuiltinStrategy):
             service.setdefault('port', 443)
 
     def prepare(self, new: Obj, old: Obj | None) -> None:
-        stored = [v.get('name') for v in spec_of(new).get('versions') or () if v.get('storage')][:1]
+        stored = [v.get('name') for v in ensure_spec(new).get('versions') or () if v.get('storage')][:1]
         if old is None:
             accepted = {'plural': '', 'kind': ''}
             new['status'] = {'conditions': [], 'acceptedNames': accepted, 'storedVersions': stored}
@@ -58,7 +58,7 @@ class CustomResourceDefinitionStrategy(BuiltinStrategy):
 
     def validate(self, new: Obj, old: Obj | None) -> Iterator[Invalid]:
         yield from super().validate(new, old)
-        spec, name = new.get('spec') or {}, new['metadata'].get('name') or ''
+        spec, name = spec_of(new), new['metadata'].get('name') or ''
         group, plural = spec.get('group') or '', get_path(spec, 'names.plural') or ''
         if name != f'{plural}.{group}':
             yield invalid('metadata.name', name, 'must be spec.names.plural+"."+spec.group')
@@ -112,14 +112,14 @@ def _unchanged(spec: Obj, old: Obj) -> Iterator[Invalid]:
     """The identity of an established definition stays."""
     if not condition_is(old, 'Established'):
         return
-    before = old.get('spec') or {}
+    before = spec_of(old)
     for field in ('group', 'scope', 'names.plural', 'names.kind'):
         if get_path(spec, field) != get_path(before, field):
             yield invalid(f'spec.{field}', get_path(spec, field), IMMUTABLE)
 
 
 def _stored(new: Obj) -> Iterator[Invalid]:
-    status, spec = new.get('status') or {}, new.get('spec') or {}
+    status, spec = status_of(new), spec_of(new)
     listed = [v.get('name') for v in spec.get('versions') or ()]
     stored = status.get('storedVersions') or []
     for i, name in enumerate(stored):

@@ -9,10 +9,10 @@ from kapi.kinds.base import PlainStrategy, put_defaults
 from kapi.kinds.field import Field
 from kapi.kinds.printing import AGE
 from kapi.kinds.rules import CONDITION_STATES
-from kapi.registry.kind import Col, Kind, Obj, Status
+from kapi.registry.kind import Col, Kind, Status
 from kcore.meta import names
 from kcore.meta.gvk import Resource
-from kcore.meta.objects import get_condition, get_path
+from kcore.meta.objects import Obj, get_condition, get_path
 
 
 class APIServiceStrategy(PlainStrategy):

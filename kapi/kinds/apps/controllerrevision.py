@@ -7,9 +7,9 @@ from datetime import datetime
 from kapi.kinds.base import PlainStrategy
 from kapi.kinds.field import IMMUTABLE, Field
 from kapi.kinds.printing import AGE, NONE, number
-from kapi.registry.kind import Col, Kind, Obj
+from kapi.registry.kind import Col, Kind
 from kcore.meta.gvk import Resource
-from kcore.meta.objects import controller_of
+from kcore.meta.objects import Obj, controller_of
 
 
 class ControllerRevisionStrategy(PlainStrategy):

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from types import MappingProxyType
 
-from kapi.kinds.base import fill_empty, put_defaults, spec_of
+from kapi.kinds.base import ensure_spec, fill_empty, put_defaults
 from kapi.kinds.compare import differences
 from kapi.kinds.field import Field
 from kapi.kinds.podspec.defaults import default_template
@@ -14,9 +14,9 @@ from kapi.kinds.podspec.warnings import warn_pod
 from kapi.kinds.printing import AGE, CONTAINERS, IMAGES, SELECTOR, labels_at, number
 from kapi.kinds.rules import check_int_or_percent
 from kapi.kinds.workloads import WorkloadStrategy, check_workload
-from kapi.registry.kind import Col, Kind, Obj, Status
+from kapi.registry.kind import Col, Kind, Status
 from kcore.meta.gvk import Resource
-from kcore.meta.objects import annotations_of
+from kcore.meta.objects import Obj, annotations_of
 
 HISTORY_LIMIT = 10
 TEMPLATE_GENERATION = 'deprecated.daemonset.template.generation'
@@ -28,7 +28,7 @@ class DaemonSetStrategy(WorkloadStrategy):
     )
 
     def default(self, obj: Obj) -> None:
-        spec = spec_of(obj)
+        spec = ensure_spec(obj)
         put_defaults(spec, revisionHistoryLimit=HISTORY_LIMIT)
         update = spec.setdefault('updateStrategy', {})
         fill_empty(update, type='RollingUpdate')

@@ -5,7 +5,7 @@ from __future__ import annotations
 from datetime import datetime
 from types import MappingProxyType
 
-from kapi.kinds.base import fill_empty, put_defaults, spec_of
+from kapi.kinds.base import ensure_spec, fill_empty, put_defaults
 from kapi.kinds.compare import differences, without
 from kapi.kinds.core.claim_spec import default_claim_spec, warn_claim_spec
 from kapi.kinds.field import Field
@@ -14,10 +14,10 @@ from kapi.kinds.podspec.spec import check_template_metadata
 from kapi.kinds.printing import AGE, CONTAINERS, IMAGES
 from kapi.kinds.rules import check_int_or_percent
 from kapi.kinds.workloads import WorkloadStrategy, check_workload
-from kapi.registry.kind import Col, Kind, Obj, Scale, Status
+from kapi.registry.kind import Col, Kind, Scale, Status
 from kcore.meta import names
 from kcore.meta.gvk import Resource
-from kcore.meta.objects import get_path
+from kcore.meta.objects import Obj, get_path
 
 HISTORY_LIMIT = 10
 _MUTABLE = ('replicas', 'ordinals', 'template', 'updateStrategy', 'revisionHistoryLimit',
@@ -35,7 +35,7 @@ class StatefulSetStrategy(WorkloadStrategy):
     name_check = staticmethod(names.dns_label)
 
     def default(self, obj: Obj) -> None:
-        spec = spec_of(obj)
+        spec = ensure_spec(obj)
         put_defaults(spec, replicas=1, revisionHistoryLimit=HISTORY_LIMIT)
         fill_empty(spec, podManagementPolicy='OrderedReady')
         update = spec.setdefault('updateStrategy', {})
@@ -50,7 +50,7 @@ class StatefulSetStrategy(WorkloadStrategy):
         for claim in spec.get('volumeClaimTemplates') or ():
             claim.update(apiVersion='v1', kind='PersistentVolumeClaim')
             fill_empty(claim.setdefault('status', {}), phase='Pending')
-            default_claim_spec(spec_of(claim))
+            default_claim_spec(ensure_spec(claim))
 
     def check(self, obj: Field) -> None:
         spec = obj['spec']

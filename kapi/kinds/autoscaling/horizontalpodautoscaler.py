@@ -5,15 +5,15 @@ from __future__ import annotations
 from datetime import datetime
 from types import MappingProxyType
 
-from kapi.kinds.base import PlainStrategy, put_defaults, spec_of
+from kapi.kinds.base import PlainStrategy, ensure_spec, put_defaults
 from kapi.kinds.field import Field
 from kapi.kinds.printing import AGE, NONE, UNKNOWN, UNSET, number, text
 from kapi.kinds.resources import check_amount, container_resource_name
 from kapi.kinds.rules import check_reference
-from kapi.registry.kind import Col, Kind, Obj, Status
+from kapi.registry.kind import Col, Kind, Status
 from kcore.meta import names
 from kcore.meta.gvk import Resource
-from kcore.meta.objects import get_path
+from kcore.meta.objects import Obj, get_path
 
 DEFAULT_CPU_PERCENT = 80
 SHOWN_MAX = 2
@@ -32,7 +32,7 @@ class HorizontalPodAutoscalerStrategy(PlainStrategy):
     first_status = MappingProxyType({'desiredReplicas': 0})
 
     def default(self, obj: Obj) -> None:
-        spec = spec_of(obj)
+        spec = ensure_spec(obj)
         put_defaults(spec, minReplicas=1)
         if not spec.get('metrics'):
             target = {'type': 'Utilization', 'averageUtilization': DEFAULT_CPU_PERCENT}

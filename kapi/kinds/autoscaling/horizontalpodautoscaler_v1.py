@@ -12,9 +12,9 @@ import orjson
 from kapi.errors import BadRequest
 from kapi.kinds.autoscaling import horizontalpodautoscaler as v2
 from kapi.kinds.printing import AGE, UNSET, number, text
-from kapi.registry.kind import Alias, Col, Kind, Obj, Status
+from kapi.registry.kind import Alias, Col, Kind, Status
 from kcore.meta.gvk import Resource
-from kcore.meta.objects import get_path
+from kcore.meta.objects import Obj, get_path, spec_of, status_of
 
 _ANNOTATION = 'autoscaling.alpha.kubernetes.io/'
 _METRICS, _CURRENT, _BEHAVIOR = f'{_ANNOTATION}metrics', f'{_ANNOTATION}current-metrics', f'{_ANNOTATION}behavior'
@@ -29,7 +29,7 @@ def _cpu(metric: Obj, side: str) -> Any:
 
 
 def _to_served(obj: Obj) -> Obj:
-    spec, status = dict(obj.get('spec') or {}), dict(obj.get('status') or {})
+    spec, status = dict(spec_of(obj)), dict(status_of(obj))
     metrics, current = spec.pop('metrics', None) or [], status.pop('currentMetrics', None) or []
     status.pop('conditions', None)
     notes = dict(obj['metadata'].get('annotations') or {})
@@ -65,7 +65,7 @@ def _read(notes: Obj, key: str, form: type) -> Any:
 
 
 def _to_stored(obj: Obj) -> Obj:
-    spec, status = dict(obj.get('spec') or {}), dict(obj.get('status') or {})
+    spec, status = dict(spec_of(obj)), dict(status_of(obj))
     metadata = dict(obj['metadata'])
     notes = dict(metadata.get('annotations') or {})
     percent, seen = spec.pop(_TARGET, None), status.pop(_SEEN, None)

@@ -4,17 +4,17 @@ from __future__ import annotations
 
 from datetime import datetime
 
-from kapi.kinds.base import BuiltinStrategy, fill_empty, put_defaults, spec_of
+from kapi.kinds.base import BuiltinStrategy, ensure_spec, fill_empty, put_defaults
 from kapi.kinds.batch.job_spec import check_job_spec, warn_job_spec
 from kapi.kinds.field import Field
 from kapi.kinds.podspec.defaults import default_template
 from kapi.kinds.podspec.warnings import warn_name
 from kapi.kinds.printing import AGE, NONE, UNSET, age_at, containers_cell, count_of, selector_at, text
-from kapi.registry.kind import Col, Kind, Obj, Status
+from kapi.registry.kind import Col, Kind, Status
 from kcore import cron
 from kcore.meta import names
 from kcore.meta.gvk import Resource
-from kcore.meta.objects import get_path
+from kcore.meta.objects import Obj, get_path
 
 NAME_MAX = 52
 _POD = 'spec.jobTemplate.spec.template.spec'
@@ -22,7 +22,7 @@ _POD = 'spec.jobTemplate.spec.template.spec'
 
 class CronJobStrategy(BuiltinStrategy):
     def default(self, obj: Obj) -> None:
-        spec = spec_of(obj)
+        spec = ensure_spec(obj)
         fill_empty(spec, concurrencyPolicy='Allow')
         put_defaults(spec, suspend=False, successfulJobsHistoryLimit=3, failedJobsHistoryLimit=1)
         default_template(get_path(spec, 'jobTemplate.spec.template'))

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from datetime import datetime
 
-from kapi.kinds.base import BuiltinStrategy, fill_empty, put_defaults, spec_of
+from kapi.kinds.base import BuiltinStrategy, ensure_spec, fill_empty, put_defaults
 from kapi.kinds.batch.job_spec import check_job_spec, warn_job_spec
 from kapi.kinds.batch.job_status import check_job_status
 from kapi.kinds.compare import differences, without
@@ -14,10 +14,10 @@ from kapi.kinds.podspec.defaults import default_template
 from kapi.kinds.podspec.warnings import warn_name
 from kapi.kinds.printing import AGE, CONTAINERS, IMAGES, SELECTOR
 from kapi.kinds.workloads import check_selects_template, misses
-from kapi.registry.kind import Col, Kind, Obj, Status
+from kapi.registry.kind import Col, Kind, Status
 from kcore.meta import names
 from kcore.meta.gvk import Resource
-from kcore.meta.objects import condition_is, deleting, get_path, labels_of, name_of, uid_of
+from kcore.meta.objects import Obj, condition_is, deleting, get_path, labels_of, name_of, spec_of, uid_of
 from kcore.meta.times import human_duration, parse_time
 
 BACKOFF_LIMIT = 6
@@ -36,7 +36,7 @@ class JobStrategy(BuiltinStrategy):
     )
 
     def default(self, obj: Obj) -> None:
-        spec = spec_of(obj)
+        spec = ensure_spec(obj)
         if 'parallelism' not in spec:
             put_defaults(spec, completions=1, parallelism=1)
         put_defaults(
@@ -123,7 +123,7 @@ def _status(job: Obj, _now: datetime) -> str:
 
 
 def _completions(job: Obj, _now: datetime) -> str:
-    succeeded, spec = get_path(job, 'status.succeeded') or 0, job.get('spec') or {}
+    succeeded, spec = get_path(job, 'status.succeeded') or 0, spec_of(job)
     if spec.get('completions') is not None:
         return f'{succeeded}/{spec["completions"]}'
     parallel = spec.get('parallelism') or 0

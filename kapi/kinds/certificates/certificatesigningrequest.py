@@ -12,10 +12,10 @@ from kapi.kinds.base import PlainStrategy
 from kapi.kinds.field import Field, unique
 from kapi.kinds.printing import AGE, NONE, text
 from kapi.kinds.rules import check_condition_types
-from kapi.registry.kind import Col, Kind, Obj, Status
+from kapi.registry.kind import Col, Kind, Status
 from kcore.meta import names
 from kcore.meta.gvk import Resource
-from kcore.meta.objects import get_path
+from kcore.meta.objects import Obj, get_path, spec_of
 from kcore.meta.times import human_duration
 
 MIN_EXPIRATION_S = 600
@@ -37,7 +37,7 @@ class CertificateSigningRequestStrategy(PlainStrategy):
 
     def prepare(self, new: Obj, old: Obj | None) -> None:
         if old is not None:
-            new['spec'] = old.get('spec') or {}
+            new['spec'] = spec_of(old)
 
     def check_create(self, obj: Field) -> None:
         spec = obj['spec']

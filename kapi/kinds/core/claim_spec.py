@@ -7,7 +7,7 @@ from kapi.kinds.compare import differences, without
 from kapi.kinds.field import POSITIVE, Field
 from kapi.kinds.resources import normalize_resources, warn_fractional_bytes
 from kapi.kinds.rules import check_selector
-from kapi.registry.kind import Obj
+from kcore.meta.objects import Obj
 
 
 def default_claim_spec(spec: Obj) -> None:

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from kapi.kinds.printing import Cell
-from kapi.registry.kind import Col, Kind, Obj
+from kapi.registry.kind import Col, Kind
 from kcore.meta.gvk import Resource
+from kcore.meta.objects import Obj
 
 
 def _health(obj: Obj) -> Obj:

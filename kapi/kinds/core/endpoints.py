@@ -9,8 +9,9 @@ from kapi.kinds.base import PlainStrategy
 from kapi.kinds.field import Field
 from kapi.kinds.printing import AGE, NONE
 from kapi.kinds.rules import check_named_ports, warn_ip
-from kapi.registry.kind import Col, Kind, Obj
+from kapi.registry.kind import Col, Kind
 from kcore.meta import gvk, names
+from kcore.meta.objects import Obj
 
 SHOWN_MAX = 3
 

@@ -7,9 +7,9 @@ from datetime import datetime
 from kapi.kinds.base import PlainStrategy
 from kapi.kinds.field import Field
 from kapi.kinds.printing import text
-from kapi.registry.kind import Col, Kind, Obj, TextOf
+from kapi.registry.kind import Col, Kind, TextOf
 from kcore.meta import gvk, names
-from kcore.meta.objects import get_path, namespace_of
+from kcore.meta.objects import Obj, get_path, namespace_of
 from kcore.meta.times import age
 
 _BYTES_MAX = {'reportingInstance': 128, 'action': 128, 'reason': 128, 'message': 1024}

@@ -5,10 +5,10 @@ from __future__ import annotations
 from kapi.kinds.base import PlainStrategy
 from kapi.kinds.field import Field, unique
 from kapi.kinds.resources import container_resource_name, may_overcommit, normalize_resources, resource_name
-from kapi.registry.kind import Kind, Obj
+from kapi.registry.kind import Kind
 from kcore.meta import names
 from kcore.meta.gvk import Resource
-from kcore.meta.objects import get_path
+from kcore.meta.objects import Obj, get_path
 
 AMOUNTS = ('max', 'min', 'default', 'defaultRequest', 'maxLimitRequestRatio')
 _ORDERED = (

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from kapi.kinds.base import PlainStrategy, fill_empty, spec_of
+from kapi.kinds.base import PlainStrategy, ensure_spec, fill_empty
 from kapi.kinds.field import Field
 from kapi.kinds.printing import AGE, text
-from kapi.registry.kind import Col, Kind, Obj, Status
+from kapi.registry.kind import Col, Kind, Status
 from kapi.registry.metadata import STANDARD_FINALIZERS
 from kcore.meta import gvk, names
-from kcore.meta.objects import deleting
+from kcore.meta.objects import Obj, deleting, spec_of
 
 FINALIZER = 'kubernetes'
 NAME_LABEL = 'kubernetes.io/metadata.name'
@@ -27,12 +27,12 @@ class NamespaceStrategy(PlainStrategy):
 
     def prepare(self, new: Obj, old: Obj | None) -> None:
         if old is None:
-            finalizers = spec_of(new).setdefault('finalizers', [])
+            finalizers = ensure_spec(new).setdefault('finalizers', [])
             if FINALIZER not in finalizers:
                 finalizers.append(FINALIZER)
             new['status'] = {'phase': 'Active'}
         else:
-            spec_of(new)['finalizers'] = list((old.get('spec') or {}).get('finalizers') or [])
+            ensure_spec(new)['finalizers'] = list(spec_of(old).get('finalizers') or [])
 
     def prepare_status(self, new: Obj, old: Obj) -> None:
         fill_empty(new.setdefault('status', {}), phase='Active')

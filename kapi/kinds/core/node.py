@@ -11,9 +11,9 @@ from kapi.kinds.podspec.placement import EFFECTS
 from kapi.kinds.printing import AGE, NONE, UNKNOWN, Cell, boolean, text
 from kapi.kinds.resources import check_amount, normalize_resources
 from kapi.kinds.rules import check_one_per_family, warn_cidr
-from kapi.registry.kind import Col, Kind, Obj, Status
+from kapi.registry.kind import Col, Kind, Status
 from kcore.meta import gvk, names
-from kcore.meta.objects import get_condition
+from kcore.meta.objects import Obj, get_condition, spec_of, status_of
 
 ROLE_PREFIX = 'node-role.kubernetes.io/'
 ROLE_LABEL = 'kubernetes.io/role'
@@ -23,7 +23,7 @@ class NodeStrategy(PlainStrategy):
     status_on_create = True
 
     def default(self, obj: Obj) -> None:
-        spec, status = obj.get('spec') or {}, obj.get('status') or {}
+        spec, status = spec_of(obj), status_of(obj)
         if spec.get('podCIDR') and spec.get('podCIDRs', [])[:1] != [spec['podCIDR']]:
             spec['podCIDRs'] = [spec['podCIDR']]
         elif spec.get('podCIDRs'):
@@ -76,7 +76,7 @@ class NodeStrategy(PlainStrategy):
 def _status(node: Obj, _now: datetime) -> str:
     ready = get_condition(node, 'Ready')
     word = 'Unknown' if ready is None else 'Ready' if ready.get('status') == 'True' else 'NotReady'
-    return f'{word},SchedulingDisabled' if (node.get('spec') or {}).get('unschedulable') else word
+    return f'{word},SchedulingDisabled' if spec_of(node).get('unschedulable') else word
 
 
 def _roles(node: Obj, _now: datetime) -> str:
@@ -89,7 +89,7 @@ def _roles(node: Obj, _now: datetime) -> str:
 
 def _address(kind: str) -> Cell:
     def cell(node: Obj, _now: datetime) -> str:
-        addresses = (node.get('status') or {}).get('addresses') or ()
+        addresses = status_of(node).get('addresses') or ()
         return next((str(a['address']) for a in addresses if a.get('type') == kind and a.get('address')), NONE)
 
     return cell

@@ -5,7 +5,7 @@ from __future__ import annotations
 import posixpath
 from datetime import datetime
 
-from kapi.kinds.base import PlainStrategy, fill_empty, put_defaults, spec_of
+from kapi.kinds.base import PlainStrategy, ensure_spec, fill_empty, put_defaults
 from kapi.kinds.compare import differences, without
 from kapi.kinds.core.claim_spec import check_storage_modes
 from kapi.kinds.core.storage_sources import (
@@ -20,9 +20,9 @@ from kapi.kinds.podspec.warnings import warn_node_terms
 from kapi.kinds.printing import AGE, UNSET, text
 from kapi.kinds.resources import normalize_resources
 from kapi.kinds.rules import warn_keys
-from kapi.registry.kind import Col, Kind, Obj, Status
+from kapi.registry.kind import Col, Kind, Status
 from kcore.meta.gvk import Resource
-from kcore.meta.objects import deleting, get_path, name_of
+from kcore.meta.objects import Obj, deleting, get_path, name_of
 
 _SHORT_MODES = {'ReadWriteOnce': 'RWO', 'ReadOnlyMany': 'ROX', 'ReadWriteMany': 'RWX', 'ReadWriteOncePod': 'RWOP'}
 _NOT_SOURCES = frozenset({'accessModes', 'capacity', 'claimRef', 'mountOptions', 'nodeAffinity', 'storageClassName',
@@ -45,7 +45,7 @@ class PersistentVolumeStrategy(PlainStrategy):
     returns_deleted_object = True
 
     def default(self, obj: Obj) -> None:
-        spec = spec_of(obj)
+        spec = ensure_spec(obj)
         fill_empty(spec, persistentVolumeReclaimPolicy='Retain')
         put_defaults(spec, volumeMode='Filesystem')
         normalize_resources(spec.get('capacity'))

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from datetime import datetime
 
-from kapi.kinds.base import PlainStrategy, spec_of
+from kapi.kinds.base import PlainStrategy, ensure_spec
 from kapi.kinds.compare import differences, without
 from kapi.kinds.core.claim_spec import check_claim_spec, default_claim_spec, warn_claim_spec
 from kapi.kinds.core.persistentvolume import CLASS_ANNOTATION, CLASS_WARNING, VOLUME_CLASS, access_modes, phase_of
@@ -12,10 +12,10 @@ from kapi.kinds.field import IMMUTABLE, Field
 from kapi.kinds.printing import AGE, UNSET, text
 from kapi.kinds.resources import check_amount, is_extended, normalize_resources
 from kapi.kinds.rules import warn_keys
-from kapi.registry.kind import Col, Kind, Obj, Status
+from kapi.registry.kind import Col, Kind, Status
 from kcore.meta import names
 from kcore.meta.gvk import Resource
-from kcore.meta.objects import get_path
+from kcore.meta.objects import Obj, get_path
 
 _CLASSIC_SOURCES = (('', 'PersistentVolumeClaim'), ('snapshot.storage.k8s.io', 'VolumeSnapshot'))
 _RESIZE_STATES = (
@@ -31,7 +31,7 @@ class PersistentVolumeClaimStrategy(PlainStrategy):
     returns_deleted_object = True
 
     def default(self, obj: Obj) -> None:
-        default_claim_spec(spec_of(obj))
+        default_claim_spec(ensure_spec(obj))
         _link_data_sources(obj['spec'])
         normalize_resources(get_path(obj, 'status.capacity'))
 

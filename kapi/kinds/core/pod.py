@@ -22,10 +22,10 @@ from kapi.kinds.podspec.spec import check_pod_spec
 from kapi.kinds.podspec.volumes import check_volumes_of_pod
 from kapi.kinds.podspec.warnings import warn_name, warn_pod
 from kapi.kinds.printing import boolean
-from kapi.registry.kind import Kind, Obj, Status
+from kapi.registry.kind import Kind, Status
 from kapi.registry.strategy import Invalid
 from kcore.meta import gvk
-from kcore.meta.objects import is_pod_finished
+from kcore.meta.objects import Obj, is_pod_finished, spec_of, status_of
 
 _GATED = {
     'type': 'PodScheduled',
@@ -53,7 +53,7 @@ class PodStrategy(BuiltinStrategy):
 
     def prepare_status(self, new: Obj, old: Obj) -> None:
         status = new.setdefault('status', {})
-        if qos := (old.get('status') or {}).get('qosClass'):
+        if qos := status_of(old).get('qosClass'):
             fill_empty(status, qosClass=qos)
         addresses = [address.get('ip', '') for address in status.get('podIPs') or ()]
         if status.get('podIP') and addresses[:1] != [status['podIP']]:
@@ -97,7 +97,7 @@ class PodStrategy(BuiltinStrategy):
 
     def grace_period_s(self, obj: Obj, requested_s: int | None) -> int:
         """The request's, else the spec's; an unscheduled or finished pod has nothing to wait for."""
-        spec = obj.get('spec') or {}
+        spec = spec_of(obj)
         wanted = requested_s
         if wanted is None:
             own = spec.get('terminationGracePeriodSeconds')

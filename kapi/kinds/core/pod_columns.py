@@ -11,10 +11,8 @@ from typing import Any
 
 from kapi.kinds.printing import AGE, NONE, text
 from kapi.registry.kind import Col
-from kcore.meta.objects import condition_is, is_pod_finished, is_pod_ready
+from kcore.meta.objects import Obj, condition_is, is_pod_finished, is_pod_ready, spec_of, status_of
 from kcore.meta.times import age
-
-Obj = dict[str, Any]
 
 UNREACHABLE = 'NodeLost'
 _INITIALIZING = 'PodInitializing'
@@ -39,7 +37,7 @@ class Summary:
 
 def summarize(pod: Obj) -> Summary:
     """Everything that the columns READY, STATUS and RESTARTS say."""
-    spec, status = pod.get('spec') or {}, pod.get('status') or {}
+    spec, status = spec_of(pod), status_of(pod)
     phase = status.get('phase') or ''
     sidecars = {c.get('name') for c in spec.get('initContainers') or () if c.get('restartPolicy') == 'Always'}
     summary = Summary(status.get('reason') or phase, total=len(spec.get('containers') or ()) + len(sidecars))
@@ -124,13 +122,13 @@ def _restarts(pod: Obj, now: datetime) -> str:
 
 
 def _ip(pod: Obj, _now: datetime) -> str:
-    status = pod.get('status') or {}
+    status = status_of(pod)
     ips = status.get('podIPs') or ()
     return (ips[0].get('ip') if ips else status.get('podIP')) or NONE
 
 
 def _readiness_gates(pod: Obj, _now: datetime) -> str:
-    gates = (pod.get('spec') or {}).get('readinessGates') or ()
+    gates = spec_of(pod).get('readinessGates') or ()
     if not gates:
         return NONE
     return f'{sum(condition_is(pod, gate.get("conditionType", "")) for gate in gates)}/{len(gates)}'
@@ -141,7 +139,7 @@ _COMPLETED = {'Succeeded': 'The pod has completed successfully.', 'Failed': 'The
 
 def row_conditions(pod: Obj) -> list[Obj]:
     """`kubectl get` can leave out rows that are completed."""
-    phase = (pod.get('status') or {}).get('phase')
+    phase = status_of(pod).get('phase')
     if phase not in _COMPLETED:
         return []
     return [{'type': 'Completed', 'status': 'True', 'reason': phase, 'message': _COMPLETED[phase]}]

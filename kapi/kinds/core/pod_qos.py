@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from kapi.registry.kind import Obj
+from kcore.meta.objects import Obj, spec_of
 from kcore.meta.quantity import QuantityError, parse
 
 COMPUTE = ('cpu', 'memory')
@@ -12,7 +12,7 @@ COMPUTE = ('cpu', 'memory')
 
 def qos_class(pod: Obj) -> str:
     """Guaranteed: limits = requests for cpu and memory everywhere; BestEffort: none anywhere; else Burstable."""
-    spec = pod.get('spec') or {}
+    spec = spec_of(pod)
     guaranteed, best_effort = True, True
     containers = (*(spec.get('containers') or ()), *(spec.get('initContainers') or ()))
     for container in (spec,) if spec.get('resources') else containers:

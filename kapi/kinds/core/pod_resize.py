@@ -8,8 +8,7 @@ from __future__ import annotations
 from kapi.kinds.core.pod_qos import COMPUTE, qos_class
 from kapi.kinds.field import Field
 from kapi.kinds.podspec.annotated import MIRROR
-from kapi.registry.kind import Obj
-from kcore.meta.objects import annotations_of
+from kcore.meta.objects import Obj, annotations_of
 
 FIELDS = ('containers', 'initContainers')
 SIDES = ('requests', 'limits')

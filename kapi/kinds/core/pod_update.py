@@ -11,9 +11,8 @@ from kapi.kinds.field import IMMUTABLE, Field
 from kapi.kinds.podspec.annotated import MIRROR
 from kapi.kinds.podspec.placement import REQUIRED
 from kapi.kinds.rules import check_one_per_family
-from kapi.registry.kind import Obj
 from kcore.meta import names
-from kcore.meta.objects import annotations_of
+from kcore.meta.objects import Obj, annotations_of
 
 _UPDATABLE = (
     'pod updates may not change fields other than `spec.containers[*].image`,`spec.initContainers[*].image`,'

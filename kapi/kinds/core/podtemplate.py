@@ -8,8 +8,9 @@ from kapi.kinds.podspec.defaults import default_template
 from kapi.kinds.podspec.spec import check_template
 from kapi.kinds.podspec.warnings import warn_pod
 from kapi.kinds.printing import containers_cell, labels_at
-from kapi.registry.kind import Col, Kind, Obj
+from kapi.registry.kind import Col, Kind
 from kcore.meta.gvk import Resource
+from kcore.meta.objects import Obj
 
 
 class PodTemplateStrategy(BuiltinStrategy):

@@ -4,15 +4,15 @@ from __future__ import annotations
 
 from types import MappingProxyType
 
-from kapi.kinds.base import put_defaults, spec_of
+from kapi.kinds.base import ensure_spec, put_defaults
 from kapi.kinds.field import Field
 from kapi.kinds.podspec.defaults import default_template
 from kapi.kinds.podspec.spec import check_template
 from kapi.kinds.printing import AGE, CONTAINERS, IMAGES, labels_at, number
 from kapi.kinds.workloads import WorkloadStrategy, check_workload
-from kapi.registry.kind import Col, Kind, Obj, Scale, Status
+from kapi.registry.kind import Col, Kind, Scale, Status
 from kcore.meta.gvk import Resource
-from kcore.meta.objects import get_path
+from kcore.meta.objects import Obj, get_path
 
 
 class ReplicationControllerStrategy(WorkloadStrategy):
@@ -20,7 +20,7 @@ class ReplicationControllerStrategy(WorkloadStrategy):
     default_propagation = 'Orphan'
 
     def default(self, obj: Obj) -> None:
-        spec = spec_of(obj)
+        spec = ensure_spec(obj)
         put_defaults(spec, replicas=1)
         default_template(spec.get('template'))
         labels = get_path(spec, 'template.metadata.labels')

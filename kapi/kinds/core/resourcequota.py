@@ -9,9 +9,9 @@ from kapi.kinds.base import PlainStrategy
 from kapi.kinds.field import IMMUTABLE, Field
 from kapi.kinds.printing import AGE
 from kapi.kinds.resources import check_amount, is_quota_resource, normalize_resources, resource_name
-from kapi.registry.kind import Col, Kind, Obj, Status
+from kapi.registry.kind import Col, Kind, Status
 from kcore.meta.gvk import Resource
-from kcore.meta.objects import get_path
+from kcore.meta.objects import Obj, get_path
 
 _PODS = frozenset({'pods', 'cpu', 'memory', 'requests.cpu', 'requests.memory', 'limits.cpu', 'limits.memory'})
 SCOPES = {

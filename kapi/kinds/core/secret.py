@@ -13,8 +13,9 @@ from kapi.kinds.base import PlainStrategy
 from kapi.kinds.core.configmap import MAX_BYTES, check_data_keys, check_frozen, decoded_size
 from kapi.kinds.field import Field
 from kapi.kinds.printing import AGE, count_of, text
-from kapi.registry.kind import Col, Kind, Obj
+from kapi.registry.kind import Col, Kind
 from kcore.meta import gvk
+from kcore.meta.objects import Obj
 
 OPAQUE = 'Opaque'
 SERVICE_ACCOUNT_TOKEN = 'kubernetes.io/service-account-token'  # noqa: S105 — a type, no secret

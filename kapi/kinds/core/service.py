@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from datetime import datetime
 
-from kapi.kinds.base import PlainStrategy, fill_empty, put_defaults, spec_of
+from kapi.kinds.base import PlainStrategy, ensure_spec, fill_empty, put_defaults
 from kapi.kinds.core.service_rules import (
     check_service,
     check_service_status,
@@ -18,9 +18,9 @@ from kapi.kinds.core.service_rules import (
 )
 from kapi.kinds.field import Field
 from kapi.kinds.printing import AGE, NONE, balancer_addresses, labels_at, text
-from kapi.registry.kind import Col, Kind, Obj, Status
+from kapi.registry.kind import Col, Kind, Status
 from kcore.meta import gvk, names
-from kcore.meta.objects import get_path
+from kcore.meta.objects import Obj, get_path, spec_of
 
 AFFINITY_TIMEOUT_S = 10800
 _USED_WHEN = (
@@ -42,7 +42,7 @@ class ServiceStrategy(PlainStrategy):
     create_on_update = True
 
     def default(self, obj: Obj) -> None:
-        spec = spec_of(obj)
+        spec = ensure_spec(obj)
         fill_empty(spec, sessionAffinity='None', type='ClusterIP')
         if spec['sessionAffinity'] == 'None':
             spec.pop('sessionAffinityConfig', None)
@@ -62,7 +62,7 @@ class ServiceStrategy(PlainStrategy):
                     put_defaults(ingress, ipMode='VIP')
 
     def prepare(self, new: Obj, old: Obj | None) -> None:
-        spec, before = spec_of(new), (old or {}).get('spec') or {}
+        spec, before = ensure_spec(new), spec_of(old or {})
         _keep_allocated(spec, before)
         address = spec.get('clusterIP')
         if not spec.get('clusterIPs') or (
@@ -120,13 +120,13 @@ def _drop_unused(spec: Obj, before: Obj) -> None:
 
 
 def _cluster_ip(service: Obj, _now: datetime) -> str:
-    spec = service.get('spec') or {}
+    spec = spec_of(service)
     ips = spec.get('clusterIPs') or ()
     return (ips[0] if ips else spec.get('clusterIP')) or NONE
 
 
 def _external_ip(service: Obj, _now: datetime) -> str:
-    spec = service.get('spec') or {}
+    spec = spec_of(service)
     kind = spec.get('type')
     if kind == 'ExternalName':
         return spec.get('externalName') or NONE
@@ -137,7 +137,7 @@ def _external_ip(service: Obj, _now: datetime) -> str:
 
 
 def _ports_text(service: Obj, _now: datetime) -> str:
-    return ','.join(_port_text(p) for p in (service.get('spec') or {}).get('ports') or ()) or NONE
+    return ','.join(_port_text(p) for p in spec_of(service).get('ports') or ()) or NONE
 
 
 def _port_text(port: Obj) -> str:

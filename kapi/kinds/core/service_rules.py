@@ -14,8 +14,8 @@ from kapi.kinds.rules import (
     warn_cidr,
     warn_ip,
 )
-from kapi.registry.kind import Obj
 from kcore.meta import names
+from kcore.meta.objects import Obj
 
 HEADLESS = 'None'
 _AFFINITY_TIMEOUT_S_MAX = 86400

@@ -5,8 +5,9 @@ from __future__ import annotations
 from kapi.kinds.base import PlainStrategy
 from kapi.kinds.field import Field
 from kapi.kinds.printing import AGE, count_of
-from kapi.registry.kind import Col, Kind, Obj
+from kapi.registry.kind import Col, Kind
 from kcore.meta import gvk
+from kcore.meta.objects import Obj
 
 
 class ServiceAccountStrategy(PlainStrategy):

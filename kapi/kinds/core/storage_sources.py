@@ -8,8 +8,8 @@ from collections.abc import Collection, Iterable
 from kapi.kinds import formats
 from kapi.kinds.base import fill_empty
 from kapi.kinds.field import Field
-from kapi.registry.kind import Obj
 from kcore.meta import names
+from kcore.meta.objects import Obj
 
 _REQUIRED = {
     'awsElasticBlockStore': ('volumeID',),

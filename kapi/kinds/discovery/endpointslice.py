@@ -9,9 +9,10 @@ from kapi.kinds.base import BuiltinStrategy, put_defaults
 from kapi.kinds.field import Field, unique
 from kapi.kinds.printing import AGE, UNSET, text
 from kapi.kinds.rules import PROTOCOLS
-from kapi.registry.kind import Col, Kind, Obj
+from kapi.registry.kind import Col, Kind
 from kcore.meta import names
 from kcore.meta.gvk import Resource
+from kcore.meta.objects import Obj
 
 ENDPOINTS_MAX = 1000
 ADDRESSES_MAX = 100

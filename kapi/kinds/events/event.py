@@ -9,9 +9,10 @@ from kapi.kinds.base import PlainStrategy
 from kapi.kinds.core import event
 from kapi.kinds.core.event import INVOLVED, source_text
 from kapi.kinds.field import Field
-from kapi.registry.kind import Alias, Kind, Obj
+from kapi.registry.kind import Alias, Kind
 from kcore.meta import gvk
 from kcore.meta.gvk import Resource
+from kcore.meta.objects import Obj
 
 _RENAMED = {
     'regarding': 'involvedObject',

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from datetime import datetime
 
-from kapi.kinds.base import BuiltinStrategy, fill_empty, spec_of
+from kapi.kinds.base import BuiltinStrategy, ensure_spec, fill_empty
 from kapi.kinds.field import Field
 from kapi.kinds.printing import AGE, NONE, number, text
 from kapi.kinds.rules import check_condition_types, check_wildcard
-from kapi.registry.kind import Col, Kind, Obj, Status
+from kapi.registry.kind import Col, Kind, Status
 from kcore.meta import names
 from kcore.meta.gvk import Resource
-from kcore.meta.objects import get_condition, name_of
+from kcore.meta.objects import Obj, get_condition, name_of, spec_of
 
 GROUP = 'flowcontrol.apiserver.k8s.io'
 EXEMPT = 'exempt'
@@ -30,7 +30,7 @@ class FlowControlStrategy(BuiltinStrategy):
 
 class FlowSchemaStrategy(FlowControlStrategy):
     def default(self, obj: Obj) -> None:
-        fill_empty(spec_of(obj), matchingPrecedence=PRECEDENCE)
+        fill_empty(ensure_spec(obj), matchingPrecedence=PRECEDENCE)
 
     def check(self, obj: Field) -> None:
         spec = obj['spec']
@@ -108,7 +108,7 @@ KIND = Kind(
     resource=Resource(GROUP, 'v1', 'flowschemas', 'FlowSchema', namespaced=False),
     strategy=FlowSchemaStrategy(),
     subresources=(Status(),),
-    row_order=lambda obj: ((obj.get('spec') or {}).get('matchingPrecedence') or 0, name_of(obj)),
+    row_order=lambda obj: (spec_of(obj).get('matchingPrecedence') or 0, name_of(obj)),
     columns=(
         Col('PriorityLevel', text('spec.priorityLevelConfiguration.name'), description='Level it leads to.'),
         Col('MatchingPrecedence', number('spec.matchingPrecedence'), description='Lower is tried first.'),

@@ -5,13 +5,13 @@ from __future__ import annotations
 import math
 from datetime import datetime
 
-from kapi.kinds.base import fill_empty, put_defaults, spec_of
+from kapi.kinds.base import ensure_spec, fill_empty, put_defaults
 from kapi.kinds.field import Field
 from kapi.kinds.flowcontrol.flowschema import EXEMPT, GROUP, FlowControlStrategy
 from kapi.kinds.printing import AGE, NONE, text
-from kapi.registry.kind import Col, Kind, Obj, Status
+from kapi.registry.kind import Col, Kind, Status
 from kcore.meta.gvk import Resource
-from kcore.meta.objects import get_path, name_of
+from kcore.meta.objects import Obj, get_path, name_of
 
 SHARES = 30
 QUEUES, HAND_SIZE, QUEUE_LENGTH = 64, 8, 50
@@ -22,7 +22,7 @@ HASH_BITS = 60
 
 class PriorityLevelConfigurationStrategy(FlowControlStrategy):
     def default(self, obj: Obj) -> None:
-        spec = spec_of(obj)
+        spec = ensure_spec(obj)
         limited = spec.get('limited')
         if isinstance(limited, dict):
             put_defaults(limited, nominalConcurrencyShares=SHARES, lendablePercent=0)

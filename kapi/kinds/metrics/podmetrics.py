@@ -6,9 +6,10 @@ from datetime import datetime
 from functools import reduce
 
 from kapi.kinds.metrics.nodemetrics import WINDOW
-from kapi.registry.kind import Col, Kind, Obj
+from kapi.registry.kind import Col, Kind
 from kcore.meta import quantity
 from kcore.meta.gvk import Resource
+from kcore.meta.objects import Obj
 
 
 def _used(name: str) -> Col:

@@ -10,10 +10,10 @@ from kapi.kinds.base import BuiltinStrategy
 from kapi.kinds.field import Field
 from kapi.kinds.printing import AGE, NONE, balancer_addresses, text
 from kapi.kinds.rules import check_balancer_addresses, check_reference
-from kapi.registry.kind import Col, Kind, Obj, Status
+from kapi.registry.kind import Col, Kind, Status
 from kcore.meta import names
 from kcore.meta.gvk import Resource
-from kcore.meta.objects import annotations_of, get_path
+from kcore.meta.objects import Obj, annotations_of, get_path
 
 PATH_TYPES = ('Exact', 'ImplementationSpecific', 'Prefix')
 SHOWN_MAX = 3

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from datetime import datetime
 
-from kapi.registry.kind import Col, Kind, Obj
+from kapi.registry.kind import Col, Kind
 from kcore.meta.gvk import Resource
+from kcore.meta.objects import Obj
 
 
 def _parent(obj: Obj, _now: datetime) -> str:

@@ -3,17 +3,18 @@
 from __future__ import annotations
 
 from kapi.kinds import formats
-from kapi.kinds.base import BuiltinStrategy, put_defaults, spec_of
+from kapi.kinds.base import BuiltinStrategy, ensure_spec, put_defaults
 from kapi.kinds.field import Field
 from kapi.kinds.printing import AGE, selector_at
 from kapi.kinds.rules import PROTOCOLS, check_selector, warn_cidr
-from kapi.registry.kind import Col, Kind, Obj
+from kapi.registry.kind import Col, Kind
 from kcore.meta.gvk import Resource
+from kcore.meta.objects import Obj
 
 
 class NetworkPolicyStrategy(BuiltinStrategy):
     def default(self, obj: Obj) -> None:
-        spec = spec_of(obj)
+        spec = ensure_spec(obj)
         put_defaults(spec, podSelector={})
         if not spec.get('policyTypes'):
             spec['policyTypes'] = ['Ingress', 'Egress'] if spec.get('egress') else ['Ingress']

@@ -10,10 +10,10 @@ from kapi.kinds.podspec.warnings import DEPRECATED_NODE_LABELS
 from kapi.kinds.printing import AGE, text
 from kapi.kinds.resources import check_overhead, normalize_resources
 from kapi.kinds.rules import check_labels, warn_keys
-from kapi.registry.kind import Col, Kind, Obj
+from kapi.registry.kind import Col, Kind
 from kcore.meta import names
 from kcore.meta.gvk import Resource
-from kcore.meta.objects import get_path
+from kcore.meta.objects import Obj, get_path
 
 
 class RuntimeClassStrategy(PlainStrategy):

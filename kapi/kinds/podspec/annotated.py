@@ -7,8 +7,7 @@ import re
 from kapi.kinds import formats
 from kapi.kinds.field import INT32_MAX, Field
 from kapi.kinds.podspec.defaults import CONTAINER_LISTS, containers_of
-from kapi.registry.kind import Obj
-from kcore.meta.objects import annotations_of, get_path
+from kcore.meta.objects import Obj, annotations_of, get_path
 
 MIRROR = 'kubernetes.io/config.mirror'
 APPARMOR = 'container.apparmor.security.beta.kubernetes.io/'

@@ -11,8 +11,8 @@ from kapi.kinds.podspec.environment import check_env, check_env_from
 from kapi.kinds.podspec.security import check_container_security, pod_spec_of
 from kapi.kinds.resources import check_resources
 from kapi.kinds.rules import PROTOCOLS
-from kapi.registry.kind import Obj
 from kcore.meta import names
+from kcore.meta.objects import Obj
 
 PULL_POLICIES = ('Always', 'IfNotPresent', 'Never')
 _NOT_EPHEMERAL = 'cannot be set for an Ephemeral Container'

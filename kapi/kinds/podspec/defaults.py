@@ -9,11 +9,11 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any
 
-from kapi.kinds.base import fill_empty, put_defaults, spec_of
+from kapi.kinds.base import ensure_spec, fill_empty, put_defaults
 from kapi.kinds.core.claim_spec import default_claim_spec
 from kapi.kinds.core.storage_sources import default_storage_source
 from kapi.kinds.resources import normalize_resources
-from kapi.registry.kind import Obj
+from kcore.meta.objects import Obj
 from kcore.meta.quantity import QuantityError, canonical
 
 GRACE_PERIOD_S = 30
@@ -32,7 +32,7 @@ def containers_of(spec: Obj) -> Iterator[Obj]:
 
 def default_pod(pod: Obj) -> None:
     """Defaults of a Pod object; a superset of those of a template."""
-    spec = spec_of(pod)
+    spec = ensure_spec(pod)
     default_pod_spec(spec)
     put_defaults(spec, enableServiceLinks=True)
     if spec['terminationGracePeriodSeconds'] < 0:
@@ -47,7 +47,7 @@ def default_pod(pod: Obj) -> None:
 def default_template(template: Obj | None) -> None:
     """Defaults of a PodTemplateSpec."""
     if template is not None:
-        default_pod_spec(spec_of(template))
+        default_pod_spec(ensure_spec(template))
 
 
 def _without_claims(spec: Obj) -> None:
@@ -146,7 +146,7 @@ def default_volume(volume: Obj) -> None:
             put_defaults(source['serviceAccountToken'], expirationSeconds=TOKEN_EXPIRATION_S)
         _downward(source.get('downwardAPI'))
     if 'volumeClaimTemplate' in volume.get('ephemeral', ()):
-        default_claim_spec(spec_of(volume['ephemeral']['volumeClaimTemplate']))
+        default_claim_spec(ensure_spec(volume['ephemeral']['volumeClaimTemplate']))
     if 'sizeLimit' in volume.get('emptyDir', ()):
         _size_limit(volume['emptyDir'])
 

@@ -7,9 +7,8 @@ from collections.abc import Iterator
 
 from kapi.kinds.field import Field, Root, repeated
 from kapi.kinds.rules import check_requirement, check_selector
-from kapi.registry.kind import Obj
 from kcore.meta import names
-from kcore.meta.objects import labels_of
+from kcore.meta.objects import Obj, labels_of
 
 EFFECTS = ('NoExecute', 'NoSchedule', 'PreferNoSchedule')
 REQUIRED = 'requiredDuringSchedulingIgnoredDuringExecution'

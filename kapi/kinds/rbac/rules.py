@@ -8,8 +8,9 @@ from kapi.kinds.base import PlainStrategy
 from kapi.kinds.field import Field
 from kapi.kinds.printing import AGE, Cell
 from kapi.kinds.rules import check_selector
-from kapi.registry.kind import Col, Obj
+from kapi.registry.kind import Col
 from kcore.meta import names
+from kcore.meta.objects import Obj
 
 GROUP = 'rbac.authorization.k8s.io'
 

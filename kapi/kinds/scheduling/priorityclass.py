@@ -5,8 +5,9 @@ from __future__ import annotations
 from kapi.kinds.base import PlainStrategy, put_defaults
 from kapi.kinds.field import Field
 from kapi.kinds.printing import AGE, flag, number, text
-from kapi.registry.kind import Col, Kind, Obj
+from kapi.registry.kind import Col, Kind
 from kcore.meta.gvk import Resource
+from kcore.meta.objects import Obj
 
 HIGHEST_USER_PRIORITY = 1_000_000_000
 SYSTEM_PREFIX = 'system-'

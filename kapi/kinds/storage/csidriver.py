@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from datetime import datetime
 
-from kapi.kinds.base import PlainStrategy, put_defaults, spec_of
+from kapi.kinds.base import PlainStrategy, ensure_spec, put_defaults
 from kapi.kinds.field import Field, unique
 from kapi.kinds.printing import AGE, NONE, UNSET, flag
 from kapi.kinds.rules import check_token_lifetime
-from kapi.registry.kind import Col, Kind, Obj
+from kapi.registry.kind import Col, Kind
 from kcore.meta.gvk import Resource
-from kcore.meta.objects import get_path
+from kcore.meta.objects import Obj, get_path
 
 
 class CSIDriverStrategy(PlainStrategy):
@@ -19,7 +19,7 @@ class CSIDriverStrategy(PlainStrategy):
 
     def default(self, obj: Obj) -> None:
         put_defaults(
-            spec_of(obj),
+            ensure_spec(obj),
             attachRequired=True,
             podInfoOnMount=False,
             storageCapacity=False,

@@ -9,10 +9,10 @@ from kapi.kinds.base import PlainStrategy, put_defaults
 from kapi.kinds.field import Field, repeated, unique
 from kapi.kinds.podspec.warnings import warn_node_terms
 from kapi.kinds.printing import AGE, flag, text
-from kapi.registry.kind import Col, Kind, Obj
+from kapi.registry.kind import Col, Kind
 from kcore.meta import names
 from kcore.meta.gvk import Resource
-from kcore.meta.objects import annotations_of, name_of
+from kcore.meta.objects import Obj, annotations_of, name_of
 
 IS_DEFAULT = 'storageclass.kubernetes.io/is-default-class'
 

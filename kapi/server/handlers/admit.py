@@ -2,15 +2,12 @@
 
 from __future__ import annotations
 
-from typing import Any
-
 from kapi.admission.chain import Attributes, Operation
 from kapi.registry.kind import Kind
 from kapi.registry.options import WriteOptions, admission_options
 from kapi.server.context import Context
 from kcore.meta.gvk import Resource
-
-Obj = dict[str, Any]
+from kcore.meta.objects import Obj
 
 
 async def admit(

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import Any
 
 from kapi.authz.union import Attributes, forbidden
 from kapi.errors import AlreadyExists, BadRequest, InvalidObject, NotFound
@@ -17,9 +16,9 @@ from kapi.server.handlers.get import namespace_of
 from kapi.server.negotiation import YAML
 from kapi.server.respond import entry_reply
 from kapi.storage.codec import clone
+from kcore.meta.objects import Obj
 from kcore.meta.typed import joined, misfits
 
-Obj = dict[str, Any]
 CREATE_RACES_MAX = 5
 """Times that the object may appear and vanish between the two attempts before the request fails."""
 

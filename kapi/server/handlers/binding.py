@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from typing import Any
-
 import orjson
 
 from kapi.errors import BadRequest, Conflict, InvalidObject
@@ -14,9 +12,8 @@ from kapi.server.context import Context, Reply
 from kapi.server.decoding import read_object
 from kapi.server.handlers.admit import admit
 from kcore.meta.gvk import PODS, Resource
-from kcore.meta.objects import set_condition
+from kcore.meta.objects import Obj, set_condition, spec_of
 
-Obj = dict[str, Any]
 BINDINGS = Kind(Resource('', 'v1', 'bindings', 'Binding'))
 
 
@@ -61,12 +58,12 @@ def _check(pod: Obj, binding: Obj, name: str) -> None:
         raise Conflict.of(
             Resource('', 'v1', 'pods/binding', ''), name, f'pod {name} is being deleted, cannot be assigned to a host'
         )
-    node = (pod.get('spec') or {}).get('nodeName')
+    node = spec_of(pod).get('nodeName')
     if node:
         raise Conflict.of(
             Resource('', 'v1', 'pods/binding', ''), name, f'pod {name} is already assigned to node "{node}"'
         )
-    if (pod.get('spec') or {}).get('schedulingGates'):
+    if spec_of(pod).get('schedulingGates'):
         raise Conflict.of(
             Resource('', 'v1', 'pods/binding', ''), name, f'pod {name} has non-empty .spec.schedulingGates'
         )

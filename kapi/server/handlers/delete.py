@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import Any
 
 import orjson
 
@@ -20,8 +19,7 @@ from kapi.server.lists import list_reply
 from kapi.server.negotiation import PROTOBUF, body_media
 from kapi.server.respond import entry_reply
 from kapi.storage.entries import Entry
-
-Obj = dict[str, Any]
+from kcore.meta.objects import Obj
 
 
 async def read_options(ctx: Context) -> DeleteOptions:

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from kapi.errors import NotFound
 from kapi.kinds import formats
 from kapi.registry.catalog import key_prefix
-from kapi.registry.kind import Kind, Obj
+from kapi.registry.kind import Kind
 from kapi.registry.options import list_options
 from kapi.registry.selection import select
 from kapi.server.context import Context, Reply
@@ -17,7 +17,7 @@ from kapi.server.respond import obj_reply
 from kapi.storage.codec import encode
 from kapi.storage.entries import Entry
 from kcore.meta.gvk import LEASES, NAMESPACES, SERVICES
-from kcore.meta.objects import name_of, namespace_of, uid_of
+from kcore.meta.objects import Obj, name_of, namespace_of, uid_of
 from kcore.meta.times import parse_time
 
 

@@ -7,7 +7,6 @@ cannot both take the last permission. Source: pkg/registry/core/pod/storage/evic
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import Any
 
 import orjson
 
@@ -21,11 +20,20 @@ from kapi.server.context import Context, Reply
 from kapi.server.decoding import read_object
 from kapi.server.handlers.admit import admit
 from kcore.meta.gvk import Resource
-from kcore.meta.objects import deleting, is_pod_finished, is_pod_ready, labels_of, name_of, namespace_of
+from kcore.meta.objects import (
+    Obj,
+    deleting,
+    is_pod_finished,
+    is_pod_ready,
+    labels_of,
+    name_of,
+    namespace_of,
+    spec_of,
+    status_of,
+)
 from kcore.meta.selectors import from_label_selector
 from kcore.meta.times import format_time
 
-Obj = dict[str, Any]
 EVICTIONS = Kind(Resource('policy', 'v1', 'evictions', 'Eviction'))
 RETRY_AFTER_S = 10
 """When a budget that was just changed will have been counted."""
@@ -72,13 +80,13 @@ def _is_over(pod: Obj) -> bool:
 
 def _unguarded(budget: Obj, pod: Obj) -> bool:
     """Whether the pod may go without a permission: it does not serve, and counts for nothing in the budget."""
-    if (pod.get('status') or {}).get('phase') == 'Pending':
+    if status_of(pod).get('phase') == 'Pending':
         return True
     if is_pod_ready(pod):
         return False
-    if (budget.get('spec') or {}).get('unhealthyPodEvictionPolicy') == 'AlwaysAllow':
+    if spec_of(budget).get('unhealthyPodEvictionPolicy') == 'AlwaysAllow':
         return True
-    status = budget.get('status') or {}
+    status = status_of(budget)
     wanted = status.get('desiredHealthy') or 0
     return 0 < wanted <= (status.get('currentHealthy') or 0)
 
@@ -120,7 +128,7 @@ def _budget_of(ctx: Context, pod: Obj) -> Obj | None:
     prefix = '/registry/policy/poddisruptionbudgets/'
     entries = ctx.server.cache.resource(prefix).select(f'{prefix}{namespace_of(pod)}/')
     labels = labels_of(pod)
-    found = [e.obj for e in entries if from_label_selector((e.obj.get('spec') or {}).get('selector')).matches(labels)]
+    found = [e.obj for e in entries if from_label_selector(spec_of(e.obj).get('selector')).matches(labels)]
     if len(found) > 1:
         raise InternalError(
             'This pod has more than one PodDisruptionBudget, which the eviction subresource does not support.'

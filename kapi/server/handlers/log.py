@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from typing import Any
-
 import aiohttp
 from aiohttp import web
 
@@ -16,8 +14,7 @@ from kapi.server.kubelet import url_of
 from kapi.server.relay import pour
 from kapi.server.websockets import Chunks, Messages, Sink
 from kcore import http
-
-Obj = dict[str, Any]
+from kcore.meta.objects import Obj, spec_of, status_of
 
 PASSED = ('follow', 'tailLines', 'previous', 'timestamps', 'sinceSeconds', 'sinceTime', 'limitBytes')
 ERROR_TEXT_BYTES_MAX = 64 * 1024
@@ -25,7 +22,7 @@ ERROR_TEXT_BYTES_MAX = 64 * 1024
 
 def pick_container(pod: Obj, query: Query) -> str:
     """The container asked for, or the only one. Raises BadRequest with the choice."""
-    spec = pod.get('spec') or {}
+    spec = spec_of(pod)
     groups = [[c['name'] for c in spec.get(k) or ()] for k in ('containers', 'initContainers', 'ephemeralContainers')]
     name, pod_name = text(query, 'container'), pod['metadata']['name']
     if not name:
@@ -45,7 +42,7 @@ def pick_container(pod: Obj, query: Query) -> str:
 
 def check_ready(pod: Obj, container: str, *, previous: bool) -> None:
     """Raises BadRequest where upstream's agent would: nothing has run yet, or nothing ran before."""
-    status = pod.get('status') or {}
+    status = status_of(pod)
     lists = ('containerStatuses', 'initContainerStatuses', 'ephemeralContainerStatuses')
     found = next((c for k in lists for c in status.get(k) or () if c['name'] == container), None)
     name = pod['metadata']['name']
@@ -63,7 +60,7 @@ def check_ready(pod: Obj, container: str, *, previous: bool) -> None:
 
 async def node_url(ctx: Context, pod: Obj) -> str | None:
     """Where the agent of the pod's node listens; None while the pod has no node. Raises NotFound, InternalError."""
-    name = (pod.get('spec') or {}).get('nodeName')
+    name = spec_of(pod).get('nodeName')
     if not name:
         return None
     nodes = ctx.server.catalog.find('', 'v1', 'nodes')

@@ -20,8 +20,7 @@ from kapi.server.handlers.apply import apply
 from kapi.server.handlers.get import namespace_of
 from kapi.server.respond import entry_reply
 from kcore.meta import patch as patches
-
-Obj = dict[str, Any]
+from kcore.meta.objects import Obj
 
 JSON_PATCH = 'application/json-patch+json'
 MERGE_PATCH = 'application/merge-patch+json'

@@ -28,9 +28,8 @@ from kapi.server.links import PAGE_BYTES_MAX, Links
 from kapi.server.relay import end_to_end, pass_back
 from kapi.server.websockets import offered
 from kcore.http import VERBATIM, failure_text
+from kcore.meta.objects import spec_of, status_of
 from kcore.trust import foreign_client
-
-Obj = dict[str, Any]
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,7 +59,7 @@ def _host(address: str) -> str:
 
 async def _pod(ctx: Context, kind: Kind, named: Named) -> str:
     pod = (await ctx.server.registry.get(kind, ctx.info.namespace, named.name)).obj
-    address = (pod.get('status') or {}).get('podIP')
+    address = status_of(pod).get('podIP')
     if not address:
         raise BadRequest(f'pod {named.name} has no address yet')
     ports = [p for c in pod['spec'].get('containers') or () for p in c.get('ports') or ()]
@@ -74,7 +73,7 @@ async def _pod(ctx: Context, kind: Kind, named: Named) -> str:
 
 async def _service(ctx: Context, kind: Kind, named: Named) -> str:
     service = (await ctx.server.registry.get(kind, ctx.info.namespace, named.name)).obj
-    ports = (service.get('spec') or {}).get('ports') or []
+    ports = spec_of(service).get('ports') or []
     if named.port:
         ports = [p for p in ports if named.port in {p.get('name'), str(p['port'])}]
     if not ports or (len(ports) > 1 and not named.port):

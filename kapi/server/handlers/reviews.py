@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping
-from typing import Any
 
 import orjson
 
@@ -17,9 +16,8 @@ from kapi.registry.options import write_options
 from kapi.server.context import Context, Reply
 from kapi.server.decoding import read_object
 from kapi.server.negotiation import ACCEPTED
+from kcore.meta.objects import Obj, spec_of
 from kcore.meta.times import format_time
-
-Obj = dict[str, Any]
 
 
 def attributes_of(spec: Obj, user: User) -> Attributes:
@@ -41,7 +39,7 @@ def attributes_of(spec: Obj, user: User) -> Attributes:
 
 
 async def _answer(ctx: Context, review: Obj, user: User) -> Reply:
-    decision = await ctx.server.authz.decide(attributes_of(review.get('spec') or {}, user))
+    decision = await ctx.server.authz.decide(attributes_of(spec_of(review), user))
     status: Obj = {'allowed': decision.verdict == 'allow'}
     if decision.verdict == 'deny':
         status['denied'] = True
@@ -57,7 +55,7 @@ async def self_access(ctx: Context, review: Obj) -> Reply:
 
 async def access(ctx: Context, review: Obj) -> Reply:
     """Also the local form, whose namespace must be the URL's."""
-    spec = review.get('spec') or {}
+    spec = spec_of(review)
     local = ctx.info.plural == 'localsubjectaccessreviews'
     if local and (spec.get('resourceAttributes') or {}).get('namespace') != ctx.info.namespace:
         raise BadRequest(f'spec.resourceAttributes.namespace must match namespace: {ctx.info.namespace}')
@@ -71,7 +69,7 @@ async def access(ctx: Context, review: Obj) -> Reply:
 
 async def self_rules(ctx: Context, review: Obj) -> Reply:
     """`kubectl auth can-i --list`: what RBAC grants; `system:masters` may do everything."""
-    namespace = (review.get('spec') or {}).get('namespace') or ''
+    namespace = spec_of(review).get('namespace') or ''
     if not namespace:
         raise BadRequest('no namespace on request')
     rules = list(ctx.server.rbac.rules_for(ctx.user, namespace))
@@ -99,7 +97,7 @@ async def whoami(ctx: Context, review: Obj) -> Reply:
 
 async def token(ctx: Context, review: Obj) -> Reply:
     """Whose token it is. A bad one is no error of the request: the answer says so."""
-    spec = review.get('spec') or {}
+    spec = spec_of(review)
     if not spec.get('token'):
         raise BadRequest('token is required for TokenReview in authentication')
     bearer = ctx.server.authentication.bearer

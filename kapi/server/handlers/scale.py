@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any, Literal
+from typing import Literal
 
 from kapi.registry.kind import Kind, Scale
 from kapi.registry.options import WriteOptions, write_options
@@ -20,8 +20,7 @@ from kapi.server.negotiation import YAML
 from kapi.server.respond import obj_reply, served_obj
 from kapi.storage.codec import clone
 from kapi.storage.entries import Entry
-
-Obj = dict[str, Any]
+from kcore.meta.objects import Obj, spec_of
 
 
 async def serve(scale: Scale, ctx: Context, kind: Kind) -> Reply:
@@ -84,7 +83,7 @@ async def _apply(ctx: Context, kind: Kind, scale: Scale) -> Reply:
     given = conform(ctx, SCALES, checked(ctx, SCALES, body), 'Ignore')
     config: Obj = {'apiVersion': kind.resource.api_version, 'kind': kind.resource.kind,
                    'metadata': {'name': ctx.info.name}}  # fmt: skip
-    if 'replicas' in (given.get('spec') or {}):
+    if 'replicas' in spec_of(given):
         config = apply_scale(scale, {'spec': given['spec']}, config)
     manager = Write(ctx.user, options, subresource='scale', operation='Apply')
 

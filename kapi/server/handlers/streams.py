@@ -6,7 +6,6 @@ SPDY/3.1; here only the request for the upgrade is passed on, and the agent's an
 
 from __future__ import annotations
 
-from typing import Any
 from urllib.parse import quote, urlencode
 
 from aiohttp import web
@@ -18,8 +17,6 @@ from kapi.server import tunnel
 from kapi.server.context import Context
 from kapi.server.handlers.log import node_url, pick_container
 from kapi.server.websockets import offered
-
-Obj = dict[str, Any]
 
 _ENDPOINTS = {'exec': 'exec', 'attach': 'attach', 'portforward': 'portForward'}
 _PASSED = frozenset(

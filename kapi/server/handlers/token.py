@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from datetime import timedelta
-from typing import Any
 
 import orjson
 
@@ -16,9 +15,9 @@ from kapi.server.context import Context, Reply
 from kapi.server.decoding import read_object
 from kapi.server.handlers.admit import admit
 from kcore.meta.gvk import NODES, PODS, SECRETS, Resource
+from kcore.meta.objects import Obj
 from kcore.meta.times import format_time
 
-Obj = dict[str, Any]
 TOKEN_REQUESTS = Kind(Resource('authentication.k8s.io', 'v1', 'tokenrequests', 'TokenRequest'))
 LIFETIME_S = 3_600
 LIFETIME_S_MIN = 600

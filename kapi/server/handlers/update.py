@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from typing import Any
-
 from kapi.errors import BadRequest, NotFound
 from kapi.registry.alias import stored_kind, to_stored
 from kapi.registry.kind import Kind
@@ -13,8 +11,7 @@ from kapi.server.decoding import read_object
 from kapi.server.handlers.get import namespace_of
 from kapi.server.respond import entry_reply
 from kapi.storage.codec import clone
-
-Obj = dict[str, Any]
+from kcore.meta.objects import Obj
 
 
 async def update(ctx: Context, kind: Kind) -> Reply:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from dataclasses import replace
-from typing import Any
 
 from kapi.errors import NotFound
 from kapi.registry.kind import Kind
@@ -15,8 +14,7 @@ from kapi.server.lists import objects_reply
 from kapi.server.respond import obj_reply
 from kapi.usage.objects import of_node, of_pods
 from kcore.meta.gvk import Resource
-
-Obj = dict[str, Any]
+from kcore.meta.objects import Obj, spec_of
 
 NODES = '/registry/nodes/'
 
@@ -62,7 +60,7 @@ async def _pod_metrics(ctx: Context, pods: list[Obj]) -> list[Obj]:
 
 
 def _nodes_of(ctx: Context, pods: Iterable[Obj]) -> Iterable[Obj]:
-    for name in {(p.get('spec') or {}).get('nodeName') for p in pods} - {None, ''}:
+    for name in {spec_of(p).get('nodeName') for p in pods} - {None, ''}:
         if (entry := ctx.server.cache.peek(f'{NODES}{name}')) is not None:
             yield entry.obj
 

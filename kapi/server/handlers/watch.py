@@ -11,7 +11,6 @@ import asyncio
 import contextlib
 from collections.abc import Iterator
 from dataclasses import dataclass
-from typing import Any
 
 import orjson
 from aiohttp import web
@@ -34,8 +33,7 @@ from kapi.server.websockets import Lines, Messages, Sink
 from kapi.storage.base import Compacted
 from kapi.storage.entries import Entry, Render, frame
 from kapi.storage.watchers import Delivery, Matches, Overflow, Watcher, replay
-
-Obj = dict[str, Any]
+from kcore.meta.objects import Obj
 
 BOOKMARK_INTERVAL_S = 60.0
 TIMEOUT_MIN_S = 1800

@@ -6,11 +6,10 @@ import hashlib
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
-from kclient.model import Obj
 from kcontrol.controllers.podgc.plan import is_out_of_service
 from kcontrol.kinds import VOLUMEATTACHMENTS
 from kcontrol.volumes import claims_of
-from kcore.meta.objects import deleting, get_path, is_pod_finished, name_of, namespace_of
+from kcore.meta.objects import Obj, deleting, get_path, is_pod_finished, name_of, namespace_of, spec_of
 
 Lookup = Callable[[str], Obj | None]
 """key → claim, or name → volume."""
@@ -25,7 +24,7 @@ def wanted(pods: Iterable[Obj], claim: Lookup, volume: Lookup, drivers: Mapping[
     """Name → VolumeAttachment, for every CSI volume that a pod on some node uses. drivers: CSIDrivers by name."""
     found: dict[str, Obj] = {}
     for pod in pods:
-        node = (pod.get('spec') or {}).get('nodeName')
+        node = spec_of(pod).get('nodeName')
         if not node or is_pod_finished(pod):
             continue
         for name in claims_of(pod):

@@ -6,7 +6,6 @@ import contextlib
 from collections.abc import Iterable
 
 from kclient.errors import AlreadyExists, NotFound
-from kclient.model import Obj
 from kcontrol.controller import Ctx, Result, Watching, controller
 from kcontrol.controllers.attachdetach.plan import (
     Lookup,
@@ -22,7 +21,7 @@ from kcontrol.controllers.attachdetach.plan import (
 from kcontrol.controllers.nodelifecycle.reconcile import NODE_INDEX, by_node
 from kcontrol.kinds import CSIDRIVERS, VOLUMEATTACHMENTS
 from kcore.meta.gvk import NODES, PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES, PODS
-from kcore.meta.objects import condition_is, get_path, name_of
+from kcore.meta.objects import Obj, condition_is, get_path, name_of, spec_of, status_of
 
 RETRY_S = 15.0
 """A volume attached to another node is retried after this, even without an event."""
@@ -33,7 +32,7 @@ UNMOUNT_S = 360.0
 def node_of_pod(_: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
     """The node of a pod that has claims."""
     pod = new if new is not None else old
-    spec = (pod or {}).get('spec') or {}
+    spec = spec_of(pod or {})
     has = any(v.get('persistentVolumeClaim') or v.get('ephemeral') for v in spec.get('volumes') or ())
     return (str(spec['nodeName']),) if has and spec.get('nodeName') else ()
 
@@ -86,7 +85,7 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
         _tell_multi_attach(c, volume(volume_of(one)), pods)
     unsure = [one for one in step.attach if not await attach(c, one, volume(volume_of(one)))]
     if node is not None:  # before anything is detached: the node must not mount it any more
-        status = node.get('status') or {}
+        status = status_of(node)
         shown = attached(key, [one for one in there if one not in detach], volume)
         before = status.get('volumesAttached') or []
         if shown != before:

@@ -8,11 +8,10 @@ from collections.abc import Iterable
 from datetime import datetime
 
 from kclient.errors import NotFound
-from kclient.model import Obj
 from kcontrol.controller import Ctx, Result, Watching, controller
 from kcore.meta.gvk import CONFIGMAPS, SECRETS
 from kcore.meta.jointoken import SIGNATURE, detached_signature
-from kcore.meta.objects import deleting, name_of, namespace_of
+from kcore.meta.objects import Obj, deleting, name_of, namespace_of
 from kcore.meta.times import parse_time
 
 TYPE = 'bootstrap.kubernetes.io/token'

@@ -11,7 +11,7 @@ from datetime import datetime, timedelta
 from cryptography import x509
 from cryptography.x509.oid import NameOID
 
-from kclient.model import Obj
+from kcore.meta.objects import Obj, status_of
 from kcore.meta.times import parse_time
 
 CLIENT = 'kubernetes.io/kube-apiserver-client'
@@ -40,7 +40,7 @@ class NotSignable(ValueError):
 
 
 def has_condition(csr: Obj, kind: str) -> bool:
-    held = (csr.get('status') or {}).get('conditions') or ()
+    held = status_of(csr).get('conditions') or ()
     return any(c.get('type') == kind and c.get('status', 'True') == 'True' for c in held)
 
 
@@ -132,11 +132,11 @@ def expired_in_s(csr: Obj, certificate: x509.Certificate | None, now: datetime) 
 
     certificate: what was issued.
     """
-    conditions = (csr.get('status') or {}).get('conditions') or ()
+    conditions = status_of(csr).get('conditions') or ()
     created = parse_time(csr['metadata']['creationTimestamp'])
     if not conditions:
         return _left(created, PENDING_S, now)
-    issued = bool((csr.get('status') or {}).get('certificate'))
+    issued = bool(status_of(csr).get('certificate'))
     waits: list[float] = []
     for condition in conditions:
         at = condition.get('lastUpdateTime') or condition.get('lastTransitionTime')

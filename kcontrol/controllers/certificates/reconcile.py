@@ -7,12 +7,12 @@ import base64
 from cryptography import x509
 
 from kclient.errors import NotFound
-from kclient.model import Obj
 from kcontrol.controller import Ctx, Result, controller
 from kcontrol.controllers.certificates import plan as p
 from kcontrol.controllers.certificates.signing import Authority, authority
 from kcontrol.kinds import CERTIFICATESIGNINGREQUESTS
 from kcore.meta.gvk import ENDPOINTS, NODES, SERVICES, Resource
+from kcore.meta.objects import Obj, status_of
 from kcore.meta.times import format_time
 
 REVIEWS = Resource('authorization.k8s.io', 'v1', 'subjectaccessreviews', 'SubjectAccessReview', namespaced=False)
@@ -37,7 +37,7 @@ def parse(csr: Obj) -> x509.CertificateSigningRequest | None:
 
 def issued(csr: Obj) -> x509.Certificate | None:
     """The certificate of the status; None when there is none that can be read."""
-    text = (csr.get('status') or {}).get('certificate') or ''
+    text = status_of(csr).get('certificate') or ''
     try:
         return x509.load_pem_x509_certificates(base64.b64decode(text, validate=True))[0] if text else None
     except ValueError:
@@ -47,7 +47,7 @@ def issued(csr: Obj) -> x509.Certificate | None:
 @controller('csrapproving', primary=CERTIFICATESIGNINGREQUESTS)
 async def approve(c: Ctx, key: str) -> Result | None:
     csr = c.get(CERTIFICATESIGNINGREQUESTS, key)
-    if csr is None or p.decided(csr) or (csr.get('status') or {}).get('certificate'):
+    if csr is None or p.decided(csr) or status_of(csr).get('certificate'):
         return None
     request = parse(csr)
     wanted = p.asked_permission(csr, request) if request is not None else None
@@ -62,8 +62,8 @@ async def approve(c: Ctx, key: str) -> Result | None:
         'type': 'Approved', 'status': 'True', 'reason': 'AutoApproved', 'message': APPROVALS[wanted['subresource']],
         'lastUpdateTime': stamp, 'lastTransitionTime': stamp,
     }  # fmt: skip
-    held = (csr.get('status') or {}).get('conditions') or []
-    body = {**csr, 'status': {**(csr.get('status') or {}), 'conditions': [*held, approved]}}
+    held = status_of(csr).get('conditions') or []
+    body = {**csr, 'status': {**status_of(csr), 'conditions': [*held, approved]}}
     await c.client.update(CERTIFICATESIGNINGREQUESTS, body, subresource='approval')
     return None
 
@@ -73,14 +73,14 @@ async def _allowed(c: Ctx, csr: Obj, attributes: Obj) -> bool:
     asked = {k: spec[k] for k in ('groups', 'extra', 'uid') if spec.get(k)}
     review = {'spec': {'user': spec.get('username') or '', **asked, 'resourceAttributes': attributes}}
     answer = await c.client.create(REVIEWS, review)
-    return bool((answer.get('status') or {}).get('allowed'))
+    return bool(status_of(answer).get('allowed'))
 
 
 async def _of_others(c: Ctx, request: x509.CertificateSigningRequest) -> set[str]:
     """Addresses of other nodes, the API servers and Services."""
     name = p.names(request)[0].removeprefix(p.NODE_PREFIX)
     nodes = [n for n in (await c.client.list(NODES)).items if n['metadata']['name'] != name]
-    taken = {a['address'] for n in nodes for a in (n.get('status') or {}).get('addresses') or ()}
+    taken = {a['address'] for n in nodes for a in status_of(n).get('addresses') or ()}
     api = await c.client.get(ENDPOINTS, 'kubernetes', 'default')
     taken |= {a['ip'] for s in api.get('subsets') or () for a in s.get('addresses') or ()}
     for service in (await c.client.list(SERVICES)).items:
@@ -95,7 +95,7 @@ async def sign(c: Ctx, key: str) -> Result | None:
         return None
     if not p.has_condition(csr, 'Approved') or p.has_condition(csr, 'Denied') or p.has_condition(csr, 'Failed'):
         return None
-    status = csr.get('status') or {}
+    status = status_of(csr)
     if status.get('certificate') or (signer := _signer(c)) is None:
         return None
     request = parse(csr)

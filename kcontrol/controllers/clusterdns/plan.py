@@ -8,9 +8,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from kclient.model import Obj
 from kcore.meta.clusterdns import ADDRESS_ANNOTATION, NAMESPACE, PORT, SERVICE
-from kcore.meta.objects import annotations_of, condition_is, deleting, name_of
+from kcore.meta.objects import Obj, annotations_of, condition_is, deleting, name_of
 
 LABELS = {'k8s-app': 'kube-dns', 'kubernetes.io/cluster-service': 'true', 'kubernetes.io/name': 'CoreDNS'}
 PORTS = (('dns', 'UDP'), ('dns-tcp', 'TCP'))

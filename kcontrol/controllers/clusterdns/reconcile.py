@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from kclient.errors import AlreadyExists
-from kclient.model import Obj
 from kcontrol.controller import Ctx, Result, Watching, controller, own_key
 from kcontrol.controllers.clusterdns.plan import LABELS, service, subsets
 from kcore.meta.clusterdns import NAMESPACE, SERVICE
 from kcore.meta.gvk import ENDPOINTS, NODES, SERVICES
+from kcore.meta.objects import Obj
 
 KEY = f'{NAMESPACE}/{SERVICE}'
 

@@ -4,10 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from kclient.model import Obj
 from kcontrol.controller import Ctx, Result, Watching, controller
 from kcontrol.kinds import CLUSTERROLES
-from kcore.meta.objects import labels_of, name_of
+from kcore.meta.objects import Obj, labels_of, name_of
 from kcore.meta.selectors import from_label_selector
 
 

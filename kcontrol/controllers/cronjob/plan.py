@@ -10,10 +10,9 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 
-from kclient.model import Obj
 from kcontrol.controllers.cronjob.schedule import BadSchedule, BadZone, Schedule
 from kcontrol.kinds import CRONJOBS, JOBS
-from kcore.meta.objects import condition_is, deleting, name_of, namespace_of, owner_ref, uid_of
+from kcore.meta.objects import Obj, condition_is, deleting, name_of, namespace_of, owner_ref, spec_of, status_of, uid_of
 from kcore.meta.times import format_time, parse_time
 
 MISSED_MAX = 100
@@ -83,7 +82,7 @@ def _start(cron: Obj, running: Sequence[Obj], due: datetime, base: Plan) -> Plan
 
 def _due(cron: Obj, schedule: Schedule, now: datetime) -> tuple[datetime | None, int]:
     """(the latest time that has come and was not served, how many were missed)."""
-    last = (cron.get('status') or {}).get('lastScheduleTime')
+    last = status_of(cron).get('lastScheduleTime')
     start = parse_time(last or cron['metadata']['creationTimestamp'])
     deadline = cron['spec'].get('startingDeadlineSeconds')
     if deadline is not None:
@@ -117,7 +116,7 @@ def job_for(cron: Obj, due: datetime) -> Obj:
         'annotations': {**(meta.get('annotations') or {}), SCHEDULED_AT: _shown(due)},
         'ownerReferences': [owner_ref(cron, CRONJOBS)],
     }
-    return {'apiVersion': JOBS.api_version, 'kind': JOBS.kind, 'metadata': named, 'spec': template.get('spec') or {}}
+    return {'apiVersion': JOBS.api_version, 'kind': JOBS.kind, 'metadata': named, 'spec': spec_of(template)}
 
 
 def reference(job: Obj) -> Obj:
@@ -134,7 +133,7 @@ def with_active(status: Obj, job: Obj) -> Obj:
 
 def _status(cron: Obj, jobs: Sequence[Obj]) -> tuple[Obj, tuple[Note, ...]]:
     """Active Jobs and the last success as the Jobs show them."""
-    old, by_uid = cron.get('status') or {}, {uid_of(j): j for j in jobs}
+    old, by_uid = status_of(cron), {uid_of(j): j for j in jobs}
     notes: list[Note] = []
     for ref in old.get('active') or ():
         job = by_uid.get(ref.get('uid'))
@@ -146,7 +145,7 @@ def _status(cron: Obj, jobs: Sequence[Obj]) -> tuple[Obj, tuple[Note, ...]]:
     held = {r.get('uid'): r for r in old.get('active') or ()}
     running = sorted((j for j in jobs if not outcome(j)), key=name_of)
     active = [held.get(uid_of(j)) or reference(j) for j in running]
-    success = _latest((j.get('status') or {}).get('completionTime') for j in jobs if outcome(j) == 'Complete')
+    success = _latest(status_of(j).get('completionTime') for j in jobs if outcome(j) == 'Complete')
     success = max(success, str(old.get('lastSuccessfulTime') or ''))
     status = {k: v for k, v in old.items() if k not in ('active', 'lastSuccessfulTime')}
     status |= {'active': active} if active else {}
@@ -164,6 +163,6 @@ def _history(cron: Obj, jobs: Sequence[Obj]) -> tuple[Obj, ...]:
         ('Complete', spec.get('successfulJobsHistoryLimit', 3)), ('Failed', spec.get('failedJobsHistoryLimit', 1))
     ):  # fmt: skip
         ended = [j for j in jobs if outcome(j) == kind and not deleting(j)]
-        ended.sort(key=lambda j: ((j.get('status') or {}).get('startTime') or '', name_of(j)))
+        ended.sort(key=lambda j: (status_of(j).get('startTime') or '', name_of(j)))
         doomed += ended[: max(0, len(ended) - int(limit))]
     return tuple(doomed)

@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 from kclient.errors import AlreadyExists, ApiError, Conflict, Forbidden, NotFound
-from kclient.model import Obj
 from kcontrol.controller import Ctx, Result, controller
 from kcontrol.controllers.cronjob.plan import SCHEDULED_AT, plan, with_active
 from kcontrol.figures import CRONJOB_SKEW_S
 from kcontrol.kinds import CRONJOBS, JOBS
-from kcore.meta.objects import annotations_of, controller_of, name_of, namespace_of, uid_of
+from kcore.meta.objects import Obj, annotations_of, controller_of, name_of, namespace_of, uid_of
 from kcore.meta.times import format_time, parse_time
 
 CATCH_UP_S = 5.0

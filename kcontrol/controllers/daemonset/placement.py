@@ -9,12 +9,11 @@ from __future__ import annotations
 
 from typing import Any
 
-from kclient.model import Obj
 from kcontrol.controllers.replicaset.plan import pod_from_template
 from kcontrol.kinds import DAEMONSETS
 from kcontrol.revisions import HASH_LABEL
 from kcontrol.scheduler.terms import parse_node_term
-from kcore.meta.objects import labels_of, name_of, owner_ref
+from kcore.meta.objects import Obj, labels_of, name_of, owner_ref, spec_of
 from kcore.meta.tolerations import tolerates
 
 GENERATION_LABEL = 'pod-template-generation'
@@ -36,16 +35,14 @@ def tolerations(spec: Obj) -> list[Obj]:
 
 def fits(ds: Obj, node: Obj) -> tuple[bool, bool]:
     """(a pod should run there, a pod that runs there may stay)."""
-    spec = ds['spec']['template'].get('spec') or {}
+    spec = spec_of(ds['spec']['template'])
     if spec.get('nodeName') and spec['nodeName'] != name_of(node):
         return False, False
     if not _selected(spec, node):
         return False, False
     tolerated = tolerations(spec)
     effects = {
-        t.get('effect')
-        for t in (node.get('spec') or {}).get('taints') or ()
-        if not any(tolerates(held, t) for held in tolerated)
+        t.get('effect') for t in spec_of(node).get('taints') or () if not any(tolerates(held, t) for held in tolerated)
     }
     return not effects & {'NoSchedule', 'NoExecute'}, 'NoExecute' not in effects
 
@@ -84,7 +81,7 @@ def _tied(affinity: Obj, node: str) -> Obj:
 
 def node_of(pod: Obj) -> str:
     """Where a pod is, or where its affinity ties it to; '' when neither says."""
-    spec = pod.get('spec') or {}
+    spec = spec_of(pod)
     if spec.get('nodeName'):
         return str(spec['nodeName'])
     near = (spec.get('affinity') or {}).get('nodeAffinity') or {}

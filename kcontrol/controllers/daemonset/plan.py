@@ -12,12 +12,11 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
 
-from kclient.model import Obj
 from kcontrol.controllers.daemonset.placement import fits, node_of
 from kcontrol.controllers.replicaset.plan import available_in_s, next_available_s
 from kcontrol.numbers import resolve
 from kcontrol.revisions import HASH_LABEL
-from kcore.meta.objects import deleting, is_pod_finished, is_pod_ready, labels_of, name_of
+from kcore.meta.objects import Obj, deleting, is_pod_finished, is_pod_ready, labels_of, name_of, spec_of, status_of
 
 BURST_MAX = 250
 """Pods created or deleted in one pass; the rest follows once the cache shows these."""
@@ -49,7 +48,7 @@ def by_age(pods: Iterable[Obj]) -> list[Obj]:
     return sorted(
         pods,
         key=lambda p: (
-            not (p.get('spec') or {}).get('nodeName'),
+            not spec_of(p).get('nodeName'),
             not is_pod_ready(p),
             p['metadata'].get('creationTimestamp') or '',
             name_of(p),
@@ -84,7 +83,7 @@ def plan(ds: Obj, nodes: Sequence[Obj], pods: Sequence[Obj], revision_hash: str,
         _tend(work, name, placed.get(name, []), should=should, may_stay=may_stay, surging=surge > 0)
     for name, lost in placed.items():
         if name not in wanted:  # bound pods of a vanished node are the pod collector's
-            work.delete += [p for p in lost if not deleting(p) and not (p.get('spec') or {}).get('nodeName')]
+            work.delete += [p for p in lost if not deleting(p) and not spec_of(p).get('nodeName')]
     if (ds['spec'].get('updateStrategy') or {}).get('type') != 'OnDelete':
         homes = {name: placed.get(name, []) for name, (should, _) in wanted.items() if should}
         rollout = _Rollout(ds, revision_hash, now, homes, work)
@@ -107,7 +106,7 @@ def _tend(work: _Nodes, name: str, pods: list[Obj], *, should: bool, may_stay: b
     running = [p for p in living if not is_pod_finished(p)]
     for pod in living:
         if is_pod_finished(pod):
-            failed = (pod.get('status') or {}).get('phase') == 'Failed'
+            failed = status_of(pod).get('phase') == 'Failed'
             (work.failed if failed else work.delete).append(pod)
     if not surging or len({labels_of(p).get(HASH_LABEL) for p in running}) == 1:
         work.delete += by_age(running)[1:]
@@ -197,6 +196,6 @@ def plan_status(ds: Obj, nodes: Iterable[Obj], pods: Iterable[Obj], revision_has
     optional = {
         'updatedNumberScheduled': updated, 'numberAvailable': available, 'numberUnavailable': desired - available,
     }  # fmt: skip
-    old = {k: v for k, v in (ds.get('status') or {}).items() if k not in counts and k not in optional}
+    old = {k: v for k, v in status_of(ds).items() if k not in counts and k not in optional}
     status = old | counts | {k: v for k, v in optional.items() if v}
     return status | {'observedGeneration': ds['metadata'].get('generation', 0)}

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 
-from kclient.model import Obj
 from kcontrol.adoption import carry_out
 from kcontrol.claim import plan_claim, selector_of
 from kcontrol.controller import Ctx, Result, Watching, controller
@@ -16,7 +15,7 @@ from kcontrol.pods import Failed, create_pods, delete_pods
 from kcontrol.revisions import HASH_LABEL, hash_of
 from kcore.backoff import Backoff
 from kcore.meta.gvk import NODES, PODS
-from kcore.meta.objects import key_of, labels_of, name_of, namespace_of, uid_of
+from kcore.meta.objects import Obj, key_of, labels_of, name_of, namespace_of, spec_of, uid_of
 
 CATCH_UP_S = 5.0
 """Safety net: the event that shows our own write brings us back much earlier."""
@@ -32,7 +31,7 @@ def all_sets(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
 
 
 def _placement(node: Obj) -> tuple[object, object]:
-    return labels_of(node), (node.get('spec') or {}).get('taints')
+    return labels_of(node), spec_of(node).get('taints')
 
 
 @controller(

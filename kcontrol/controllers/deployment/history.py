@@ -10,8 +10,7 @@ import hashlib
 import json
 from collections.abc import Iterable, Sequence
 
-from kclient.model import Obj
-from kcore.meta.objects import annotations_of
+from kcore.meta.objects import Obj, annotations_of, spec_of
 
 HASH_LABEL = 'pod-template-hash'
 REVISION = 'deployment.kubernetes.io/revision'
@@ -34,7 +33,7 @@ def template_hash(template: Obj, collisions: int) -> str:
 
 def same_template(rs: Obj, template: Obj) -> bool:
     """Equal but for the hash label."""
-    return _unhashed((rs.get('spec') or {}).get('template') or {}) == _unhashed(template)
+    return _unhashed(spec_of(rs).get('template') or {}) == _unhashed(template)
 
 
 def _unhashed(template: Obj) -> Obj:

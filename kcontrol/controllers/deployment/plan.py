@@ -11,12 +11,11 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime
 
-from kclient.model import Obj
 from kcontrol.claim import selector_of
 from kcontrol.controllers.deployment import history, rollout
 from kcontrol.controllers.deployment.status import DONE, PROGRESSING, Text, complete, counts, deadline_s, plan_status
 from kcore.meta.gvk import DEPLOYMENTS
-from kcore.meta.objects import annotations_of, deleting, get_condition, name_of, owner_ref
+from kcore.meta.objects import Obj, annotations_of, deleting, get_condition, name_of, owner_ref, status_of
 
 
 @dataclass(frozen=True, slots=True)
@@ -153,7 +152,7 @@ def _with_new_set(view: View) -> Plan:
 def new_set(d: Obj, old: Sequence[Obj]) -> Obj:
     """The ReplicaSet for the present template, at its first size."""
     template = d['spec']['template']
-    digest = history.template_hash(template, int((d.get('status') or {}).get('collisionCount') or 0))
+    digest = history.template_hash(template, int(status_of(d).get('collisionCount') or 0))
     meta = template.get('metadata') or {}
     labels = {**(meta.get('labels') or {}), history.HASH_LABEL: digest}
     selector = d['spec']['selector']
@@ -210,7 +209,7 @@ def cleanup(d: Obj, old: Sequence[Obj]) -> tuple[Obj, ...]:
 
 
 def _forgettable(rs: Obj) -> bool:
-    seen = int((rs.get('status') or {}).get('observedGeneration') or 0)
+    seen = int(status_of(rs).get('observedGeneration') or 0)
     return not rollout.size(rs) and not rollout.observed(rs, 'replicas') and rs['metadata'].get('generation', 0) <= seen
 
 

@@ -6,7 +6,6 @@ from collections.abc import Iterable
 from dataclasses import replace
 
 from kclient.errors import AlreadyExists, NotFound
-from kclient.model import Obj
 from kcontrol.adoption import carry_out
 from kcontrol.claim import plan_claim, selector_of
 from kcontrol.controller import Ctx, Result, Watching, controller
@@ -14,7 +13,7 @@ from kcontrol.controllers.deployment import history, rollout
 from kcontrol.controllers.deployment.plan import Plan, Scale, View, next_status, plan
 from kcontrol.controllers.deployment.status import recheck_s
 from kcore.meta.gvk import DEPLOYMENTS, PODS, REPLICASETS
-from kcore.meta.objects import controller_of, is_pod_finished, name_of, namespace_of
+from kcore.meta.objects import Obj, controller_of, is_pod_finished, name_of, namespace_of, status_of
 
 
 def recreate_waits_for(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
@@ -89,8 +88,8 @@ async def _create(c: Ctx, d: Obj, rs: Obj) -> bool:
         ours = ref is not None and ref.get('uid') == d['metadata']['uid']
         if ours and history.same_template(held, d['spec']['template']):
             return True  # our own earlier write, which the cache does not show yet
-        collisions = int((d.get('status') or {}).get('collisionCount') or 0) + 1
-        await c.patch_status(DEPLOYMENTS, d, {**(d.get('status') or {}), 'collisionCount': collisions})
+        collisions = int(status_of(d).get('collisionCount') or 0) + 1
+        await c.patch_status(DEPLOYMENTS, d, {**status_of(d), 'collisionCount': collisions})
         return False
     if rollout.size(rs):
         text = f'Scaled up replica set {name_of(rs)} from 0 to {rollout.size(rs)}'

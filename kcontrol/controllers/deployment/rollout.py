@@ -10,36 +10,35 @@ from __future__ import annotations
 import math
 from collections.abc import Iterable, Sequence
 
-from kclient.model import Obj
 from kcontrol.controllers.deployment.history import MAX, by_age
 from kcontrol.numbers import rollout_bounds
-from kcore.meta.objects import annotations_of, name_of
+from kcore.meta.objects import Obj, annotations_of, name_of, spec_of, status_of
 
 Sizes = dict[str, int]
 """ReplicaSet name → replicas it should have."""
 
 
 def size(rs: Obj) -> int:
-    return int((rs.get('spec') or {}).get('replicas', 1))
+    return int(spec_of(rs).get('replicas', 1))
 
 
 def observed(rs: Obj, field: str) -> int:
-    return int((rs.get('status') or {}).get(field) or 0)
+    return int(status_of(rs).get(field) or 0)
 
 
 def wanted(deployment: Obj) -> int:
-    return int((deployment.get('spec') or {}).get('replicas', 1))
+    return int(spec_of(deployment).get('replicas', 1))
 
 
 def strategy(deployment: Obj) -> str:
-    return str(((deployment.get('spec') or {}).get('strategy') or {}).get('type') or 'RollingUpdate')
+    return str((spec_of(deployment).get('strategy') or {}).get('type') or 'RollingUpdate')
 
 
 def bounds(deployment: Obj) -> tuple[int, int]:
     """(maxSurge, maxUnavailable) as counts; a Recreate never surges."""
     if strategy(deployment) != 'RollingUpdate':
         return 0, 0
-    rolling = ((deployment.get('spec') or {}).get('strategy') or {}).get('rollingUpdate') or {}
+    rolling = (spec_of(deployment).get('strategy') or {}).get('rollingUpdate') or {}
     replicas = wanted(deployment)
     surge, unavailable = rollout_bounds(rolling.get('maxSurge', '25%'), rolling.get('maxUnavailable', '25%'), replicas)
     return surge, min(unavailable, replicas) if replicas else unavailable
@@ -176,6 +175,6 @@ def _share(deployment: Obj, rs: Obj, surge: int) -> int:
         before = int(annotations_of(rs).get(MAX, '0'))
     except ValueError:
         before = 0
-    before = before or int((deployment.get('status') or {}).get('replicas') or 0) or goal + surge
+    before = before or int(status_of(deployment).get('replicas') or 0) or goal + surge
     exact = size(rs) * (goal + surge) / before
     return math.floor(exact + 0.5) - size(rs)

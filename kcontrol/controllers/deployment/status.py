@@ -8,9 +8,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from datetime import datetime
 
-from kclient.model import Obj
 from kcontrol.controllers.deployment.rollout import bounds, observed, total, wanted
-from kcore.meta.objects import get_condition, name_of
+from kcore.meta.objects import Obj, get_condition, name_of, spec_of, status_of
 from kcore.meta.times import format_time, parse_time
 
 NO_DEADLINE = 2**31 - 1
@@ -22,7 +21,7 @@ Text = tuple[str, str, str]
 
 def deadline_s(deployment: Obj) -> int | None:
     """Seconds, or None when progress is not watched."""
-    value = (deployment.get('spec') or {}).get('progressDeadlineSeconds')
+    value = spec_of(deployment).get('progressDeadlineSeconds')
     return None if value is None or int(value) >= NO_DEADLINE else int(value)
 
 
@@ -45,7 +44,7 @@ def complete(deployment: Obj, figures: Obj) -> bool:
 
 def progressed(deployment: Obj, figures: Obj) -> bool:
     """Something got better since the status in `deployment` was written."""
-    old = deployment.get('status') or {}
+    old = status_of(deployment)
     before = {k: int(old.get(k) or 0) for k in figures}
     return bool(
         figures['updatedReplicas'] > before['updatedReplicas']
@@ -60,7 +59,7 @@ def plan_status(
 ) -> Obj:
     """The whole status. note: a Progressing condition that this pass brings (set created, paused, resumed)."""
     figures = counts(deployment, new, sets)
-    old = deployment.get('status') or {}
+    old = status_of(deployment)
     conditions = _Conditions(old.get('conditions') or (), now)
     _, unavailable = bounds(deployment)
     if figures['availableReplicas'] >= wanted(deployment) - unavailable:
@@ -72,7 +71,7 @@ def plan_status(
         conditions.drop(PROGRESSING)
     elif note is not None:
         conditions.set(PROGRESSING, note)
-    elif not (deployment.get('spec') or {}).get('paused'):
+    elif not spec_of(deployment).get('paused'):
         _progress(deployment, new, figures, conditions, now)
     failures = [c for rs in sets if (c := get_condition(rs, FAILURE)) is not None]
     if failures:
@@ -112,7 +111,7 @@ def recheck_s(deployment: Obj, status: Obj, now: datetime) -> float | None:
     """Seconds until a rollout that does not move is overdue; None when nothing is being waited for."""
     limit = deadline_s(deployment)
     held = next((c for c in status.get('conditions') or () if c.get('type') == PROGRESSING), None)
-    if limit is None or held is None or held.get('reason') == TIMED_OUT or (deployment.get('spec') or {}).get('paused'):
+    if limit is None or held is None or held.get('reason') == TIMED_OUT or spec_of(deployment).get('paused'):
         return None
     if complete(deployment, {k: int(status.get(k) or 0) for k in counts(deployment, None, ())}):
         return None

@@ -10,9 +10,9 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime
 
-from kclient.model import Obj
 from kcontrol.numbers import resolve
 from kcore.meta.objects import (
+    Obj,
     controller_of,
     deleting,
     get_condition,
@@ -20,6 +20,8 @@ from kcore.meta.objects import (
     is_pod_ready,
     name_of,
     set_condition,
+    spec_of,
+    status_of,
 )
 from kcore.meta.selectors import go_selector
 from kcore.meta.times import parse_time
@@ -42,13 +44,13 @@ class Count:
 
 def needs_scale(budget: Obj) -> bool:
     """Whether the number of pods must come from their owners: a percentage or `maxUnavailable` needs a whole."""
-    spec = budget.get('spec') or {}
+    spec = spec_of(budget)
     return spec.get('maxUnavailable') is not None or isinstance(spec.get('minAvailable'), str)
 
 
 def count(budget: Obj, pods: Sequence[Obj], scales: Mapping[str, int]) -> Count:
     """scales: uid of each owner of the pods → its replicas. Raises ValueError on an unreadable percentage."""
-    spec = budget.get('spec') or {}
+    spec = spec_of(budget)
     if not needs_scale(budget):
         return Count(len(pods), int(spec.get('minAvailable', 1)))
     expected = sum(scales.values())
@@ -59,7 +61,7 @@ def count(budget: Obj, pods: Sequence[Obj], scales: Mapping[str, int]) -> Count:
 
 def granted(budget: Obj, pods: Sequence[Obj], now: datetime) -> tuple[dict[str, str], float | None]:
     """(evictions granted that do not show yet, seconds until the first is given up)."""
-    held: dict[str, str] = (budget.get('status') or {}).get('disruptedPods') or {}
+    held: dict[str, str] = status_of(budget).get('disruptedPods') or {}
     living = {name_of(p) for p in pods if not deleting(p)}
     left = {n: GRANT_S - (now - parse_time(at)).total_seconds() for n, at in held.items() if n in living}
     kept = {name: held[name] for name, seconds in left.items() if seconds > 0}
@@ -70,7 +72,7 @@ def unmanaged(budget: Obj, pods: Sequence[Obj]) -> str:
     """The error if a budget needs the total scale of pods that have no controller; empty otherwise."""
     if not needs_scale(budget) or all(controller_of(p) is not None for p in pods):
         return ''
-    selector = go_selector((budget.get('spec') or {}).get('selector'))
+    selector = go_selector(spec_of(budget).get('selector'))
     return (
         f'Pods selected by this PodDisruptionBudget (selector: {selector}) were found to be unmanaged. '
         'As a result, the status of the PDB cannot be calculated correctly, which may result in undefined behavior. '
@@ -98,7 +100,7 @@ def plan_status(budget: Obj, pods: Sequence[Obj], counted: Count, now: datetime)
     status: Obj = {
         'disruptionsAllowed': allowed, 'currentHealthy': healthy, 'desiredHealthy': counted.desired,
         'expectedPods': counted.expected, 'observedGeneration': budget['metadata'].get('generation', 0),
-        'conditions': [dict(c) for c in (budget.get('status') or {}).get('conditions') or ()],
+        'conditions': [dict(c) for c in status_of(budget).get('conditions') or ()],
     }  # fmt: skip
     if pending:
         status['disruptedPods'] = pending
@@ -118,7 +120,7 @@ def _with_condition(budget: Obj, status: Obj, allowed: int, now: datetime) -> Ob
 
 def failed_status(budget: Obj, why: str, now: datetime) -> Obj:
     """When the pods cannot be counted nothing may be evicted."""
-    holder: Obj = {'status': {**(budget.get('status') or {}), 'disruptionsAllowed': 0}}
+    holder: Obj = {'status': {**status_of(budget), 'disruptionsAllowed': 0}}
     holder['status']['conditions'] = [dict(c) for c in holder['status'].get('conditions') or ()]
     set_condition(holder, 'DisruptionAllowed', 'False', now, reason='SyncFailed', message=why)
     holder['status']['observedGeneration'] = budget['metadata'].get('generation', 0)

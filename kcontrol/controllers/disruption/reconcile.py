@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 
 from kclient.errors import NotFound
-from kclient.model import Obj
 from kcontrol.controller import Ctx, Result, Watching, controller
 from kcontrol.controllers.disruption.plan import (
     count,
@@ -19,6 +18,7 @@ from kcontrol.controllers.disruption.plan import (
 from kcontrol.kinds import PODDISRUPTIONBUDGETS, REPLICATIONCONTROLLERS, STATEFULSETS
 from kcore.meta.gvk import DEPLOYMENTS, PODS, REPLICASETS, Resource
 from kcore.meta.objects import (
+    Obj,
     condition_is,
     controller_of,
     get_path,
@@ -27,6 +27,7 @@ from kcore.meta.objects import (
     labels_of,
     name_of,
     namespace_of,
+    spec_of,
 )
 from kcore.meta.selectors import from_label_selector
 from kcore.meta.times import format_time
@@ -63,7 +64,7 @@ def _size(obj: Obj) -> object:
 
 
 def covers(budget: Obj, pod: Obj) -> bool:
-    return from_label_selector((budget.get('spec') or {}).get('selector')).matches(labels_of(pod))
+    return from_label_selector(spec_of(budget).get('selector')).matches(labels_of(pod))
 
 
 @controller(
@@ -125,7 +126,7 @@ async def _owner_scale(c: Ctx, ref: Obj, namespace: str) -> tuple[str, int] | No
     above = controller_of(owner)
     if known == REPLICASETS and above is not None and above.get('kind') == DEPLOYMENTS.kind:
         return await _owner_scale(c, above, namespace)
-    return str(ref['uid']), int((owner.get('spec') or {}).get('replicas', 1))
+    return str(ref['uid']), int(spec_of(owner).get('replicas', 1))
 
 
 async def _foreign_scale(c: Ctx, ref: Obj, namespace: str) -> tuple[str, int] | None:
@@ -141,7 +142,7 @@ async def _foreign_scale(c: Ctx, ref: Obj, namespace: str) -> tuple[str, int] | 
         raise CannotCount(f'{resource} does not implement the scale subresource') from None
     if scale['metadata'].get('uid') != ref['uid']:
         return None
-    return str(ref['uid']), int((scale.get('spec') or {}).get('replicas') or 0)
+    return str(ref['uid']), int(spec_of(scale).get('replicas') or 0)
 
 
 async def _there(c: Ctx, resource: Resource, ref: Obj, namespace: str) -> bool:

@@ -4,10 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from kclient.model import Obj
 from kcontrol.controller import Ctx
 from kcore.meta.gvk import PODS, SERVICES
-from kcore.meta.objects import key_of, labels_of, namespace_of
+from kcore.meta.objects import Obj, key_of, labels_of, namespace_of, spec_of, status_of
 
 LABEL_INDEX, SELECTOR_INDEX = 'label', 'selector'
 
@@ -28,7 +27,7 @@ def _term(obj: Obj, item: tuple[str, str]) -> str:
 
 
 def selector_of(service: Obj) -> dict[str, str]:
-    return (service.get('spec') or {}).get('selector') or {}
+    return spec_of(service).get('selector') or {}
 
 
 def pods_of(c: Ctx, service: Obj) -> list[Obj]:
@@ -57,7 +56,7 @@ def _matters(old: Obj, new: Obj) -> bool:
     """Whether anything changed that a Service's endpoints show."""
 
     def shown(pod: Obj) -> tuple[object, ...]:
-        spec, status, meta = pod.get('spec') or {}, pod.get('status') or {}, pod['metadata']
+        spec, status, meta = spec_of(pod), status_of(pod), pod['metadata']
         ready = [x.get('status') for x in status.get('conditions') or () if x.get('type') == 'Ready']
         return (
             meta.get('labels'), meta.get('deletionTimestamp'), meta.get('uid'), spec.get('nodeName'),

@@ -6,8 +6,18 @@ import math
 from collections.abc import Iterable
 from typing import Any
 
-from kclient.model import Obj
-from kcore.meta.objects import deleting, is_pod_finished, is_pod_ready, labels_of, name_of, namespace_of, uid_of
+from kcore.meta.objects import (
+    Obj,
+    deleting,
+    is_pod_finished,
+    is_pod_ready,
+    labels_of,
+    name_of,
+    namespace_of,
+    spec_of,
+    status_of,
+    uid_of,
+)
 from kcore.meta.podresources import long_running
 
 CAPACITY = 1_000
@@ -22,20 +32,20 @@ Port = tuple[str, int, str, str]
 
 def eligible(pod: Obj, service: Obj) -> bool:
     """Has an address and may take traffic, now or later."""
-    status = pod.get('status') or {}
+    status = status_of(pod)
     if not status.get('podIP') or is_pod_finished(pod):
         return False
     return not deleting(pod) or publishes_unready(service)
 
 
 def publishes_unready(service: Obj) -> bool:
-    return bool((service.get('spec') or {}).get('publishNotReadyAddresses'))
+    return bool(spec_of(service).get('publishNotReadyAddresses'))
 
 
 def ports_of(service: Obj, pod: Obj) -> tuple[Port, ...]:
     """The service's ports as this pod has them; a port name that the pod lacks is left out."""
     ports: list[Port] = []
-    for port in (service.get('spec') or {}).get('ports') or ():
+    for port in spec_of(service).get('ports') or ():
         number = _target(port, pod)
         if number is not None:
             protocol = str(port.get('protocol') or 'TCP')
@@ -47,7 +57,7 @@ def _target(port: Obj, pod: Obj) -> int | None:
     target = port.get('targetPort') or port.get('port')
     if isinstance(target, int):
         return target
-    for container in long_running(pod.get('spec') or {}):
+    for container in long_running(spec_of(pod)):
         for declared in container.get('ports') or ():
             same = (declared.get('protocol') or 'TCP') == (port.get('protocol') or 'TCP')
             if declared.get('name') == target and same:
@@ -58,7 +68,7 @@ def _target(port: Obj, pod: Obj) -> int | None:
 def address_of(pod: Obj, service: Obj) -> Obj:
     address: Obj = {
         'ip': pod['status']['podIP'],
-        'nodeName': (pod.get('spec') or {}).get('nodeName'),
+        'nodeName': spec_of(pod).get('nodeName'),
         'targetRef': {'kind': 'Pod', 'namespace': namespace_of(pod), 'name': name_of(pod), 'uid': uid_of(pod)},
     }
     hostname = hostname_of(pod, service)
@@ -69,7 +79,7 @@ def address_of(pod: Obj, service: Obj) -> Obj:
 
 def hostname_of(pod: Obj, service: Obj) -> str:
     """The pod's DNS name under a headless service that is its subdomain."""
-    spec = pod.get('spec') or {}
+    spec = spec_of(pod)
     if spec.get('hostname') and spec.get('subdomain') == name_of(service):
         return str(spec['hostname'])
     return ''
@@ -86,7 +96,7 @@ def subsets(service: Obj, pods: Iterable[Obj]) -> tuple[list[Obj], bool]:
 
 def _groups(service: Obj, pods: list[Obj]) -> list[tuple[list[Port], list[Obj]]]:
     """Ports that the same pods offer, with these; of a service without ports all pods."""
-    if not (service.get('spec') or {}).get('ports'):
+    if not spec_of(service).get('ports'):
         return [([], pods)]
     offered: dict[Port, list[Obj]] = {}
     for pod in pods:
@@ -141,7 +151,7 @@ def plan(service: Obj, pods: Iterable[Obj]) -> Obj:
     found, truncated = subsets(service, pods)
     annotations = {OVER_CAPACITY: 'truncated'} if truncated else {}
     labels = {**labels_of(service), MANAGED_LABEL: MANAGER}
-    if (service.get('spec') or {}).get('clusterIP') == 'None':
+    if spec_of(service).get('clusterIP') == 'None':
         labels['service.kubernetes.io/headless'] = ''
     meta: Obj = {'name': name_of(service), 'namespace': namespace_of(service)}
     meta['labels'] = labels

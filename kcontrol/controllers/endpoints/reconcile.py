@@ -5,12 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from kclient.errors import AlreadyExists, ApiError, Conflict, NotFound
-from kclient.model import Obj
 from kcontrol.controller import Ctx, Result, Watching, controller
 from kcontrol.controllers.endpoints.matching import pods_of, services_of_pod
 from kcontrol.controllers.endpoints.plan import OVER_CAPACITY, ours, plan
 from kcore.meta.gvk import ENDPOINTS, PODS, SERVICES
-from kcore.meta.objects import annotations_of, key_of, labels_of
+from kcore.meta.objects import Obj, annotations_of, key_of, labels_of, spec_of
 
 
 def of_endpoints(_: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
@@ -46,7 +45,7 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
             await _drop(c, held)
         _gone(c).discard(key)
         return None
-    if not (service.get('spec') or {}).get('selector') or service['spec'].get('type') == 'ExternalName':
+    if not spec_of(service).get('selector') or service['spec'].get('type') == 'ExternalName':
         return None
     wanted = plan(service, pods_of(c, service))
     if held is None:

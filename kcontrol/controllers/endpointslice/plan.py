@@ -9,10 +9,10 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import dataclass
 
-from kclient.model import Obj
 from kcontrol.controllers.endpoints.plan import Port, hostname_of, ports_of, publishes_unready
 from kcore.meta.gvk import SERVICES
 from kcore.meta.objects import (
+    Obj,
     deleting,
     is_pod_finished,
     is_pod_ready,
@@ -20,6 +20,8 @@ from kcore.meta.objects import (
     name_of,
     namespace_of,
     owner_ref,
+    spec_of,
+    status_of,
     uid_of,
 )
 
@@ -53,23 +55,23 @@ def endpoint(pod: Obj, service: Obj, zone: str) -> Obj:
     optional = {
         'hints': {'forZones': [{'name': zone}]} if near else None,
         'hostname': hostname_of(pod, service),
-        'nodeName': (pod.get('spec') or {}).get('nodeName'),
+        'nodeName': spec_of(pod).get('nodeName'),
         'zone': zone,
     }
     return found | {k: v for k, v in optional.items() if v}
 
 
 def _prefers_near(service: Obj) -> bool:
-    return (service.get('spec') or {}).get('trafficDistribution') == 'PreferClose'
+    return spec_of(service).get('trafficDistribution') == 'PreferClose'
 
 
 def plan(service: Obj, pods: Iterable[Obj], slices: Iterable[Obj], zones: dict[str, str]) -> Plan:
     """zones: node name → zone. slices: those that this controller manages for `service`."""
     wanted: dict[tuple[Port, ...], dict[str, Obj]] = {}
     for pod in sorted(pods, key=name_of):
-        if not (pod.get('status') or {}).get('podIP') or is_pod_finished(pod):
+        if not status_of(pod).get('podIP') or is_pod_finished(pod):
             continue
-        zone = zones.get(str((pod.get('spec') or {}).get('nodeName') or ''), '')
+        zone = zones.get(str(spec_of(pod).get('nodeName') or ''), '')
         wanted.setdefault(ports_of(service, pod), {})[uid_of(pod)] = endpoint(pod, service, zone)
     if not wanted:
         wanted = {(): {}}  # a service without pods still has one, empty, slice
@@ -143,7 +145,7 @@ class _Group:
 
     def _labels(self) -> dict[str, str]:
         labels = {**labels_of(self._service), SERVICE_LABEL: name_of(self._service), MANAGED_LABEL: MANAGER}
-        if (self._service.get('spec') or {}).get('clusterIP') == 'None':
+        if spec_of(self._service).get('clusterIP') == 'None':
             labels['service.kubernetes.io/headless'] = ''
         return labels
 

@@ -6,7 +6,6 @@ import contextlib
 from collections.abc import Iterable
 
 from kclient.errors import ApiError, Conflict, NotFound
-from kclient.model import Obj
 from kcontrol.controller import Ctx, Result, Watching, controller
 from kcontrol.controllers.endpoints.matching import pods_of, services_of_pod
 from kcontrol.controllers.endpointslice.plan import MANAGED_LABEL, MANAGER, SERVICE_LABEL, SLICE_MAX, Plan, plan
@@ -20,7 +19,7 @@ from kcontrol.figures import (
     SLICES_WANTED,
 )
 from kcore.meta.gvk import ENDPOINTSLICES, NODES, PODS, SERVICES
-from kcore.meta.objects import labels_of, name_of, namespace_of
+from kcore.meta.objects import Obj, labels_of, name_of, namespace_of, spec_of
 
 CATCH_UP_S = 5.0
 """Safety net: the event that shows our own write brings us back much earlier."""
@@ -45,7 +44,7 @@ def service_of_slice(_: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
 )
 async def reconcile(c: Ctx, key: str) -> Result | None:
     service = c.get(SERVICES, key)
-    if service is None or not (service.get('spec') or {}).get('selector'):
+    if service is None or not spec_of(service).get('selector'):
         _forget(c, key)
         return None  # slices of a service that is gone fall to the garbage collector
     if service['spec'].get('type') == 'ExternalName':

@@ -8,10 +8,9 @@ from __future__ import annotations
 
 from ipaddress import ip_address
 
-from kclient.model import Obj
 from kcontrol.controllers.endpointslice.plan import MANAGED_LABEL, SERVICE_LABEL
 from kcore.meta.gvk import ENDPOINTS
-from kcore.meta.objects import annotations_of, labels_of, name_of, namespace_of, owner_ref
+from kcore.meta.objects import Obj, annotations_of, labels_of, name_of, namespace_of, owner_ref, spec_of
 
 MANAGER = 'endpointslicemirroring-controller.k8s.io'
 SKIP = 'endpointslice.kubernetes.io/skip-mirror'
@@ -26,7 +25,7 @@ _NOT_COPIED = frozenset(
 
 def mirrored(endpoints: Obj, service: Obj | None) -> bool:
     """Whether these Endpoints are to be mirrored."""
-    if service is None or (service.get('spec') or {}).get('selector'):
+    if service is None or spec_of(service).get('selector'):
         return False
     return labels_of(endpoints).get(SKIP) != 'true' and LEADER not in annotations_of(endpoints)
 

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from kclient.errors import AlreadyExists, ApiError
-from kclient.model import Obj
 from kcontrol.controller import Ctx, Result, Watching, controller
 from kcontrol.figures import CLAIMS_MADE, CLAIMS_NOT_MADE
 from kcore.meta.gvk import PERSISTENTVOLUMECLAIMS, PODS
 from kcore.meta.objects import (
+    Obj,
     controller_of,
     deleting,
     is_pod_finished,
@@ -17,6 +17,7 @@ from kcore.meta.objects import (
     name_of,
     namespace_of,
     owner_ref,
+    spec_of,
     uid_of,
 )
 
@@ -33,7 +34,7 @@ def pod_of_claim(_: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
 def claims_for(pod: Obj) -> list[Obj]:
     """Pure. The claims as they are created."""
     made: list[Obj] = []
-    for volume in (pod.get('spec') or {}).get('volumes') or ():
+    for volume in spec_of(pod).get('volumes') or ():
         template = (volume.get('ephemeral') or {}).get('volumeClaimTemplate')
         if template is None:
             continue
@@ -42,13 +43,13 @@ def claims_for(pod: Obj) -> list[Obj]:
         meta |= {'name': f'{name_of(pod)}-{volume["name"]}', 'namespace': namespace_of(pod)}
         meta['ownerReferences'] = [owner_ref(pod, PODS)]
         api, kind = PERSISTENTVOLUMECLAIMS.api_version, PERSISTENTVOLUMECLAIMS.kind
-        made.append({'apiVersion': api, 'kind': kind, 'metadata': meta, 'spec': template.get('spec') or {}})
+        made.append({'apiVersion': api, 'kind': kind, 'metadata': meta, 'spec': spec_of(template)})
     return made
 
 
 def pod_with_templates(_: Ctx, _old: Obj | None, new: Obj | None) -> Iterable[str]:
     """A pod that wants claims of its own."""
-    volumes = (new.get('spec') or {}).get('volumes') or () if new is not None else ()
+    volumes = spec_of(new).get('volumes') or () if new is not None else ()
     return (key_of(new),) if new is not None and any(v.get('ephemeral') for v in volumes) else ()
 
 

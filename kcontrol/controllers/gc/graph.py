@@ -12,8 +12,9 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 from typing import Literal
 
-from kclient.model import Obj, Propagation
+from kclient.model import Propagation
 from kcore.meta.gvk import Resource
+from kcore.meta.objects import Obj
 
 FOREGROUND, ORPHAN = 'foregroundDeletion', 'orphan'
 

@@ -13,12 +13,12 @@ import structlog
 
 from kclient.discovery import Discovery, discover
 from kclient.errors import ClientError, Conflict, Invalid, NotFound
-from kclient.model import Obj
 from kclient.queue import WorkQueue
 from kcontrol.controller import Ctx, loop
 from kcontrol.controllers.gc import graph as g
 from kcontrol.figures import GC_SYNC_ERRORS
 from kcore.meta.gvk import Resource
+from kcore.meta.objects import Obj
 from kcore.tasks import start_essential, start_restarting
 
 log = structlog.get_logger('kcontrol.gc')

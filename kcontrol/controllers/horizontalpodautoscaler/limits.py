@@ -13,7 +13,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
 
-from kclient.model import Obj
+from kcore.meta.objects import Obj
 
 DOWN_WINDOW_S = 300
 UP_FACTOR, UP_LEAST = 2, 4

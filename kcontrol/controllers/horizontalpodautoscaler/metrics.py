@@ -12,7 +12,6 @@ import orjson
 from kclient.api import Client
 from kclient.discovery import Discovery
 from kclient.errors import ApiError, failure, from_status
-from kclient.model import Obj
 from kcontrol.controllers.horizontalpodautoscaler.plan import Answer
 from kcontrol.controllers.horizontalpodautoscaler.replicas import (
     NoMetric,
@@ -28,7 +27,7 @@ from kcontrol.controllers.horizontalpodautoscaler.replicas import (
     requests_of,
 )
 from kcore.meta import quantity
-from kcore.meta.objects import name_of
+from kcore.meta.objects import Obj, name_of
 from kcore.meta.selectors import from_label_selector, go_selector
 from kcore.meta.times import parse_time
 

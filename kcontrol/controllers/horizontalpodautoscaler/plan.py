@@ -9,10 +9,9 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import datetime
 
-from kclient.model import Obj
 from kcontrol.controllers.horizontalpodautoscaler.limits import Past, Verdict, limit, stabilize
 from kcontrol.controllers.horizontalpodautoscaler.replicas import Proposal
-from kcore.meta.objects import set_condition
+from kcore.meta.objects import Obj, set_condition, status_of
 from kcore.meta.times import format_time
 
 
@@ -77,7 +76,7 @@ def plan(hpa: Obj, current: int, answers: Sequence[Answer], past: Past, now: dat
         text = (
             f'invalid metrics ({len(bad)} invalid out of {len(answers)}), first error is: {first.context}{first.error}'
         )
-        shown = int((hpa.get('status') or {}).get('desiredReplicas') or 0)
+        shown = int(status_of(hpa).get('desiredReplicas') or 0)
         return _result(hpa, holder, current, shown, answers, rescale=False, error=text)
     assert best is not None
     found = f'the HPA was able to successfully calculate a replica count from {best.name}'
@@ -92,7 +91,7 @@ def plan(hpa: Obj, current: int, answers: Sequence[Answer], past: Past, now: dat
 
 def _holder(hpa: Obj) -> Obj:
     """Something with conditions to set."""
-    return {'status': {'conditions': [dict(c) for c in (hpa.get('status') or {}).get('conditions') or ()]}}
+    return {'status': {'conditions': [dict(c) for c in status_of(hpa).get('conditions') or ()]}}
 
 
 def _say(holder: Obj, kind: str, verdict: Verdict, now: datetime) -> None:
@@ -104,7 +103,7 @@ def _result(
     hpa: Obj, holder: Obj, current: int, desired: int, answers: Sequence[Answer],
     *, rescale: bool | None = None, why: str = '', error: str = '',
 ) -> Plan:  # fmt: skip
-    old = hpa.get('status') or {}
+    old = status_of(hpa)
     metrics = [a.current or {'type': ''} for a in answers]
     status: Obj = {
         'currentReplicas': current, 'desiredReplicas': desired, 'conditions': holder['status']['conditions'],
@@ -133,7 +132,7 @@ def after_refusal(hpa: Obj, step: Plan, error: str, now: datetime) -> Obj:
     _say(holder, 'AbleToScale', ('False', 'FailedUpdateScale', text), now)
     return {
         **step.status,
-        'desiredReplicas': int((hpa.get('status') or {}).get('desiredReplicas') or 0),
+        'desiredReplicas': int(status_of(hpa).get('desiredReplicas') or 0),
         'conditions': holder['status']['conditions'],
     }
 
@@ -143,7 +142,7 @@ def no_scale(hpa: Obj, error: str, now: datetime) -> Obj:
     holder = _holder(hpa)
     text = f"the HPA controller was unable to get the target's current scale: {error}"
     _say(holder, 'AbleToScale', ('False', 'FailedGetScale', text), now)
-    old = hpa.get('status') or {}
+    old = status_of(hpa)
     return {
         **old,
         'desiredReplicas': int(old.get('desiredReplicas') or 0),

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from kclient.errors import ApiError
-from kclient.model import Obj
 from kcontrol.controller import Ctx, Result, Watching, controller
 from kcontrol.controllers.horizontalpodautoscaler.limits import Past
 from kcontrol.controllers.horizontalpodautoscaler.metrics import Target, answer
@@ -13,7 +12,7 @@ from kcontrol.figures import HPA_PASS_S, HPA_PASSES
 from kcontrol.kinds import HORIZONTALPODAUTOSCALERS
 from kcore.meta import quantity
 from kcore.meta.gvk import PODS, Resource
-from kcore.meta.objects import key_of, labels_of, namespace_of
+from kcore.meta.objects import Obj, key_of, labels_of, namespace_of, spec_of, status_of
 from kcore.meta.selectors import parse_label_selector
 
 PERIOD_S = 15.0
@@ -74,11 +73,11 @@ def _count(c: Ctx, began: float, action: str, error: str) -> None:
 
 
 def _target(c: Ctx, hpa: Obj, scale: Obj) -> Target:
-    text = str((scale.get('status') or {}).get('selector') or '')
+    text = str(status_of(scale).get('selector') or '')
     selector = parse_label_selector(text)
     mine = [p for p in c.in_namespace(PODS, namespace_of(hpa)) if text and selector.matches(labels_of(p))]
-    replicas = int((scale.get('spec') or {}).get('replicas') or 0)
-    return Target(namespace_of(hpa), replicas, int((scale.get('status') or {}).get('replicas') or 0), text, mine)
+    replicas = int(spec_of(scale).get('replicas') or 0)
+    return Target(namespace_of(hpa), replicas, int(status_of(scale).get('replicas') or 0), text, mine)
 
 
 def _tolerances(hpa: Obj) -> Tolerances:
@@ -90,10 +89,10 @@ def _tolerances(hpa: Obj) -> Tolerances:
 async def _rescale(c: Ctx, hpa: Obj, resource: Resource, scale: Obj, decided: tuple[Plan, Past]) -> Obj:
     """Write the scale. Returns the status that tells of it. Raises ApiError when it was refused."""
     step, past = decided
-    before = int((scale.get('spec') or {}).get('replicas') or 0)
+    before = int(spec_of(scale).get('replicas') or 0)
     text = f'New size: {step.replicas}; reason: {step.why}'
     try:
-        wanted = {**scale, 'spec': {**(scale.get('spec') or {}), 'replicas': step.replicas}}
+        wanted = {**scale, 'spec': {**spec_of(scale), 'replicas': step.replicas}}
         await c.client.update(resource, wanted, subresource='scale')
     except ApiError as e:
         c.state['due'].pop(key_of(hpa), None)  # tried again after the back-off, not at the next look

@@ -12,9 +12,8 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 
-from kclient.model import Obj
 from kcore.meta import quantity
-from kcore.meta.objects import deleting, get_condition, is_pod_ready, name_of
+from kcore.meta.objects import Obj, deleting, get_condition, is_pod_ready, name_of, spec_of, status_of
 from kcore.meta.podresources import long_running
 from kcore.meta.times import parse_time
 
@@ -70,7 +69,7 @@ def group(pods: Iterable[Obj], samples: Mapping[str, Sample], *, cpu: bool, now:
     missing: set[str] = set()
     ignored: set[str] = set()
     for pod in pods:
-        name, phase = name_of(pod), (pod.get('status') or {}).get('phase')
+        name, phase = name_of(pod), status_of(pod).get('phase')
         if deleting(pod) or phase == 'Failed':
             ignored.add(name)
         elif phase == 'Pending':
@@ -86,7 +85,7 @@ def group(pods: Iterable[Obj], samples: Mapping[str, Sample], *, cpu: bool, now:
 
 def _warming_up(pod: Obj, sample: Sample, now: datetime) -> bool:
     """Start-up burns cpu that says nothing about the load."""
-    condition, started = get_condition(pod, 'Ready'), (pod.get('status') or {}).get('startTime')
+    condition, started = get_condition(pod, 'Ready'), status_of(pod).get('startTime')
     if condition is None or not started:
         return True
     start, changed = parse_time(started), parse_time(condition['lastTransitionTime'])
@@ -98,7 +97,7 @@ def _warming_up(pod: Obj, sample: Sample, now: datetime) -> bool:
 def requests_of(pod: Obj, resource: str, container: str = '') -> int:
     """What the pod, or one container, asks for. Raises NoMetric when a container asks for nothing."""
     total = 0
-    for c in long_running(pod.get('spec') or {}):
+    for c in long_running(spec_of(pod)):
         if container and c.get('name') != container:
             continue
         amount = ((c.get('resources') or {}).get('requests') or {}).get(resource)
@@ -168,7 +167,7 @@ def by_total(current: int, pods: Iterable[Obj], usage: int, target: int, toleran
         return Proposal(math.ceil(ratio), usage)
     if tolerances.hold(ratio):
         return Proposal(current, usage)
-    ready = sum(is_pod_ready(p) and (p.get('status') or {}).get('phase') == 'Running' for p in pods)
+    ready = sum(is_pod_ready(p) and status_of(p).get('phase') == 'Running' for p in pods)
     return Proposal(math.ceil(ratio * ready), usage)
 
 

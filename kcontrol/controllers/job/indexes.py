@@ -4,8 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from kclient.model import Obj
-from kcore.meta.objects import annotations_of
+from kcore.meta.objects import Obj, annotations_of
 
 INDEX = 'batch.kubernetes.io/job-completion-index'
 

@@ -10,13 +10,12 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from kclient.errors import NotFound
-from kclient.model import Obj
 from kclient.retry import change
 from kcontrol.controller import Ctx, Result, Watching, controller
 from kcontrol.controllers.job.plan import FINALIZER, tracked
 from kcontrol.kinds import JOBS
 from kcore.meta.gvk import PODS
-from kcore.meta.objects import controller_of, key_of, namespace_of, uid_of
+from kcore.meta.objects import Obj, controller_of, key_of, namespace_of, uid_of
 
 
 def without_finalizer(pod: Obj) -> Obj | None:

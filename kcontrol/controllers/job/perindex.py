@@ -10,10 +10,9 @@ from __future__ import annotations
 from collections.abc import Iterable
 from datetime import datetime
 
-from kclient.model import Obj
 from kcontrol.controllers.job.indexes import index_of, parse
 from kcontrol.controllers.job.policy import action_of
-from kcore.meta.objects import annotations_of, get_condition, uid_of
+from kcore.meta.objects import Obj, annotations_of, get_condition, spec_of, status_of, uid_of
 from kcore.meta.times import parse_time
 
 FAILURES = 'batch.kubernetes.io/job-index-failure-count'
@@ -25,7 +24,7 @@ Counts = dict[str, str]
 
 
 def per_index(job: Obj) -> bool:
-    return (job.get('spec') or {}).get('backoffLimitPerIndex') is not None
+    return spec_of(job).get('backoffLimitPerIndex') is not None
 
 
 def _number(pod: Obj, annotation: str) -> int:
@@ -50,7 +49,7 @@ def exhausted(job: Obj, pod: Obj) -> bool:
 
 def failed_indexes(job: Obj, failed: Iterable[Obj]) -> set[int]:
     """Those of the status and those that the failed pods add."""
-    held = parse((job.get('status') or {}).get('failedIndexes'))
+    held = parse(status_of(job).get('failedIndexes'))
     return held | {i for p in failed if (i := index_of(p)) is not None and exhausted(job, p)}
 
 
@@ -87,7 +86,7 @@ def pause_s(job: Obj, pod: Obj, now: datetime) -> float:
 
 def ended_at(pod: Obj) -> datetime:
     """When the last container ended, as far as the pod says."""
-    status = pod.get('status') or {}
+    status = status_of(pod)
     containers = (*(status.get('containerStatuses') or ()), *(status.get('initContainerStatuses') or ()))
     states = [(c.get('state') or {}).get('terminated') or {} for c in containers]
     times = [str(s['finishedAt']) for s in states if s.get('finishedAt')]

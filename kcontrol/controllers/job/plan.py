@@ -13,7 +13,6 @@ from dataclasses import dataclass, field, replace
 from datetime import datetime
 from typing import Any
 
-from kclient.model import Obj
 from kcontrol.controllers.job.indexes import index_of, parse, show
 from kcontrol.controllers.job.perindex import (
     ended_at,
@@ -24,7 +23,17 @@ from kcontrol.controllers.job.perindex import (
     waiting,
 )
 from kcontrol.controllers.job.policy import action_of, success_rule
-from kcore.meta.objects import condition_is, deleting, get_condition, is_pod_finished, is_pod_ready, uid_of
+from kcore.meta.objects import (
+    Obj,
+    condition_is,
+    deleting,
+    get_condition,
+    is_pod_finished,
+    is_pod_ready,
+    spec_of,
+    status_of,
+    uid_of,
+)
 from kcore.meta.times import format_time, parse_time
 
 FINALIZER = 'batch.kubernetes.io/job-tracking'
@@ -79,7 +88,7 @@ def tracked(pod: Obj) -> bool:
 
 
 def indexed(job: Obj) -> bool:
-    return (job.get('spec') or {}).get('completionMode') == 'Indexed'
+    return spec_of(job).get('completionMode') == 'Indexed'
 
 
 def finished(job: Obj) -> Obj | None:
@@ -89,15 +98,15 @@ def finished(job: Obj) -> Obj | None:
 
 def failed(job: Obj, pod: Obj) -> bool:
     """Failed, or going away without having succeeded (unless only failed pods are to be replaced)."""
-    phase = (pod.get('status') or {}).get('phase')
+    phase = status_of(pod).get('phase')
     if phase == 'Failed':
         return True
-    only_failed = (job.get('spec') or {}).get('podReplacementPolicy') == 'Failed'
+    only_failed = spec_of(job).get('podReplacementPolicy') == 'Failed'
     return deleting(pod) and phase != 'Succeeded' and not only_failed
 
 
 def tally(job: Obj, pods: Sequence[Obj]) -> Tally:
-    status = job.get('status') or {}
+    status = status_of(job)
     before = status.get('uncountedTerminatedPods') or {}
     held = {uid_of(p) for p in pods if tracked(p)}
     completed = _in_range(job, parse(status.get('completedIndexes')))
@@ -123,7 +132,7 @@ def tally(job: Obj, pods: Sequence[Obj]) -> Tally:
 
 
 def _count(job: Obj, pod: Obj, result: Tally) -> None:
-    if (pod.get('status') or {}).get('phase') == 'Succeeded':
+    if status_of(pod).get('phase') == 'Succeeded':
         index = index_of(pod)
         if indexed(job) and index is not None and index < _goal(job):
             result.completed.add(index)
@@ -173,7 +182,7 @@ def plan(job: Obj, pods: Sequence[Obj], now: datetime) -> Plan:
 
 
 def _figures(job: Obj, counted: Tally, active: Sequence[Obj], ending: Sequence[Obj]) -> Obj:
-    old = job.get('status') or {}
+    old = status_of(job)
     figures: Obj = {
         'active': len(active), 'ready': sum(is_pod_ready(p) for p in active), 'terminating': len(ending),
         'succeeded': counted.succeeded, 'failed': counted.failed,
@@ -224,13 +233,13 @@ def _failure(job: Obj, counted: Tally, running: Sequence[Obj], now: datetime) ->
 
 
 def _restarts_exceed(spec: Obj, running: Sequence[Obj], limit: int) -> bool:
-    if (spec['template'].get('spec') or {}).get('restartPolicy') != 'OnFailure':
+    if spec_of(spec['template']).get('restartPolicy') != 'OnFailure':
         return False
     restarts = sum(
         int(container.get('restartCount') or 0)
         for pod in running
         for field in ('initContainerStatuses', 'containerStatuses')
-        for container in (pod.get('status') or {}).get(field) or ()
+        for container in status_of(pod).get(field) or ()
     )
     return restarts > 0 and restarts >= limit
 
@@ -367,7 +376,7 @@ def _created(pod: Obj) -> str:
 
 
 def _deadline_left_s(job: Obj, now: datetime) -> float | None:
-    limit, start = job['spec'].get('activeDeadlineSeconds'), (job.get('status') or {}).get('startTime')
+    limit, start = job['spec'].get('activeDeadlineSeconds'), status_of(job).get('startTime')
     if limit is None or not start:
         return None
     return float(limit) - (now - parse_time(start)).total_seconds()

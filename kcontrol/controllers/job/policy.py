@@ -7,9 +7,8 @@ from __future__ import annotations
 
 from typing import Literal
 
-from kclient.model import Obj
 from kcontrol.controllers.job.indexes import parse
-from kcore.meta.objects import key_of
+from kcore.meta.objects import Obj, key_of, spec_of, status_of
 
 Action = Literal['Count', 'Ignore', 'FailJob', 'FailIndex']
 ACTIONS: dict[str, Action] = {'Ignore': 'Ignore', 'FailJob': 'FailJob', 'FailIndex': 'FailIndex'}
@@ -17,7 +16,7 @@ ACTIONS: dict[str, Action] = {'Ignore': 'Ignore', 'FailJob': 'FailJob', 'FailInd
 
 def action_of(job: Obj, pod: Obj) -> tuple[Action, str]:
     """(action of the first rule that matches the failed pod, message for the Job's condition)."""
-    policy = (job.get('spec') or {}).get('podFailurePolicy') or {}
+    policy = spec_of(job).get('podFailurePolicy') or {}
     for number, rule in enumerate(policy.get('rules') or ()):
         message = _exit_code_match(rule, pod, number) or _condition_match(rule, pod, number)
         if message:
@@ -29,7 +28,7 @@ def _exit_code_match(rule: Obj, pod: Obj, number: int) -> str:
     wanted = rule.get('onExitCodes')
     if not wanted:
         return ''
-    status = pod.get('status') or {}
+    status = status_of(pod)
     for container in [*(status.get('initContainerStatuses') or ()), *(status.get('containerStatuses') or ())]:
         ended = (container.get('state') or {}).get('terminated')
         if not ended or not ended.get('exitCode'):
@@ -45,7 +44,7 @@ def _exit_code_match(rule: Obj, pod: Obj, number: int) -> str:
 
 
 def _condition_match(rule: Obj, pod: Obj, number: int) -> str:
-    held = {c.get('type'): c.get('status') for c in (pod.get('status') or {}).get('conditions') or ()}
+    held = {c.get('type'): c.get('status') for c in status_of(pod).get('conditions') or ()}
     for pattern in rule.get('onPodConditions') or ():
         if held.get(pattern.get('type')) == (pattern.get('status') or 'True'):
             return (
@@ -57,7 +56,7 @@ def _condition_match(rule: Obj, pod: Obj, number: int) -> str:
 
 def success_rule(job: Obj, completed: set[int]) -> str:
     """The message of the first success rule that the completed indexes satisfy, '' when none is."""
-    policy = (job.get('spec') or {}).get('successPolicy') or {}
+    policy = spec_of(job).get('successPolicy') or {}
     for number, rule in enumerate(policy.get('rules') or ()):
         wanted, count = rule.get('succeededIndexes'), rule.get('succeededCount')
         among = completed & parse(wanted) if wanted else completed

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Mapping
 from types import MappingProxyType
 
-from kclient.model import Obj
 from kcontrol.adoption import carry_out
 from kcontrol.claim import plan_claim
 from kcontrol.controller import Ctx, Result, controller
@@ -24,7 +23,7 @@ from kcontrol.figures import (
 from kcontrol.kinds import JOBS
 from kcontrol.pods import Failed, create_pods, delete_pods
 from kcore.meta.gvk import PODS
-from kcore.meta.objects import deleting, name_of, namespace_of, owner_ref
+from kcore.meta.objects import Obj, deleting, name_of, namespace_of, owner_ref, status_of
 
 CATCH_UP_S = 5.0
 """Safety net: the event that shows our own write brings us back much earlier."""
@@ -109,7 +108,7 @@ def _why_now(job: Obj, status: Obj) -> str:
 
 def _count(c: Ctx, job: Obj, status: Obj) -> None:
     """What the status says now and did not say before."""
-    mode, before = str(job['spec'].get('completionMode') or 'NonIndexed'), job.get('status') or {}
+    mode, before = str(job['spec'].get('completionMode') or 'NonIndexed'), status_of(job)
     for result in ('succeeded', 'failed'):
         more = int(status.get(result) or 0) - int(before.get(result) or 0)
         if more > 0:

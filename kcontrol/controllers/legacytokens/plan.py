@@ -11,8 +11,7 @@ from collections.abc import Collection
 from datetime import datetime, timedelta
 from typing import Literal
 
-from kclient.model import Obj
-from kcore.meta.objects import annotations_of, deleting, labels_of, name_of, uid_of
+from kcore.meta.objects import Obj, annotations_of, deleting, labels_of, name_of, uid_of
 from kcore.meta.times import parse_time
 from kcore.meta.tokensecrets import ACCOUNT_UID, INVALID_SINCE, LAST_USED, SINCE, TYPE, day, parse_day
 

@@ -9,11 +9,10 @@ from typing import NoReturn
 import structlog
 
 from kclient.errors import ApiError, Conflict, NotFound
-from kclient.model import Obj
 from kcontrol.controller import Ctx, loop
 from kcontrol.controllers.legacytokens.plan import plan, tracked_long_enough
 from kcore.meta.gvk import CONFIGMAPS, PODS, SECRETS, SERVICEACCOUNTS
-from kcore.meta.objects import annotations_of, key_of, name_of, namespace_of
+from kcore.meta.objects import Obj, annotations_of, key_of, name_of, namespace_of, spec_of
 from kcore.meta.podrefs import named_in
 from kcore.meta.tokensecrets import ACCOUNT, INVALID_SINCE, TRACKING, TYPE, day
 
@@ -54,7 +53,7 @@ async def sweep(c: Ctx) -> None:
 
 
 def _mounted(c: Ctx, namespace: str) -> set[str]:
-    found = (ref for pod in c.in_namespace(PODS, namespace) for ref in named_in(pod.get('spec') or {}, name_of(pod)))
+    found = (ref for pod in c.in_namespace(PODS, namespace) for ref in named_in(spec_of(pod), name_of(pod)))
     return {name for resource, name in found if resource == 'secrets'}
 
 

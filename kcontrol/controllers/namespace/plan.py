@@ -10,8 +10,8 @@ from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from datetime import datetime
 
-from kclient.model import Obj
 from kcore.meta.gvk import Resource
+from kcore.meta.objects import Obj, status_of
 from kcore.meta.times import format_time
 
 DELETABLE = ('delete', 'list')
@@ -80,7 +80,7 @@ def _name(r: Resource) -> str:
 
 def plan_conditions(namespace: Obj, wrong: Mapping[str, tuple[str, str]], now: datetime) -> list[Obj]:
     """All conditions. A type that was never true stays unmentioned until something is wrong anywhere."""
-    held = {c.get('type'): c for c in (namespace.get('status') or {}).get('conditions') or ()}
+    held = {c.get('type'): c for c in status_of(namespace).get('conditions') or ()}
     result = [dict(c) for c in held.values() if c.get('type') not in _FINE]
     for kind, fine in _FINE.items():
         status = 'True' if kind in wrong else 'False'

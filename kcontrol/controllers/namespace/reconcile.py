@@ -7,11 +7,10 @@ from collections.abc import Iterable
 
 from kclient.discovery import discover
 from kclient.errors import ApiError, Conflict, MethodNotAllowed, NotFound
-from kclient.model import Obj
 from kcontrol.controller import Ctx, Result, Watching, controller
 from kcontrol.controllers.namespace.plan import DELETABLE, plan_conditions, problems, stages
 from kcore.meta.gvk import NAMESPACES, PODS, Resource
-from kcore.meta.objects import deleting, name_of, namespace_of, uid_of
+from kcore.meta.objects import Obj, deleting, name_of, namespace_of, spec_of, status_of, uid_of
 
 FINALIZER = 'kubernetes'
 PAGE = 500
@@ -28,7 +27,7 @@ def namespace_of_gone(_: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]
 @controller('namespace', primary=NAMESPACES, watches=[Watching(PODS, namespace_of_gone)], workers=5)
 async def reconcile(c: Ctx, key: str) -> Result | None:
     ns = c.get(NAMESPACES, key)
-    if ns is None or not deleting(ns) or FINALIZER not in ((ns.get('spec') or {}).get('finalizers') or ()):
+    if ns is None or not deleting(ns) or FINALIZER not in (spec_of(ns).get('finalizers') or ()):
         return None
     found = await discover(c.client)
     failed: dict[str, str] = {}
@@ -42,7 +41,7 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
         if failed or any(remaining.values()):
             break
     wrong = problems(remaining, failed, found.failed)
-    status = {**(ns.get('status') or {}), 'phase': 'Terminating', 'conditions': plan_conditions(ns, wrong, c.now())}
+    status = {**status_of(ns), 'phase': 'Terminating', 'conditions': plan_conditions(ns, wrong, c.now())}
     if wrong:
         await c.patch_status(NAMESPACES, ns, status, conditional=False)
         return Result(RECHECK_S)

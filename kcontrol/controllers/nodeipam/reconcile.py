@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-from kclient.model import Obj
 from kcontrol.controller import Ctx, Result, controller
 from kcontrol.controllers.nodeipam.plan import allocate, capacity
 from kcontrol.figures import CIDRS_ALLOCATED, CIDRS_MAX, CIDRS_USED
 from kcore.meta.gvk import NODES
-from kcore.meta.objects import name_of
+from kcore.meta.objects import Obj, name_of, spec_of
 
 RETRY_EXHAUSTED_S = 30.0
 
@@ -40,5 +39,5 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
 
 
 def _cidrs(node: Obj) -> list[str]:
-    spec = node.get('spec') or {}
+    spec = spec_of(node)
     return [*(spec.get('podCIDRs') or ([spec['podCIDR']] if spec.get('podCIDR') else []))]

@@ -13,8 +13,7 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Literal
 
-from kclient.model import Obj
-from kcore.meta.objects import get_condition, labels_of
+from kcore.meta.objects import Obj, get_condition, labels_of, spec_of, status_of
 from kcore.meta.times import format_time
 
 NOT_READY = 'node.kubernetes.io/not-ready'
@@ -48,7 +47,7 @@ class Heart:
     since: float = 0.0
 
     def observe(self, node: Obj, lease: Obj | None, now: float) -> None:
-        renewed = str(((lease or {}).get('spec') or {}).get('renewTime') or '')
+        renewed = str(spec_of(lease or {}).get('renewTime') or '')
         beat = (renewed, str((get_condition(node, 'Ready') or {}).get('lastHeartbeatTime') or ''))
         if beat != self.beat:
             self.beat, self.since = beat, now
@@ -62,7 +61,7 @@ def silent(node: Obj, heart: Heart, now: float, grace_s: float, startup_grace_s:
 
 def unknown_conditions(node: Obj, now: datetime) -> list[Obj]:
     """The node's conditions with the watched ones set to Unknown."""
-    held = [dict(c) for c in (node.get('status') or {}).get('conditions') or ()]
+    held = [dict(c) for c in status_of(node).get('conditions') or ()]
     by_type = {c.get('type'): c for c in held}
     for kind in _WATCHED:
         condition = by_type.get(kind)
@@ -95,7 +94,7 @@ def wanted_taints(node: Obj, eviction: Eviction, now: datetime) -> list[Obj] | N
     A NoExecute taint that is there already stays while its cause lasts; its `timeAdded` starts the pods' tolerations.
     A node that evicts and turns from not ready to unreachable, or back, evicts on: it has had its turn.
     """
-    held = (node.get('spec') or {}).get('taints') or []
+    held = spec_of(node).get('taints') or []
     wanted = [t for t in held if t.get('key') not in _OURS]
     evicts = eviction == 'now' or _evicts(node)
     for key, effect in _causes(node):
@@ -122,7 +121,7 @@ def _causes(node: Obj) -> list[tuple[str, str]]:
         for kind, key in _PRESSURE.items()
         if (get_condition(node, kind) or {}).get('status') == 'True'
     ]
-    if (node.get('spec') or {}).get('unschedulable'):
+    if spec_of(node).get('unschedulable'):
         causes.append((UNSCHEDULABLE, 'NoSchedule'))
     return causes
 
@@ -137,7 +136,7 @@ def lacks_eviction(node: Obj) -> bool:
 
 
 def _evicts(node: Obj) -> bool:
-    taints = (node.get('spec') or {}).get('taints') or ()
+    taints = spec_of(node).get('taints') or ()
     return any(t.get('key') in {NOT_READY, UNREACHABLE} and t.get('effect') == 'NoExecute' for t in taints)
 
 
@@ -207,9 +206,9 @@ def eviction_of(node: Obj, down: bool, limiter: Limiter, rates: Mapping[str, flo
 
 def not_ready_pod_status(pod: Obj, now: datetime) -> Obj | None:
     """The pod's status with Ready set to False, for pods of a node that fell silent; None when it is so already."""
-    conditions = [dict(c) for c in (pod.get('status') or {}).get('conditions') or ()]
+    conditions = [dict(c) for c in status_of(pod).get('conditions') or ()]
     ready = next((c for c in conditions if c.get('type') == 'Ready'), None)
     if ready is None or ready.get('status') != 'True':
         return None
     ready |= {'status': 'False', 'lastTransitionTime': format_time(now), 'reason': 'NodeNotReady'}
-    return {**(pod.get('status') or {}), 'conditions': conditions}
+    return {**status_of(pod), 'conditions': conditions}

@@ -10,7 +10,6 @@ from typing import NoReturn
 import structlog
 
 from kclient.errors import ApiError, Conflict, NotFound
-from kclient.model import Obj
 from kcontrol.controller import Ctx, loop
 from kcontrol.controllers.nodelifecycle.plan import (
     Heart,
@@ -27,7 +26,7 @@ from kcontrol.controllers.nodelifecycle.plan import (
 )
 from kcontrol.figures import NODE_EVICTIONS, NODE_HEALTH_S, NODES_HEALTH_S, ZONE_HEALTH, ZONE_SICK, ZONE_SIZE
 from kcore.meta.gvk import LEASES, NODES, PODS
-from kcore.meta.objects import name_of
+from kcore.meta.objects import Obj, name_of, spec_of, status_of
 
 log = structlog.get_logger('kcontrol.nodelifecycle')
 
@@ -37,7 +36,7 @@ NODE_INDEX = 'node'
 
 def by_node(pod: Obj) -> tuple[str, ...]:
     """Index function: the node that a pod is bound to."""
-    node = (pod.get('spec') or {}).get('nodeName')
+    node = spec_of(pod).get('nodeName')
     return (str(node),) if node else ()
 
 
@@ -148,7 +147,7 @@ async def _hear(c: Ctx, monitor: Monitor, node: Obj, now: float) -> Obj:
     heart.observe(node, c.get(LEASES, f'{LEASE_NAMESPACE}/{name_of(node)}'), now)
     if not silent(node, heart, now, c.config.node_monitor_grace_period_s, c.config.node_startup_grace_period_s):
         return node
-    status = {**(node.get('status') or {}), 'conditions': unknown_conditions(node, c.now())}
+    status = {**status_of(node), 'conditions': unknown_conditions(node, c.now())}
     if not await c.patch_status(NODES, node, status):
         return node
     log.warning('node fell silent', node=name_of(node))

@@ -4,10 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from kclient.model import Obj
 from kcontrol.controller import Ctx, Result, Watching, controller
 from kcore.meta.gvk import NODES
-from kcore.meta.objects import annotations_of, deleting, name_of
+from kcore.meta.objects import Obj, annotations_of, deleting, name_of
 
 ANNOTATION = 'node.alpha.kubernetes.io/ttl'
 STEPS = ((0, 100, 0), (90, 500, 15), (450, 1000, 30), (900, 2000, 60), (1800, 2**31, 300))

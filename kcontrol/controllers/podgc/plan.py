@@ -5,8 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
-from kclient.model import Obj
-from kcore.meta.objects import condition_is, deleting, is_pod_finished
+from kcore.meta.objects import Obj, condition_is, deleting, is_pod_finished, spec_of, status_of
 
 OUT_OF_SERVICE = 'node.kubernetes.io/out-of-service'
 
@@ -39,7 +38,7 @@ _LABELS = {
 
 
 def node_of(pod: Obj) -> str:
-    return str((pod.get('spec') or {}).get('nodeName') or '')
+    return str(spec_of(pod).get('nodeName') or '')
 
 
 def plan(pods: Sequence[Obj], gone_nodes: Iterable[str], out_of_service: Iterable[str], threshold: int) -> list[Doomed]:
@@ -63,7 +62,7 @@ def plan(pods: Sequence[Obj], gone_nodes: Iterable[str], out_of_service: Iterabl
 
 def _turn(pod: Obj) -> tuple[bool, str, str]:
     """Evicted pods go first: a controller that is evicted over and over must not push out what its pods achieved."""
-    status, meta = pod.get('status') or {}, pod['metadata']
+    status, meta = status_of(pod), pod['metadata']
     evicted = status.get('phase') == 'Failed' and status.get('reason') == 'Evicted'
     return not evicted, str(meta.get('creationTimestamp') or ''), str(meta['name'])
 
@@ -71,5 +70,5 @@ def _turn(pod: Obj) -> tuple[bool, str, str]:
 def is_out_of_service(node: Obj) -> bool:
     """Tainted so, and not ready: an agent that lives ends its pods itself, whatever the taint says."""
     return not condition_is(node, 'Ready') and any(
-        t.get('key') == OUT_OF_SERVICE for t in (node.get('spec') or {}).get('taints') or ()
+        t.get('key') == OUT_OF_SERVICE for t in spec_of(node).get('taints') or ()
     )

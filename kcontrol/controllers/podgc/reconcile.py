@@ -8,12 +8,11 @@ from typing import NoReturn
 import structlog
 
 from kclient.errors import ApiError, Conflict, NotFound
-from kclient.model import Obj
 from kcontrol.controller import Ctx, loop
 from kcontrol.controllers.podgc.plan import Doomed, is_out_of_service, node_of, plan
 from kcontrol.figures import FORCED_DELETIONS, FORCED_ERRORS
 from kcore.meta.gvk import NODES, PODS
-from kcore.meta.objects import name_of, namespace_of
+from kcore.meta.objects import Obj, name_of, namespace_of, status_of
 from kcore.meta.times import format_time
 
 log = structlog.get_logger('kcontrol.podgc')
@@ -79,7 +78,7 @@ async def _remove(c: Ctx, doomed: Doomed) -> None:
 
 def _failed(c: Ctx, doomed: Doomed) -> Obj:
     """The pod's status as its owner shall see it last."""
-    status = {**(doomed.pod.get('status') or {}), 'phase': 'Failed'}
+    status = {**status_of(doomed.pod), 'phase': 'Failed'}
     if not doomed.disrupted:
         return status
     target = {

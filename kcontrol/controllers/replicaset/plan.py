@@ -15,8 +15,17 @@ from dataclasses import dataclass
 from datetime import datetime
 from functools import cmp_to_key
 
-from kclient.model import Obj
-from kcore.meta.objects import annotations_of, deleting, get_condition, is_pod_finished, is_pod_ready, labels_of
+from kcore.meta.objects import (
+    Obj,
+    annotations_of,
+    deleting,
+    get_condition,
+    is_pod_finished,
+    is_pod_ready,
+    labels_of,
+    spec_of,
+    status_of,
+)
 from kcore.meta.podresources import long_running
 from kcore.meta.times import format_time, parse_time
 
@@ -45,7 +54,7 @@ def plan_replicas(owner: Obj, pods: Iterable[Obj], siblings: Iterable[Obj], now:
     """pods: claimed by `owner`. siblings: pods of all owners that share its controller (for spreading deletions)."""
     pods = list(pods)
     active = [p for p in pods if is_active(p)]
-    wanted = int((owner.get('spec') or {}).get('replicas', 1))
+    wanted = int(spec_of(owner).get('replicas', 1))
     missing = wanted - len(active)
     recheck = next_available_s(owner, active, now)
     if deleting(owner) or missing == 0:
@@ -80,7 +89,7 @@ def _compare(a: Obj, b: Obj, on_node: Counter[str], now: datetime) -> int:
 
 
 def _rank(pod: Obj, on_node: Counter[str]) -> tuple[float, ...]:
-    phase = (pod.get('status') or {}).get('phase') or 'Pending'
+    phase = status_of(pod).get('phase') or 'Pending'
     return (
         1 if _node(pod) else 0,
         _PHASES.get(phase, 1),
@@ -114,7 +123,7 @@ def _magnitude(at: datetime, now: datetime) -> int:
 
 
 def _node(pod: Obj) -> str:
-    return str((pod.get('spec') or {}).get('nodeName') or '')
+    return str(spec_of(pod).get('nodeName') or '')
 
 
 def deletion_cost(pod: Obj) -> int:
@@ -128,7 +137,7 @@ def deletion_cost(pod: Obj) -> int:
 
 def _restarts(pod: Obj) -> tuple[int, int]:
     """The most restarts of a main container, and of a sidecar."""
-    status, names = pod.get('status') or {}, {c.get('name') for c in long_running(pod.get('spec') or {})}
+    status, names = status_of(pod), {c.get('name') for c in long_running(spec_of(pod))}
     sidecars = (s for s in status.get('initContainerStatuses') or () if s.get('name') in names)
     return _most_restarts(status.get('containerStatuses') or ()), _most_restarts(sidecars)
 
@@ -162,14 +171,14 @@ def available_in_s(pod: Obj, min_ready_s: int, now: datetime) -> float | None:
 
 def next_available_s(owner: Obj, pods: Iterable[Obj], now: datetime) -> float | None:
     """Seconds until the next of `pods` becomes available; None when none is on its way."""
-    min_ready_s = int((owner.get('spec') or {}).get('minReadySeconds') or 0)
+    min_ready_s = int(spec_of(owner).get('minReadySeconds') or 0)
     waits = [w for p in pods if (w := available_in_s(p, min_ready_s, now)) is not None and w > 0]
     return min(waits, default=None)
 
 
 def plan_status(owner: Obj, pods: Iterable[Obj], failure: tuple[str, str] | None, now: datetime) -> Obj:
     """The whole status. `failure`: (reason, message) of the pass that went wrong, if one did."""
-    spec, active = owner.get('spec') or {}, [p for p in pods if is_active(p)]
+    spec, active = spec_of(owner), [p for p in pods if is_active(p)]
     template_labels = ((spec.get('template') or {}).get('metadata') or {}).get('labels') or {}
     min_ready_s = int(spec.get('minReadySeconds') or 0)
     counts = {
@@ -178,7 +187,7 @@ def plan_status(owner: Obj, pods: Iterable[Obj], failure: tuple[str, str] | None
         'readyReplicas': sum(is_pod_ready(p) for p in active),
         'availableReplicas': sum(available_in_s(p, min_ready_s, now) == 0 for p in active),
     }
-    old = owner.get('status') or {}
+    old = status_of(owner)
     conditions = [c for c in old.get('conditions') or () if c.get('type') != 'ReplicaFailure']
     held = get_condition(owner, 'ReplicaFailure')
     if failure is not None:
@@ -212,4 +221,4 @@ def pod_from_template(owner: Obj, reference: Obj, template: Obj) -> Obj:
     for field in ('labels', 'annotations', 'finalizers'):
         if meta.get(field):
             pod_meta[field] = meta[field]
-    return {'apiVersion': 'v1', 'kind': 'Pod', 'metadata': pod_meta, 'spec': template.get('spec') or {}}
+    return {'apiVersion': 'v1', 'kind': 'Pod', 'metadata': pod_meta, 'spec': spec_of(template)}

@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-from kclient.model import Obj
 from kcontrol.adoption import carry_out
 from kcontrol.claim import plan_claim
 from kcontrol.controller import Ctx, Result, controller
 from kcontrol.controllers.replicaset.plan import plan_replicas, plan_status, pod_from_template
 from kcontrol.pods import Failed, create_pods, delete_pods
 from kcore.meta.gvk import PODS, REPLICASETS, Resource
-from kcore.meta.objects import controller_of, namespace_of, owner_ref
+from kcore.meta.objects import Obj, controller_of, namespace_of, owner_ref
 
 CATCH_UP_S = 5.0
 """Safety net: the event that shows our own write brings us back much earlier."""

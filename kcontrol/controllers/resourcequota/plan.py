@@ -8,8 +8,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from decimal import Decimal
 
-from kclient.model import Obj
 from kcore.meta import quantity
+from kcore.meta.objects import Obj, spec_of
 from kcore.meta.quota import PLAIN, STORAGE_CLASS, Amounts, in_scope, usage_of
 
 Counted = Mapping[str, Iterable[Obj]]
@@ -31,7 +31,7 @@ def resource_of(name: str) -> str:
 
 def used(quota: Obj, counted: Counted) -> dict[str, str]:
     """`status.used`: every limited name with what there is of it."""
-    hard = (quota.get('spec') or {}).get('hard') or {}
+    hard = spec_of(quota).get('hard') or {}
     total: Amounts = {name: Decimal(0) for name in hard}
     for resource in {resource_of(name) for name in hard}:
         for obj in counted.get(resource, ()):

@@ -6,12 +6,11 @@ from collections.abc import Iterable
 from functools import partial
 
 from kclient.discovery import discover
-from kclient.model import Obj
 from kcontrol.controller import Ctx, Result, Watching, controller
 from kcontrol.controllers.resourcequota.plan import resource_of, used
 from kcontrol.kinds import RESOURCEQUOTAS
 from kcore.meta.gvk import PODS, Resource
-from kcore.meta.objects import is_pod_finished, key_of, namespace_of
+from kcore.meta.objects import Obj, is_pod_finished, key_of, namespace_of, spec_of, status_of
 from kcore.meta.podresources import long_running
 
 RECOUNT_S = 300.0
@@ -29,10 +28,10 @@ def quotas_of(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
 def _weight(obj: Obj) -> object:
     """What of an object can change its usage while it exists."""
     if obj.get('kind') == PODS.kind:
-        spec = obj.get('spec') or {}
+        spec = spec_of(obj)
         return is_pod_finished(obj), [c.get('resources') for c in long_running(spec)]
     if obj.get('kind') in ('Service', 'PersistentVolumeClaim'):
-        return obj.get('spec'), (obj.get('status') or {}).get('capacity')
+        return obj.get('spec'), status_of(obj).get('capacity')
     return None
 
 
@@ -41,7 +40,7 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
     quota = c.get(RESOURCEQUOTAS, key)
     if quota is None:
         return None
-    hard = (quota.get('spec') or {}).get('hard') or {}
+    hard = spec_of(quota).get('hard') or {}
     counted: dict[str, list[Obj]] = {}
     for name in {resource_of(n) for n in hard}:
         resource = await _resource(c, name)

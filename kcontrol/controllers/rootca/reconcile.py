@@ -5,11 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from kclient.errors import AlreadyExists, ApiError, Forbidden
-from kclient.model import Obj
 from kcontrol.controller import Ctx, Result, Watching, controller
 from kcontrol.figures import ROOT_CA_SYNC_S, ROOT_CA_SYNCS
 from kcore.meta.gvk import CONFIGMAPS, NAMESPACES
-from kcore.meta.objects import deleting, namespace_of
+from kcore.meta.objects import Obj, deleting, namespace_of
 
 NAME = 'kube-root-ca.crt'
 DESCRIPTION = 'kubernetes.io/description'

@@ -5,10 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from kclient.errors import AlreadyExists, Forbidden
-from kclient.model import Obj
 from kcontrol.controller import Ctx, Result, Watching, controller
 from kcore.meta.gvk import NAMESPACES, SERVICEACCOUNTS
-from kcore.meta.objects import deleting, namespace_of
+from kcore.meta.objects import Obj, deleting, namespace_of
 
 NAME = 'default'
 

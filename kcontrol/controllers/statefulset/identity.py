@@ -7,12 +7,11 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from kclient.model import Obj
 from kcontrol.controllers.replicaset.plan import pod_from_template
 from kcontrol.kinds import STATEFULSETS
 from kcontrol.revisions import HASH_LABEL, restored
 from kcore.meta.gvk import PODS
-from kcore.meta.objects import labels_of, name_of, namespace_of, owner_ref, uid_of
+from kcore.meta.objects import Obj, labels_of, name_of, namespace_of, owner_ref, uid_of
 
 POD_NAME, POD_INDEX = 'statefulset.kubernetes.io/pod-name', 'apps.kubernetes.io/pod-index'
 

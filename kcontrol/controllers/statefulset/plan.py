@@ -12,10 +12,9 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import datetime
 
-from kclient.model import Obj
 from kcontrol.controllers.replicaset.plan import available_in_s, next_available_s
 from kcontrol.controllers.statefulset.identity import ordinal_of, revision_of, start_of, wanted
-from kcore.meta.objects import deleting, is_pod_finished, is_pod_ready
+from kcore.meta.objects import Obj, deleting, is_pod_finished, is_pod_ready, status_of
 
 
 @dataclass(frozen=True, slots=True)
@@ -102,7 +101,7 @@ def _from_current(view: View, ordinal: int) -> bool:
     if strategy.get('type', 'RollingUpdate') != 'RollingUpdate':
         return False
     if strategy.get('rollingUpdate') is None:
-        replicas = int((view.owner.get('status') or {}).get('currentReplicas') or 0)
+        replicas = int(status_of(view.owner).get('currentReplicas') or 0)
         return ordinal < start_of(view.owner) + replicas
     return ordinal < first_updated(view.owner)
 
@@ -158,7 +157,7 @@ def plan_status(view: View) -> Obj:
     rolling = (view.owner['spec'].get('updateStrategy') or {}).get('type', 'RollingUpdate') == 'RollingUpdate'
     if rolling and counts['updatedReplicas'] == counts['replicas'] == counts['readyReplicas']:
         current, counts['currentReplicas'] = view.update, counts['updatedReplicas']
-    old = {k: v for k, v in (view.owner.get('status') or {}).items() if k not in counts}
+    old = {k: v for k, v in status_of(view.owner).items() if k not in counts}
     old.setdefault('collisionCount', 0)
     return old | {k: v for k, v in counts.items() if v or k in ('replicas', 'availableReplicas')} | {
         'currentRevision': current, 'updateRevision': view.update,

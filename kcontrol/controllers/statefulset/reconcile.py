@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from kclient.errors import AlreadyExists, ApiError, NotFound
-from kclient.model import Obj
 from kcontrol.adoption import carry_out
 from kcontrol.claim import plan_claim, selector_of
 from kcontrol.controller import Ctx, Result, controller
@@ -20,7 +19,7 @@ from kcontrol.history import forget_old, sync_revisions
 from kcontrol.kinds import CONTROLLERREVISIONS, STATEFULSETS
 from kcontrol.pods import Failed, Words, create_pods, delete_pods
 from kcore.meta.gvk import PERSISTENTVOLUMECLAIMS, PODS
-from kcore.meta.objects import deleting, key_of, name_of, namespace_of
+from kcore.meta.objects import Obj, deleting, key_of, name_of, namespace_of, status_of
 
 CATCH_UP_S = 5.0
 """Safety net: the event that shows our own write brings us back much earlier."""
@@ -43,7 +42,7 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
     by_name = {name_of(r): r for r in revisions}
     candidates = [*c.owned(PODS, owner), *c.orphans(PODS, namespace_of(owner))]
     pods = await carry_out(c, plan_claim(owner, candidates), owner, STATEFULSETS, PODS)
-    current = str((owner.get('status') or {}).get('currentRevision') or '')
+    current = str(status_of(owner).get('currentRevision') or '')
     current = current if current in by_name else name_of(newest)
     view = view_of(owner, current, name_of(newest), pods, c.now())
     await _keep_claims(c, view)

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from datetime import datetime
 
-from kclient.model import Obj
+from kcore.meta.objects import Obj, spec_of
 from kcore.meta.times import format_micro, parse_time
 from kcore.meta.tolerations import tolerates
 
@@ -18,7 +18,7 @@ Seen = dict[tuple[str, str], str]
 
 
 def no_execute(node: Obj) -> list[Obj]:
-    return [t for t in (node.get('spec') or {}).get('taints') or () if t.get('effect') == 'NoExecute']
+    return [t for t in spec_of(node).get('taints') or () if t.get('effect') == 'NoExecute']
 
 
 def first_seen(taints: Iterable[Obj], seen: Seen, now: datetime) -> Seen:
@@ -38,7 +38,7 @@ def evict_in_s(pod: Obj, taints: Iterable[Obj], now: datetime) -> float | None:
 
     Each taint must be tolerated; the shortest time counts.
     """
-    tolerations = (pod.get('spec') or {}).get('tolerations') or ()
+    tolerations = spec_of(pod).get('tolerations') or ()
     waits: list[float] = []
     for taint in taints:
         if taint.get('effect') != 'NoExecute':

@@ -5,14 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from kclient.errors import NotFound
-from kclient.model import Obj
 from kclient.retry import change
 from kcontrol.controller import Ctx, Result, Watching, controller
 from kcontrol.controllers.nodelifecycle.reconcile import NODE_INDEX, by_node
 from kcontrol.controllers.tainteviction.plan import Seen, dated, evict_in_s, first_seen, no_execute
 from kcontrol.figures import EVICTED_PODS, EVICTION_LATENESS_S
 from kcore.meta.gvk import NODES, PODS
-from kcore.meta.objects import deleting, is_pod_finished, key_of, name_of
+from kcore.meta.objects import Obj, deleting, is_pod_finished, key_of, name_of, spec_of, status_of
 from kcore.meta.times import format_time
 
 MESSAGE = 'Taint manager: deleting due to NoExecute taint'
@@ -34,7 +33,7 @@ def pods_of_node(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
 
 
 def _wait_s(c: Ctx, pod: Obj) -> float | None:
-    node = c.get(NODES, str((pod.get('spec') or {}).get('nodeName') or ''))
+    node = c.get(NODES, str(spec_of(pod).get('nodeName') or ''))
     if node is None:
         return None
     return evict_in_s(pod, dated(no_execute(node), c.state.get('seen', {}).get(name_of(node), {})), c.now())
@@ -76,7 +75,7 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
     }  # fmt: skip
 
     def marked(now: Obj) -> Obj:
-        held = [x for x in (now.get('status') or {}).get('conditions') or () if x.get('type') != 'DisruptionTarget']
+        held = [x for x in status_of(now).get('conditions') or () if x.get('type') != 'DisruptionTarget']
         return {'status': {'conditions': [*held, target]}}
 
     try:

@@ -11,10 +11,9 @@ import base64
 from collections.abc import Iterable
 
 from kclient.errors import NotFound
-from kclient.model import Obj
 from kcontrol.controller import Ctx, Result, Watching, controller
 from kcore.meta.gvk import SECRETS, SERVICEACCOUNTS
-from kcore.meta.objects import annotations_of, deleting, key_of, name_of, namespace_of, uid_of
+from kcore.meta.objects import Obj, annotations_of, deleting, key_of, name_of, namespace_of, uid_of
 from kcore.meta.tokensecrets import ACCOUNT, ACCOUNT_UID, TYPE
 
 LASTS_S = 10 * 365 * 86400

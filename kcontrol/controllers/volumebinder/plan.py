@@ -12,7 +12,6 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Literal
 
-from kclient.model import Obj
 from kcontrol.volumes import (
     BY_CONTROLLER,
     CLASS_ANNOTATION,
@@ -27,7 +26,7 @@ from kcontrol.volumes import (
     reserved_for,
 )
 from kcore.meta import quantity
-from kcore.meta.objects import annotations_of, deleting, get_path, labels_of, name_of, uid_of
+from kcore.meta.objects import Obj, annotations_of, deleting, get_path, labels_of, name_of, status_of, uid_of
 
 PROVISIONED_BY = 'pv.kubernetes.io/provisioned-by'
 PROVISIONER = 'volume.kubernetes.io/storage-provisioner'
@@ -202,7 +201,7 @@ def _released(volume: Obj) -> VolumePlan:
 
 def claim_status(claim: Obj, volume: Obj | None, phase: Phase) -> Obj:
     """The whole status. A claim that was bound keeps its capacity: growing it is the expander's."""
-    old = claim.get('status') or {}
+    old = status_of(claim)
     if phase != 'Bound' or volume is None:
         return {k: v for k, v in old.items() if k not in ('accessModes', 'capacity')} | {'phase': phase}
     capacity = old['capacity'] if old.get('phase') == 'Bound' and old.get('capacity') else volume['spec']['capacity']

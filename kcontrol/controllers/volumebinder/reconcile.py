@@ -5,14 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from kclient.errors import ApiError, NotFound
-from kclient.model import Obj
 from kcontrol.controller import Ctx, Result, Watching, controller
 from kcontrol.controllers.volumebinder import plan as p
 from kcontrol.figures import LATE_CLASS_ERRORS, LATE_CLASSES
 from kcontrol.kinds import STORAGECLASSES
 from kcontrol.volumes import BY_CONTROLLER, COMPLETED, SELECTED_NODE, claims_of, class_of, reservation
 from kcore.meta.gvk import NODES, PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES, PODS
-from kcore.meta.objects import annotations_of, get_path, is_pod_finished, key_of, name_of, namespace_of
+from kcore.meta.objects import Obj, annotations_of, get_path, is_pod_finished, key_of, name_of, namespace_of, status_of
 from kcore.meta.times import format_time
 
 RETRY_S = 15.0
@@ -113,7 +112,7 @@ async def _bind(c: Ctx, claim: Obj, volume: Obj) -> Obj:
     """First the volume, which decides, then the claim. Raises Conflict when either changed meanwhile."""
     if (change := reservation(volume, claim)) is not None:
         volume = await c.patch(PERSISTENTVOLUMES, volume, change)
-    await _write_volume_status(c, volume, {**(volume.get('status') or {}), 'phase': 'Bound'})
+    await _write_volume_status(c, volume, {**status_of(volume), 'phase': 'Bound'})
     notes = annotations_of(claim)
     if get_path(claim, 'spec.volumeName') == name_of(volume) and notes.get(COMPLETED):
         return claim
@@ -144,7 +143,7 @@ async def keep_volumes(c: Ctx, key: str) -> Result | None:
     if step.unbind:
         change = {'spec': {'claimRef': None}, 'metadata': {'annotations': {BY_CONTROLLER: None}}}
         volume = await c.patch(PERSISTENTVOLUMES, volume, change)
-    status = {k: v for k, v in (volume.get('status') or {}).items() if k not in ('message', 'reason')}
+    status = {k: v for k, v in status_of(volume).items() if k not in ('message', 'reason')}
     status |= {'phase': step.phase} | ({'message': step.note[2]} if step.note is not None else {})
     await _write_volume_status(c, volume, status)
     return None

@@ -9,12 +9,21 @@ import contextlib
 from collections.abc import Iterable
 
 from kclient.errors import NotFound
-from kclient.model import Obj
 from kclient.retry import change
 from kcontrol.controller import Ctx, Result, Watching, controller
 from kcontrol.volumes import claims_of
 from kcore.meta.gvk import PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES, PODS, Resource
-from kcore.meta.objects import controller_of, deleting, get_path, is_pod_finished, name_of, namespace_of, uid_of
+from kcore.meta.objects import (
+    Obj,
+    controller_of,
+    deleting,
+    get_path,
+    is_pod_finished,
+    name_of,
+    namespace_of,
+    spec_of,
+    uid_of,
+)
 
 CLAIM_FINALIZER, VOLUME_FINALIZER = 'kubernetes.io/pvc-protection', 'kubernetes.io/pv-protection'
 
@@ -32,7 +41,7 @@ def in_use(claim: Obj, pods: Iterable[Obj]) -> bool:
     for pod in pods:
         if name_of(claim) not in claims_of(pod) or is_pod_finished(pod):
             continue
-        if (pod.get('spec') or {}).get('nodeName') and not _foreign(claim, pod):
+        if spec_of(pod).get('nodeName') and not _foreign(claim, pod):
             return True
     return False
 

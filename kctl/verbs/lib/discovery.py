@@ -8,13 +8,11 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from dataclasses import dataclass
-from typing import Any
 
 from kcore.meta.gvk import Resource
+from kcore.meta.objects import Obj
 from kctl.verbs.lib.errors import CliError, Refused
 from kctl.verbs.lib.http import Http
-
-Obj = dict[str, Any]
 
 AGGREGATED = ','.join(
     [

@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any
-
-Obj = dict[str, Any]
+from kcore.meta.objects import Obj
 
 
 class CliError(Exception):

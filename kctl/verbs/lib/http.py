@@ -19,9 +19,9 @@ from urllib.parse import quote, unquote, urlencode, urlsplit
 
 from kclient.kubeconfig import ClientConfig
 from kclient.proxies import proxy_for
+from kcore.meta.objects import Obj
 from kctl.verbs.lib.errors import Refused, Unreachable
 
-Obj = dict[str, Any]
 Headers = tuple[tuple[str, str], ...]
 
 CONNECT_S = 5.0

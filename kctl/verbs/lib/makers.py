@@ -11,10 +11,10 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any
 
+from kcore.meta.objects import Obj
 from kctl.verbs.lib import values
 from kctl.verbs.lib.errors import CliError
 
-Obj = dict[str, Any]
 Maker = Callable[[str, Sequence[str], dict[str, Any]], Obj]
 """(name, what follows it, options) → object."""
 

@@ -14,13 +14,13 @@ import yaml
 
 from kcore import goyaml
 from kcore.env import Env
+from kcore.meta.objects import Obj
 from kctl.verbs.lib.errors import CliError, Refused
 
 if TYPE_CHECKING:
     from kctl.verbs.lib.discovery import Known
     from kctl.verbs.lib.session import Session
 
-Obj = dict[str, Any]
 
 SUFFIXES = ('.yaml', '.yml', '.json')
 MANIFEST_BYTES_MAX = 64 * 1024 * 1024

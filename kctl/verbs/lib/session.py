@@ -13,14 +13,13 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from kcore import __version__
+from kcore.meta.objects import Obj
 from kctl.verbs.lib.errors import CliError
 
 if TYPE_CHECKING:
     from kclient.kubeconfig import ClientConfig
     from kctl.verbs.lib.discovery import Catalog, Known
     from kctl.verbs.lib.http import Http
-
-Obj = dict[str, Any]
 
 
 class Verb(click.Command):

@@ -4,15 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
+from kcore.meta.objects import Obj
 from kctl.verbs.lib.errors import CliError
 
 if TYPE_CHECKING:
     from kctl.verbs.lib.discovery import Known
     from kctl.verbs.lib.session import Session
-
-Obj = dict[str, Any]
 
 
 @dataclass(frozen=True, slots=True)

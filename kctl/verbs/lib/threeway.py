@@ -10,9 +10,8 @@ from __future__ import annotations
 
 from typing import Any
 
+from kcore.meta.objects import Obj
 from kcore.meta.schema import ANY, Node
-
-Obj = dict[str, Any]
 
 
 def patch(last: Obj, wanted: Obj, live: Obj, schema: Node | None) -> Obj:

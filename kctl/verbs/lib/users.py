@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import re
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
+from kcore.meta.objects import Obj
 from kctl.verbs.lib.durations import seconds
 from kctl.verbs.lib.errors import CliError, Refused
 from kctl.verbs.lib.targets import Target
@@ -13,7 +14,6 @@ from kctl.verbs.lib.watching import states
 if TYPE_CHECKING:
     from kctl.verbs.lib.session import Session
 
-Obj = dict[str, Any]
 SIGNED_WITHIN_S = 30.0
 
 

@@ -5,16 +5,16 @@ from __future__ import annotations
 import json
 import threading
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from kcore.env import Env
+from kcore.meta.objects import Obj
 from kctl.verbs.lib.errors import Refused, Unreachable
 
 if TYPE_CHECKING:
     from kctl.verbs.lib.session import Session
     from kctl.verbs.lib.targets import Target
 
-Obj = dict[str, Any]
 
 RETRY_S = 0.5
 """Pause before an interrupted watch is taken up again."""

@@ -10,6 +10,7 @@ from typing import Any
 
 import orjson
 
+from kcore.meta.objects import Obj
 from knode.errors import ImageError
 
 INDEXES = ('application/vnd.oci.image.index.v1+json', 'application/vnd.docker.distribution.manifest.list.v2+json')
@@ -20,8 +21,6 @@ MANIFEST_BYTES_MAX = 4 << 20
 LAYERS_MAX = 127
 INDEX_DEPTH_MAX = 4
 _DIGEST = re.compile(r'sha256:[0-9a-f]{64}')
-
-Obj = Mapping[str, Any]
 
 
 @dataclass(frozen=True, slots=True)
@@ -89,13 +88,13 @@ def decode(data: bytes, what: str) -> Obj:
 def section(document: Obj, key: str) -> Obj:
     """An object within a document; empty if it is missing or of another type."""
     value = document.get(key)
-    return value if isinstance(value, Mapping) else {}
+    return value if isinstance(value, dict) else {}
 
 
 def entries(index: Obj) -> list[Obj]:
     """The entries of an index. Lower processor variants come first, because every processor runs them."""
     listed = index.get('manifests')
-    objects = [entry for entry in listed if isinstance(entry, Mapping)] if isinstance(listed, list) else []
+    objects = [entry for entry in listed if isinstance(entry, dict)] if isinstance(listed, list) else []
     return sorted(objects, key=lambda entry: str(section(entry, 'platform').get('variant') or ''))
 
 

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 import aiohttp
 
 from kcore.http import TooLarge, read_all
+from kcore.meta.objects import Obj
 from knode.errors import ImageError, RegistryRefused, RegistryUnreachable
 from knode.images.registry import manifests
 from knode.images.registry.client import BUSY, Repository
@@ -46,7 +47,7 @@ async def current_digest(repository: Repository, reference: Reference) -> str:
     return answer.headers.get('Docker-Content-Digest', '')
 
 
-async def _document(repository: Repository, target: str) -> tuple[manifests.Obj, str]:
+async def _document(repository: Repository, target: str) -> tuple[Obj, str]:
     """A manifest or index, with its digest."""
     text = await _read(repository, f'manifests/{target}')
     digest = manifests.digest_of(text)

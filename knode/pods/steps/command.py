@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import replace
 
+from kcore.meta.objects import Obj
 from knode.errors import RunError
 from knode.images.catalogue import Image
 from knode.pods.environment import environment, references
 from knode.pods.expand import expand
 from knode.pods.host import Host
-from knode.pods.model import Obj
 from knode.pods.state import PodState
 from knode.pods.steps.step import Container, Described
 from knode.runtime.driver import ContainerSpec

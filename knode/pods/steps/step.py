@@ -10,8 +10,9 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Protocol
 
+from kcore.meta.objects import Obj
 from knode.images.catalogue import Image
-from knode.pods.model import Kind, Obj
+from knode.pods.model import Kind
 from knode.pods.state import PodState
 from knode.runtime.driver import ContainerSpec
 

@@ -8,9 +8,9 @@ from dataclasses import replace
 
 import structlog
 
+from kcore.meta.objects import Obj
 from knode.errors import ContainerConfigError
 from knode.pods.expand import expand, names
-from knode.pods.model import Obj
 from knode.pods.state import PodState
 from knode.pods.steps.step import Container, Described, Note
 from knode.runtime.driver import ContainerSpec, Mount

@@ -8,10 +8,11 @@ from pathlib import Path
 from typing import Any
 
 from kcore.meta.gvk import CONFIGMAPS, SECRETS
+from kcore.meta.objects import Obj
 from knode.errors import VolumeError
 from knode.pods import security
 from knode.pods.environment import decode_secret, field_value, resource_value
-from knode.pods.model import Obj, containers_of
+from knode.pods.model import containers_of
 from knode.userns import Ids
 from knode.volumes import payload
 from knode.volumes.payload import File

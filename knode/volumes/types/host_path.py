@@ -6,8 +6,8 @@ import stat
 from collections.abc import Callable, Mapping
 from pathlib import Path
 
+from kcore.meta.objects import Obj
 from knode.errors import VolumeError
-from knode.pods.model import Obj
 from knode.volumes import claims
 from knode.volumes.types.volume import Volume
 

@@ -8,8 +8,8 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from kcore.meta.gvk import Resource
+from kcore.meta.objects import Obj
 from knode.pods.host import Host
-from knode.pods.model import Obj
 from knode.pods.state import PodState
 from knode.userns import Ids
 from knode.volumes.tokens import Tokens

@@ -10,10 +10,8 @@ import pytest
 
 from kcore.env import Env
 from kcore.meta.gvk import PODS
-from kcore.meta.objects import deleting, name_of
+from kcore.meta.objects import Obj, deleting, name_of
 from tests.kcontrol.conftest import admin, agent, background, controllers, exists, kapi, pki, settings, until
-
-Obj = dict
 
 
 @pytest.fixture

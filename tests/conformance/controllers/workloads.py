@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-Obj = dict
+from kcore.meta.objects import Obj
+
 WORKLOADS = ('deployment', 'replicaset', 'replicationcontroller', 'gc')
 
 

@@ -6,9 +6,10 @@ from typing import Any
 
 import pytest
 
+from kcore.meta.objects import Obj
+
 CORE = '/api/v1/namespaces/default'
 GROUP = '/apis/admissionregistration.k8s.io/v1'
-Obj = dict[str, Any]
 
 
 def rule(resource: str, group: str = '') -> Obj:

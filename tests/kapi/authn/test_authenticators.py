@@ -22,11 +22,11 @@ from kapi.authn.keys import verifier
 from kapi.authn.remote import from_kubeconfig
 from kapi.config import ApiConfig
 from kcore.env import Env
+from kcore.meta.objects import Obj
 from kctl.local.pki import Authority, Leaf
 from tests.hush import MARK
 from tests.wire import awkward_json, server
 
-Obj = dict[str, Any]
 REVIEW = '/apis/authentication.k8s.io/v1/selfsubjectreviews'
 SECRETS = '/api/v1/namespaces/kube-system/secrets'
 

@@ -11,8 +11,8 @@ from typing import Any
 import pytest
 
 from kcore import tasks
+from kcore.meta.objects import Obj
 
-Obj = dict[str, Any]
 CRDS = '/apis/apiextensions.k8s.io/v1/customresourcedefinitions'
 
 

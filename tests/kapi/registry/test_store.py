@@ -2,13 +2,10 @@
 
 from __future__ import annotations
 
-from typing import Any
-
 import pytest
 
 from kapi.registry.write import status_view
-
-Obj = dict[str, Any]
+from kcore.meta.objects import Obj
 
 
 def stored() -> Obj:

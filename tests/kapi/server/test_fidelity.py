@@ -14,9 +14,9 @@ from kapi.server.handlers import watch as watches
 from kapi.storage.codec import encode
 from kapi.storage.entries import CacheEvent, Entry
 from kapi.storage.watchers import Watcher
+from kcore.meta.objects import Obj
 from tests.kapi import protobuf
 
-Obj = dict[str, Any]
 CM = '/api/v1/namespaces/default/configmaps'
 DEPLOYMENTS = '/apis/apps/v1/namespaces/default/deployments'
 PROTOBUF = 'application/vnd.kubernetes.protobuf'

@@ -17,9 +17,9 @@ from hypothesis import strategies as st
 
 from kapi.kinds import GOVERNING, KINDS, VIRTUAL
 from kapi.schemas import schema_for
+from kcore.meta.objects import Obj
 from tests.kapi.objects import value_of
 
-Obj = dict[str, Any]
 ROUNDS = 3
 """Times that each operation of each document is called."""
 ANSWER_BYTES_MAX = 2_000_000

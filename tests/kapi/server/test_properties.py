@@ -18,12 +18,12 @@ from kapi.schemas import conform, parse_json, schema_for
 from kapi.storage.codec import encode
 from kcore.meta.fields import Manager, apply
 from kcore.meta.fieldsets import leaves
+from kcore.meta.objects import Obj
 from kcore.meta.patch import strategic_merge_patch
 from kcore.meta.schema import Node
 from tests.kapi.objects import full_of, value_of
 from tests.kcore.meta.test_fields import NOW
 
-Obj = dict[str, Any]
 CM = '/api/v1/namespaces/default/configmaps'
 EXAMPLES = 15
 

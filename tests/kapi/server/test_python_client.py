@@ -8,7 +8,8 @@ from typing import Any
 
 import pytest
 
-Obj = dict[str, Any]
+from kcore.meta.objects import Obj
+
 POD: Obj = {'metadata': {'labels': {'a': 'b'}}, 'spec': {'containers': [{'name': 'c', 'image': 'i'}]}}
 ONCE: Obj = {'spec': {'restartPolicy': 'Never', 'containers': [{'name': 'c', 'image': 'i'}]}}
 WORKLOAD: Obj = {'spec': {'selector': {'matchLabels': {'a': 'b'}}, 'template': POD, 'serviceName': 's'}}

@@ -16,7 +16,6 @@ from kapi.schemas import schema_for
 from kcore.meta.schema import Node
 from tests.kapi import protobuf
 
-Obj = dict[str, Any]
 STORED = [k for k in (*KINDS, *GOVERNING) if k.resource.plural != 'customresourcedefinitions']
 """A definition's schema is a language of its own; tests/kapi/crd have it."""
 WITHOUT_PROTOBUF = {'apiservices', 'mutatingadmissionpolicies', 'mutatingadmissionpolicybindings'}

@@ -12,8 +12,7 @@ from kcontrol.scheduler.core import Bind, Core, Failure
 from kcontrol.scheduler.nodeinfo import NodeInfo
 from kcontrol.scheduler.podinfo import PodInfo, parse_pod
 from kcontrol.scheduler.snapshot import Cache
-
-Obj = dict[str, Any]
+from kcore.meta.objects import Obj
 
 
 def make_node(name: str, *, cpu: str = '4', memory: str = '8Gi', pods: int = 110, **more: Any) -> Obj:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 from collections import defaultdict
-from typing import Any
 
 import pytest
 
@@ -15,9 +14,8 @@ from kcontrol.scheduler.cycle import run_scheduler
 from kcontrol.volumes import COMPLETED
 from kcore.env import Env
 from kcore.meta.gvk import PODS
+from kcore.meta.objects import Obj
 from kcore.tasks import start_detached, stop
-
-Obj = dict[str, Any]
 
 
 class Api:

@@ -5,11 +5,10 @@ from __future__ import annotations
 import re
 from typing import Any
 
+from kcore.meta.objects import Obj
 from kctl.verbs.lib.describers import related
 from kctl.verbs.lib.describers.page import Page, head
 from kctl.verbs.lib.session import Session
-
-Obj = dict[str, Any]
 
 SHOWN_ABOVE = {'name', 'namespace', 'labels', 'annotations', 'managedFields'}
 ACRONYMS = {'Uid': 'UID', 'Api': 'API', 'Url': 'URL', 'Id': 'ID', 'Ip': 'IP', 'Ips': 'IPs'}

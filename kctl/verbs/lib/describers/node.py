@@ -2,16 +2,13 @@
 
 from __future__ import annotations
 
-from typing import Any
-
 from kcore.meta.gvk import LEASES, PODS
+from kcore.meta.objects import Obj, spec_of, status_of
 from kcore.meta.podresources import Side, in_integers, pod_total
 from kctl.verbs.lib.describers import related
 from kctl.verbs.lib.describers.page import Page, when
 from kctl.verbs.lib.errors import Refused
 from kctl.verbs.lib.session import Session
-
-Obj = dict[str, Any]
 
 ROLE = 'node-role.kubernetes.io/'
 INFO = (
@@ -24,7 +21,7 @@ COUNTED = ('cpu', 'memory', 'ephemeral-storage')
 
 
 def describe(session: Session, node: Obj, page: Page) -> None:
-    meta, spec, status = node['metadata'], node.get('spec') or {}, node.get('status') or {}
+    meta, spec, status = node['metadata'], spec_of(node), status_of(node)
     page.field('Name', meta['name'])
     roles = sorted(k.removeprefix(ROLE) for k in meta.get('labels') or {} if k.startswith(ROLE))
     page.field('Roles', ','.join(roles) or '<none>')
@@ -68,7 +65,7 @@ def _taint(t: Obj) -> str:
 def _lease(session: Session, name: str, page: Page) -> None:
     page.line('Lease:')
     try:
-        spec = session.http.get(LEASES.path('kube-node-lease', name)).get('spec') or {}
+        spec = spec_of(session.http.get(LEASES.path('kube-node-lease', name)))
     except Refused as e:
         page.line(f'Failed to get lease: {e}', 1)
         return
@@ -80,7 +77,7 @@ def _lease(session: Session, name: str, page: Page) -> None:
 def _pods(session: Session, node: Obj, page: Page) -> None:
     fields = f'spec.nodeName={node["metadata"]["name"]},status.phase!=Succeeded,status.phase!=Failed'
     pods = related.listed(session, PODS, None, fieldSelector=fields)
-    room = in_integers((node.get('status') or {}).get('allocatable') or {})
+    room = in_integers(status_of(node).get('allocatable') or {})
     totals: dict[Side, dict[str, int]] = {'requests': {}, 'limits': {}}
     page.line(f'Non-terminated Pods:\t({len(pods)} in total)')
     page.line('Namespace\tName\t\tCPU Requests\tCPU Limits\tMemory Requests\tMemory Limits\tAge', 1)

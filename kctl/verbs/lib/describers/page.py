@@ -10,9 +10,8 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
 from kcore.env import Env
+from kcore.meta.objects import Obj
 from kcore.meta.times import age, parse_time
-
-Obj = dict[str, Any]
 
 PADDING = 2
 ANNOTATION_CHARS_MAX = 140

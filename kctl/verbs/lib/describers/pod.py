@@ -3,17 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Any
 
+from kcore.meta.objects import Obj, spec_of, status_of
 from kctl.verbs.lib.describers import related
 from kctl.verbs.lib.describers.page import Page, controlled_by, head, when
 from kctl.verbs.lib.session import Session
 
-Obj = dict[str, Any]
-
 
 def describe(session: Session, pod: Obj, page: Page) -> None:
-    meta, spec, status = pod['metadata'], pod.get('spec') or {}, pod.get('status') or {}
+    meta, spec, status = pod['metadata'], spec_of(pod), status_of(pod)
     head(page, pod)
     page.field('Priority', spec.get('priority', 0))
     if spec.get('priorityClassName'):
@@ -57,7 +55,7 @@ def describe(session: Session, pod: Obj, page: Page) -> None:
 
 def template(page: Page, obj: Obj) -> None:
     """The pod template of a workload."""
-    spec = obj.get('spec') or {}
+    spec = spec_of(obj)
     page.line('Pod Template:')
     page.labels(obj, 1)
     if (obj.get('metadata') or {}).get('annotations'):

@@ -2,14 +2,11 @@
 
 from __future__ import annotations
 
-from typing import Any
-
 from kcore.meta import selectors
 from kcore.meta.gvk import EVENTS, PODS, Resource
+from kcore.meta.objects import Obj
 from kctl.verbs.lib.errors import Refused
 from kctl.verbs.lib.session import Session
-
-Obj = dict[str, Any]
 
 
 def events(session: Session, obj: Obj) -> list[Obj]:

@@ -4,14 +4,12 @@ from __future__ import annotations
 
 import base64
 import binascii
-from typing import Any
 
 from kcore.meta.gvk import Resource
+from kcore.meta.objects import Obj, spec_of, status_of
 from kctl.verbs.lib.describers import related
 from kctl.verbs.lib.describers.page import Page, head
 from kctl.verbs.lib.session import Session
-
-Obj = dict[str, Any]
 
 ENDPOINT_SLICES = Resource('discovery.k8s.io', 'v1', 'endpointslices', 'EndpointSlice')
 ENDPOINTS_SHOWN = 3
@@ -21,7 +19,7 @@ LIMIT_RANGES = Resource('', 'v1', 'limitranges', 'LimitRange')
 
 
 def service(session: Session, obj: Obj, page: Page) -> None:
-    spec, status = obj.get('spec') or {}, obj.get('status') or {}
+    spec, status = spec_of(obj), status_of(obj)
     head(page, obj)
     page.labels(obj)
     page.annotations(obj)
@@ -76,7 +74,7 @@ def namespace(session: Session, obj: Obj, page: Page) -> None:
     page.field('Name', name)
     page.labels(obj)
     page.annotations(obj)
-    page.field('Status', (obj.get('status') or {}).get('phase', ''))
+    page.field('Status', status_of(obj).get('phase', ''))
     for title, r in (('resource quota', QUOTAS), ('LimitRange resource', LIMIT_RANGES)):
         if session.catalog.find_kind(r.api_version, r.kind) is None:
             continue

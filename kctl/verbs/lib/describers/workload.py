@@ -2,21 +2,18 @@
 
 from __future__ import annotations
 
-from typing import Any
-
 from kcore.meta import selectors
 from kcore.meta.gvk import REPLICASETS
+from kcore.meta.objects import Obj, status_of
 from kctl.verbs.lib.describers import pod, related
 from kctl.verbs.lib.describers.page import Page, controlled_by, head, when
 from kctl.verbs.lib.session import Session
-
-Obj = dict[str, Any]
 
 REVISION = 'deployment.kubernetes.io/revision'
 
 
 def deployment(session: Session, obj: Obj, page: Page) -> None:
-    spec, status = obj['spec'], obj.get('status') or {}
+    spec, status = obj['spec'], status_of(obj)
     head(page, obj)
     page.field('CreationTimestamp', when(obj['metadata'].get('creationTimestamp')))
     page.labels(obj)
@@ -66,19 +63,19 @@ def _revision(rs: Obj) -> int:
 
 
 def _replica_text(rs: Obj) -> str:
-    made = (rs.get('status') or {}).get('replicas', 0)
+    made = status_of(rs).get('replicas', 0)
     return f'{rs["metadata"]["name"]} ({made}/{rs["spec"].get("replicas", 1)} replicas created)'
 
 
 def replica_set(session: Session, obj: Obj, page: Page) -> None:
-    spec, status = obj['spec'], obj.get('status') or {}
+    spec, status = obj['spec'], status_of(obj)
     head(page, obj)
     page.field('Selector', selectors.format_selector(spec.get('selector')))
     page.labels(obj)
     page.annotations(obj)
     controlled_by(page, obj)
     page.field('Replicas', f'{status.get("replicas", 0)} current / {spec.get("replicas", 1)} desired')
-    phases = [(p.get('status') or {}).get('phase') for p in related.pods_of(session, obj)]
+    phases = [status_of(p).get('phase') for p in related.pods_of(session, obj)]
     page.line(
         f'Pods Status:\t{phases.count("Running")} Running / {phases.count("Pending")} Waiting / '
         f'{phases.count("Succeeded")} Succeeded / {phases.count("Failed")} Failed'
