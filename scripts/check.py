@@ -43,7 +43,7 @@ def step(name: str, *argv: str) -> None:
 
 
 def pytest(name: str, marker: str, *more: str) -> None:
-    workers = ('-n', str(max(2, os.cpu_count() or 1)), '--dist', 'loadgroup')
+    workers = ('-n', str(max(2, os.cpu_count() or 1)))
     step(name, sys.executable, '-m', 'pytest', '-m', marker, *workers, *more)
 
 

@@ -5,6 +5,8 @@ from __future__ import annotations
 
 import pytest
 from hypothesis import HealthCheck, settings
+from xdist.remote import Producer
+from xdist.scheduler import LoadScopeScheduling
 
 from tests.hush import leaks
 from tests.registry.fixture import registry
@@ -19,6 +21,19 @@ settings.register_profile(
     'kubeling', deadline=None, suppress_health_check=[HealthCheck.too_slow, HealthCheck.function_scoped_fixture]
 )
 settings.load_profile('kubeling')
+
+
+class _ByFixtures(LoadScopeScheduling):
+    """Sends tests that share expensive fixtures to one worker. With pytest 9.2, xdist's own groups have no effect."""
+
+    def _split_scope(self, nodeid: str) -> str:
+        if nodeid.startswith('tests/sim/'):
+            return nodeid
+        return 'containers' if nodeid.startswith('tests/containers/') else nodeid.partition('::')[0]
+
+
+def pytest_xdist_make_scheduler(config: pytest.Config, log: Producer) -> LoadScopeScheduling:
+    return _ByFixtures(config, log)
 
 
 @pytest.hookimpl(tryfirst=True)

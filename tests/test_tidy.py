@@ -75,7 +75,6 @@ def parse(name: str, text: str) -> Module:
 
 ALL = {name: path for package in PACKAGES for name, path in module_files(ROOT, package).items()}
 """Files are parsed inside the tests, because each worker collects all tests but runs only some."""
-pytestmark = pytest.mark.xdist_group('tidy')
 
 
 @cache

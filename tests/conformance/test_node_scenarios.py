@@ -18,7 +18,7 @@ from tests.conformance.scenarios import Ends, Scenario, Scenarios
 from tests.e2e.conftest import LocalCluster
 from tests.hush import hushed
 
-pytestmark = [pytest.mark.e2e, pytest.mark.timeout(180), pytest.mark.xdist_group('node-volumes')]
+pytestmark = [pytest.mark.e2e, pytest.mark.timeout(180)]
 scenarios = Scenarios()
 scenario = scenarios.add
 

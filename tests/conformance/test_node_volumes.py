@@ -21,7 +21,7 @@ from tests.conformance.pods import World, first, open_world
 from tests.e2e.conftest import LocalCluster
 from tests.hush import MARK, hushed
 
-pytestmark = [pytest.mark.e2e, pytest.mark.timeout(180), pytest.mark.xdist_group('node-volumes')]
+pytestmark = [pytest.mark.e2e, pytest.mark.timeout(180)]
 conformance = pytest.mark.conformance
 
 AT_ONCE = 24

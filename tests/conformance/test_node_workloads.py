@@ -17,7 +17,7 @@ from tests.conformance.pods import WITHIN_S, World, condition, first, open_world
 from tests.conformance.scenarios import Ends, Scenario, Scenarios
 from tests.e2e.conftest import LocalCluster
 
-pytestmark = [pytest.mark.e2e, pytest.mark.timeout(180), pytest.mark.xdist_group('node-volumes')]
+pytestmark = [pytest.mark.e2e, pytest.mark.timeout(180)]
 scenarios = Scenarios()
 scenario = scenarios.add
 

@@ -22,7 +22,7 @@ from tests.conformance.pods import WITHIN_S, World, condition, says
 from tests.conformance.scenarios import Ends, Scenarios
 from tests.e2e.conftest import LocalCluster
 
-pytestmark = [pytest.mark.e2e, pytest.mark.timeout(180), pytest.mark.xdist_group('traffic')]
+pytestmark = [pytest.mark.e2e, pytest.mark.timeout(180)]
 scenarios = Scenarios()
 scenario = scenarios.add
 HTTP, UDP = 8080, 8081

@@ -16,7 +16,7 @@ ORDINARY = ('unshare', '--map-user=4242', '--map-group=4242')
 USERS = ('root', 'ordinary') if os.geteuid() == 0 else ('ordinary',)
 
 
-@pytest.fixture(scope='package', params=[pytest.param(u, marks=pytest.mark.xdist_group(f'as {u}')) for u in USERS])
+@pytest.fixture(scope='package', params=USERS)
 def user(request):
     return request.param
 

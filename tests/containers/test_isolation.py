@@ -42,7 +42,9 @@ async def test_a_process_that_leaves_its_session_ends_with_the_pod_as_do_its_fil
     seconds = str(os.getpid() + 9_000_000)
     pod = await pods.idle()
     pods.sh('p', f'(setsid env -i sleep {seconds} <&- >&- 2>&- &); mkdir -p /x/y; chown -R 77 /x; chmod 0 /x/y /x')
-    [escaped] = await poll_until(lambda: [p for p in psutil.process_iter(['cmdline']) if seconds in p.info['cmdline']])
+    [escaped] = await poll_until(
+        lambda: [p for p in psutil.process_iter(['cmdline']) if seconds in (p.info['cmdline'] or ())]
+    )
     await pods.delete('p')
     assert not escaped.is_running()
     await poll_until(lambda: not [*pods.machine.data.glob(f'node-*/pods/{pod["metadata"]["uid"]}')])

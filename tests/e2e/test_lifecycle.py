@@ -28,9 +28,8 @@ def command(cluster: LocalCluster, *flags: str) -> list[str]:
 
 def begin(cluster: LocalCluster, *flags: str) -> subprocess.Popen[str]:
     """An `up` that has started processes and still waits for them."""
-    starting = subprocess.Popen(
-        command(cluster, *flags), cwd=ROOT, env=cluster.environment, stderr=subprocess.PIPE, text=True
-    )
+    argv = ['env', '--default-signal=INT', *command(cluster, *flags)]  # a background job ignores it
+    starting = subprocess.Popen(argv, cwd=ROOT, env=cluster.environment, stderr=subprocess.PIPE, text=True)
     log = cluster.data / 'logs' / 'supervisor.log'
     while starting.poll() is None and not (log.exists() and 'started store-1' in log.read_text()):
         pass

@@ -22,7 +22,7 @@ from kcore.meta.gvk import CONFIGMAPS, EVENTS, PODS, RUNTIMECLASSES, SECRETS
 from tests.hush import hushed
 from tests.knode.agent_world import World, connected, pod
 
-pytestmark = [pytest.mark.e2e, pytest.mark.timeout(180), pytest.mark.xdist_group('garbage')]
+pytestmark = [pytest.mark.e2e, pytest.mark.timeout(180)]
 WITHIN_S = 90.0
 MOUNT = {'volumeMounts': [{'name': 'v', 'mountPath': '/v'}]}
 
