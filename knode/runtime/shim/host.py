@@ -39,8 +39,9 @@ def _signal_set(numbers: Iterable[int]) -> ctypes.Array[ctypes.c_uint64]:
 
 
 HELD = tuple(map(int, (signal.SIGCHLD, signal.SIGTERM, signal.SIGIO)))
-_IGNORED = tuple(map(int, (signal.SIGPIPE, signal.SIGXFSZ, signal.SIGINT, signal.SIGHUP)))
-"""By every Python, and by the zygote, from which the shim has it."""
+_INHERITED = {number for number in signal.valid_signals() if signal.getsignal(number) == signal.SIG_IGN}
+_IGNORED = tuple(map(int, {*_INHERITED, signal.SIGINT, signal.SIGHUP}))
+"""By Python, by the shell of a background job (SIGQUIT), and by the zygote."""
 _HELD_SET, _NO_SIGNALS = _signal_set(HELD), _signal_set(())
 _SIG_BLOCK, _SIG_SETMASK = int(signal.SIG_BLOCK), int(signal.SIG_SETMASK)
 
