@@ -14,6 +14,7 @@ import yaml
 
 from kcore import KUBERNETES, __version__
 from kctl.verbs.lib.session import Flags, Session
+from tests.hush import hushed
 
 CONFIG = """
 apiVersion: v1
@@ -168,11 +169,14 @@ def test_secrets_and_configmaps_are_made_from_values_files_and_variables(space, 
     (tmp_path / 'env').write_text('# none\nX=1=2\nHERE\n')
     monkeypatch.setenv('HERE', 'there')
     sources = (f'--from-file={tmp_path}/b.bin', f'--from-file=k={tmp_path}/a.txt', f'--from-env-file={tmp_path}/env')
-    assert space('create', 'secret', 'generic', 's', '--from-literal=a=b=c', *sources).out == 'secret/s created\n'
+    assert (
+        space('create', 'secret', 'generic', 's', f'--from-literal=a={hushed("b=c")}', *sources).out
+        == 'secret/s created\n'
+    )
     secret = json.loads(space('get', 'secret', 's', '-o', 'json').out)
     assert secret['type'] == 'Opaque'
     assert {k: base64.b64decode(v) for k, v in secret['data'].items()} == {
-        'a': b'b=c', 'k': b'text', 'b.bin': b'\xff', 'X': b'1=2', 'HERE': b'there',
+        'a': hushed('b=c').encode(), 'k': b'text', 'b.bin': b'\xff', 'X': b'1=2', 'HERE': b'there',
     }  # fmt: skip
     assert space('create', 'cm', 'c', *sources).code == 0
     config = json.loads(space('get', 'cm', 'c', '-o', 'json').out)
