@@ -140,5 +140,6 @@ class Holder:
 
 def _port_monitors() -> list[int]:
     """What `knode.netns.listening` needs to know of the present namespace."""
-    counts = os.open('/proc/thread-self/net/sockstat', os.O_RDONLY | os.O_CLOEXEC)
-    return [counts, socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, NETLINK_SOCK_DIAG).detach()]
+    files = filter(os.path.exists, ('/proc/thread-self/net/sockstat', '/proc/thread-self/net/sockstat6'))
+    counts = [os.open(file, os.O_RDONLY | os.O_CLOEXEC) for file in files]
+    return [*counts, socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, NETLINK_SOCK_DIAG).detach()]

@@ -6,8 +6,10 @@ Source: linux/inet_diag.h, sock_diag.h.
 from __future__ import annotations
 
 import os
+import re
 import socket
 import struct
+from collections.abc import Sequence
 
 from knode.netns.netlink import Message, Netlink, attributes
 
@@ -20,23 +22,25 @@ CLIENT_PORTS = 32768
 """From here on the kernel picks ports for clients: a UDP socket there waits for answers."""
 STAT_BYTES_MAX = 1024
 _REQUEST, _SOCKET = struct.Struct('=BBBxI48x'), struct.Struct('>4xH2x16s48x')
+_IN_USE = re.compile(rb'used? (\d+)')
+"""The counters of one namespace. Others in the same file are the machine's, and change all the time."""
 Port = tuple[str, int]
 
 
 class Listening:
     """Of one pod."""
 
-    def __init__(self, address: str, counts: int, sock: socket.socket) -> None:
-        """counts: descriptor of its namespace's /proc/net/sockstat. sock: of the namespace, for NETLINK_SOCK_DIAG."""
+    def __init__(self, address: str, counts: Sequence[int], sock: socket.socket) -> None:
+        """counts: descriptors of its sockstat and sockstat6 in /proc. sock: of the namespace, for NETLINK_SOCK_DIAG."""
         self._counts, self._netlink = counts, Netlink(sock)
-        self._before = b''
+        self._before: list[list[bytes]] = []
         own = socket.inet_aton(address)
         self._reached = {bytes(16), own + bytes(12), bytes(10) + b'\xff\xff' + own}
         """Local addresses, as the kernel writes them, of sockets that answer at the pod's address."""
 
     def changed(self, *, anyway: bool = False) -> frozenset[Port] | None:
         """All ports, if the number of sockets is another than at the last call, or `anyway`. Raises OSError."""
-        counts = os.pread(self._counts, STAT_BYTES_MAX, 0)
+        counts = [_IN_USE.findall(os.pread(fd, STAT_BYTES_MAX, 0)) for fd in self._counts]
         if counts == self._before and not anyway:
             return None
         self._before = counts
@@ -55,5 +59,6 @@ class Listening:
         return 0 if only_ipv6 or address not in self._reached else int(port)
 
     def close(self) -> None:
-        os.close(self._counts)
+        for fd in self._counts:
+            os.close(fd)
         self._netlink.close()

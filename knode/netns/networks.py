@@ -137,7 +137,7 @@ class PodNetworks:
 
     def _keep(self, uid: str, address: str, namespace: int, monitors: Sequence[int]) -> None:
         self.release(uid)
-        counts, sock = monitors
+        *counts, sock = monitors
         self.pods[uid] = Pod(address, namespace, Listening(address, counts, socket.socket(fileno=sock)))
         self._own[address] = uid
         self.changed(uid)

@@ -39,7 +39,7 @@ class Hierarchies:
     unified: bool
     roots: Mapping[str, Path] = field(default_factory=dict)
     automatic: bool = False
-    """Found by the agent, not named by the user: for containers of images only, and removed when it is empty."""
+    """Found by the agent, not named by the user: only for images with requests or limits; removed when empty."""
 
 
 def mounted(mountinfo: str, root: str) -> Hierarchies:

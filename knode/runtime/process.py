@@ -211,7 +211,7 @@ class ProcessDriver:
 
     async def start(self, handle: Handle, spec: ContainerSpec) -> Record:
         pod = self._pod(handle)
-        if self._cgroups and (spec.root or not self._cgroups.automatic):
+        if self._cgroups and (not self._cgroups.automatic or (spec.root and spec.limits != Limits())):
             made = self._cgroups.make(handle.uid, spec.id, spec.limits)
             spec = replace(spec, facts=replace(spec.facts, cgroups=tuple(made)))
         cgroups = spec.facts.cgroups

@@ -167,6 +167,7 @@ class Storm:
     async def add(self, made: dict[str, Any], *, real: bool) -> None:
         for c in (*made['spec']['containers'], *made['spec'].get('initContainers', ())):
             c['env'] = [{'name': OURS, 'value': str(self.world.root)}]
+            c['resources'] = {'requests': {'cpu': '1m'}}  # for a control group
             c['image'] = self.image if real and c['image'] == 'busybox' else c['image']
         await self.client.create(PODS, made)
         self.names.append(made['metadata']['name'])
