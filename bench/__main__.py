@@ -39,7 +39,7 @@ def main() -> int:
     parser.add_argument('--seconds', type=float, help='length of one measurement')
     parser.add_argument('--runs', type=int, help='measurements of each case, in turn with the peer; medians are shown')
     parser.add_argument(
-        '--case', action='append', help='measure only this case (of fairness or images; may be repeated)'
+        '--case', action='append', help='measure only this case (of fairness, growth or images; may be repeated)'
     )
     parser.add_argument('--vs', choices=('etcd',), help='measure a peer in the same run')
     args = parser.parse_args()

@@ -28,13 +28,18 @@ def bench(*argv: str) -> list[dict[str, object]]:
 
 @pytest.mark.parametrize(
     'name',
-    ['put', 'get', 'watch', 'cas', 'lease', 'failover', 'schedule', 'authz', 'chain', 'fairness', 'proxy', 'growth'],
+    ['put', 'get', 'watch', 'cas', 'lease', 'failover', 'schedule', 'authz', 'chain', 'fairness', 'proxy'],
 )
 def test_a_benchmark_runs_and_prints_figures(name: str):
     figures = bench(name)
     assert figures
     for figure in figures:
         assert {'bench', 'case', 'metric', 'value', 'runs'} <= figure.keys()
+
+
+@pytest.mark.parametrize('case', ['objects', 'containers-of-a-pod'])
+def test_the_growth_benchmark_compares_two_sizes(case: str):
+    assert f'{case}/growth' in {figure['case'] for figure in bench('growth', f'--case={case}')}
 
 
 @pytest.mark.skipif(not all(map(shutil.which, images.PROGRAMS)), reason='needs busybox, nginx and wrk')

@@ -13,6 +13,7 @@ from typing import Any
 import orjson
 import pytest
 
+from tests.conformance.pods import WITH_IMAGES
 from tests.e2e.conftest import LocalCluster, is_free, kubectls
 from tests.kapi.crd.conftest import custom, define  # noqa: F401 — fixtures
 from tests.registry.fixture import LocalRegistry
@@ -25,8 +26,6 @@ _SPEC.loader.exec_module(_KAPI)
 authority, serve, world, api, env = _KAPI.authority, _KAPI.serve, _KAPI.world, _KAPI.api, _KAPI.env
 
 KUBECTL_TIMEOUT_S = 60
-WITH_IMAGES = os.environ.get('CONFORMANCE_RUNTIME') == 'oci'
-"""Set by `scripts/conformance.py --runtime oci`: pods run images of a registry, and no stand-ins."""
 IMAGES = {
     'busybox': 'busybox', 'alpine': 'busybox', 'agnhost': 'agnhost', 'python': 'python',
     'registry.k8s.io/e2e-test-images/agnhost:2.53': 'agnhost',

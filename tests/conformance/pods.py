@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import os
 from collections.abc import AsyncIterator, Callable
 from pathlib import Path
 from typing import Any
@@ -17,6 +18,8 @@ from kcore.meta.objects import Obj
 from tests.e2e.conftest import LocalCluster
 
 WITHIN_S = 90.0
+WITH_IMAGES = os.environ.get('CONFORMANCE_RUNTIME') == 'oci'
+"""Set by `scripts/conformance.py --runtime oci`: pods run images of a registry, and no stand-ins."""
 
 
 class World:

@@ -17,7 +17,7 @@ import pytest
 
 from kcore.meta.gvk import CONFIGMAPS, SECRETS
 from kcore.meta.objects import Obj
-from tests.conformance.pods import World, first, open_world
+from tests.conformance.pods import WITH_IMAGES, World, first, open_world
 from tests.e2e.conftest import LocalCluster
 from tests.hush import MARK, hushed
 
@@ -136,7 +136,7 @@ def empty_directories() -> Iterator[Row]:
         for user in ('root', 'non-root'):
             for mode in ('0644', '0666', '0777'):
                 script = f'echo content > /v/x/f; chmod {mode} /v/x/f; stat -c %a /v/x/f; cat /v/x/f; stat -c %u /v/x/f; {kind}'
-                owner = USER if user == 'non-root' else os.geteuid()
+                owner = USER if user == 'non-root' else 0 if WITH_IMAGES else os.geteuid()
                 prints = f'{mode[1:]}\ncontent\n{owner}\n{shown}'
                 spec = as_user() if user == 'non-root' else {}
                 yield Row(f'EmptyDir volumes should support ({user},{mode},{short})', volume, script, prints, spec=spec)
