@@ -8,12 +8,14 @@ Source: apiserver pkg/authentication/request/{x509,headerrequest}.
 
 from __future__ import annotations
 
+import ssl
 from collections.abc import Callable
 from dataclasses import dataclass
 from datetime import datetime
 from pathlib import Path
 from typing import Literal
 from urllib.parse import unquote
+from weakref import WeakKeyDictionary
 
 from aiohttp import web
 from cryptography import x509
@@ -48,24 +50,32 @@ class Peers:
         self._proxy_ca = proxy_ca
         self._proxy_authorities()
         self._known: dict[bytes, Peer] = {}
+        self._connected: WeakKeyDictionary[ssl.SSLObject, Peer] = WeakKeyDictionary()
+        """OpenSSL encodes the certificate anew each time that it is asked."""
 
     def of(self, request: web.BaseRequest) -> Peer | None:
         """None without a certificate. Raises Unauthorized when it has ended since the connection was made."""
         transport = request.transport
         tls = transport.get_extra_info('ssl_object') if transport is not None else None
-        der = tls.getpeercert(True) if tls is not None else None
-        if not der:
-            return None
-        peer = self._known.get(der)
+        peer = None if tls is None else self._connected.get(tls) or self._identify(tls)
         if peer is None:
-            if len(self._known) >= PEERS_MAX:
-                self._known.pop(next(iter(self._known)))
-            peer = self._known[der] = self._read(x509.load_der_x509_certificate(der))
+            return None
         left_s = (peer.expires - self._env.clock.wall()).total_seconds()
         self._note_expiry(left_s)
         if left_s <= 0:
             raise Unauthorized
         return peer
+
+    def _identify(self, tls: ssl.SSLObject) -> Peer | None:
+        der = tls.getpeercert(True)
+        if not der:
+            return None
+        if der not in self._known:
+            if len(self._known) >= PEERS_MAX:
+                self._known.pop(next(iter(self._known)))
+            self._known[der] = self._read(x509.load_der_x509_certificate(der))
+        self._connected[tls] = self._known[der]
+        return self._known[der]
 
     def _proxy_authorities(self) -> list[x509.Certificate]:
         """As the file is now: authorities rotate."""
