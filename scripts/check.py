@@ -1,4 +1,4 @@
-"""One command for the project's checks: `./scripts/check` (about a minute) and `./scripts/test` (`--all`).
+"""One command for the project's checks: `./scripts/check` and `./scripts/test` (`--all`).
 
 Each step is printed with its time; the first failing step's output is shown in full and ends the run.
 Arguments after `--` go to pytest: `./scripts/test -- -k rollout`.

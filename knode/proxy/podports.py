@@ -15,7 +15,7 @@ from knode.netns.networks import PodNetworks
 from knode.proxy.model import NOTHING, Backend, Frontend, Plan, Target
 from knode.proxy.ports import Ports
 
-NEW_S, QUICK_S = 10.0, 0.05
+NEW_S, QUICK_S = 2.0, 0.05
 """How long a pod is new, and how often it is looked at then."""
 USUAL_S = 1.0
 ANYWAY = 30
