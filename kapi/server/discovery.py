@@ -1,7 +1,7 @@
 """Discovery: which groups, versions and resources there are, in the legacy and in the aggregated form.
 
 Both are made from the catalog, cached until it changes, and carry an ETag of their content. Sources: apiserver
-pkg/endpoints/discovery, pkg/endpoints/discovery/aggregated; API_FACTS 2 and 3 on what clients read.
+pkg/endpoints/discovery, pkg/endpoints/discovery/aggregated.
 """
 
 from __future__ import annotations
