@@ -1,4 +1,4 @@
-"""Finds a pod's listening ports. They are read when its socket count changes, which costs 3 µs to check.
+"""Finds a pod's listening ports. They are read when its counters change, which is cheap to check.
 
 Source: linux/inet_diag.h, sock_diag.h.
 """
@@ -20,10 +20,11 @@ KINDS = (('TCP', socket.IPPROTO_TCP, LISTEN), ('UDP', socket.IPPROTO_UDP, UNCONN
 SKV6ONLY = 11
 CLIENT_PORTS = 32768
 """From here on the kernel picks ports for clients: a UDP socket there waits for answers."""
-STAT_BYTES_MAX = 1024
+STAT_BYTES_MAX = 4096
 _REQUEST, _SOCKET = struct.Struct('=BBBxI48x'), struct.Struct('>4xH2x16s48x')
-_IN_USE = re.compile(rb'used? (\d+)')
-"""The counters of one namespace. Others in the same file are the machine's, and change all the time."""
+_COUNTERS = re.compile(rb'(?:used?|:) +(\d+)')
+"""Sockets in use and bytes received: a new connection can hide a closed listener from the count of sockets alone.
+Other counters of sockstat are the machine's, and change all the time."""
 Port = tuple[str, int]
 
 
@@ -31,7 +32,7 @@ class Listening:
     """Of one pod."""
 
     def __init__(self, address: str, counts: Sequence[int], sock: socket.socket) -> None:
-        """counts: descriptors of its sockstat and sockstat6 in /proc. sock: of the namespace, for NETLINK_SOCK_DIAG."""
+        """counts: descriptors of its sockstat, sockstat6 and dev. sock: of the namespace, for NETLINK_SOCK_DIAG."""
         self._counts, self._netlink = counts, Netlink(sock)
         self._before: list[list[bytes]] = []
         own = socket.inet_aton(address)
@@ -39,8 +40,8 @@ class Listening:
         """Local addresses, as the kernel writes them, of sockets that answer at the pod's address."""
 
     def changed(self, *, anyway: bool = False) -> frozenset[Port] | None:
-        """All ports, if the number of sockets is another than at the last call, or `anyway`. Raises OSError."""
-        counts = [_IN_USE.findall(os.pread(fd, STAT_BYTES_MAX, 0)) for fd in self._counts]
+        """All ports, if a counter has changed since the last call, or `anyway`. Raises OSError."""
+        counts = [_COUNTERS.findall(os.pread(fd, STAT_BYTES_MAX, 0)) for fd in self._counts]
         if counts == self._before and not anyway:
             return None
         self._before = counts

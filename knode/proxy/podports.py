@@ -18,7 +18,7 @@ from knode.proxy.ports import Ports
 NEW_S, QUICK_S = 2.0, 0.05
 """How long a pod is new, and how often it is looked at then."""
 USUAL_S = 1.0
-ANYWAY = 30
+ANYWAY = 10
 """Usual looks until all ports are asked for though the number of sockets is the same."""
 
 
