@@ -106,8 +106,18 @@ async def serving(directory: Path) -> AsyncIterator[tuple[ApiServer, bytes]]:
         await server.close()
 
 
+class Tls:
+    """Stands for the TLS object of a connection with this client certificate."""
+
+    def __init__(self, der: bytes) -> None:
+        self._der = der
+
+    def getpeercert(self, binary: bool) -> bytes:
+        return self._der
+
+
 def incoming(der: bytes, method: str, path: str, body: bytes, media: str) -> web.BaseRequest:
-    tls = SimpleNamespace(getpeercert=lambda binary: der)
+    tls = Tls(der)
     transport = SimpleNamespace(get_extra_info=lambda name, default=None: tls if name == 'ssl_object' else default)
     headers = CIMultiDict({'Accept': 'application/json', 'User-Agent': 'bench/1', 'Content-Type': media,
                            'Content-Length': str(len(body)), 'Host': 'x'})  # fmt: skip
