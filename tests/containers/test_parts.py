@@ -95,7 +95,7 @@ def test_control_groups_go_beside_the_scope_that_systemd_gave_the_agent(tmp_path
 
 def test_a_tree_deeper_than_the_stack_is_removed(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
-    for _ in range(3000):
+    for _ in range(1500):  # within PATH_MAX: other tests read the working directory of every process
         os.mkdir('d')
         os.chdir('d')
     os.chdir(tmp_path)
