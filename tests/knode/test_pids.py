@@ -14,6 +14,7 @@ import pytest
 
 from knode.pods.execute import capture
 from knode.runtime.driver import Sandbox
+from knode.runtime.shim import host
 
 COUNT = 'set -- /proc/[0-9]*; echo $#'
 
@@ -28,6 +29,13 @@ async def ask(rig, handle, record, script):
     code, output = await capture(rig.driver, handle, record, ['sh', '-c', script])
     assert code == 0, output
     return output.split()
+
+
+def name_of(process):
+    try:
+        return process.name()
+    except psutil.NoSuchProcess:
+        return ''
 
 
 def below(pid):
@@ -75,11 +83,11 @@ async def test_what_hides_from_its_container_ends_with_it(rig, eventually, share
     handle = await rig.open()
     r = await rig.start(handle, 'sh', '-c', '(env -i setsid sleep 1000 &); exec sleep 1001', share_pids=share)
     processes = await eventually(
-        lambda: [p for p in below(handle.pid) if p.name() == 'sleep'][1:] and below(handle.pid)
+        lambda: [p for p in below(handle.pid) if name_of(p) == 'sleep'][1:] and below(handle.pid)
     )
     os.kill(handle.pid if victim == 'shim' else r.pid, signal.SIGKILL)
     gone = [p for p in processes if victim == 'shim' or p.pid != handle.pid]
-    await eventually(lambda: not any(p.is_running() and p.status() != psutil.STATUS_ZOMBIE for p in gone))
+    await eventually(lambda: not any(host.start_ticks(p.pid) for p in gone))
 
 
 async def test_a_daemon_of_an_ended_container_goes_although_another_shares_the_namespace(rig, eventually):
