@@ -9,6 +9,7 @@ import argparse
 import importlib
 import sys
 
+from bench.beside import busy_loops
 from bench.common import Settings, etcds
 from kcore import log
 
@@ -48,6 +49,7 @@ def main() -> int:
         '--case', action='append', help='measure only this case (of fairness, growth or images; may be repeated)'
     )
     parser.add_argument('--vs', choices=('etcd',), help='measure a peer in the same run')
+    parser.add_argument('--beside', type=int, default=0, metavar='N', help='run N busy loops meanwhile')
     args = parser.parse_args()
     log.setup('bench', level='error')
     peers = etcds() if args.vs else ()
@@ -57,8 +59,9 @@ def main() -> int:
     runs = args.runs or (1 if args.smoke or not peers else 3)
     cases = frozenset((args.name, case) for case in args.case) if args.case else None
     settings = Settings(args.seconds or (0.3 if args.smoke else 4.0), runs, args.smoke, peers, cases)
-    for name in NAMES if args.name == 'all' else (args.name,):
-        importlib.import_module(f'bench.{name}').run(settings)
+    with busy_loops(args.beside):
+        for name in NAMES if args.name == 'all' else (args.name,):
+            importlib.import_module(f'bench.{name}').run(settings)
     return 0
 
 
