@@ -112,7 +112,7 @@ async def _serve(server: ApiServer, tls: ssl.SSLContext, ready: Ready) -> NoRetu
     host, port = split_address(config.listen)
     door = Door(low_level, tls, server.fairness.turns)
     try:
-        port = await door.open(server.env.net, host, port)
+        port = await door.open(server.env.net, host, port, shared=config.permit_port_sharing)
         address = config.advertise or f'{host}:{port}'
         async with asyncio.TaskGroup() as group:
             tasks.start_essential(group, 'door', door.run())

@@ -22,6 +22,7 @@ class ApiConfig(Config):
 
     listen: Address = Field('127.0.0.1:6443', description='Address to serve HTTPS on.')
     advertise: Address | None = Field(None, description='Address that clients use for this server; default: --listen.')
+    permit_port_sharing: bool = Field(False, description='Let several API servers listen on one port (SO_REUSEPORT).')
     storage: str = Field(
         'memory://', description='Storage backend: kstore://host:port,host:port, etcd://host,host or memory://.'
     )
@@ -135,6 +136,8 @@ class ApiConfig(Config):
             raise ValueError('kubelet-client-cert and kubelet-client-key belong together')
         if (self.proxy_client_cert_file is None) != (self.proxy_client_key_file is None):
             raise ValueError('proxy-client-cert-file and proxy-client-key-file belong together')
+        if self.permit_port_sharing and self.storage.startswith('memory:'):
+            raise ValueError('permit-port-sharing needs a storage that the servers share, not memory://')
         self._check_provider()
         if self.service_account_key_file and self.service_account_signing_key_file is None:
             raise ValueError('service-account-key-file needs service-account-signing-key-file')

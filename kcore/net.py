@@ -78,8 +78,12 @@ class Network(Protocol):
         self, factory: ProtocolFactory, host: str, port: int, *, tls: ssl.SSLContext | None = None
     ) -> tuple[asyncio.Transport, asyncio.Protocol]: ...
 
-    async def bind(self, host: str, port: int) -> Sequence[Acceptor]:
-        """One acceptor for each address of the host. Raises OSError."""
+    async def bind(self, host: str, port: int, *, shared: bool = False) -> Sequence[Acceptor]:
+        """One acceptor for each address of the host. Raises OSError.
+
+        shared: other processes of this user may bind the port too, and Linux spreads new connections over them.
+        Source: socket(7), SO_REUSEPORT.
+        """
 
     def connector(self, connections: int, idle_s: float) -> BaseConnector:
         """The connection pool of one HTTP client; see `kcore.http.session`."""
@@ -146,7 +150,7 @@ class RealNetwork:
                 keep_alive(raw, host)
         return transport, protocol
 
-    async def bind(self, host: str, port: int) -> Sequence[Acceptor]:
+    async def bind(self, host: str, port: int, *, shared: bool = False) -> Sequence[Acceptor]:
         loop = asyncio.get_running_loop()
         found = await loop.getaddrinfo(host or None, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)
         acceptors = []
@@ -155,6 +159,7 @@ class RealNetwork:
                 sock = on_error.enter_context(socket.socket(family, kind, protocol))
                 sock.setblocking(False)
                 sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+                sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, shared)
                 if family == socket.AF_INET6:
                     sock.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
                 keep_alive(sock, host, backpressure=True)

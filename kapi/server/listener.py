@@ -183,9 +183,9 @@ class Door:
         """Accepted, but not yet owned by a transport."""
         self._room = asyncio.Semaphore(HANDSHAKES)
 
-    async def open(self, net: Network, host: str, port: int) -> int:
+    async def open(self, net: Network, host: str, port: int, *, shared: bool = False) -> int:
         """Bind to all addresses of `host`; the port. Raises OSError."""
-        self._acceptors = await net.bind(host, port)
+        self._acceptors = await net.bind(host, port, shared=shared)
         return self._acceptors[0].address[1]
 
     async def run(self) -> None:

@@ -315,7 +315,9 @@ class SimNetwork:
         assert isinstance(protocol, asyncio.Protocol)
         return transport, protocol
 
-    async def bind(self, host: str, port: int) -> list[SimAcceptor]:
+    async def bind(self, host: str, port: int, *, shared: bool = False) -> list[SimAcceptor]:
+        if shared:
+            raise OSError(errno.ENOPROTOOPT, 'the simulated network has no shared ports')
         return [SimAcceptor(self._switch, host, port)]
 
     def connector(self, connections: int, idle_s: float) -> BaseConnector:

@@ -18,6 +18,7 @@ from kctl.local.clusters import SUPERVISOR
 from kctl.local.components import Component, Plan
 from kctl.local.images import parse_sources
 from kctl.local.layout import (
+    API_PROCESSES_MAX,
     APIS_MAX,
     DNS_PORT,
     HEALTHZ_PORT,
@@ -45,6 +46,7 @@ def shape(
     nodes: int | None,
     port_base: int | None,
     machines: int | None = None,
+    api_processes: int | None = None,
     name: str | None = None,
     storage: str | None = None,
     image_sources: str | None = None,
@@ -71,6 +73,7 @@ def shape(
     for flag, value, low, high in (
         ('--stores', stores, 1, STORES_MAX),
         ('--nodes', nodes, 0, NODES_MAX),
+        ('--api-processes', api_processes, 1, API_PROCESSES_MAX),
         ('--port-base', port_base, 1024, PORT_BASE_MAX),
     ):
         if value is not None and not low <= value <= high:
@@ -97,8 +100,11 @@ def shape(
 
         wanted = replace(wanted, stores=0, storage=normalized(storage))
     if machines is not None:
-        return replace(wanted, nodes=machines, apis=min(machines, APIS_MAX), managers=machines)
-    return replace(wanted, nodes=base.nodes if nodes is None else nodes, apis=1, managers=2)
+        return replace(wanted, nodes=machines, apis=min(machines, APIS_MAX), shared_api_port=False, managers=machines)
+    apis = api_processes or (base.apis if base.shared_api_port else 1)
+    return replace(
+        wanted, nodes=base.nodes if nodes is None else nodes, apis=apis, shared_api_port=apis > 1, managers=2
+    )
 
 
 def has_own_store(layout: Layout) -> ClusterError:

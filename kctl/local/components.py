@@ -91,6 +91,14 @@ def everyone(layout: Layout) -> list[Component]:
     return [Component(name_of(role, n), role, n, ()) for role, count in shape for n in range(1, count + 1)]
 
 
+def _sharing_flags(n: int) -> dict[str, str]:
+    """Of an API server that shares its port. With one audit log, each would rotate the others' events away."""
+    flags = {'permit-port-sharing': ''}
+    if n > 1 and (audit_log := os.environ.get('KAPI_AUDIT_LOG_PATH')):
+        flags['audit-log-path'] = f'{audit_log}-{n}'
+    return flags
+
+
 class Plan:
     """Makes the certificates and kubeconfigs of a layout and the components' flags."""
 
@@ -262,6 +270,7 @@ class Plan:
             'history-dir': str(lay.data / name_of('api', n) / 'history'),
             'service-cidr': lay.service_cidr,
             'addons': '',
+            **(_sharing_flags(n) if lay.shared_api_port else {}),
         }
 
     def _manager_flags(self, n: int) -> dict[str, str]:

@@ -46,6 +46,7 @@ DNS_PORT = 10053
 AGENT_PORTS = (KUBELET_PORT, HEALTHZ_PORT, DNS_PORT)
 ADDRESS_BLOCKS = 32
 STORES_MAX, NODES_MAX, APIS_MAX = 9, 200, 9
+API_PROCESSES_MAX = 64
 LOCALHOST = '127.0.0.1'
 
 ADDRESSES = {'pods': 64, 'services': 96, 'nodes': 128, 'joined nodes': 160, 'load balancers': 192}
@@ -84,6 +85,8 @@ class Layout:
     """The first of the ports that agents have instead of AGENT_PORTS, where those are taken."""
     storage: str = ''
     """URL of an external store."""
+    shared_api_port: bool = False
+    """Whether all API servers listen on the port of the first."""
 
     @property
     def context(self) -> str:
@@ -151,7 +154,7 @@ class Layout:
         """Where member `n` (from 1) of a role serves its clients."""
         match role:
             case 'api' | 'coordinator':
-                return self._port('api', n)
+                return self._port('api', 1 if self.shared_api_port else n)
             case 'store':
                 return self._port('store', n)
             case 'manager':
@@ -192,7 +195,7 @@ class Layout:
         return self.data / 'kubeconfig'
 
     def api_urls(self) -> list[str]:
-        return [f'https://{host}:{port}' for host, port in (self.address('api', n) for n in range(1, self.apis + 1))]
+        return list(dict.fromkeys(f'https://{join(self.address("api", n))}' for n in range(1, self.apis + 1)))
 
     def log(self, component: str) -> Path:
         return self.data / 'logs' / f'{component}.log'

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import contextlib
+import http.client
 import json
 import socket
 from collections.abc import Callable
@@ -9,8 +11,10 @@ from collections.abc import Callable
 import psutil
 import pytest
 
+from kclient.kubeconfig import load
 from kcore.env import Env
 from kctl.local.layout import Layout
+from kctl.local.processes import running
 from tests.e2e.conftest import LocalCluster
 
 pytestmark = pytest.mark.e2e
@@ -57,6 +61,33 @@ def test_a_small_cluster_of_one_store_and_one_node_comes_up(new_cluster: Callabl
     assert len(cluster.get('nodes')['items']) == 1
     agent = psutil.Process(json.loads((cluster.data / 'run' / 'node-1.pid').read_text())['pid'])
     assert agent.memory_info().rss < AGENT_RSS_BYTES_MAX
+
+
+def test_api_processes_share_connections_and_objects_and_outlive_each_other(new_cluster):
+    cluster = new_cluster()
+    cluster.up('--stores', '1', '--nodes', '0', '--api-processes', '2')
+    port, tls = cluster.port_base + 3, load(cluster.data / 'kubeconfig', Env.real()).ssl_context()
+    servers = [running(Layout(cluster.data), f'api-{n}', Env.real()) for n in (1, 2)]
+    path = '/api/v1/namespaces/default/configmaps'
+    with contextlib.ExitStack() as stack:
+        clients = set()
+
+        def on_a_new_connection(method, path, body=None):
+            connection = http.client.HTTPSConnection('127.0.0.1', port, context=tls)
+            stack.callback(connection.close)
+            connection.request(method, path, body, {'Content-Type': 'application/json'})
+            clients.add(connection.sock.getsockname())
+            with connection.getresponse() as response:
+                return response.status
+
+        for n in range(16):
+            assert on_a_new_connection('POST', path, json.dumps({'metadata': {'name': f'c{n}'}})) == 201
+            assert on_a_new_connection('GET', f'{path}/c{n}') == 200
+        for server in servers:
+            assert clients & {connection.raddr for connection in server.net_connections()}
+        servers[0].kill()
+        servers[0].wait(30)
+        assert {on_a_new_connection('GET', f'{path}/c{n}') for n in range(16)} == {200}
 
 
 def test_a_taken_port_is_one_sentence(new_cluster: Callable[[], LocalCluster]) -> None:

@@ -83,6 +83,21 @@ def test_the_number_of_nodes_may_change(tmp_path: Path) -> None:
     assert start(tmp_path, nodes=5).nodes == 5
 
 
+def test_api_processes_share_one_port_until_their_number_is_changed(tmp_path: Path) -> None:
+    start(tmp_path, api_processes=16).save(ENV)
+    kept = start(tmp_path)
+    assert (kept.apis, kept.api_urls()) == (16, ['https://127.0.0.1:6443'])
+    assert start(tmp_path, api_processes=1) == Layout(tmp_path)
+    assert len(start(tmp_path, machines=3).api_urls()) == 3
+
+
+def test_api_processes_have_separate_audit_logs(tmp_path: Path, monkeypatch) -> None:
+    monkeypatch.setenv('KAPI_AUDIT_LOG_PATH', 'audit')
+    first, second = (c.command for c in Plan(start(tmp_path, api_processes=2), ENV).components() if c.role == 'api')
+    assert '--audit-log-path' not in first
+    assert '--audit-log-path audit-2' in second
+
+
 def test_the_sources_of_images_are_kept_and_may_change(tmp_path: Path) -> None:
     start(tmp_path, image_sources='registry, catalogue').save(ENV)
     assert start(tmp_path).image_sources == ('registry', 'catalogue')
@@ -125,7 +140,9 @@ def test_what_is_part_of_the_data_may_not_change(tmp_path: Path, flag: str, valu
         start(tmp_path, **{flag: value})
 
 
-@pytest.mark.parametrize(('flag', 'value'), [('stores', 0), ('stores', 10), ('nodes', -1), ('port_base', 80)])
+@pytest.mark.parametrize(
+    ('flag', 'value'), [('stores', 0), ('stores', 10), ('nodes', -1), ('api_processes', 0), ('port_base', 80)]
+)
 def test_a_senseless_number_is_refused_by_the_name_of_its_flag(tmp_path: Path, flag: str, value: int) -> None:
     with pytest.raises(ClusterError, match='--' + flag.replace('_', '-')):
         start(tmp_path, **{flag: value})
@@ -245,6 +262,7 @@ def test_every_version_of_the_cluster_file_opens(tmp_path: Path) -> None:
         {'agent_ports': 7520},
         {'registry_mirrors': ('a=b',), 'insecure_registries': ('b',)},
         {'storage': '', 'machine': 'm', 'uid': 'u', 'ip': '10.0.0.1', 'tls_sans': (), 'network': '', 'labels': ''},
+        {'shared_api_port': True},
     ):
         written |= added
         read = asdict(Layout.parse(tmp_path, json.dumps(written).encode()))
