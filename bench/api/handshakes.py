@@ -1,0 +1,69 @@
+"""A storm of new TLS connections with client certificates, and the gets of an established connection meanwhile."""
+
+from __future__ import annotations
+
+import asyncio
+import itertools
+import multiprocessing
+from concurrent.futures import ProcessPoolExecutor
+from functools import partial
+from pathlib import Path
+
+import uvloop
+
+from bench.api.harness import (
+    Cases,
+    Server,
+    client_tls,
+    connected,
+    load,
+    request,
+)
+from bench.common import Figures, now
+
+DIALLERS = 32
+GET = request('GET', '/api/v1/namespaces/default')
+
+
+def _storm(port: int, directory: Path, seconds: float) -> float:
+    """Connections per second. Each serves one request."""
+    server = Server(port, 0, client_tls(directory, 'kubernetes-admin', 'system:masters'))
+
+    async def dial() -> int:
+        count = 0
+        while not count or now() - began < seconds:
+            async with connected(server, 1) as (connection,):
+                await connection.call(request('GET', '/livez'))
+            count += 1
+        return count
+
+    async def dial_all() -> int:
+        return sum(await asyncio.gather(*(dial() for _ in range(DIALLERS))))
+
+    began = now()
+    return uvloop.run(dial_all()) / (now() - began)
+
+
+def _loop_cpu_s(server: Server) -> float:
+    """Of the main thread alone. Source: the kernel's Documentation/scheduler/sched-stats.rst."""
+    return int(Path(f'/proc/{server.pid}/schedstat').read_text().split()[0]) / 1e9
+
+
+async def handshakes(server: Server, directory: Path, seconds: float) -> Cases:
+    """`cpu_us` and `loop_cpu_us` are those of one connection, in a storm without gets."""
+    quiet = await load(server, 1, itertools.repeat(GET), seconds / 3)
+    with ProcessPoolExecutor(1, multiprocessing.get_context('spawn')) as pool:
+        storm = partial(asyncio.get_running_loop().run_in_executor, pool, _storm, server.port, directory)
+        await storm(0)  # the process has started
+        cpu, loop_cpu, began = server.cpu_s(), _loop_cpu_s(server), now()
+        count = await storm(seconds / 2) * (now() - began)
+        figures = Figures()
+        figures.add(
+            cpu_us=(server.cpu_s() - cpu) / count * 1e6, loop_cpu_us=(_loop_cpu_s(server) - loop_cpu) / count * 1e6
+        )
+        rate, gets = await asyncio.gather(storm(seconds), load(server, 1, itertools.repeat(GET), seconds))
+    figures.add(
+        handshakes_per_s=rate, get_p50_ms=gets.median('p50_ms'), get_p99_ms=gets.median('p99_ms'),
+        quiet_get_p99_ms=quiet.median('p99_ms'),
+    )  # fmt: skip
+    yield 'handshakes', figures

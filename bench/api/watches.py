@@ -1,0 +1,106 @@
+"""Events to many watchers, and what watchers cost a write that concerns none of them."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import itertools
+import re
+from collections.abc import AsyncIterator, Iterable, Iterator, Sequence
+from functools import partial
+from typing import cast
+
+import orjson
+
+from bench.api.harness import (
+    PODS,
+    Cases,
+    Server,
+    cost,
+    load,
+    request,
+)
+from bench.api.lists import placed_pod
+from bench.common import Figures, now, percentile
+
+CONFIGMAPS = '/api/v1/namespaces/default/configmaps'
+WRITERS = (1, 32)
+TIMED_EVERY = 50
+"""One of so many watchers measures delays."""
+
+
+class Watching(asyncio.Protocol):
+    """One watch that counts its events. Given the times of the writes, it also measures their delays."""
+
+    def __init__(self, opening: bytes) -> None:
+        self._opening, self._rest = opening, b''
+        self.sent: list[float] | None = None
+        self.delays: list[float] = []
+        self.seen = -1
+        """-1 before the head of the response."""
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        cast(asyncio.Transport, transport).write(self._opening)
+
+    def data_received(self, data: bytes) -> None:
+        data = self._rest + data
+        end = data.rfind(b'\n') + 1
+        self._rest = data[end:]
+        self.seen += data.count(b'}\n') + (self.seen < 0)
+        if self.sent is not None:
+            arrived = now()
+            self.delays += [arrived - self.sent[int(n)] for n in re.findall(rb'"n":"(\d+)"', data[:end])]
+
+
+@contextlib.asynccontextmanager
+async def _watching(server: Server, paths: Iterable[str]) -> AsyncIterator[list[Watching]]:
+    connect = partial(asyncio.get_running_loop().create_connection, host='127.0.0.1', port=server.port, ssl=server.tls)
+    opened = [await connect(partial(Watching, request('GET', path))) for path in paths]
+    watches = [watch for _, watch in opened]
+    try:
+        await _delivered(watches, 0)
+        yield watches
+    finally:
+        for transport, _ in opened:
+            transport.close()
+
+
+async def _delivered(watches: Sequence[Watching], events: int) -> None:
+    async with asyncio.timeout(60):
+        while not all(watch.seen >= events for watch in watches):
+            await asyncio.sleep(0.002)
+
+
+async def fanout(server: Server, seconds: float, watchers: int) -> Cases:
+    """The server's CPU time includes that of the writes."""
+    sent: list[float] = []
+
+    def writes() -> Iterator[bytes]:
+        for i in itertools.count(len(sent)):
+            sent.append(now())
+            yield request('POST', CONFIGMAPS, orjson.dumps({'metadata': {'name': f'f-{i}'}, 'data': {'n': str(i)}}))
+
+    async with _watching(server, [f'{CONFIGMAPS}?watch=true'] * watchers) as watches:
+        timed = watches[::TIMED_EVERY]
+        for writers in WRITERS:
+            for watch in timed:
+                watch.sent, watch.delays = sent, []
+            cpu, before = server.cpu_s(), len(sent)
+            await load(server, writers, writes(), seconds)
+            await _delivered(watches, len(sent))
+            figures, events = Figures(), watchers * (len(sent) - before)
+            delays = sorted(delay for watch in timed for delay in watch.delays)
+            figures.add(
+                events_per_s=events / (now() - sent[before]), p50_ms=percentile(delays, 0.5) * 1000,
+                p99_ms=percentile(delays, 0.99) * 1000, **cost(server.cpu_s() - cpu, events),
+            )  # fmt: skip
+            yield f'watch-{watchers}/{writers}-writers', figures
+
+
+async def bystanders(server: Server, seconds: float, watchers: int) -> Cases:
+    """Creates of pods, while each watcher follows the pods of another node."""
+    creates = (request('POST', PODS, placed_pod(i, 'elsewhere')) for i in itertools.count())
+    for count in (1, watchers):
+        paths = (f'/api/v1/pods?watch=true&fieldSelector=spec.nodeName%3Didle-{i}' for i in range(count))
+        async with _watching(server, paths):
+            yield f'create-beside-{count}-watchers', await load(server, 32, creates, seconds)
