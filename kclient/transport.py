@@ -9,6 +9,7 @@ says that it did nothing.
 from __future__ import annotations
 
 import asyncio
+import functools
 import ssl
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
@@ -94,6 +95,7 @@ class HttpTransport:
         self._tls: ssl.SSLContext | None = None
         self._looked = env.clock.monotonic()
         self._session: aiohttp.ClientSession | None = None
+        self._proxy_for = functools.cache(proxy_for)
         self._current = 0
         self._closed = False
 
@@ -207,7 +209,7 @@ class HttpTransport:
             ssl=self._tls if self._tls is not None else True,
             timeout=_TIMEOUT,
             server_hostname=self.config.server_name or None,
-            proxy=proxy_for(self.server, self.config.proxy) or None,
+            proxy=self._proxy_for(self.server, self.config.proxy) or None,
             allow_redirects=False,
         )
 
