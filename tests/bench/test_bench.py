@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from bench import images, store
+from bench import goals, images, store
 from bench.common import Figures, Result, etcds
 from bench.grpc import fields, integer, part
 from kcore.protobuf import message
@@ -106,7 +106,7 @@ def test_the_table_of_the_store_says_which_targets_are_met() -> None:
         Result(
             'put', '100 clients', figures(ops_per_s=900, p99_ms=10), ('etcd 3.5.1', figures(ops_per_s=1000, p99_ms=20))
         ),
-        Result('failover', store.FAILOVER, figures(median_ms=90), ('etcd 3.5.1', figures(median_ms=1200))),
+        Result('failover', goals.FAILOVER, figures(median_ms=90), ('etcd 3.5.1', figures(median_ms=1200))),
         Result('cas', '16 contenders', figures(wins_per_s=800), None),
     ]
     assert store.table(results)[2:] == [

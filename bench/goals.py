@@ -1,0 +1,72 @@
+"""The targets of the benchmarks."""
+
+from __future__ import annotations
+
+from fnmatch import fnmatchcase
+from typing import NamedTuple
+
+FAILOVER = 'kill -9 leader, 20 trials'
+
+
+class Goal(NamedTuple):
+    """Has one bound. `ratio` is ours divided by the peer's: at least for rates, at most for times and sizes."""
+
+    bench: str
+    case: str
+    metric: str
+    ratio: float = 0.0
+    most: float = 0.0
+    least: float = 0.0
+
+    @property
+    def lower_is_better(self) -> bool:
+        return not self.metric.endswith('_per_s')
+
+    @property
+    def text(self) -> str:
+        if self.most:
+            return f'≤ {self.most:,g}'
+        if self.least:
+            return f'≥ {self.least:,g}'
+        return f'{"≤" if self.lower_is_better else "≥"} {self.ratio:g}×'
+
+    def met(self, value: float, peer: float | None) -> bool | None:
+        """None: there is nothing to compare with."""
+        if self.most:
+            return value <= self.most
+        if self.least:
+            return value >= self.least
+        if not peer:
+            return None
+        return value <= self.ratio * peer if self.lower_is_better else value >= self.ratio * peer
+
+
+STORE = (
+    Goal('put', '1 clients', 'ops_per_s', 1),
+    Goal('put', '100 clients', 'ops_per_s', 1),
+    Goal('put', '100 clients', 'p99_ms', 1),
+    Goal('put', '1000 clients', 'ops_per_s', 1),
+    Goal('get', '100 clients', 'ops_per_s', 1.5),
+    Goal('get-serializable', '100 clients', 'ops_per_s', 1.5),
+    Goal('watch', '1 watchers', 'events_per_s', 1),
+    Goal('watch', '100 watchers', 'events_per_s', 5),
+    Goal('watch', '100 watchers', 'p99_ms', 1),
+    Goal('watch', '100 watchers, 16 writers', 'events_per_s', 5),
+    Goal('watch', '1000 watchers', 'events_per_s', 5),
+    Goal('watch', '1000 watchers', 'p99_ms', 1),
+    Goal('watch', '1000 watchers, 16 writers', 'events_per_s', 5),
+    Goal('cas', '16 contenders', 'wins_per_s', 4),
+    Goal('lease', '100 clients', 'ops_per_s', 1),
+    Goal('failover', FAILOVER, 'median_ms', most=500),
+    Goal('put', '100000 keys', 'rss_mb', 1),
+    Goal('put', '100000 keys', 'disk_mb', 1),
+)
+
+
+CLUSTER: tuple[Goal, ...] = ()
+BUSY = (Goal('*', '*', '*_per_s', 1),)
+"""Beside busy loops, no rate falls behind the peer's."""
+
+
+def goals(bench: str, case: str, metric: str, *, busy: bool = False) -> list[Goal]:
+    return [g for g in (BUSY if busy else STORE + CLUSTER) if all(map(fnmatchcase, (bench, case, metric), g[:3]))]

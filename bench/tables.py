@@ -1,0 +1,81 @@
+"""Markdown tables of the JSON records that benchmarks print: a row for each case, with its peer and its targets."""
+
+from __future__ import annotations
+
+import statistics
+from collections.abc import Iterable, Iterator, Sequence
+from typing import Any
+
+from bench.goals import goals
+
+Record = dict[str, Any]
+Row = dict[str, Record]
+"""The records of one case, by metric."""
+UNITS = {'_per_s': '/s', '_us': ' µs', '_mb': ' MB', '_kb': ' KB', '_kib': ' KiB', '_percent': ' %', '_pct': ' %'}
+
+
+def medians(records: Iterable[Record]) -> list[Record]:
+    """One record for each figure."""
+    repeated: dict[tuple[str, str, str], list[Record]] = {}
+    for record in records:
+        repeated.setdefault((record['bench'], record['case'], record['metric']), []).append(record)
+    return [
+        same[0]
+        | {key: statistics.median(r[key] for r in same) for key in ('value', 'peer_value') if key in same[0]}
+        | {'runs': sum(r['runs'] for r in same)}
+        for same in repeated.values()
+    ]
+
+
+def tables(records: Sequence[Record], order: Sequence[str] = (), *, busy: bool = False) -> str:
+    """Cases with the same first column and peer share a table.
+
+    order:  of the metrics; by default as measured.
+    busy:   the figures were measured beside busy loops, which have their own targets.
+    """
+    columns = [*dict.fromkeys([*order, *(r['metric'] for r in records)])]
+    several = len({r['bench'] for r in records}) > 1
+    rows: dict[str, Row] = {}
+    for r in records:
+        rows.setdefault(f'{r["bench"]}, {r["case"]}' if several else r['case'], {})[r['metric']] = r
+    groups: dict[tuple[str, str], dict[str, Row]] = {}
+    for case, row in rows.items():
+        peer = next((r['peer'] for r in row.values() if 'peer' in r), '')
+        groups.setdefault((min(row, key=columns.index), peer), {})[case] = row
+    return '\n'.join(
+        ''.join(f'| {" | ".join(cells)} |\n' for cells in _lines(group, columns, peer, busy=busy))
+        for (_, peer), group in groups.items()
+    )
+
+
+def _lines(rows: dict[str, Row], columns: Sequence[str], peer: str, *, busy: bool) -> Iterator[list[str]]:
+    columns = [metric for metric in columns if any(metric in row for row in rows.values())]
+    targets = {case: '; '.join(_verdicts(row, busy=busy)) for case, row in rows.items()}
+    width = 1 + len(columns) + any(targets.values())
+    yield [f'case (in brackets: {peer}, ratio)' if peer else 'case', *map(_heading, columns), 'targets'][:width]
+    yield ['---'] * width
+    for case, row in rows.items():
+        yield [case, *(_cell(row[metric]) if metric in row else '' for metric in columns), targets[case]][:width]
+
+
+def _verdicts(row: Row, *, busy: bool) -> Iterator[str]:
+    for metric, record in row.items():
+        for goal in goals(record['bench'], record['case'], metric, busy=busy):
+            met = goal.met(record['value'], record.get('peer_value'))
+            verdict = {True: 'met', False: '**missed**', None: 'no peer'}[met]
+            yield f'{_heading(metric)} {goal.text}: {verdict}'
+
+
+def _heading(metric: str) -> str:
+    for suffix, unit in UNITS.items():
+        metric = metric.replace(suffix, unit) if metric.endswith(suffix) else metric
+    return metric.replace('_', ' ').replace('cpu', 'CPU').replace('rss', 'RSS').replace('pss', 'PSS')
+
+
+def _cell(record: Record) -> str:
+    value, peer = record['value'], record.get('peer_value')
+    return f'{_number(value)} ({_number(peer)}, ×{_number(value / peer, 2)})' if peer else _number(value)
+
+
+def _number(value: float, digits: int = 3) -> str:
+    return f'{float(f"{value:.{digits}g}"):,.12g}'
