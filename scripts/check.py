@@ -17,8 +17,7 @@ ROOT = Path(__file__).resolve().parent.parent
 BIN = Path(sys.executable).parent
 QUICK = 'not e2e and not sim and not whole'
 ROOMS = {
-    'tests of whole servers': 'whole and not e2e and not sim',
-    'simulations': 'sim',
+    'whole servers and simulations': '(whole or sim) and not e2e',
     'tests on real processes': 'e2e',
 }
 """What `--all` adds: name → marker."""
@@ -26,11 +25,7 @@ AS_A_USER = ('-q', '--timeout=120', '-p', 'no:asyncio', '-p', 'no:kubeling', '-p
 """Without pytest-asyncio, and with our plugin whether Kubeling is installed or not."""
 
 
-ENV = {
-    **os.environ,
-    'PYTHONDONTWRITEBYTECODE': '',
-    'PYTHONPYCACHEPREFIX': os.environ.get('PYTHONPYCACHEPREFIX') or str(ROOT / '.pytest_cache' / 'pycache'),
-}
+ENV = {**os.environ, 'PYTHONDONTWRITEBYTECODE': ''}
 """Each worker collects all tests, and compiling those takes it longer than anything else: once is enough."""
 
 
@@ -45,7 +40,7 @@ def step(name: str, *argv: str) -> None:
 
 
 def pytest(name: str, marker: str, *more: str) -> None:
-    workers = ('-n', str(max(2, os.cpu_count() or 1)))
+    workers = ('-n', str(max(2, os.cpu_count() or 1)), '--no-loadscope-reorder')
     step(name, sys.executable, '-m', 'pytest', '-m', marker, *workers, *more)
 
 

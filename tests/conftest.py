@@ -16,6 +16,8 @@ __all__ = ['registry']
 WHOLE_ROOMS = ('tests/conformance/', 'tests/bench/', 'tests/testing/')
 WHOLE_FIXTURES = frozenset({'_kubeling_runner', 'shared_cluster', 'authority', 'pki', 'stores', 'config_of[kapi]'})
 """Who asks for certificates, or for members of a store, runs whole servers with them."""
+LONGEST = ('tests/e2e/test_machines.py', 'tests/bench/', 'tests/testing/test_plugin.py', 'tests/ui/')
+"""These start early, so that no worker runs one of them alone at the end."""
 
 settings.register_profile(
     'kubeling', deadline=None, suppress_health_check=[HealthCheck.too_slow, HealthCheck.function_scoped_fixture]
@@ -43,6 +45,7 @@ def _runs_plane(item: pytest.Item) -> bool:
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     """Tells the tests of whole servers from those that `./scripts/check` has the time for."""
+    items.sort(key=lambda item: not item.nodeid.startswith(LONGEST))
     for item in items:
         params = item.callspec.params if hasattr(item, 'callspec') else {}
         asked = {*getattr(item, 'fixturenames', ()), *(f'{name}[{value}]' for name, value in params.items())}
