@@ -4,12 +4,15 @@ from __future__ import annotations
 
 import sys
 
-from kcore import process
+from kcore import imports
 
-# Our logging comes first: it decides what structlog takes in.
-# isort: split
-from kapi import app
-from kapi.config import ApiConfig
+with imports.quickly():
+    from kcore import process
+
+    # Our logging comes first: it decides what structlog takes in.
+    # isort: split
+    from kapi import app
+    from kapi.config import ApiConfig
 
 if __name__ == '__main__':
     sys.exit(process.main('kapi', app.run, ApiConfig.load(prog='kapi')))

@@ -15,7 +15,7 @@ from typing import Any
 
 import click
 
-from kcore import KUBERNETES, __version__
+from kcore import KUBERNETES, __version__, imports
 from kctl.verbs.lib.errors import CliError, Refused, Unreachable
 from kctl.verbs.lib.session import Flags
 
@@ -82,7 +82,8 @@ class Verbs(click.Group):
         module, _, attribute = VERBS.get(cmd_name, '').partition(':')
         if not module or find_spec(module) is None:
             return None
-        command: click.Command = getattr(import_module(module), attribute)
+        with imports.quickly():
+            command: click.Command = getattr(import_module(module), attribute)
         return command
 
     def resolve_command(

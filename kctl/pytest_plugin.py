@@ -6,13 +6,12 @@ pytest-asyncio or anyio. pytest loads this module in every run, so the cluster i
 
 from __future__ import annotations
 
-import gc
 import inspect
 import os
 import shlex
 import sys
 from collections.abc import Callable, Generator, Iterator
-from contextlib import ExitStack, asynccontextmanager, closing
+from contextlib import asynccontextmanager, closing
 from functools import cache
 from typing import Any
 
@@ -26,14 +25,8 @@ _TEST = pytest.StashKey[Callable[..., Any]]()
 
 @cache
 def _testing() -> Any:
-    """Imports without the garbage collector, which would only walk over objects that stay."""
-    with ExitStack() as afterwards:
-        if gc.isenabled():
-            gc.disable()
-            afterwards.callback(gc.enable)
-        import kctl.testing  # noqa: PLC0415
+    import kctl.testing  # noqa: PLC0415
 
-        gc.freeze()
     return kctl.testing
 
 

@@ -4,12 +4,15 @@ from __future__ import annotations
 
 import sys
 
-from kcore import process
+from kcore import imports
 
-# Our logging comes first: it decides what structlog takes in.
-# isort: split
-from kingress.app import run
-from kingress.config import IngressConfig
+with imports.quickly():
+    from kcore import process
+
+    # Our logging comes first: it decides what structlog takes in.
+    # isort: split
+    from kingress.app import run
+    from kingress.config import IngressConfig
 
 
 def main() -> int:

@@ -4,9 +4,12 @@ from __future__ import annotations
 
 import sys
 
-from kcore import process
-from knode.agent import run
-from knode.config import NodeConfig
+from kcore import imports
+
+with imports.quickly():
+    from kcore import process
+    from knode.agent import run
+    from knode.config import NodeConfig
 
 if __name__ == '__main__':
     sys.exit(process.main('knode', run, NodeConfig.load(prog='knode')))

@@ -4,8 +4,11 @@ from __future__ import annotations
 
 import sys
 
-from kcore import process
-from kstore.config import StoreConfig
+from kcore import imports
+
+with imports.quickly():
+    from kcore import process
+    from kstore.config import StoreConfig
 
 
 def main(argv: list[str]) -> int:
@@ -13,7 +16,8 @@ def main(argv: list[str]) -> int:
         from kstore.ops.cli import main as cli  # noqa: PLC0415 — a member's start does not need it
 
         return cli(argv)
-    from kstore.server import run  # noqa: PLC0415 — and the command line does not need this
+    with imports.quickly():
+        from kstore.server import run  # noqa: PLC0415 — and the command line does not need this
 
     return process.main('kstore', run, StoreConfig.load(argv, prog='kstore'))
 

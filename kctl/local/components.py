@@ -14,7 +14,7 @@ from functools import cached_property
 from pathlib import Path
 from urllib.parse import urlencode, urlsplit
 
-from kcore import process
+from kcore import imports, process
 from kcore.config import Config
 from kcore.env import Env
 from kcore.tls import Identity
@@ -45,7 +45,8 @@ class Entry:
     config: str
 
     def load(self) -> tuple[process.Run[Config], type[Config]]:
-        module = importlib.import_module(self.run)
+        with imports.quickly():
+            module = importlib.import_module(self.run)
         settings, _, name = self.config.partition(':')
         return module.run, getattr(importlib.import_module(settings), name)
 
@@ -59,6 +60,8 @@ ENTRIES: dict[Role, Entry] = {
 }
 SHUTDOWN_GRACE_S = 5.0
 """What pods of a machine get when it is stopped; with the agent's last words less than the supervisor's own grace."""
+START_STAGES: tuple[tuple[Role, ...], ...] = (('store', 'api', 'coordinator'), ('node',), ('manager',))
+"""The roles of a stage are imported together, and their forks inherit no later stage."""
 STOP_ORDER: tuple[Role, ...] = ('manager', 'node', 'coordinator', 'api', 'store')
 """Who acts stops before who is acted upon."""
 

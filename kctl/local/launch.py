@@ -46,14 +46,18 @@ def _supervise(
     claimed: Callable[[], object], ties: Mapping[int, Callable[[], str]] | None = None, machine: int | None = None,
 ) -> None:  # fmt: skip
     """claimed: called when other processes can see that the cluster runs."""
-    from kctl.local.pods import stop_pods  # noqa: PLC0415 — pulls in the node agent
+
+    def cleanup(nodes: list[str]) -> None:
+        from kctl.local.pods import stop_pods  # noqa: PLC0415 — the store and the API server start without the agent
+
+        stop_pods(upkeep.place(), nodes, env)
 
     with claims.held(layout, env) as claim, clusters.post(layout, name, env):
         claimed()
         upkeep = Upkeep(layout, env)
         Supervisor(
             layout, list(components), env, report,
-            cleanup=lambda nodes: stop_pods(upkeep.place(), nodes, env), replan=partial(replan, layout, env),
+            cleanup=cleanup, replan=partial(replan, layout, env),
             upkeep=upkeep.look, place=upkeep.place, ties=dict(ties or {}), kept=(claim,),
             planned=lambda: Plan(Layout.load(layout.data, env) or layout, env).components(machine),
         ).run()  # fmt: skip

@@ -11,30 +11,34 @@ order) and is signalled by the kernel when the supervisor dies, so that `kill -9
 from __future__ import annotations
 
 import contextlib
-import gc
 import os
 import selectors
 import signal
 import traceback
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
 
 from kcore.backoff import Backoff
 from kcore.env import Env
 from kctl.local import pause
-from kctl.local.child import STOP_SIGNALS, Gate, become
-from kctl.local.components import ENTRIES, STOP_ORDER, Component
+from kctl.local.child import STOP_SIGNALS, become
+from kctl.local.components import START_STAGES, STOP_ORDER, Component
 from kctl.local.layout import Layout, Role
 from kctl.local.logs import last_error
 from kctl.local.processes import call_oneself, die_with_parent, identity
 from kctl.local.stopping import STOP_GRACE_S
+from kctl.local.warm import Warm, shared
 from knode.runtime.shim.host import watch_removals
 
 RESTART_FIRST_S, RESTART_CAP_S = 0.2, 10.0
 STABLE_AFTER_S = 30.0
 """A component that ran this long starts its back-off anew when it dies."""
 UPKEEP_S = 10.0
+MANAGERS_WAIT_S = 5.0
+"""Managers start when the API servers and the nodes are ready, or after this time.
+
+Without an API server they would fail and back off, and their seventy TLS handshakes would delay the nodes."""
 Report = Callable[[str, str, str], None]
 """Called with (what happened, component, detail); what happened is started, ready, died, stopped or unrecorded."""
 
@@ -71,6 +75,7 @@ class Supervisor:
     """Descriptors that the components inherit: they live as long as the last of them."""
     planned: Callable[[], list[Component]] = list
     """Called after a `pause`: the components of the layout that is saved now."""
+    _warm: Warm = field(default_factory=Warm)
     _paused: bool = False
     _children: dict[str, Child] = field(default_factory=dict)
     _selector: selectors.BaseSelector = field(default_factory=selectors.DefaultSelector)
@@ -97,23 +102,27 @@ class Supervisor:
             self._stopping = True
 
     def _start_all(self) -> None:
-        """Node agents, of which there may be many, are forked before the parts that they have no use for are imported.
+        """Each stage is imported while the one before starts."""
+        for roles in START_STAGES:
+            stage = [c for c in self.components if c.role in roles]
+            self._warm.load(shared(stage))
+            if stage and 'manager' in roles:
+                self._await_ready('api', 'node')
+            for component in () if self._stopping else stage:
+                self._add(component)
 
-        They wait until the others begin, too. An agent that is started again later is a fork of everything.
-        """
-        nodes = [c for c in self.components if c.role == 'node']
-        others = [c for c in self.components if c.role != 'node']
-        load(nodes)
-        gate = Gate()
-        for component in nodes:
-            self._add(component, gate)
-        load(others)
-        gate.open()
-        for component in others:
-            self._add(component)
+    def _await_ready(self, *roles: Role) -> None:
+        awaited = [c for c in self._children.values() if c.component.role in roles]
+        deadline = self.env.clock.monotonic() + MANAGERS_WAIT_S
+        while any(c.readiness >= 0 for c in awaited) and not self._stopping:
+            if (left := deadline - self.env.clock.monotonic()) <= 0:
+                return
+            self._wait(min(left, self._pause()))
+            self._restart_due()
+            self._end_for(self.upkeep())
 
-    def _add(self, component: Component, gate: Gate | None = None) -> None:
-        self._start(self._enlist(component), gate)
+    def _add(self, component: Component) -> None:
+        self._start(self._enlist(component))
 
     def _enlist(self, component: Component) -> Child:
         child = Child(component, Backoff(RESTART_FIRST_S, RESTART_CAP_S, self.env.rng))
@@ -172,7 +181,7 @@ class Supervisor:
             os.close(child.readiness)
             child.readiness = -1
 
-    def _start(self, child: Child, gate: Gate | None = None) -> None:
+    def _start(self, child: Child) -> None:
         child.readiness, ready = os.pipe2(os.O_CLOEXEC)
         parent = os.getpid()
         pid = os.fork()
@@ -180,7 +189,7 @@ class Supervisor:
             try:
                 die_with_parent(parent)
                 call_oneself(child.component.name, self.layout.data)
-                os._exit(become(child.component, self.layout, ready, gate, self.kept))
+                os._exit(become(child.component, self._warm, self.layout, ready, self.kept))
             except Exception:
                 traceback.print_exc()
             finally:  # the child must not unwind into the supervisor's clean-up
@@ -194,7 +203,7 @@ class Supervisor:
     def _remember(self, child: Child) -> None:
         """So that another `kctl` can tell this very process from a later one with the same number."""
         try:
-            self.env.disk.replace(self.layout.pid_file(child.component.name), identity(child.pid))
+            self.env.disk.replace(self.layout.pid_file(child.component.name), identity(child.pid), sync=False)
         except OSError as e:  # a full disk: the component matters more than what `status` shows
             self.report('unrecorded', child.component.name, str(e))
 
@@ -277,11 +286,3 @@ class Supervisor:
             if child.pid:
                 with contextlib.suppress(ProcessLookupError):
                     os.kill(child.pid, number)
-
-
-def load(components: Iterable[Component]) -> None:
-    """Import what they need; what is there then is shared with those forked from now on."""
-    for role in dict.fromkeys(c.role for c in components):
-        ENTRIES[role].load()
-    gc.collect()
-    gc.freeze()  # keeps the collector from copying what all children share

@@ -13,11 +13,14 @@ import select
 import signal
 import sys
 
-from kcore import process
-from kcore.env import Env
-from kctl.local.pods import kill_pods
-from knode.agent import run
-from knode.config import NodeConfig
+from kcore import imports
+
+with imports.quickly():
+    from kcore import process
+    from kcore.env import Env
+    from kctl.local.pods import kill_pods
+    from knode.agent import run
+    from knode.config import NodeConfig
 
 CHECK_S = 1.0
 

@@ -97,9 +97,9 @@ async def _components(layout: Layout, reports: Reports, progress: Progress) -> N
     parts: tuple[tuple[Role, int, int, str], ...] = (
         ('store', layout.stores, majority, f'store: {majority} of {layout.stores} members, one leads'),
         ('api', layout.apis, layout.apis, 'API server at ' + layout.api_urls()[0]),
-        ('manager', layout.managers, 1, 'controller manager and scheduler'),
         # An agent is ready once its Node and pods are as they are now, not as an earlier life left them in the store.
         ('node', layout.nodes, layout.nodes, f'{layout.nodes} node agent{"s" * (layout.nodes != 1)}'),
+        ('manager', layout.managers, 1, 'controller manager and scheduler'),
     )
     for role, count, need, what in parts if layout.stores else parts[1:]:
         names = {name_of(role, n) for n in range(1, count + 1)}

@@ -18,7 +18,7 @@ from kctl.local.child import STOP_SIGNALS
 from kctl.local.layout import Layout
 from kctl.local.processes import running
 from kctl.local.stopping import STOP_GRACE_S
-from kctl.local.supervisor import Child, Supervisor, load
+from kctl.local.supervisor import Child, Supervisor
 
 LISTENER_VARIABLE = 'KUBELING_RESUME_LISTENER'
 """Tells a new release that it continues a running supervisor. The value is the descriptor of the balancer's socket."""
@@ -48,12 +48,12 @@ class MachineSupervisor(Supervisor):
 
     def _start_all(self) -> None:
         signal.pthread_sigmask(signal.SIG_UNBLOCK, HELD_SIGNALS)
+        self._warm.load(self.components)  # a restart must not read the files of a release that is being installed
         if not self.resumed:
             self.env.disk.remove(request_file(self.layout))
             self.env.disk.remove(progress_file(self.layout))
             super()._start_all()
             return
-        load(self.components)
         for component in self.components:
             child = self._enlist(component)
             if process := running(self.layout, component.name, self.env):

@@ -1,13 +1,16 @@
 """A whole Kubernetes inside a test, with time and faults under control. See docs/testing-your-operator.md."""
 
-from kctl.testing.calls import Call, Calls
-from kctl.testing.core import Cluster
-from kctl.testing.errors import ClusterFailed, UsageError
-from kctl.testing.journal import Write
-from kctl.testing.local import CommandFailed, LocalCluster, cluster
-from kctl.testing.parts import Snapshot
-from kctl.testing.runner import run
-from knode.runtime.scripts import Container
+from kcore import imports
+
+with imports.quickly():
+    from kctl.testing.calls import Call, Calls
+    from kctl.testing.core import Cluster
+    from kctl.testing.errors import ClusterFailed, UsageError
+    from kctl.testing.journal import Write
+    from kctl.testing.local import CommandFailed, LocalCluster, cluster
+    from kctl.testing.parts import Snapshot
+    from kctl.testing.runner import run
+    from knode.runtime.scripts import Container
 
 __all__ = [
     'Call',

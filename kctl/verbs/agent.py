@@ -15,6 +15,7 @@ from urllib.parse import urlsplit
 
 import click
 
+from kcore import imports
 from kcore.env import Env
 from kctl.local.images import image_options, node_flags, parse_sources
 from kctl.local.layout import ADDRESSES, DNS_PORT, NEW_SOURCES, OLD_SOURCES, ClusterError, Layout, MachineLayout
@@ -68,8 +69,9 @@ def command(
     """Join a cluster and run its pods on this machine, until interrupted."""
     if ctx.invoked_subcommand:
         return options_follow_subcommand(ctx)
-    from knode.discovery import Invitation, discover  # noqa: PLC0415 — `kctl help` must not pay for it
-    from knode.join import Credentials  # noqa: PLC0415
+    with imports.quickly():
+        from knode.discovery import Invitation, discover  # noqa: PLC0415
+        from knode.join import Credentials  # noqa: PLC0415
 
     env, urls = Env.real(), tuple(url(s) for s in servers.split(',') if s)
     secret = cache(lambda: join_token(token, token_file, env))
@@ -91,8 +93,9 @@ def _run_machine(
     name: str, listen: str, labels: str, cluster_dns: str, **images: Any,
 ) -> None:  # fmt: skip
     """In a cluster of `kctl server`, whose roster also gives the address of the name server."""
-    from kctl.machines import launch  # noqa: PLC0415
-    from kctl.machines.settings import Options  # noqa: PLC0415
+    with imports.quickly():
+        from kctl.machines import launch  # noqa: PLC0415
+        from kctl.machines.settings import Options  # noqa: PLC0415
 
     host, _, port = listen.partition(':')
     if port not in ('', str(KUBELET_PORT)):
@@ -106,10 +109,11 @@ def _run_node(
     name: str, listen: str, labels: str, cluster_dns: str, **images: Any,
 ) -> int:  # fmt: skip
     """In any other cluster: a node agent alone. found: None if the node has its credentials."""
-    from kcore import process  # noqa: PLC0415 — the agent is much to import
-    from knode import agent  # noqa: PLC0415
-    from knode.config import NodeConfig  # noqa: PLC0415
-    from knode.join import Credentials  # noqa: PLC0415
+    with imports.quickly():
+        from kcore import process  # noqa: PLC0415
+        from knode import agent  # noqa: PLC0415
+        from knode.config import NodeConfig  # noqa: PLC0415
+        from knode.join import Credentials  # noqa: PLC0415
 
     name = name or socket.gethostname().lower().partition('.')[0]
     where = listen if ':' in listen else f'{listen or own_address(urls[0], name)}:{KUBELET_PORT}'

@@ -9,6 +9,7 @@ from typing import Any
 
 import click
 
+from kcore import imports
 from kcore.env import Env
 from kctl.local.images import image_options
 from kctl.local.layout import ClusterError, Layout, MachineLayout
@@ -41,10 +42,11 @@ for _verb in (cluster_end.list_, cluster_end.down, cluster_end.delete, cluster_r
 @one_line_errors
 def up(data_dir: Path, example: str | None, *, with_parent: bool, merge_kubeconfig: bool, **wishes: Any) -> None:
     """Start the cluster and wait until it serves; does nothing when it already runs."""
-    from kctl.local import cluster, clusters, hints, launch, lock, merging  # noqa: PLC0415 — few verbs pay
-    from kctl.local import up as starting  # noqa: PLC0415
-    from kctl.local.example import run_example  # noqa: PLC0415
-    from kctl.local.progress import Progress  # noqa: PLC0415
+    with imports.quickly():
+        from kctl.local import cluster, clusters, hints, launch, lock, merging  # noqa: PLC0415 — few verbs pay
+        from kctl.local import up as starting  # noqa: PLC0415
+        from kctl.local.example import run_example  # noqa: PLC0415
+        from kctl.local.progress import Progress  # noqa: PLC0415
 
     env = Env.real()
     progress = Progress(env)
@@ -87,7 +89,8 @@ def up(data_dir: Path, example: str | None, *, with_parent: bool, merge_kubeconf
 @one_line_errors
 def server(machine: int, data_dir: Path, port_base: int | None, **images: Any) -> None:
     """Run a third of a cluster on this machine in this terminal. For separate machines, see `kctl server`."""
-    from kctl.local import cluster, hints, launch  # noqa: PLC0415 — `kctl version` must not pay for it
+    with imports.quickly():
+        from kctl.local import cluster, hints, launch  # noqa: PLC0415 — `kctl version` must not pay for it
 
     env = Env.real()
     layout = cluster.shape(data_dir.resolve(), env, stores=3, nodes=None, port_base=port_base, machines=3, **images)
@@ -109,7 +112,8 @@ def server(machine: int, data_dir: Path, port_base: int | None, **images: Any) -
 @one_line_errors
 def kubeconfig(data_dir: Path, *, merge: bool) -> None:
     """Print the cluster's kubeconfig, or merge it into your own."""
-    from kctl.local import merging  # noqa: PLC0415
+    with imports.quickly():
+        from kctl.local import merging  # noqa: PLC0415
 
     env = Env.real()
     layout = loaded(data_dir, env)
@@ -124,11 +128,13 @@ def kubeconfig(data_dir: Path, *, merge: bool) -> None:
 @one_line_errors
 def status(data_dir: Path) -> None:
     """Show every component, who leads, and where to look."""
-    from kctl.local.status import show  # noqa: PLC0415
+    with imports.quickly():
+        from kctl.local.status import show  # noqa: PLC0415
 
     env = Env.real()
     if isinstance(loaded(data_dir, env), MachineLayout):
-        from kctl.machines import operations  # noqa: PLC0415
+        with imports.quickly():
+            from kctl.machines import operations  # noqa: PLC0415
 
         asyncio.run(operations.show(machine_in(data_dir, env), env))
         return
@@ -142,11 +148,13 @@ def status(data_dir: Path) -> None:
 @one_line_errors
 def rotate(data_dir: Path, *, authorities: bool, forget_old: bool) -> None:
     """Give every component new keys and certificates; a running cluster takes them over without a restart."""
-    from kctl.local.rotation import rotate as change  # noqa: PLC0415
+    with imports.quickly():
+        from kctl.local.rotation import rotate as change  # noqa: PLC0415
 
     env = Env.real()
     if isinstance(loaded(data_dir, env), MachineLayout):
-        from kctl.machines import rotation  # noqa: PLC0415
+        with imports.quickly():
+            from kctl.machines import rotation  # noqa: PLC0415
 
         layout = machine_in(data_dir, env, server=True)
         asyncio.run(rotation.rotate(layout, env, authorities=authorities, forget_old=forget_old))
@@ -162,11 +170,13 @@ def rotate(data_dir: Path, *, authorities: bool, forget_old: bool) -> None:
 @one_line_errors
 def kill(who: str, data_dir: Path, name: str) -> None:
     """Send a signal to a component: store-2, node-1 …, or to store-leader, manager-leader, scheduler-leader."""
-    from kctl.local.status import kill_component  # noqa: PLC0415
+    with imports.quickly():
+        from kctl.local.status import kill_component  # noqa: PLC0415
 
     env = Env.real()
     if isinstance(loaded(data_dir, env), MachineLayout):
-        from kctl.machines import operations  # noqa: PLC0415
+        with imports.quickly():
+            from kctl.machines import operations  # noqa: PLC0415
 
         print(asyncio.run(operations.kill(machine_in(data_dir, env), who, name, env)))
         return
@@ -179,12 +189,14 @@ def kill(who: str, data_dir: Path, name: str) -> None:
 @one_line_errors
 def replace_(who: str, data_dir: Path) -> None:
     """Put a new, empty member in the place of a store member whose data are damaged: store-2, say."""
-    from kctl.local.progress import Progress  # noqa: PLC0415 — `kctl version` must not pay for it
-    from kctl.local.repair import replace_member  # noqa: PLC0415
+    with imports.quickly():
+        from kctl.local.progress import Progress  # noqa: PLC0415
+        from kctl.local.repair import replace_member  # noqa: PLC0415
 
     env = Env.real()
     if isinstance(loaded(data_dir, env), MachineLayout):
-        from kctl.machines import operations  # noqa: PLC0415
+        with imports.quickly():
+            from kctl.machines import operations  # noqa: PLC0415
 
         print(asyncio.run(operations.replace_member(machine_in(data_dir, env), who, env)))
         return

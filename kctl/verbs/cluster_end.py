@@ -8,6 +8,7 @@ from pathlib import Path
 
 import click
 
+from kcore import imports
 from kcore.env import Env
 from kctl.local.layout import ClusterError, Layout
 from kctl.verbs.lib.clusters import DATA_DIR, elsewhere, one_line_errors
@@ -70,8 +71,9 @@ def down(data_dir: Path, *, all_: bool) -> None:
 @one_line_errors
 def delete(data_dir: Path, *, yes: bool) -> None:
     """Stop the cluster and delete its data directory."""
-    from kctl.local import merging, removal  # noqa: PLC0415 — `kctl version` must not pay for it
-    from kctl.local.down import down as stop  # noqa: PLC0415
+    with imports.quickly():
+        from kctl.local import merging, removal  # noqa: PLC0415
+        from kctl.local.down import down as stop  # noqa: PLC0415
 
     env = Env.real()
     layout = Layout.load(data_dir.resolve(), env)

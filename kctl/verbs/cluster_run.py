@@ -10,6 +10,7 @@ from typing import Any, NoReturn
 
 import click
 
+from kcore import imports
 from kctl.local.images import image_options
 from kctl.local.layout import ClusterError
 
@@ -38,7 +39,8 @@ def run(command: tuple[str, ...], pods: str, logs: Path | None, **shape: Any) ->
         _fail(NO_CLUSTER, '--pods process needs Linux.')
     if shutil.which(command[0], os.F_OK) is None:
         _fail(NOT_FOUND, f'{command[0]}: command not found.')
-    from kctl.local import foreground, throwaway  # noqa: PLC0415 — other verbs must not pay for it
+    with imports.quickly():
+        from kctl.local import foreground, throwaway  # noqa: PLC0415
 
     foreground.exit_on_signals()
     try:

@@ -9,6 +9,7 @@ from urllib.parse import urlencode
 
 import click
 
+from kcore import imports
 from kctl.verbs.lib.errors import CliError, Refused
 from kctl.verbs.lib.session import Session, Verb, say, with_session
 
@@ -19,9 +20,10 @@ from kctl.verbs.lib.session import Session, Verb, say, with_session
 @click.option('--browser/--no-browser', default=True, help='Open a browser, or only print the link.')
 def command(session: Session, port: int | None, browser: bool) -> None:
     """Open the dashboard, signed in with your kubeconfig. Runs until Ctrl-C."""
-    import asyncio  # noqa: PLC0415 — `kctl --help` loads every verb
+    with imports.quickly():
+        import asyncio  # noqa: PLC0415
 
-    from kctl.verbs.lib.gateway import Gateway  # noqa: PLC0415
+        from kctl.verbs.lib.gateway import Gateway  # noqa: PLC0415
 
     try:
         session.http.raw('GET', '/ui/')

@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from kcore import tasks
+from kcore import imports, tasks
 from kcore.meta.gvk import PODS
 from kcore.meta.objects import Obj
 from kctl.verbs.lib.errors import CliError, Refused, Unreachable
@@ -69,11 +69,12 @@ def _pod(session: Session, text: str) -> Obj:
 
 
 async def _run(session: Session, path: str, params: list[tuple[str, str]], options: dict[str, Any]) -> int:
-    import aiohttp  # noqa: PLC0415 — half a second that no other verb should pay
+    with imports.quickly():
+        import aiohttp  # noqa: PLC0415
 
-    from kclient.proxies import proxy_for  # noqa: PLC0415
-    from kcore import http  # noqa: PLC0415
-    from kcore.env import Env  # noqa: PLC0415
+        from kclient.proxies import proxy_for  # noqa: PLC0415
+        from kcore import http  # noqa: PLC0415
+        from kcore.env import Env  # noqa: PLC0415
 
     config, server = session.config, session.http.server
     async with http.session(Env.real(), headers=session.http.headers) as web:

@@ -11,6 +11,7 @@ from functools import partial
 
 import click
 
+from kcore import imports
 from kcore.env import Env
 from kcore.meta import names
 from kcore.meta.federation import BINDINGS, CLUSTER_OVERRIDES, CLUSTER_POLICIES, MEMBERS, OVERRIDES, POLICIES
@@ -39,7 +40,8 @@ def join(
     pairs: Sequence[str], timeout: str,
 ) -> None:  # fmt: skip
     """Make the cluster of CONTEXT a member. The hub gets full rights in it."""
-    from kctl.federation import joining  # noqa: PLC0415 — much to import
+    with imports.quickly():
+        from kctl.federation import joining  # noqa: PLC0415
 
     labels = dict(pair.partition('=')[::2] for pair in pairs)
     if names.labels(labels) or not all('=' in pair for pair in pairs):
@@ -63,7 +65,8 @@ def join(
 @click.option('--timeout', default='6m', show_default=True, help='How long to wait for its copies to go.')
 def leave(session: Session, name: str, *, keep: bool, force: bool, timeout: str) -> None:
     """Move a member's share to the others, delete its copies, and remove it."""
-    from kctl.federation import joining  # noqa: PLC0415 — much to import
+    with imports.quickly():
+        from kctl.federation import joining  # noqa: PLC0415
 
     _run(partial(joining.leave, name=name, keep=keep, force=force, timeout_s=seconds(timeout)), session)
     say(f'member {name} left' + (f"; run {joining.REVOKE} in it to end the hub's rights" if force else ''))
@@ -71,8 +74,9 @@ def leave(session: Session, name: str, *, keep: bool, force: bool, timeout: str)
 
 def _run(step: Callable[..., Awaitable[None]], *sessions: Session) -> None:
     """Call `step` with a client for each session."""
-    from kclient.api import Client  # noqa: PLC0415 — much to import
-    from kclient.errors import ClientError  # noqa: PLC0415
+    with imports.quickly():
+        from kclient.api import Client  # noqa: PLC0415
+        from kclient.errors import ClientError  # noqa: PLC0415
 
     async def main() -> None:
         async with contextlib.AsyncExitStack() as stack:

@@ -10,6 +10,7 @@ from pathlib import Path
 
 import click
 
+from kcore import imports
 from kcore.env import Env
 from kctl.local.layout import ClusterError, Layout, MachineLayout
 from kctl.verbs.lib.clusters import DATA_DIR, data_dir_option, loaded, one_line_errors
@@ -30,7 +31,8 @@ PASSPHRASE_FILE = click.option(
 @one_line_errors
 def command(ctx: click.Context, data_dir: Path) -> None:
     """Show the machines of the cluster, its leaders, and what may fail now. Run it on a server."""
-    from kctl.machines.overview import show  # noqa: PLC0415 — `kctl help` must not pay for it
+    with imports.quickly():
+        from kctl.machines.overview import show  # noqa: PLC0415
 
     env = Env.real()
     if ctx.invoked_subcommand:
@@ -47,7 +49,8 @@ def command(ctx: click.Context, data_dir: Path) -> None:
 @one_line_errors
 def remove(name: str, data_dir: Path, timeout: str, *, force: bool) -> None:
     """Drain a machine, take it out of the cluster and revoke its certificates."""
-    from kctl.machines import removal  # noqa: PLC0415
+    with imports.quickly():
+        from kctl.machines import removal  # noqa: PLC0415
 
     env = Env.real()
     layout = machine_in(data_dir, env, server=True)
@@ -71,7 +74,8 @@ def _passphrase(file: Path | None, env: Env, *, new: bool) -> str:
 @one_line_errors
 def backup(file: Path, data_dir: Path, passphrase_file: Path | None) -> None:
     """Write the cluster's objects and keys to an encrypted FILE, or to a new file in that directory."""
-    from kctl.machines import backups  # noqa: PLC0415
+    with imports.quickly():
+        from kctl.machines import backups  # noqa: PLC0415
 
     env = Env.real()
     layout = loaded(data_dir, env)
@@ -96,9 +100,10 @@ def restore(
     file: Path, data_dir: Path, passphrase_file: Path | None, *, name: str | None, address: str | None, force: bool
 ) -> None:
     """Recreate a cluster from a backup, with this machine as its only server."""
-    from kctl.local.lock import exclusive  # noqa: PLC0415
-    from kctl.machines import backups, launch  # noqa: PLC0415
-    from kctl.machines.settings import Options  # noqa: PLC0415
+    with imports.quickly():
+        from kctl.local.lock import exclusive  # noqa: PLC0415
+        from kctl.machines import backups, launch  # noqa: PLC0415
+        from kctl.machines.settings import Options  # noqa: PLC0415
 
     env, data = Env.real(), data_dir.resolve()
     with exclusive(Layout(data), env):
@@ -118,7 +123,8 @@ def restore(
 @one_line_errors
 def upgrade(data_dir: Path, *, check: bool, force: bool) -> None:
     """Move this machine to the release of this kctl, one component at a time. Pods keep running."""
-    from kctl.machines import upgrade as upgrading  # noqa: PLC0415
+    with imports.quickly():
+        from kctl.machines import upgrade as upgrading  # noqa: PLC0415
 
     env = Env.real()
     layout = machine_in(data_dir, env)

@@ -7,6 +7,7 @@ from typing import Any
 
 import click
 
+from kcore import imports
 from kcore.env import Env
 from kctl.local.images import image_options
 from kctl.local.layout import PORT_BASE_MAX
@@ -58,8 +59,9 @@ def command(
         raise click.UsageError('--network is chosen once, on the first server')
     if not join and (token_file or ctx.get_parameter_source('token') is click.core.ParameterSource.COMMANDLINE):
         raise click.UsageError('a token needs --join URL')
-    from kctl.machines import launch  # noqa: PLC0415 — `kctl help` must not pay for it
-    from kctl.machines.settings import Options  # noqa: PLC0415
+    with imports.quickly():
+        from kctl.machines import launch  # noqa: PLC0415
+        from kctl.machines.settings import Options  # noqa: PLC0415
 
     env, urls = Env.real(), tuple(url(text, '--join') for text in join.split(',') if text)
     given['tls_sans'] = given['tls_sans'] or None

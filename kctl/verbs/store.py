@@ -7,6 +7,7 @@ from pathlib import Path
 
 import click
 
+from kcore import imports
 from kcore.env import Env
 from kctl.local.layout import ClusterError
 from kctl.verbs.lib.clusters import DATA_DIR, loaded, one_line_errors
@@ -24,8 +25,9 @@ def command() -> None:
 @one_line_errors
 def status(data_dir: Path) -> None:
     """Show which store the cluster uses, and the members of an etcd."""
-    from kctl.machines.plan import require_server  # noqa: PLC0415 — other verbs need not load these
-    from kctl.store import external  # noqa: PLC0415
+    with imports.quickly():
+        from kctl.machines.plan import require_server  # noqa: PLC0415
+        from kctl.store import external  # noqa: PLC0415
 
     env = Env.real()
     require_server(layout := loaded(data_dir, env))
@@ -40,10 +42,11 @@ def status(data_dir: Path) -> None:
 @one_line_errors
 def move(data_dir: Path, to: str) -> None:
     """Copy all objects to another store, compare them, and switch. The API pauses; pods keep running."""
-    from kctl.local.lock import exclusive  # noqa: PLC0415 — other verbs need not load these
-    from kctl.machines.plan import require_server  # noqa: PLC0415
-    from kctl.store import external  # noqa: PLC0415
-    from kctl.store.move import Move, destination  # noqa: PLC0415
+    with imports.quickly():
+        from kctl.local.lock import exclusive  # noqa: PLC0415
+        from kctl.machines.plan import require_server  # noqa: PLC0415
+        from kctl.store import external  # noqa: PLC0415
+        from kctl.store.move import Move, destination  # noqa: PLC0415
 
     if to != BUILTIN and not to.startswith(external.SCHEME):
         raise ClusterError(f'--to must be "{BUILTIN}" or begin with {external.SCHEME}.')

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING
 
 import click
 
+from kcore import imports
 from kcore.env import Env
 from kcore.meta.clusterdns import NAMESPACE, SERVICE
 from kcore.meta.objects import Obj
@@ -58,8 +59,9 @@ def create(session: Session, role: str, ttl: str | None, description: str, *, jo
     lasts_s = seconds(ttl or TTLS[role])
     infos = session.http.get(PUBLIC, {'fieldSelector': 'metadata.name=cluster-info'}).get('items') or [{}]
     if ROSTER_ENTRY in (data := infos[0].get('data') or {}):
-        from kctl.machines import tokens  # noqa: PLC0415 — much to import
-        from knode.discovery import servers_of  # noqa: PLC0415
+        with imports.quickly():
+            from kctl.machines import tokens  # noqa: PLC0415
+            from knode.discovery import servers_of  # noqa: PLC0415
 
         made = asyncio.run(tokens.create_as(session.config, lasts_s, description, server=role == 'server'))
         urls = ','.join(servers_of(data['kubeconfig']))

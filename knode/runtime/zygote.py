@@ -69,6 +69,7 @@ class Zygote:
         """What this machine gives containers: `knode.runtime.shim.probe.look`. Raises ShimError."""
         connection, answer = await self._request({'probe': True, 'own_pids': self.ids is not None})
         connection.close()
+        await self.close()  # 6 MB that a node without pods has no use for
         return dict(answer)
 
     async def _request(self, request: dict[str, Any], descriptors: Sequence[int] = ()) -> tuple[ShimConnection, Any]:

@@ -10,7 +10,7 @@ from typing import Any
 
 import click
 
-from kcore import log
+from kcore import imports, log
 from kcore.env import Env
 from kcore.tasks import causes
 from kctl.local.images import Command
@@ -63,11 +63,12 @@ def one_line_errors(command: Callable[..., None]) -> Callable[..., None]:
 
 
 def _sentence(e: BaseException) -> str:
-    from kapi.storage.base import StorageError  # noqa: PLC0415
-    from kclient.errors import ClientError  # noqa: PLC0415 — needed only after a failure
-    from knode.discovery import JoinError  # noqa: PLC0415
-    from kstore.errors import StoreError  # noqa: PLC0415
-    from kstore.raft.errors import LogCorrupt  # noqa: PLC0415
+    with imports.quickly():
+        from kapi.storage.base import StorageError  # noqa: PLC0415
+        from kclient.errors import ClientError  # noqa: PLC0415
+        from knode.discovery import JoinError  # noqa: PLC0415
+        from kstore.errors import StoreError  # noqa: PLC0415
+        from kstore.raft.errors import LogCorrupt  # noqa: PLC0415
 
     if isinstance(e, OSError) and e.strerror and not isinstance(e, BrokenPipeError):
         return f'{e.filename}: {e.strerror}.' if e.filename else f'{e.strerror}.'

@@ -8,6 +8,7 @@ from pathlib import Path
 
 import click
 
+from kcore import imports
 from kcore.env import Env
 from kctl.local.layout import ClusterError, Layout, MachineLayout
 from kctl.verbs.lib.clusters import DATA_DIR, one_line_errors
@@ -28,7 +29,8 @@ def secret_from(file: Path, option: str, what: str, env: Env) -> str:
 
 def machine_in(data_dir: Path, env: Env, *, server: bool = False) -> MachineLayout:
     """Raises ClusterError."""
-    from kctl.machines.plan import load_machine, require_server  # noqa: PLC0415 — `kctl help` must not pay for it
+    with imports.quickly():
+        from kctl.machines.plan import load_machine, require_server  # noqa: PLC0415
 
     layout = load_machine(data_dir.resolve(), env)
     require_usable(layout, env)
@@ -39,7 +41,8 @@ def machine_in(data_dir: Path, env: Env, *, server: bool = False) -> MachineLayo
 
 def require_usable(layout: Layout, env: Env) -> None:
     """Commands write files, which the machine's own user could not read if root created them."""
-    from kctl.machines import retirement  # noqa: PLC0415
+    with imports.quickly():
+        from kctl.machines import retirement  # noqa: PLC0415
 
     if why := retirement.reason(layout, env):
         raise ClusterError(f'{why}.')
@@ -56,8 +59,9 @@ def require_usable(layout: Layout, env: Env) -> None:
 @one_line_errors
 def install(data_dir: Path, *, user: bool | None, print_only: bool) -> None:
     """Install a systemd unit that starts this machine at boot."""
-    from kctl.machines import service  # noqa: PLC0415
-    from kctl.machines.plan import load_machine  # noqa: PLC0415
+    with imports.quickly():
+        from kctl.machines import service  # noqa: PLC0415
+        from kctl.machines.plan import load_machine  # noqa: PLC0415
 
     env, user = Env.real(), os.geteuid() != 0 if user is None else user
     layout = load_machine(data_dir.resolve(), env)

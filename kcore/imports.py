@@ -1,0 +1,89 @@
+"""Faster imports: work that libraries do at import time is deferred until its result is used.
+
+A cluster imports over a thousand modules. `with quickly():` around the imports saves about a third of their CPU time.
+Everything that it replaces is restored when the block ends.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import gc
+import ssl
+import sys
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager
+from functools import partial
+from typing import Any
+
+
+@contextmanager
+def quickly() -> Iterator[None]:
+    """Put only import statements into the block."""
+    with ExitStack() as restore:
+
+        def wrap(owner: object, name: str, wrapper: Callable[..., object]) -> None:
+            original = getattr(owner, name)
+            setattr(owner, name, lambda *args, **options: wrapper(original, *args, **options))
+            restore.callback(setattr, owner, name, original)
+
+        if gc.isenabled():  # also false in a nested block
+            gc.disable()
+            restore.callback(gc.enable)
+            wrap(ssl.SSLContext, 'set_default_verify_paths', _defer_authorities)
+            if sys.version_info < (3, 13):
+                wrap(dataclasses, '_create_fn', _defer_method)
+        known = len(sys.modules)
+        yield
+        if len(sys.modules) > known:
+            gc.freeze()  # modules stay, so the collector need not walk over them
+
+
+def _defer_authorities(load: Callable[[ssl.SSLContext], None], context: ssl.SSLContext) -> None:
+    """Read the system's authorities at the context's first connection.
+
+    aiohttp reads them twice at import, for contexts that a cluster never uses. Source: aiohttp/connector.py.
+    """
+    uses = 'wrap_bio', 'wrap_socket'
+
+    def first_use(name: str, /, *args: Any, **options: Any) -> Any:
+        load(context)
+        for use in uses:
+            vars(context).pop(use, None)
+        return getattr(context, name)(*args, **options)
+
+    vars(context).update({name: partial(first_use, name) for name in uses})
+
+
+def _defer_method(create: Callable[..., Any], name: str, *args: Any, **options: Any) -> object:
+    """Before Python 3.13, `dataclass` runs the compiler for each method, six times for a frozen class.
+
+    Most of these methods are never called. Source: `_create_fn` in Lib/dataclasses.py of 3.11 and 3.12.
+    """
+    build = partial(create, name, *args, **options)
+    return build() if name == '__init__' else _Method(name, build)
+
+
+class _Method:
+    """Compiles a method at its first use, and replaces itself with it in the class."""
+
+    __slots__ = '__name__', '_build', '_function'
+
+    def __init__(self, name: str, build: Callable[[], Any]) -> None:
+        self.__name__, self._build = name, build
+        self._function: Any = None
+
+    def _compiled(self) -> Any:
+        self._function = self._function or self._build()
+        return self._function
+
+    def __get__(self, instance: object, owner: type) -> Any:
+        function = self._compiled()
+        for cls in owner.__mro__:
+            if vars(cls).get(self.__name__) is self:
+                function.__qualname__ = f'{cls.__qualname__}.{self.__name__}'
+                setattr(cls, self.__name__, function)
+        return function.__get__(instance, owner)
+
+    def __call__(self, instance: object) -> Any:
+        """`__repr__` is called through a guard against recursion."""
+        return self._compiled()(instance)

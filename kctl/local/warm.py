@@ -1,0 +1,48 @@
+"""What the supervisor prepares for its forks: modules and parsed settings.
+
+Running inherited code changes its reference counts, so the kernel copies its pages. A fork that parsed its own flags
+and imported its own event loop would take 4 MB more.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import gc
+import importlib
+import io
+from collections.abc import Sequence
+
+from kcore import imports, process
+from kcore.config import Config
+from kctl.local.components import ENTRIES, Component
+
+LIBRARIES = ('uvloop', 'aiohttp.web', 'kcore.metrics')
+"""Used by several roles, but not imported by the first one."""
+
+
+def shared(components: Sequence[Component]) -> list[Component]:
+    """All but a single API server. It imports its modules after the fork, on another core, and only it holds them."""
+    single = sum(c.role == 'api' for c in components) == 1
+    return [c for c in components if not (single and c.role == 'api')]
+
+
+class Warm:
+    def __init__(self) -> None:
+        self._entries: dict[Component, tuple[process.Run[Config], Config]] = {}
+
+    def load(self, components: Sequence[Component]) -> None:
+        """In the supervisor. A fork with bad settings parses them again, and reports the mistake in its own log."""
+        with imports.quickly():
+            for name in LIBRARIES:
+                importlib.import_module(name)
+        for component in components:
+            with contextlib.suppress(SystemExit), contextlib.redirect_stderr(io.StringIO()):
+                self._entries[component] = self.entry(component)
+        gc.freeze()  # keeps the collector from copying what all children share
+
+    def entry(self, component: Component) -> tuple[process.Run[Config], Config]:
+        """The component's main function and settings. Raises SystemExit."""
+        if component in self._entries:
+            return self._entries[component]
+        run, config = ENTRIES[component.role].load()
+        return run, config.load(list(component.flags), prog=component.name)
