@@ -10,6 +10,7 @@ import random
 
 from bench.common import Figures, Settings, emit
 from kcontrol.scheduler.core import Bind, Core
+from kcontrol.scheduler.plugins import DEFAULT_POLICY
 from kcore.env import Env
 from kcore.meta.objects import Obj
 
@@ -48,13 +49,13 @@ def make_pod(i: int, case: str) -> Obj:
 
 def pods_per_second(case: str, nodes: int, pods: int, env: Env) -> float:
     """One run; every pod has to be bound."""
-    core = Core('default-scheduler', random.Random(1), env.clock.monotonic)
+    core = Core(DEFAULT_POLICY, random.Random(1), env.clock.monotonic)
     for i in range(nodes):
         core.node_changed(None, make_node(i))
     for i in range(20):
         selector = {'matchLabels': {'app': f'app-{i}'}}
         owner = {'metadata': {'namespace': 'default', 'name': f'app-{i}'}, 'spec': {'selector': selector}}
-        core.owner_changed('ReplicaSet', None, owner)
+        core.workload_changed('ReplicaSet', None, owner)
     for i in range(pods):
         core.pod_changed(None, make_pod(i, case))
     began = env.clock.monotonic()

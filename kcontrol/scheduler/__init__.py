@@ -1,1 +1,1 @@
-"""The scheduler: queue → filter → score → assume → bind, plugins being pure functions over a frozen snapshot."""
+"""The scheduler: queue → filter → score → assume → bind. Plugins are pure functions over sets of nodes."""

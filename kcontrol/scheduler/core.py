@@ -8,28 +8,47 @@ from __future__ import annotations
 
 import random
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import NamedTuple
 
-from kcontrol.scheduler.framework import Framework, Happening, Placement, Plugin
-from kcontrol.scheduler.plugins import PLUGINS
-from kcontrol.scheduler.podinfo import PodInfo, parse_pod
-from kcontrol.scheduler.preemption import Budget, Preemption, parse_budget, preempt
+from kcontrol.scheduler.attempt import Attempt
+from kcontrol.scheduler.cache import Cache
+from kcontrol.scheduler.framework import Happening, Hint, Policy, always
+from kcontrol.scheduler.nodeinfo import NodeInfo, parse_node
+from kcontrol.scheduler.nodeset import nth
+from kcontrol.scheduler.plugins.volumes import PLUGIN as VOLUME_BINDING
+from kcontrol.scheduler.podinfo import DEFAULT_SCHEDULER, PodInfo, parse_pod
+from kcontrol.scheduler.preemption import Budget, Candidate, ineligible, parse_budget, preempt
 from kcontrol.scheduler.queue import SchedulingQueue
-from kcontrol.scheduler.resources import held
-from kcontrol.scheduler.snapshot import Cache, Snapshot
 from kcontrol.scheduler.verdicts import verdicts
 from kcontrol.scheduler.volumes import Choice, is_bound
 from kcontrol.volumes import SELECTED_NODE
-from kcore.meta.objects import Obj, annotations_of, is_pod_finished, key_of, name_of, spec_of, status_of
+from kcore.meta.objects import (
+    Obj,
+    annotations_of,
+    deleting,
+    is_pod_finished,
+    key_of,
+    labels_of,
+    name_of,
+    namespace_of,
+    spec_of,
+    status_of,
+)
 
 ASSUMPTION_S = 30.0
 """How long the informer may take to show a binding that the API has accepted."""
-VOLUMES_S = 600.0
-"""How long the claims of a placed pod may take to be bound."""
 VERDICTS_S = 3600.0
 """Unchanged verdicts are reported again after this time, because the history forgets them."""
 NO_NODES = 'no nodes available to schedule pods'
+_NOMINEE_HINTS: dict[Happening, Hint] = {
+    Happening.POD_DELETE: lambda pod, other, _cache: other.node == pod.nominated,
+    **dict.fromkeys(
+        (Happening.NODE_DELETE, Happening.NODE_TAINTS, Happening.NODE_LABELS, Happening.NODE_ALLOCATABLE),
+        lambda pod, node, _cache: node.name == pod.nominated,
+    ),
+}
+"""A nominated pod follows its node: it may have to preempt again, there or elsewhere."""
 
 
 class Bind(NamedTuple):
@@ -68,17 +87,12 @@ class Core:
     """`now` gives monotonic seconds; `wake` is called when there may be work that was not there before."""
 
     def __init__(
-        self,
-        name: str,
-        rng: random.Random,
-        now: Callable[[], float],
-        wake: Callable[[], None] = lambda: None,
-        plugins: tuple[Plugin, ...] = PLUGINS,
+        self, policy: Policy, rng: random.Random, now: Callable[[], float], wake: Callable[[], None] = lambda: None
     ) -> None:
-        self.name, self._now, self._wake = name, now, wake
+        self._profiles, self._rng, self._now, self._wake = policy.profiles, rng, now, wake
         self.cache = Cache()
-        self.framework = Framework(plugins, rng)
-        self.queue = SchedulingQueue({p.name: p.wakes for p in plugins}, now)
+        self.queue = SchedulingQueue(self.cache, now, policy.backoff_s)
+        self._next_slot = 0
         self._pending: dict[str, PodInfo] = {}
         self._reported: dict[str, tuple[int, float]] = {}
         """By pending pod: the hash of its last reported verdicts, and when they are due again."""
@@ -90,8 +104,8 @@ class Core:
     def next(self) -> Decision | None:
         """Decide about one pod; None when no pod is ready."""
         now = self._now()
-        for pod in self.cache.expire(now):
-            self._requeue(pod.uid)
+        while (expiry := self.cache.next_expiry()) and expiry[1] <= now:
+            self.unbound(self.cache.pods[expiry[0]])
         for pod in [pod for pod, until in self._unsettled.values() if until <= now]:
             self.volumes_refused(pod, 'context deadline exceeded')
         if self._settled:
@@ -99,23 +113,44 @@ class Core:
         popped = self.queue.pop()
         return None if popped is None else self._decide(popped)
 
+    def attempt(self, pod: PodInfo) -> Attempt:
+        return Attempt(pod, self._profiles[pod.scheduler], self.cache)
+
     def _decide(self, pod: PodInfo) -> Decision:
-        snapshot = self.cache.snapshot()
-        result = self.framework.place(pod, snapshot)
-        if isinstance(result, Placement):
-            chosen = pod.at(result.node)
-            self.queue.remove(pod.uid)
-            self.cache.nominate(None, pod.uid)
-            self.cache.assume(chosen)
-            return self._bind_volumes(chosen) if chosen.claims else Bind(chosen)
-        self.queue.unfit(pod.uid, result.plugins)
-        if not result.total:
-            return Failure(pod, NO_NODES)
-        room = preempt(pod, snapshot, result, self.framework, self._budgets.values())
-        if isinstance(room, Preemption):
-            outranked = self._nominate(pod.with_room_on(room.node), snapshot)
-            return Failure(pod, result.message(), room.node, room.victims, outranked)
-        return Failure(pod, f'{result.message()} {room}', pod.nominated)
+        attempt = self.attempt(pod)
+        feasible, self._next_slot = attempt.feasible(self._next_slot)
+        if not feasible:
+            return self._fail(attempt)
+        best = attempt.best(feasible)
+        chosen = pod.at(attempt.table.by_slot[nth(best, self._rng.randrange(best.bit_count()))].name)
+        self.queue.remove(pod.uid)
+        self.cache.assume(chosen)
+        self._reserve(pod.uid, None)
+        self._happened(Happening.POD_ADD, chosen)
+        return self._bind_volumes(chosen) if VOLUME_BINDING.name in attempt.filters else Bind(chosen)
+
+    def _fail(self, attempt: Attempt) -> Failure:
+        pod, profile, refusals = attempt.pod, attempt.profile, attempt.refusals()
+        message = attempt.message(refusals) if refusals else NO_NODES
+        if not refusals or not profile.preempts:
+            failure = Failure(pod, message)
+        elif why := ineligible(attempt, refusals):
+            failure = Failure(pod, f'{message} preemption: {why}', pod.nominated)
+        elif isinstance(room := preempt(attempt, refusals, [*self._budgets.values()], self._rng), Candidate):
+            outranked = tuple(p for p in self.cache.nominated.get(room.node, {}).values() if p.priority < pod.priority)
+            failure = Failure(pod, message, room.node, room.victims, outranked)
+        else:
+            failure = Failure(pod, f'{message} preemption: {attempt.message(room)}')
+            refusals += room
+        if failure.nominated != pod.nominated:
+            self._enqueue(pod.with_room_on(failure.nominated))
+        for other in failure.outranked:
+            self._pending[other.uid] = other.with_room_on('')
+            self.retry(other)
+        hints = [profile.filters[name].hints for name in {refusal.plugin for refusal in refusals} if name]
+        hints += [_NOMINEE_HINTS] if failure.nominated else []
+        self.queue.unfit(pod.uid, hints or [{Happening.NODE_ADD: always}])
+        return failure
 
     def _bind_volumes(self, pod: PodInfo) -> Bind | BindVolumes:
         volumes = self.cache.volumes
@@ -127,20 +162,16 @@ class Core:
         self._unsettled[pod.uid] = pod, float('inf')
         return BindVolumes(pod, choice)
 
-    def _nominate(self, pod: PodInfo, snapshot: Snapshot) -> tuple[PodInfo, ...]:
-        """From now on room is kept for `pod`; those of lower priority that waited there look for another place."""
-        outranked = tuple(p for p in snapshot.nominated.get(pod.nominated, ()) if p.priority < pod.priority)
-        for other in outranked:
-            self._pending[other.uid] = other.with_room_on('')
-            self._requeue(other.uid)
-        self.cache.nominate(pod, pod.uid)
-        return outranked
+    def _reserve(self, uid: str, pod: PodInfo | None) -> None:
+        old = self.cache.nominate(uid, pod)
+        if old and (not pod or (old.nominated, old.labels, old.requests) != (pod.nominated, pod.labels, pod.requests)):
+            self._happened(Happening.POD_DELETE, old.at(old.nominated))
 
     def new_verdicts(self, pod: PodInfo) -> str:
         """What every filter says about a pending pod on every node. Empty if that was reported lately."""
         if pod.uid not in self._pending:
             return ''
-        text = verdicts(self.framework, pod, self.cache.snapshot())
+        text = verdicts(self.attempt(pod))
         known, due = self._reported.get(pod.uid, (0, 0.0))
         if known == hash(text) and self._now() < due:
             return ''
@@ -154,7 +185,8 @@ class Core:
         """Seconds until `next` may have work by the passing of time alone; None: only an event brings work."""
         if self._settled:
             return 0.0
-        due = [t for t in (self.queue.next_due(), self.cache.next_expiry()) if t is not None]
+        expiry = self.cache.next_expiry()
+        due = [t for t in (self.queue.next_due(), expiry[1] if expiry else None) if t is not None]
         due += [until for _, until in self._unsettled.values() if until != float('inf')]
         return max(0.0, min(due) - self._now()) if due else None
 
@@ -165,7 +197,7 @@ class Core:
     def volumes_written(self, pod: PodInfo) -> None:
         """The API has accepted what was chosen for the claims; their binder has to act on it."""
         if pod.uid in self._unsettled:
-            self._unsettled[pod.uid] = pod, self._now() + VOLUMES_S
+            self._unsettled[pod.uid] = pod, self._now() + self._profiles[pod.scheduler].volumes_s
             self._look_at_volumes()
 
     def volumes_refused(self, pod: PodInfo, why: str) -> None:
@@ -178,9 +210,16 @@ class Core:
     def unbound(self, pod: PodInfo) -> None:
         """The binding certainly did not happen: the pod goes back into the queue, if it still wants a node."""
         self._forget_volumes(pod.uid)
-        if self.cache.forget(pod.uid) is not None:
-            self._happened(Happening.POD_DELETE)
-        self._requeue(pod.uid)
+        if pod.uid in self.cache.assumed:
+            self._happened(Happening.POD_DELETE, self.cache.remove(pod.uid))
+        self.retry(pod)
+
+    def retry(self, pod: PodInfo) -> None:
+        """Try the pod again after its back-off, if it still waits."""
+        if (latest := self._pending.get(pod.uid)) is not None and pod.uid not in self.cache.assumed:
+            self._reserve(pod.uid, latest)
+            self.queue.retry(latest)
+            self._wake()
 
     def lost(self, pod: PodInfo) -> None:
         """The pod does not exist any more."""
@@ -192,127 +231,90 @@ class Core:
             if gone is not None:
                 self._pod_gone(gone['metadata'].get('uid', ''))
         elif spec_of(new).get('nodeName'):
-            self._pod_placed(old, new)
-        elif (new['spec'].get('schedulerName') or 'default-scheduler') != self.name:
-            self._pod_gone(new['metadata'].get('uid', ''))  # another scheduler's: nothing of it is worth reading
+            self._pod_placed(new)
+        elif deleting(new) or (new['spec'].get('schedulerName') or DEFAULT_SCHEDULER) not in self._profiles:
+            self._pod_gone(new['metadata'].get('uid', ''))
         else:
-            self._pod_pending(parse_pod(new))
+            pod = parse_pod(new)
+            known = self._pending.get(pod.uid)
+            if known and pod.nominated == (status_of(known.obj).get('nominatedNodeName') or ''):
+                pod = pod.with_room_on(known.nominated)  # the status may lag behind the last decision
+            self._enqueue(pod)
+
+    def _enqueue(self, pod: PodInfo) -> None:
+        self._pending[pod.uid] = pod
+        if pod.uid not in self.cache.assumed:
+            self._reserve(pod.uid, pod)
+            self.queue.put(pod)
+            self._wake()
+
+    def _dequeue(self, uid: str) -> None:
+        if self._pending.pop(uid, None) is not None:
+            self._reported.pop(uid, None)
+            self.queue.remove(uid)
+            self._forget_volumes(uid)
+            self._reserve(uid, None)
 
     def _pod_gone(self, uid: str) -> None:
-        waited = self._pending.pop(uid, None)
-        self._reported.pop(uid, None)
-        self._forget_volumes(uid)
-        self.queue.remove(uid)
-        self.cache.nominate(None, uid)
-        if self.cache.remove(uid) is not None or (waited is not None and waited.nominated):
-            self._happened(Happening.POD_DELETE)
+        self._dequeue(uid)
+        if (placed := self.cache.remove(uid)) is not None:
+            self._happened(Happening.POD_DELETE, placed)
 
-    def _pod_placed(self, old: Obj | None, new: Obj) -> None:
-        uid = new['metadata'].get('uid', '')
-        before = self.cache.placed(uid)
-        if before is not None and old is not None and not self.cache.assumed(uid) and _same_for_us(old, new):
+    def _pod_placed(self, obj: Obj) -> None:
+        uid = obj['metadata'].get('uid', '')
+        self._dequeue(uid)
+        if (before := self.cache.pods.get(uid)) and (same := before.unchanged_in(obj)):
+            self.cache.confirm(same)
             return
-        self._pending.pop(uid, None)
-        self._reported.pop(uid, None)
-        self._forget_volumes(uid)
-        self.queue.remove(uid)
-        self.cache.nominate(None, uid)
-        pod = parse_pod(new)
-        fresh = before is None or self.cache.assumed(uid)
-        self.cache.place(pod)
-        if fresh:
-            self._happened(Happening.POD_ADD)
-        elif before is not None and (pod.cpu < before.cpu or pod.memory < before.memory):
-            self._happened(Happening.POD_DELETE)
-        else:
-            self._happened(Happening.POD_LABELS)
-
-    def _pod_pending(self, pod: PodInfo) -> None:
-        if pod.deleting or pod.scheduler != self.name:
-            self._pod_gone(pod.uid)
-            return
-        self._pending[pod.uid] = pod
-        if self.cache.assumed(pod.uid):
-            return
-        self.cache.nominate(pod, pod.uid)
-        self.queue.put(pod)
-        self._wake()
+        self.cache.remove(uid)
+        self.cache.add(pod := parse_pod(obj))
+        if before:
+            self._happened(Happening.POD_DELETE, before)
+        self._happened(Happening.POD_ADD, pod)
 
     def node_changed(self, old: Obj | None, new: Obj | None) -> None:
-        if new is None:
-            if old is not None:
-                self.cache.remove_node(old['metadata']['name'])
-            return
-        before = self.cache.nodes.get(new['metadata']['name'])
-        node = self.cache.set_node(new)
-        if before is None:
-            self._happened(Happening.NODE_ADD)
-            return
-        if before.labels != node.labels:
-            self._happened(Happening.NODE_LABELS)
-        if (before.hard_taints, before.unschedulable) != (node.hard_taints, node.unschedulable):
-            self._happened(Happening.NODE_TAINTS)
-        room = (node.cpu, node.memory, node.ephemeral, node.pods_max, node.extended)
-        if room != (before.cpu, before.memory, before.ephemeral, before.pods_max, before.extended):
-            self._happened(Happening.NODE_ALLOCATABLE)
+        before = self.cache.nodes.get(name_of(new or old or {}))
+        if new is not None and (node := parse_node(new)) != before:
+            self.cache.set_node(node)
+            for what in _node_changes(before, node):
+                self._happened(what, node)
+        elif new is None and before is not None:
+            self.cache.remove_node(before)
+            self._happened(Happening.NODE_DELETE, before)
 
     def namespace_changed(self, old: Obj | None, new: Obj | None) -> None:
-        obj = new or old
-        if obj is not None:
-            self.cache.set_namespace(obj['metadata']['name'], (new['metadata'].get('labels') or {}) if new else None)
-            self._happened(Happening.NAMESPACE)
+        name, labels = name_of(new or old or {}), labels_of(new or {})
+        if labels != self.cache.namespaces.get(name, {}):
+            self.cache.set_namespace(name, labels)
+            self._happened(Happening.NAMESPACE, name)
 
-    def service_changed(self, old: Obj | None, new: Obj | None) -> None:
-        obj = new or old
-        if obj is not None:
-            selector = (spec_of(new).get('selector') or {}) if new else None
-            self.cache.workloads.set_service(obj['metadata']['namespace'], obj['metadata']['name'], selector)
-
-    def owner_changed(self, kind: str, old: Obj | None, new: Obj | None) -> None:
-        """A ReplicaSet, StatefulSet (label selector) or ReplicationController (plain map)."""
-        obj = new or old
-        if obj is None:
-            return
-        selector = (spec_of(new).get('selector') or {}) if new else None
-        if selector is not None and kind == 'ReplicationController':
-            selector = {'matchLabels': selector}
-        self.cache.workloads.set_owner(kind, obj['metadata']['namespace'], obj['metadata']['name'], selector)
+    def workload_changed(self, kind: str, old: Obj | None, new: Obj | None) -> None:
+        """A Service, ReplicationController, ReplicaSet or StatefulSet."""
+        obj, selector = new or old or {}, spec_of(new or {}).get('selector')
+        if selector != spec_of(old or {}).get('selector'):
+            self.cache.workloads.put(kind, namespace_of(obj), name_of(obj), selector)
+            self._happened(Happening.WORKLOAD, namespace_of(obj))
 
     def claim_changed(self, old: Obj | None, new: Obj | None) -> None:
-        self._storage_changed(self.cache.volumes.claims, key_of, old, new)
+        self._store(self.cache.volumes.claims, old, new)
+        self._happened(Happening.CLAIM, key_of(new or old or {}))
         if old is None or new is None or not annotations_of(old).get(SELECTED_NODE):
             return
         if not annotations_of(new).get(SELECTED_NODE) and not is_bound(new):  # so provisioners give a node back
             for uid in self.cache.volumes.waiting_for(new):
                 self.volumes_refused(self._unsettled[uid][0], f'provisioning failed for PVC "{name_of(new)}"')
 
-    def volume_changed(self, old: Obj | None, new: Obj | None) -> None:
-        self._storage_changed(self.cache.volumes.volumes, name_of, old, new)
-
-    def class_changed(self, old: Obj | None, new: Obj | None) -> None:
-        self._storage_changed(self.cache.volumes.classes, name_of, old, new)
-
-    def driver_changed(self, old: Obj | None, new: Obj | None) -> None:
-        self._storage_changed(self.cache.volumes.drivers, name_of, old, new)
-
-    def capacity_changed(self, old: Obj | None, new: Obj | None) -> None:
-        self._storage_changed(self.cache.volumes.capacities, key_of, old, new)
-
-    def csi_node_changed(self, old: Obj | None, new: Obj | None) -> None:
-        self._storage_changed(self.cache.volumes.csi_nodes, name_of, old, new)
-
-    def attachment_changed(self, old: Obj | None, new: Obj | None) -> None:
-        self._storage_changed(self.cache.volumes.attachments, name_of, old, new)
-
-    def _storage_changed(
-        self, known: dict[str, Obj], key: Callable[[Obj], str], old: Obj | None, new: Obj | None
-    ) -> None:
-        if new is not None:
-            known[key(new)] = new
-        elif old is not None:
-            known.pop(key(old), None)
-        self._look_at_volumes()
+    def storage_changed(self, kind: str, old: Obj | None, new: Obj | None) -> None:
+        """`kind` names a collection of `Volumes` other than the claims."""
+        self._store(getattr(self.cache.volumes, kind), old, new)
         self._happened(Happening.STORAGE)
+
+    def _store(self, known: dict[str, Obj], old: Obj | None, new: Obj | None) -> None:
+        if new is not None:
+            known[key_of(new)] = new
+        elif old is not None:
+            known.pop(key_of(old), None)
+        self._look_at_volumes()
 
     def _look_at_volumes(self) -> None:
         """The pods whose claims are all bound by now are next."""
@@ -325,6 +327,7 @@ class Core:
     def _forget_volumes(self, uid: str) -> None:
         if self._unsettled.pop(uid, None) is not None:
             self.cache.volumes.forget(uid)
+            self._happened(Happening.STORAGE)
 
     def budget_changed(self, old: Obj | None, new: Obj | None) -> None:
         if new is not None:
@@ -332,25 +335,18 @@ class Core:
         elif old is not None:
             self._budgets.pop(key_of(old), None)
 
-    def _requeue(self, uid: str) -> None:
-        pod = self._pending.get(uid)
-        if pod is not None:
-            self.cache.nominate(pod, uid)
-            self.queue.retry(pod)
+    def _happened(self, what: Happening, subject: object = None) -> None:
+        if self.queue.happened(what, subject):
             self._wake()
 
-    def _happened(self, what: Happening) -> None:
-        self.queue.happened(what)
-        self._wake()
 
-
-def _same_for_us(old: Obj, new: Obj) -> bool:
-    """Nothing that the scheduler reads of a placed pod differs: most updates are the kubelet's status."""
-    before, after = old['metadata'], new['metadata']
-    return (
-        before.get('labels') == after.get('labels')
-        and before.get('deletionTimestamp') == after.get('deletionTimestamp')
-        and status_of(old).get('startTime') == status_of(new).get('startTime')
-        and old.get('spec') == new.get('spec')
-        and held(old) == held(new)
-    )
+def _node_changes(old: NodeInfo | None, new: NodeInfo) -> Iterator[Happening]:
+    if old is None:
+        yield Happening.NODE_ADD
+        return
+    if old.labels != new.labels:
+        yield Happening.NODE_LABELS
+    if (old.taints, old.unschedulable) != (new.taints, new.unschedulable):
+        yield Happening.NODE_TAINTS
+    if old.allocatable != new.allocatable:
+        yield Happening.NODE_ALLOCATABLE

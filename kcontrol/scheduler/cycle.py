@@ -39,6 +39,8 @@ from kcontrol.kinds import (
 )
 from kcontrol.metrics import Metrics
 from kcontrol.scheduler.core import Bind, BindVolumes, Core, Decision, Failure
+from kcontrol.scheduler.framework import Policy
+from kcontrol.scheduler.plugins import DEFAULT_POLICY
 from kcontrol.scheduler.podinfo import PodInfo
 from kcontrol.scheduler.queue import Place
 from kcontrol.volumes import SELECTED_NODE, reservation
@@ -55,7 +57,7 @@ from kcore.meta.gvk import (
     SERVICES,
     Resource,
 )
-from kcore.meta.objects import Obj, annotations_of, get_condition, name_of, namespace_of, spec_of
+from kcore.meta.objects import Obj, annotations_of, get_condition, name_of, namespace_of, spec_of, status_of
 from kcore.meta.times import format_time
 from kcore.tasks import start_essential, start_restarting
 
@@ -72,6 +74,8 @@ WRITERS = 16
 """Bindings and reports under way at once."""
 WRITES_WAITING_MAX = 256
 """Decisions not yet written; at the limit deciding pauses until the API has caught up."""
+TURN_S = 0.005
+"""After deciding for this long, the scheduler lets watch events and the controllers of its process run."""
 READ_BACK_CAP_S = 5.0
 """Longest pause between attempts to learn what became of a binding."""
 
@@ -85,25 +89,26 @@ _QUEUES = {
 
 
 async def run_scheduler(
-    client: Client, env: Env, *, name: str = 'default-scheduler', metrics: Metrics | None = None
+    client: Client, env: Env, *, policy: Policy = DEFAULT_POLICY, metrics: Metrics | None = None
 ) -> NoReturn:
-    """Schedule the pods whose `spec.schedulerName` is `name`, until cancelled; only one at a time should act."""
-    await Scheduler(client, env, name, metrics).run()
+    """Schedule the pods whose `spec.schedulerName` names a profile, until cancelled. Only one at a time should act."""
+    await Scheduler(client, env, policy, metrics).run()
 
 
 class Scheduler:
-    def __init__(self, client: Client, env: Env, name: str, metrics: Metrics | None = None) -> None:
+    def __init__(self, client: Client, env: Env, policy: Policy, metrics: Metrics | None = None) -> None:
         self._client, self._env = client, env
         self._metrics = metrics if metrics is not None else Metrics()
         self._work = asyncio.Event()
-        self.core = Core(name, env.rng, env.clock.monotonic, self._work.set)
-        self._recorder = EventRecorder(client, env, name)
+        self.core = Core(policy, env.rng, env.clock.monotonic, self._work.set)
+        self._recorders = {name: EventRecorder(client, env, name) for name in policy.profiles}
         self._writes: asyncio.Queue[Decision] = asyncio.Queue(WRITES_WAITING_MAX)
 
     async def run(self) -> NoReturn:
         self._metrics.watch_scheduler(self._waiting)
         async with asyncio.TaskGroup() as group:
-            start_restarting(group, 'scheduler events', self._recorder.run, self._env)
+            for name, recorder in self._recorders.items():
+                start_restarting(group, f'{name} events', recorder.run, self._env)
             for informer in await self._informers():
                 start_restarting(group, f'scheduler {informer.resource.plural}', informer.run, self._env)
                 # Nodes, namespaces and placed pods must be known before the first decision.
@@ -124,17 +129,17 @@ class Scheduler:
         wanted: list[tuple[Resource, Callable[[Obj | None, Obj | None], None]]] = [
             (NAMESPACES, core.namespace_changed),
             (NODES, core.node_changed),
-            (SERVICES, core.service_changed),
-            (REPLICASETS, partial(core.owner_changed, 'ReplicaSet')),
-            (STATEFULSETS, partial(core.owner_changed, 'StatefulSet')),
-            (REPLICATIONCONTROLLERS, partial(core.owner_changed, 'ReplicationController')),
+            (SERVICES, partial(core.workload_changed, 'Service')),
+            (REPLICASETS, partial(core.workload_changed, 'ReplicaSet')),
+            (STATEFULSETS, partial(core.workload_changed, 'StatefulSet')),
+            (REPLICATIONCONTROLLERS, partial(core.workload_changed, 'ReplicationController')),
             (PODDISRUPTIONBUDGETS, core.budget_changed),
-            (STORAGECLASSES, core.class_changed),
-            (CSIDRIVERS, core.driver_changed),
-            (CSISTORAGECAPACITIES, core.capacity_changed),
-            (CSINODES, core.csi_node_changed),
-            (VOLUMEATTACHMENTS, core.attachment_changed),
-            (PERSISTENTVOLUMES, core.volume_changed),
+            (STORAGECLASSES, partial(core.storage_changed, 'classes')),
+            (CSIDRIVERS, partial(core.storage_changed, 'drivers')),
+            (CSISTORAGECAPACITIES, partial(core.storage_changed, 'capacities')),
+            (CSINODES, partial(core.storage_changed, 'csi_nodes')),
+            (VOLUMEATTACHMENTS, partial(core.storage_changed, 'attachments')),
+            (PERSISTENTVOLUMES, partial(core.storage_changed, 'volumes')),
             (PERSISTENTVOLUMECLAIMS, core.claim_changed),
             (PODS, core.pod_changed),
         ]
@@ -163,21 +168,24 @@ class Scheduler:
                 return True
 
     async def _decide_all(self) -> NoReturn:
+        now = self._env.clock.monotonic
+        turn_ends = 0.0
         while True:
+            if now() >= turn_ends:
+                await asyncio.sleep(0)
+                turn_ends = now() + TURN_S
             self._work.clear()
-            began = self._env.clock.monotonic()
-            decision = self.core.next()
-            if decision is None:
+            began = now()
+            if (decision := self.core.next()) is None:
                 await self._idle()
             else:
-                self._count(decision, self._env.clock.monotonic() - began)
+                self._count(decision, now() - began)
                 await self._writes.put(decision)
-                await asyncio.sleep(0)  # one pod a turn of the loop: watch events are to come in between
 
     def _count(self, decision: Decision, seconds: float) -> None:
         if isinstance(decision, BindVolumes):
             return  # half a decision: what becomes of it is counted
-        labels = 'scheduled' if isinstance(decision, Bind) else 'unschedulable', self.core.name
+        labels = 'scheduled' if isinstance(decision, Bind) else 'unschedulable', decision.pod.scheduler
         figures = self._metrics.figures
         figures.count(SCHEDULE_ATTEMPTS, *labels)
         figures.observe(SCHEDULE_S, seconds, *labels)
@@ -221,11 +229,13 @@ class Scheduler:
                 return
         except ApiError as e:
             self.core.unbound(pod)
-            self._recorder.event(pod.obj, 'Warning', 'FailedScheduling', f'binding rejected: {e}')
+            self._recorders[pod.scheduler].event(pod.obj, 'Warning', 'FailedScheduling', f'binding rejected: {e}')
             return
         self.core.bound(pod)
         log.info('pod bound', object=pod.key, node=pod.node)
-        self._recorder.event(pod.obj, 'Normal', 'Scheduled', f'Successfully assigned {pod.key} to {pod.node}')
+        self._recorders[pod.scheduler].event(
+            pod.obj, 'Normal', 'Scheduled', f'Successfully assigned {pod.key} to {pod.node}'
+        )
 
     async def _bind_volumes(self, decision: BindVolumes) -> None:
         """Bound to the versions that were decided about; the rest is the work of their binder and of provisioners."""
@@ -279,7 +289,7 @@ class Scheduler:
                 await self._evict(victim, pod, failure.nominated)
         for other in failure.outranked:
             await self._patch_status(other, {'nominatedNodeName': None})
-        self._recorder.event(pod.obj, 'Warning', 'FailedScheduling', failure.message)
+        self._recorders[pod.scheduler].event(pod.obj, 'Warning', 'FailedScheduling', failure.message)
         if (patch := self._status_patch(failure)) or verdicts:  # an empty patch delivers the verdicts alone
             with caused_by(Cause(controller='scheduler', verdicts=verdicts)):
                 await self._patch_status(pod, patch)
@@ -307,14 +317,14 @@ class Scheduler:
                 'type': 'PodScheduled', 'status': 'False', 'reason': 'Unschedulable', 'message': failure.message,
                 'lastProbeTime': None, 'lastTransitionTime': since,
             }]  # fmt: skip
-        if failure.nominated != pod.nominated:
+        if failure.nominated != (status_of(pod.obj).get('nominatedNodeName') or ''):
             patch['nominatedNodeName'] = failure.nominated or None
         return patch
 
     async def _evict(self, victim: PodInfo, pod: PodInfo, node: str) -> None:
         condition = {
             'type': 'DisruptionTarget', 'status': 'True', 'reason': 'PreemptionByScheduler',
-            'message': f'{self.core.name}: preempting to accommodate a higher priority pod',
+            'message': f'{pod.scheduler}: preempting to accommodate a higher priority pod',
             'lastProbeTime': None, 'lastTransitionTime': format_time(self._env.clock.wall()),
         }  # fmt: skip
         status = {'status': {'conditions': [condition]}, 'metadata': {'uid': victim.uid}}
@@ -327,6 +337,9 @@ class Scheduler:
             return  # gone, or replaced by a namesake: its room is free, which the informer will show
         except ApiError as e:
             log.warning('preemption failed', object=victim.key, err=str(e))
+            self.core.retry(pod)
             return
         log.info('pod preempted', object=victim.key, node=node, by=pod.key)
-        self._recorder.event(victim.obj, 'Normal', 'Preempted', f'Preempted by pod {pod.uid} on node {node}')
+        self._recorders[pod.scheduler].event(
+            victim.obj, 'Normal', 'Preempted', f'Preempted by pod {pod.uid} on node {node}'
+        )

@@ -3,25 +3,28 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import dataclass, replace
 from typing import NamedTuple
 
 from kcontrol.scheduler import resources
-from kcontrol.scheduler.resources import CPU, EPHEMERAL, MEMORY
+from kcontrol.scheduler.resources import CPU, MEMORY, PODS, Amounts
 from kcontrol.scheduler.terms import (
     Labels,
-    NodeTerm,
+    NodeRules,
     PodTerm,
     Spread,
     Toleration,
-    parse_node_term,
-    parse_pod_term,
+    parse_node_rules,
+    parse_pod_terms,
     parse_spread,
     parse_tolerations,
 )
 from kcontrol.volumes import claims_by_origin
 from kcore.meta.objects import Obj, spec_of, status_of
 from kcore.meta.podresources import long_running
+
+DEFAULT_SCHEDULER = 'default-scheduler'
+NOT_STARTED = '~'
+"""Sorts after every time: a pod that has not started is the youngest."""
 
 
 class HostPort(NamedTuple):
@@ -37,8 +40,7 @@ class HostPort(NamedTuple):
         return not self.ip or not other.ip or self.ip == other.ip
 
 
-@dataclass(frozen=True, slots=True, eq=False)
-class PodInfo:
+class PodInfo(NamedTuple):
     """Everything that scheduling needs to know of a pod. Identity is `uid`; two versions are two objects."""
 
     uid: str
@@ -51,28 +53,21 @@ class PodInfo:
     preempts: bool
     """preemptionPolicy is not Never."""
     nominated: str
-    """status.nominatedNodeName."""
+    """The node on which room is kept for it. status.nominatedNodeName follows."""
     gated: bool
     deleting: bool
+    resizing: bool
     scheduler: str
     started: str
-    """status.startTime (RFC 3339, hence ordered as text); empty before the kubelet has seen it."""
-    cpu: int
-    memory: int
-    ephemeral: int
-    extended: tuple[tuple[str, int], ...]
+    """status.startTime (RFC 3339, hence ordered as text), or NOT_STARTED."""
+    requests: Amounts
+    """Positive amounts only, and 1 of `pods`."""
     scoring_cpu: int
     scoring_memory: int
     ports: tuple[HostPort, ...]
     tolerations: tuple[Toleration, ...]
-    node_selector: tuple[tuple[str, str], ...]
-    node_terms: tuple[NodeTerm, ...] | None
-    """Required node affinity, any of which must match; None when there is no rule."""
-    preferred_nodes: tuple[tuple[int, NodeTerm], ...]
-    affinity: tuple[PodTerm, ...]
-    anti_affinity: tuple[PodTerm, ...]
-    preferred_affinity: tuple[PodTerm, ...]
-    preferred_anti_affinity: tuple[PodTerm, ...]
+    node_rules: NodeRules
+    terms: tuple[PodTerm, ...]
     spread: tuple[Spread, ...]
     claims: tuple[tuple[str, bool], ...]
     """Names of the claims, and whether each is made for this pod (an ephemeral volume)."""
@@ -84,17 +79,25 @@ class PodInfo:
     def key(self) -> str:
         return f'{self.namespace}/{self.name}'
 
-    @property
-    def holds_pod_terms(self) -> bool:
-        return bool(self.affinity or self.anti_affinity or self.preferred_affinity or self.preferred_anti_affinity)
-
     def at(self, node: str) -> PodInfo:
         """The same pod on `node`."""
-        return replace(self, node=node)
+        return self._replace(node=node)
 
     def with_room_on(self, node: str) -> PodInfo:
         """The same pod, waiting for room on `node` (empty: on none)."""
-        return replace(self, nominated=node)
+        return self._replace(nominated=node)
+
+    def unchanged_in(self, obj: Obj) -> PodInfo | None:
+        """This placed pod with its newer version `obj`, unless that needs parsing. Most updates need none."""
+        meta = obj['metadata']
+        same = (
+            (meta.get('labels') or {}) == self.labels
+            and ('deletionTimestamp' in meta) == self.deleting
+            and obj['spec'] == {**self.obj['spec'], 'nodeName': self.node}
+            and not self.resizing
+            and not resources.held(obj)
+        )
+        return self._replace(obj=obj, started=status_of(obj).get('startTime') or NOT_STARTED) if same else None
 
 
 def parse_pod(obj: Obj) -> PodInfo:
@@ -102,11 +105,7 @@ def parse_pod(obj: Obj) -> PodInfo:
     meta, spec, status = obj['metadata'], spec_of(obj), status_of(obj)
     namespace, labels = meta.get('namespace', ''), meta.get('labels') or {}
     affinity = spec.get('affinity') or {}
-    nodes = affinity.get('nodeAffinity') or {}
-    together, apart = affinity.get('podAffinity') or {}, affinity.get('podAntiAffinity') or {}
-    required = nodes.get(_REQUIRED)
-    requests = resources.pod_requests(obj)
-    scoring = resources.pod_requests(obj, assume_defaults=True)
+    requests, scoring = resources.pod_requests(obj)
     return PodInfo(
         uid=meta.get('uid', ''),
         namespace=namespace,
@@ -118,43 +117,20 @@ def parse_pod(obj: Obj) -> PodInfo:
         nominated=status.get('nominatedNodeName') or '',
         gated=bool(spec.get('schedulingGates')),
         deleting='deletionTimestamp' in meta,
-        scheduler=spec.get('schedulerName') or 'default-scheduler',
-        started=status.get('startTime') or '',
-        cpu=requests.pop(CPU, 0),
-        memory=requests.pop(MEMORY, 0),
-        ephemeral=requests.pop(EPHEMERAL, 0),
-        extended=tuple(sorted((k, v) for k, v in requests.items() if v > 0)),
+        resizing=bool(resources.held(obj)),
+        scheduler=spec.get('schedulerName') or DEFAULT_SCHEDULER,
+        started=status.get('startTime') or NOT_STARTED,
+        requests={PODS: 1, **{name: amount for name, amount in sorted(requests.items()) if amount > 0}},
         scoring_cpu=scoring.get(CPU, 0),
         scoring_memory=scoring.get(MEMORY, 0),
         ports=tuple(_host_ports(spec)),
         tolerations=parse_tolerations(spec.get('tolerations')),
-        node_selector=tuple(sorted((spec.get('nodeSelector') or {}).items())),
-        node_terms=None if required is None else tuple(map(parse_node_term, required.get('nodeSelectorTerms') or ())),
-        preferred_nodes=tuple(
-            (int(p['weight']), parse_node_term(p['preference'])) for p in nodes.get(_PREFERRED) or ()
-        ),
-        affinity=_required_terms(together, namespace, labels),
-        anti_affinity=_required_terms(apart, namespace, labels),
-        preferred_affinity=_preferred_terms(together, namespace, labels),
-        preferred_anti_affinity=_preferred_terms(apart, namespace, labels),
+        node_rules=parse_node_rules(spec.get('nodeSelector'), affinity.get('nodeAffinity')),
+        terms=parse_pod_terms(affinity, namespace, labels),
         spread=tuple(parse_spread(s, namespace, labels) for s in spec.get('topologySpreadConstraints') or ()),
         claims=tuple(claims_by_origin(obj)),
         owner=_owner(meta),
         obj=obj,
-    )
-
-
-_REQUIRED = 'requiredDuringSchedulingIgnoredDuringExecution'
-_PREFERRED = 'preferredDuringSchedulingIgnoredDuringExecution'
-
-
-def _required_terms(rules: Obj, namespace: str, labels: Labels) -> tuple[PodTerm, ...]:
-    return tuple(parse_pod_term(t, namespace, labels) for t in rules.get(_REQUIRED) or ())
-
-
-def _preferred_terms(rules: Obj, namespace: str, labels: Labels) -> tuple[PodTerm, ...]:
-    return tuple(
-        parse_pod_term(t['podAffinityTerm'], namespace, labels, int(t['weight'])) for t in rules.get(_PREFERRED) or ()
     )
 
 

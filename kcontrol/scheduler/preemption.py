@@ -8,20 +8,18 @@ Source: Kubernetes documentation, "Pod Priority and Preemption"; kube-scheduler'
 
 from __future__ import annotations
 
+import random
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from kcontrol.scheduler.framework import Check, Framework, Refused, Rejection, refusal_text
+from kcontrol.scheduler.attempt import Attempt, Refusal
+from kcontrol.scheduler.framework import Rejection
 from kcontrol.scheduler.nodeinfo import NodeInfo
+from kcontrol.scheduler.nodeset import members
 from kcontrol.scheduler.podinfo import PodInfo
-from kcontrol.scheduler.snapshot import Snapshot
 from kcontrol.scheduler.terms import Labels, pod_selector
 from kcore.meta.objects import Obj, spec_of, status_of
-
-CANDIDATES_MIN = 100
-CANDIDATES_PERCENT = 10
-"""Nodes tried at most: the greater of the two; the search begins at a random one."""
 
 NOT_HELPFUL = Rejection(('Preemption is not helpful for scheduling',))
 NO_VICTIMS = Rejection(('No preemption victims found for incoming pod',))
@@ -49,11 +47,6 @@ def parse_budget(obj: Obj) -> Budget:
     )
 
 
-class Preemption(NamedTuple):
-    node: str
-    victims: tuple[PodInfo, ...]
-
-
 class Candidate(NamedTuple):
     node: str
     victims: tuple[PodInfo, ...]
@@ -71,88 +64,71 @@ class Candidate(NamedTuple):
         return min(v.started for v in self.victims if v.priority == top)
 
 
-def preempt(
-    pod: PodInfo, snapshot: Snapshot, refused: Refused, framework: Framework, budgets: Iterable[Budget] = ()
-) -> Preemption | str:
-    """What to evict for `pod`, or the sentence that says why that does not help."""
+def ineligible(attempt: Attempt, refusals: Iterable[Refusal]) -> str:
+    """Why the pod may not preempt now; empty if it may."""
+    pod = attempt.pod
     if not pod.preempts:
-        return 'preemption: not eligible due to preemptionPolicy=Never.'
-    if _victims_are_leaving(pod, snapshot):
-        return 'preemption: not eligible due to a terminating pod on the nominated node.'
-    reasons: dict[str, Rejection] = {
-        n: NOT_HELPFUL for n in snapshot.order if (r := refused.rejections.get(n)) is None or r.helpless
-    }
-    hopeful = [n for n in snapshot.order if n not in reasons]
-    if not hopeful:
-        return f'preemption: {refusal_text(len(snapshot.order), reasons.values())}'
-    trial = _Trial(pod, snapshot, framework, framework.checks(pod, snapshot), tuple(budgets))
+        return 'not eligible due to preemptionPolicy=Never.'
+    node = attempt.cache.nodes.get(pod.nominated)
+    if node is None or any(r.rejection.helpless and r.nodes >> node.slot & 1 for r in refusals):
+        return ''
+    leaving = any(p.deleting and p.priority < pod.priority for p in node.pods.values())
+    return 'not eligible due to a terminating pod on the nominated node.' if leaving else ''
+
+
+def preempt(
+    attempt: Attempt, refusals: Iterable[Refusal], budgets: Sequence[Budget], rng: random.Random
+) -> Candidate | list[Refusal]:
+    """What to evict for the pod, or for each node why that does not help. The search begins at a random node."""
+    table, profile = attempt.table, attempt.profile
+    hopeful = sum(refusal.nodes for refusal in refusals if not refusal.rejection.helpless)
+    occupied = hopeful & table.with_pods_below(attempt.pod.priority)
+    failed = [Refusal('', NOT_HELPFUL, table.all ^ hopeful), Refusal('', NO_VICTIMS, hopeful ^ occupied)]
+    if not occupied:
+        return failed
+    enough = max(profile.candidates_min, hopeful.bit_count() * profile.candidates_percent // 100)
+    nodes = [*members(occupied, table.by_slot)]
+    start = rng.randrange(len(nodes))
     found: list[Candidate] = []
-    enough = max(CANDIDATES_MIN, len(snapshot.order) * CANDIDATES_PERCENT // 100)
-    start = framework.rng.randrange(len(hopeful))
-    for name in hopeful[start:] + hopeful[:start]:
-        result = trial.on(snapshot.nodes[name])
-        if isinstance(result, Rejection):
-            reasons[name] = result
-        else:
-            found.append(result)
-            if len(found) >= enough:
-                break
-    if not found:
-        return f'preemption: {refusal_text(len(snapshot.order), reasons.values())}'
-    best = cheapest(found)
-    return Preemption(best.node, best.victims)
+    within_budgets = False
+    for node in nodes[start:] + nodes[:start]:
+        result = _make_room(attempt, node, budgets)
+        if isinstance(result, Refusal):
+            failed.append(result)
+            continue
+        found.append(result)
+        within_budgets = within_budgets or not result.violations
+        if within_budgets and len(found) >= enough:
+            break
+    return cheapest(found) if found else failed
 
 
 def cheapest(candidates: Sequence[Candidate]) -> Candidate:
     """The candidate that disturbs least."""
-    least = min(c.cost() for c in candidates)
-    return max((c for c in candidates if c.cost() == least), key=Candidate.youngest_start)
+    costs = [candidate.cost() for candidate in candidates]
+    least = min(costs)
+    return max((c for c, cost in zip(candidates, costs, strict=True) if cost == least), key=Candidate.youngest_start)
 
 
-def _victims_are_leaving(pod: PodInfo, snapshot: Snapshot) -> bool:
-    node = snapshot.nodes.get(pod.nominated)
-    return node is not None and any(p.deleting and p.priority < pod.priority for p in node.pods.values())
-
-
-@dataclass(frozen=True, slots=True)
-class _Trial:
-    """What would have to go from a node for `pod` to fit."""
-
-    pod: PodInfo
-    snapshot: Snapshot
-    framework: Framework
-    checks: list[tuple[str, Check]]
-    """Of `pod`; they hold for changed nodes as long as no rule looks beyond the node."""
-    budgets: Sequence[Budget]
-
-    def on(self, node: NodeInfo) -> Candidate | Rejection:
-        lower = [p for p in node.pods.values() if p.priority < self.pod.priority]
-        if not lower:
-            return NO_VICTIMS
-        for victim in lower:
-            node = node.without_pod(victim.uid)
-        rejection = self._fits(node)
-        if rejection is not None:
-            return rejection
-        lower.sort(key=lambda p: (-p.priority, p.started))
-        protected, others = split_by_budget(lower, self.budgets)
-        victims: list[PodInfo] = []
-        violations = 0
-        for spared in (*protected, *others):
-            fuller = node.with_pod(spared)
-            if self._fits(fuller) is None:
-                node = fuller
-            else:
-                victims.append(spared)
-                violations += spared in protected
-        return Candidate(node.name, tuple(victims), violations) if victims else NO_VICTIMS
-
-    def _fits(self, node: NodeInfo) -> Rejection | None:
-        pod, framework = self.pod, self.framework
-        relational = pod.holds_pod_terms or pod.spread or self.snapshot.carries_pod_terms
-        checks = framework.checks(pod, self.snapshot.with_node(node)) if relational else self.checks
-        late = framework.passes(pod, node, checks, self.snapshot)
-        return late[1] if late else None
+def _make_room(attempt: Attempt, node: NodeInfo, budgets: Sequence[Budget]) -> Candidate | Refusal:
+    """The pods that have to leave `node`, on which the pod does not fit now."""
+    priority = attempt.pod.priority
+    trial = node.running([p for p in node.pods.values() if p.priority >= priority])
+    if (refusal := attempt.check(trial)) is not None:
+        return refusal
+    lower = sorted(
+        [p for p in node.pods.values() if p.priority < priority], key=lambda p: (-p.priority, p.started, p.uid)
+    )
+    protected, others = split_by_budget(lower, budgets)
+    victims: list[PodInfo] = []
+    violations = 0
+    for i, pod in enumerate(protected + others):
+        trial.add(pod)
+        if attempt.check(trial) is not None:
+            trial.remove(pod)
+            victims.append(pod)
+            violations += i < len(protected)
+    return Candidate(node.name, tuple(victims), violations)
 
 
 def split_by_budget(pods: Sequence[PodInfo], budgets: Sequence[Budget]) -> tuple[list[PodInfo], list[PodInfo]]:

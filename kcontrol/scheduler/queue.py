@@ -1,23 +1,22 @@
 """The scheduling queue: active, backing off, or unschedulable until something relevant happens.
 
-A pod that no node will take is not tried again and again: it waits until a `Happening` that its rejecting plugins
-declared in `wakes`, and then still serves its back-off (1 s doubling to 10 s). Pods with scheduling gates wait outside.
-Pure: time comes from the caller's clock. Source: KEP-4247 and kube-scheduler's three queues, without its per-plugin
-hint functions (see docs/divergences.md).
+A pod that no node takes is parked. It is tried again when the hint of a plugin that rejected it says that a change may
+help, and after its back-off. Parked pods are indexed by kind of change, so other changes cost nothing. Pods with
+scheduling gates wait outside. Pure: time comes from the caller's clock. Source: KEP-4247.
 """
 
 from __future__ import annotations
 
 import heapq
-from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field
+from collections import OrderedDict
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
 from enum import Enum
 
-from kcontrol.scheduler.framework import Happening
+from kcontrol.scheduler.cache import Cache
+from kcontrol.scheduler.framework import Happening, Hint
 from kcontrol.scheduler.podinfo import PodInfo
 
-BACKOFF_BASE_S = 1.0
-BACKOFF_CAP_S = 10.0
 UNSCHEDULABLE_MAX_S = 300.0
 """After this long an unschedulable pod is tried even if nothing relevant was seen: a net under missed wake-ups."""
 
@@ -37,24 +36,27 @@ class Entry:
     attempts: int = 0
     first_tried_at: float = 0.0
     tried_at: float = 0.0
-    rejected_by: frozenset[str] = frozenset()
+    hints: Sequence[Mapping[Happening, Hint]] = ()
+    """Of the plugins that rejected the pod."""
     turn: int = 0
     """Increases with each change of place: heap items of an earlier turn are stale."""
-    missed: set[Happening] = field(default_factory=set)
-    """What happened while the pod was being tried."""
 
 
 class SchedulingQueue:
     """Each pod is in exactly one place. `now` gives monotonic seconds."""
 
-    def __init__(self, wakes: Mapping[str, frozenset[Happening]], now: Callable[[], float]) -> None:
-        self._wakes, self._now = wakes, now
+    def __init__(self, cache: Cache, now: Callable[[], float], backoff_s: tuple[float, float]) -> None:
+        self._cache, self._now, self._backoff_s = cache, now, backoff_s
         self._entries: dict[str, Entry] = {}
         self._active: list[tuple[int, int, str]] = []
         self._backoff: list[tuple[float, int, str]] = []
         self._turns = 0
         self.last_popped: Entry | None = None
-        self._in_flight: set[str] = set()
+        self._in_flight: dict[str, tuple[PodInfo, list[tuple[Happening, object]]]] = {}
+        """The version of the pod that is being tried, and the changes since."""
+        self._parked: OrderedDict[str, Entry] = OrderedDict()
+        """Oldest first."""
+        self._waiting_for: dict[Happening, dict[str, Entry]] = {what: {} for what in Happening}
 
     def __len__(self) -> int:
         return len(self._entries)
@@ -81,18 +83,15 @@ class SchedulingQueue:
             self._move(entry, Place.GATED)
         elif entry.place is Place.GATED:
             self._move(entry, Place.ACTIVE)
-        elif _wants_changed(old, pod):
-            if entry.place is Place.UNSCHEDULABLE:
-                self._wake(entry)
-            elif entry.place is Place.IN_FLIGHT:
-                entry.missed.add(Happening.POD_UPDATE)
+        elif entry.place is Place.UNSCHEDULABLE and _wants_changed(old, pod):
+            self._wake(entry)
         if entry.place is Place.ACTIVE and old.priority != pod.priority:
             self._move(entry, Place.ACTIVE)
 
     def remove(self, uid: str) -> None:
         """Bound, deleted or finished; unknown ones are fine."""
-        self._entries.pop(uid, None)
-        self._in_flight.discard(uid)
+        if (entry := self._entries.pop(uid, None)) is not None:
+            self._leave(entry)
 
     def pop(self) -> PodInfo | None:
         """The pod to try next: highest priority, then longest in line; None when none is ready."""
@@ -108,68 +107,74 @@ class SchedulingQueue:
             if entry.attempts == 1:
                 entry.first_tried_at = entry.tried_at
             self.last_popped = entry
-            entry.missed.clear()
-            self._in_flight.add(uid)
+            self._in_flight[uid] = entry.pod, []
             return entry.pod
         return None
 
-    def unfit(self, uid: str, plugins: frozenset[str]) -> None:
-        """The pod in flight fits nowhere; `plugins` rejected it (empty: anything that happens may help)."""
-        entry = self._landed(uid)
-        if entry is None:
+    def unfit(self, uid: str, hints: Sequence[Mapping[Happening, Hint]]) -> None:
+        """The pod in flight fits nowhere. It is parked unless a change during the attempt may help."""
+        if uid not in self._in_flight:
             return
-        entry.rejected_by = plugins
-        if any(self._relevant(entry, h) for h in entry.missed):
-            self._move(entry, Place.BACKOFF)
-        else:
-            self._move(entry, Place.UNSCHEDULABLE)
+        entry, (tried, changes) = self._entries[uid], self._in_flight[uid]
+        entry.hints = hints
+        missed = _wants_changed(tried, entry.pod) or any(self._helps(entry, *change) for change in changes)
+        self._move(entry, Place.BACKOFF if missed else Place.UNSCHEDULABLE)
 
     def retry(self, pod: PodInfo) -> None:
         """A pod whose attempt failed for a passing reason: again after its back-off."""
         entry = self._entries.setdefault(pod.uid, Entry(pod, tried_at=self._now(), attempts=1))
         entry.pod = pod
-        self._in_flight.discard(pod.uid)
         self._move(entry, Place.GATED if pod.gated else Place.BACKOFF)
 
-    def happened(self, what: Happening) -> None:
-        """Wake the pods that `what` may help."""
-        for uid in self._in_flight:
-            self._entries[uid].missed.add(what)
-        for entry in self._entries.values():
-            if entry.place is Place.UNSCHEDULABLE and self._relevant(entry, what):
-                self._wake(entry)
+    def happened(self, what: Happening, subject: object = None) -> bool:
+        """Wake the pods that the change may help. Returns whether there were any."""
+        for _, changes in self._in_flight.values():
+            changes.append((what, subject))
+        helped = [entry for entry in self._waiting_for[what].values() if self._helps(entry, what, subject)]
+        for entry in helped:
+            self._wake(entry)
+        return bool(helped)
 
     def next_due(self) -> float | None:
         """When (monotonic seconds) `pop` may have something without further calls; None: never."""
         if self._active:
             return self._now()
         due = [self._backoff[0][0]] if self._backoff else []
-        due += [e.tried_at + UNSCHEDULABLE_MAX_S for e in self._entries.values() if e.place is Place.UNSCHEDULABLE]
+        if self._parked:
+            due.append(next(iter(self._parked.values())).tried_at + UNSCHEDULABLE_MAX_S)
         return min(due, default=None)
 
-    def _landed(self, uid: str) -> Entry | None:
-        self._in_flight.discard(uid)
-        return self._entries.get(uid)
-
-    def _relevant(self, entry: Entry, what: Happening) -> bool:
-        if what is Happening.POD_UPDATE or not entry.rejected_by:
-            return True
-        return any(what in self._wakes.get(name, ()) for name in entry.rejected_by)
+    def _helps(self, entry: Entry, what: Happening, subject: object) -> bool:
+        return any(hints[what](entry.pod, subject, self._cache) for hints in entry.hints if what in hints)
 
     def _wake(self, entry: Entry) -> None:
         due = self._due(entry) > self._now()
         self._move(entry, Place.BACKOFF if due else Place.ACTIVE)
 
     def _due(self, entry: Entry) -> float:
-        return entry.tried_at + min(BACKOFF_CAP_S, BACKOFF_BASE_S * 2.0 ** min(entry.attempts - 1, 16))
+        first, longest = self._backoff_s
+        return entry.tried_at + min(longest, first * 2.0 ** min(entry.attempts - 1, 16))
 
     def _move(self, entry: Entry, place: Place) -> None:
+        self._leave(entry)
         self._turns += 1
         entry.turn, entry.place = self._turns, place
         if place is Place.ACTIVE:
             heapq.heappush(self._active, (-entry.pod.priority, entry.turn, entry.pod.uid))
         elif place is Place.BACKOFF:
             heapq.heappush(self._backoff, (self._due(entry), entry.turn, entry.pod.uid))
+        elif place is Place.UNSCHEDULABLE:
+            self._parked[entry.pod.uid] = entry
+            for hints in entry.hints:
+                for what in hints:
+                    self._waiting_for[what][entry.pod.uid] = entry
+
+    def _leave(self, entry: Entry) -> None:
+        uid = entry.pod.uid
+        self._in_flight.pop(uid, None)
+        if self._parked.pop(uid, None) is not None:
+            for waiting in self._waiting_for.values():
+                waiting.pop(uid, None)
 
     def _release(self) -> None:
         """Move what is due to the active heap."""
@@ -179,13 +184,10 @@ class SchedulingQueue:
             entry = self._entries.get(uid)
             if entry is not None and entry.turn == turn and entry.place is Place.BACKOFF:
                 self._move(entry, Place.ACTIVE)
-        if self._active:
-            return
-        for entry in self._entries.values():
-            if entry.place is Place.UNSCHEDULABLE and now - entry.tried_at >= UNSCHEDULABLE_MAX_S:
-                self._move(entry, Place.ACTIVE)
+        while self._parked and (oldest := next(iter(self._parked.values()))).tried_at + UNSCHEDULABLE_MAX_S <= now:
+            self._move(oldest, Place.ACTIVE)
 
 
 def _wants_changed(old: PodInfo, new: PodInfo) -> bool:
     """Not a mere change of status, such as the condition that this scheduler writes itself."""
-    return old.labels != new.labels or old.obj.get('spec') != new.obj.get('spec')
+    return old.labels != new.labels or old.owner != new.owner or old.obj.get('spec') != new.obj.get('spec')

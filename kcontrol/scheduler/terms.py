@@ -11,12 +11,21 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
-from typing import NamedTuple
+from functools import lru_cache
+from typing import Generic, NamedTuple, TypeVar
+
+import orjson
 
 from kcore.meta import selectors
 from kcore.meta.objects import Obj
 
 Labels = Mapping[str, str]
+Label = tuple[str, str]
+K, V = TypeVar('K'), TypeVar('V')
+REQUIRED = 'requiredDuringSchedulingIgnoredDuringExecution'
+PREFERRED = 'preferredDuringSchedulingIgnoredDuringExecution'
+SELECTORS_MAX = 1_024
+"""Parsed label selectors that are kept, because the replicas of a workload share theirs."""
 
 
 class Taint(NamedTuple):
@@ -111,6 +120,34 @@ def parse_node_term(term: Obj | None) -> NodeTerm:
     )
 
 
+class NodeRules(NamedTuple):
+    """A node selector and a node affinity."""
+
+    selector: Labels
+    required: tuple[NodeTerm, ...] | None
+    """One of them must match; None when there is no such rule."""
+    preferred: tuple[tuple[int, NodeTerm], ...]
+
+    def admit(self, name: str, labels: Labels) -> bool:
+        if not self.selector.items() <= labels.items():
+            return False
+        return self.required is None or any(term.matches(name, labels) for term in self.required)
+
+
+ANY_NODE = NodeRules({}, None, ())
+
+
+def parse_node_rules(selector: Labels | None, affinity: Obj | None) -> NodeRules:
+    if not affinity:
+        return NodeRules(selector, None, ()) if selector else ANY_NODE
+    required = affinity.get(REQUIRED)
+    return NodeRules(
+        selector or {},
+        None if required is None else tuple(map(parse_node_term, required.get('nodeSelectorTerms') or ())),
+        tuple((int(p['weight']), parse_node_term(p.get('preference'))) for p in affinity.get(PREFERRED) or ()),
+    )
+
+
 def _requirements(items: Iterable[Obj] | None) -> tuple[Requirement, ...]:
     return tuple(Requirement(r['key'], r['operator'], tuple(r.get('values') or ())) for r in items or ())
 
@@ -124,6 +161,8 @@ class PodSelector:
     namespaces: frozenset[str]
     namespace_text: str
     """Canonical form of the namespace selector; empty when there is none."""
+    needs: tuple[Label, ...] = field(compare=False, repr=False)
+    """Labels that every selected pod has."""
     matches_labels: Callable[[Labels], bool] = field(compare=False, repr=False)
     matches_namespace_labels: Callable[[Labels], bool] | None = field(default=None, compare=False, repr=False)
 
@@ -137,20 +176,56 @@ class PodSelector:
 
 def pod_selector(selector: Obj | None, namespaces: Iterable[str], namespace_selector: Obj | None = None) -> PodSelector:
     """`selector` None matches no pod, an empty one every pod; the same two rules hold for `namespace_selector`."""
-    text, by_label = _parsed(selector)
+    return _pod_selector(orjson.dumps((selector, namespace_selector)), frozenset(namespaces))
+
+
+@lru_cache(SELECTORS_MAX)
+def _pod_selector(encoded: bytes, namespaces: frozenset[str]) -> PodSelector:
+    selector, namespace_selector = orjson.loads(encoded)
+    text, parsed = _parsed(selector)
+    needs = tuple((r.key, min(r.values)) for r in parsed.requirements if r.op in ('=', 'in') and len(r.values) == 1)
     if namespace_selector is None:
-        return PodSelector(text, frozenset(namespaces), '', by_label)
+        return PodSelector(text, namespaces, '', needs, parsed.matches)
     namespace_text, by_namespace = _parsed(namespace_selector)
-    return PodSelector(text, frozenset(namespaces), namespace_text, by_label, by_namespace)
+    return PodSelector(text, namespaces, namespace_text, needs, parsed.matches, by_namespace.matches)
 
 
-def _parsed(selector: Obj | None) -> tuple[str, Callable[[Labels], bool]]:
-    """Canonical text and predicate. A broken selector, which validation should have stopped, selects nothing."""
+def _parsed(selector: Obj | None) -> tuple[str, selectors.LabelSelector]:
+    """With its canonical text. A broken selector, which validation should have stopped, selects nothing."""
     try:
         parsed = selectors.from_label_selector(selector)
     except selectors.SelectorError:
-        return 'none', selectors.NOTHING.matches
-    return ('none' if parsed.nothing else f'all {parsed}'), parsed.matches
+        parsed = selectors.NOTHING
+    return ('none' if parsed.nothing else f'all {parsed}'), parsed
+
+
+class SelectorIndex(Generic[K, V]):
+    """Entries that select pods. Each is filed under one label that it needs, so a pod is tested against few."""
+
+    def __init__(self) -> None:
+        self._filed: dict[K, Label | None] = {}
+        self._entries: dict[Label | None, dict[K, V]] = {}
+
+    def get(self, key: K) -> V | None:
+        return self._entries.get(self._filed.get(key), {}).get(key)
+
+    def put(self, key: K, needs: Iterable[Label], value: V) -> None:
+        """`key` must be absent."""
+        label = self._filed[key] = min(needs, key=lambda one: len(self._entries.get(one, ())), default=None)
+        self._entries.setdefault(label, {})[key] = value
+
+    def discard(self, key: K) -> None:
+        if key in self._filed:
+            label = self._filed.pop(key)
+            del self._entries[label][key]
+            if not self._entries[label]:
+                del self._entries[label]
+
+    def candidates(self, labels: Labels) -> list[tuple[K, V]]:
+        """The entries that may select a pod with `labels`."""
+        if not (entries := self._entries):
+            return []
+        return [entry for label in (None, *labels.items()) if label in entries for entry in entries[label].items()]
 
 
 class PodTerm(NamedTuple):
@@ -158,18 +233,32 @@ class PodTerm(NamedTuple):
 
     selector: PodSelector
     topology_key: str
-    weight: int = 0
+    repels: bool
+    """Anti-affinity."""
+    weight: int
     """1 to 100 for a preferred term, 0 for a required one."""
 
 
-def parse_pod_term(term: Obj, namespace: str, labels: Labels, weight: int = 0) -> PodTerm:
-    """`namespace` and `labels` are those of the pod that carries the term."""
+def parse_pod_terms(affinity: Obj, namespace: str, labels: Labels) -> tuple[PodTerm, ...]:
+    """`namespace` and `labels` are those of the pod that has the `affinity`."""
+    terms: list[PodTerm] = []
+    for kind, repels in (('podAffinity', False), ('podAntiAffinity', True)):
+        if rules := affinity.get(kind):
+            weighted = [(term, 0) for term in rules.get(REQUIRED) or ()]
+            weighted += [(one['podAffinityTerm'], int(one['weight'])) for one in rules.get(PREFERRED) or ()]
+            terms += [
+                PodTerm(_selected(t, namespace, labels), t.get('topologyKey', ''), repels, w) for t, w in weighted
+            ]
+    return tuple(terms)
+
+
+def _selected(term: Obj, namespace: str, labels: Labels) -> PodSelector:
     spaces = term.get('namespaces') or ()
     by_label = term.get('namespaceSelector')
     if not spaces and by_label is None:
         spaces = (namespace,)
     chosen = _with_label_keys(term.get('labelSelector'), labels, term)
-    return PodTerm(pod_selector(chosen, spaces, by_label), term.get('topologyKey', ''), weight)
+    return pod_selector(chosen, spaces, by_label)
 
 
 def _with_label_keys(selector: Obj | None, labels: Labels, term: Obj) -> Obj | None:
@@ -196,11 +285,12 @@ class Spread(NamedTuple):
 
 
 def parse_spread(item: Obj, namespace: str, labels: Labels) -> Spread:
+    """An empty selector counts no pods. Source: podtopologyspread/common.go countPodsMatchSelector."""
     chosen = _with_label_keys(item.get('labelSelector'), labels, item)
     return Spread(
         topology_key=item.get('topologyKey', ''),
         max_skew=int(item.get('maxSkew', 1)),
-        selector=pod_selector(chosen, (namespace,)),
+        selector=pod_selector(chosen if chosen and any(chosen.values()) else None, (namespace,)),
         hard=item.get('whenUnsatisfiable', 'DoNotSchedule') == 'DoNotSchedule',
         min_domains=int(item.get('minDomains') or 1),
         honor_affinity=item.get('nodeAffinityPolicy', 'Honor') == 'Honor',

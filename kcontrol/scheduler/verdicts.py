@@ -2,32 +2,44 @@
 
 from __future__ import annotations
 
-from kcontrol.scheduler.framework import Framework
-from kcontrol.scheduler.podinfo import PodInfo
-from kcontrol.scheduler.snapshot import Snapshot
+from heapq import nsmallest
+from operator import add
+
+from kcontrol.scheduler.attempt import Attempt
+from kcontrol.scheduler.nodeset import members, refine, regroup
 from kcore.meta.causes import Verdict
 
+NAMED = (200, 50, 10, 1)
+"""How many nodes of a group are named: the first number with which the text fits."""
 TEXT_CHARS_MAX = 6_000
 """The verdicts travel in a header. Beyond this, groups name fewer nodes, and then the smallest groups are left out."""
 
 
-def verdicts(framework: Framework, pod: PodInfo, snapshot: Snapshot) -> str:
+def verdicts(attempt: Attempt) -> str:
     """Nodes with equal verdicts form a group. Empty if the pod's obstacle does not depend on the node."""
-    if any(plugin.obstacle(pod, snapshot) for plugin in framework.plugins):
+    table = attempt.table
+    if attempt.obstacle or not table.all:
         return ''
-    checks = framework.checks(pod, snapshot)
-    limits = [(plugin, names) for plugin in framework.plugins if (names := plugin.only(pod)) is not None]
-    groups: dict[tuple[tuple[str, str], ...], list[str]] = {}
-    for name in sorted(snapshot.order):
-        node = snapshot.nodes[name]
-        said = {plugin: ', '.join(no.reasons) if (no := check(node)) else '' for plugin, check in checks}
-        said |= {plugin.name: plugin.only_reason for plugin, names in limits if name not in names}
-        if not any(said.values()) and (late := framework.passes(pod, node, checks, snapshot)):
-            said[late[0]] = f'{", ".join(late[1].reasons)} (reserved for a nominated pod)'
-        groups.setdefault(tuple(said.items()), []).append(name)
-    ordered = sorted(groups.items(), key=lambda group: -len(group[1]))
-    for named in (200, 50, 10, 1):
-        text = '|'.join(Verdict(len(nodes), tuple(nodes[:named]), dict(said)).text() for said, nodes in ordered)
+    groups: dict[tuple[tuple[str, str], ...], int] = {(): table.all}
+    for plugin in attempt.filters:
+        said = regroup(attempt.rejections(plugin, table.all), lambda rejection: ', '.join(rejection.reasons))
+        groups = refine(groups, {((plugin, text),): nodes for text, nodes in said.items()}, add)
+    for plugin, rejection, node in attempt.reservations(groups.get((), 0)):
+        groups = refine(
+            groups, {((plugin, f'{", ".join(rejection.reasons)} (reserved for a nominated pod)'),): node}, add
+        )
+    passed = dict.fromkeys(attempt.filters, '')
+    rows = [
+        (
+            nodes.bit_count(),
+            nsmallest(NAMED[0], [node.name for node in members(nodes, table.by_slot)]),
+            passed | dict(key),
+        )
+        for key, nodes in groups.items()
+    ]
+    rows.sort(key=lambda row: (-row[0], row[1]))
+    for named in NAMED:
+        text = '|'.join(Verdict(total, tuple(names[:named]), filters).text() for total, names, filters in rows)
         if len(text) <= TEXT_CHARS_MAX:
             return text
     return text[:TEXT_CHARS_MAX].rpartition('|')[0]

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 
 from kcontrol.scheduler.podinfo import PodInfo
-from kcontrol.scheduler.terms import Labels, PodSelector, pod_selector
+from kcontrol.scheduler.terms import Labels, PodSelector, SelectorIndex, pod_selector
 from kcore.meta.objects import Obj
 
 
@@ -13,33 +13,27 @@ from kcore.meta.objects import Obj
 class Workloads:
     """Selectors by namespace. A Service or ReplicationController has a plain map, others a LabelSelector."""
 
-    _services: dict[str, dict[str, Labels]] = field(default_factory=dict)
+    _services: SelectorIndex[tuple[str, str], Labels] = field(default_factory=SelectorIndex)
     _owners: dict[tuple[str, str, str], Obj] = field(default_factory=dict)
     """(kind, namespace, name) → LabelSelector."""
 
-    def set_service(self, namespace: str, name: str, selector: Labels | None) -> None:
+    def put(self, kind: str, namespace: str, name: str, selector: Obj | None) -> None:
         """None: deleted."""
-        known = self._services.setdefault(namespace, {})
-        if selector == known.get(name):
-            return
-        if selector is None:
-            known.pop(name, None)
+        if kind == 'Service':
+            self._services.discard((namespace, name))
+            if selector:
+                self._services.put((namespace, name), selector.items(), selector)
+        elif selector:
+            plain = kind == 'ReplicationController'
+            self._owners[kind, namespace, name] = {'matchLabels': selector} if plain else selector
         else:
-            known[name] = selector
-
-    def set_owner(self, kind: str, namespace: str, name: str, selector: Obj | None) -> None:
-        """None: deleted."""
-        key = (kind, namespace, name)
-        if selector is None:
-            self._owners.pop(key, None)
-        else:
-            self._owners[key] = selector
+            self._owners.pop((kind, namespace, name), None)
 
     def siblings(self, pod: PodInfo) -> PodSelector | None:
         """The pods that the services and the controller of `pod` select together; None when nothing selects it."""
         labels: dict[str, str] = {}
-        for selector in self._services.get(pod.namespace, {}).values():
-            if selector and selector.items() <= pod.labels.items():
+        for (namespace, _), selector in self._services.candidates(pod.labels):
+            if namespace == pod.namespace and selector.items() <= pod.labels.items():
                 labels |= selector
         owner = self._owners.get((pod.owner[0], pod.namespace, pod.owner[1]))
         if owner is None and not labels:

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from kcontrol.scheduler.framework import Plugin
+from kcontrol.scheduler.framework import Plugin, Policy, Profile
 from kcontrol.scheduler.plugins import (
+    allocation,
+    images,
     nodeaffinity,
-    nodename,
     podaffinity,
     ports,
     resources,
@@ -17,19 +18,22 @@ from kcontrol.scheduler.plugins import (
     volumes,
     volumezone,
 )
+from kcontrol.scheduler.podinfo import DEFAULT_SCHEDULER
 
 PLUGINS: tuple[Plugin, ...] = (
     unschedulable.PLUGIN,
-    nodename.PLUGIN,
     taints.PLUGIN,
-    nodeaffinity.PLUGIN,
+    nodeaffinity.plugin(),
     ports.PLUGIN,
-    resources.FIT,
-    resources.BALANCED,
+    resources.plugin(),
     volumerestrictions.PLUGIN,
     volumelimits.PLUGIN,
     volumes.PLUGIN,
     volumezone.PLUGIN,
-    spread.PLUGIN,
-    podaffinity.PLUGIN,
+    spread.plugin(),
+    podaffinity.plugin(),
+    allocation.balanced(),
+    images.PLUGIN,
 )
+DEFAULT_PROFILE = Profile({p.name: p for p in PLUGINS if p.filter}, [p for p in PLUGINS if p.score or p.score_loads])
+DEFAULT_POLICY = Policy({DEFAULT_SCHEDULER: DEFAULT_PROFILE})

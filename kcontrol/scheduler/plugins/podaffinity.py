@@ -1,117 +1,135 @@
 """InterPodAffinity: be where certain pods are, or where they are not; and respect what placed pods ask for.
 
 Required anti-affinity is symmetric: a placed pod's rule keeps the incoming pod away. Preferred rules of placed pods and
-their required affinity (with weight 1) count for the score.
+their required affinity (with `hard_weight`) count for the score.
 Source: Kubernetes documentation, "Assigning Pods to Nodes"; the first pod of a self-affine group may go anywhere.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Iterable
+from functools import partial
+from operator import add
 
-from kcontrol.scheduler.framework import MAX_SCORE, Check, Happening, Plugin, Rejection
+from kcontrol.scheduler.cache import Cache
+from kcontrol.scheduler.framework import MAX_SCORE, Filter, Happening, Hint, Plugin, Rejection, Scores, always
 from kcontrol.scheduler.nodeinfo import NodeInfo
+from kcontrol.scheduler.nodeset import NodeSet, refine, regroup
 from kcontrol.scheduler.podinfo import PodInfo
-from kcontrol.scheduler.snapshot import Snapshot
-from kcontrol.scheduler.terms import PodTerm
+from kcontrol.scheduler.tally import Question, Tally
+from kcontrol.scheduler.terms import (
+    PodTerm,
+)
 
-HARD_AFFINITY_WEIGHT = 1
 NO_COMPANY = Rejection(("node(s) didn't match pod affinity rules",), helpless=True)
 BAD_COMPANY = Rejection(("node(s) didn't match pod anti-affinity rules",))
 UNWANTED = Rejection(("node(s) didn't satisfy existing pods anti-affinity rules",))
 
-Counts = Mapping[str, int]
+
+class _Presence:
+    """Where certain pods are, by the domains of `key`. `counts` says whether `tally` counts a pod."""
+
+    def __init__(self, tally: Tally, counts: Callable[[PodInfo], bool], key: str, cache: Cache) -> None:
+        self._tally, self._counts, self.key = tally, counts, key
+        self._domains = tally.by_domain(key, cache.table.all)
+        self.nodes = self._domains.column.positive()
+
+    def near(self, node: NodeInfo) -> bool:
+        """`node` may have other pods than the cache knows."""
+        if (value := node.labels.get(self.key)) is None:
+            return False
+        next_door = self._domains.counts.get(value, 0) > self._tally.per_node.get(node.name, 0)
+        return next_door or any(map(self._counts, node.pods.values()))
+
+    def anywhere(self, node: NodeInfo) -> bool:
+        occupied = self._domains.counts
+        return len(occupied) > (node.labels.get(self.key) in occupied) or self.near(node)
 
 
-def check_pods(pod: PodInfo, snapshot: Snapshot) -> Check | None:
-    together = _wanted(pod, snapshot)
-    apart = [(t.topology_key, snapshot.count(t.selector).by_value(t.topology_key, snapshot.nodes))
-             for t in pod.anti_affinity]  # fmt: skip
-    apart = [(key, values) for key, values in apart if values]
-    kept_off = [
-        (term.topology_key, tally.by_value(term.topology_key, snapshot.nodes))
-        for term, tally in snapshot.held('anti_affinity').items()
-        if _selects(term, pod, snapshot)
-    ]
-    if together is None and not apart and not kept_off:
+def check_pods(pod: PodInfo, cache: Cache) -> Filter | None:
+    required = [term for term in pod.terms if not term.weight]
+    held = [(term, tally) for term, tally in cache.tallies.selecting(pod) if term.repels and not term.weight]
+    if cache.nominated:
+        coming = (other for pods in cache.nominated.values() for other in pods.values() if other.terms)
+        held += [(term, Tally(cache.table)) for term in {t for other in coming for t in _repelling(other, pod, cache)}]
+    if not required and not held:
         return None
-    company = together or []
+    table, wanted = cache.table, [term for term in required if not term.repels]
+    together = [_selected(wanted, term.topology_key, cache) for term in wanted]
+    apart = [(BAD_COMPANY, _selected([term], term.topology_key, cache)) for term in required if term.repels]
+    apart += [(UNWANTED, _Presence(tally, partial(_holds, term), term.topology_key, cache)) for term, tally in held]
+    own_kind = all(_selects(term, pod, cache) for term in wanted)
+    first = own_kind and not any(one.nodes for one in together)
+    rejected = dict.fromkeys((NO_COMPANY, BAD_COMPANY, UNWANTED), 0)
+    for one in together:
+        rejected[NO_COMPANY] |= table.all ^ (table.labels.having(one.key) if first else one.nodes)
+    for rejection, one in apart:
+        rejected[rejection] |= one.nodes
 
     def check(node: NodeInfo) -> Rejection | None:
-        labels = node.labels
-        for key, values in company:
-            value = labels.get(key)
-            if value is None or (values is not None and value not in values):
-                return NO_COMPANY
-        if any(labels.get(key) in values for key, values in apart):
-            return BAD_COMPANY
-        if any(labels.get(key) in values for key, values in kept_off):
-            return UNWANTED
-        return None
+        if not all(one.near(node) for one in together) and (
+            not own_kind or any(one.key not in node.labels or one.anywhere(node) for one in together)
+        ):
+            return NO_COMPANY
+        return next((rejection for rejection, one in apart if one.near(node)), None)
 
-    return check
+    return Filter(rejected, check)
 
 
-def _wanted(pod: PodInfo, snapshot: Snapshot) -> list[tuple[str, Counts | None]] | None:
-    """Topology keys with the values that have company for all terms; None as values: any value will do."""
-    if not pod.affinity:
-        return None
-    tally = snapshot.count(*(t.selector for t in pod.affinity))
-    found: list[tuple[str, Counts]] = [
-        (t.topology_key, tally.by_value(t.topology_key, snapshot.nodes)) for t in pod.affinity
-    ]
-    if not any(values for _, values in found) and all(_selects(t, pod, snapshot) for t in pod.affinity):
-        return [(key, None) for key, _ in found]
-    return list(found)
+def _selected(terms: Iterable[PodTerm], key: str, cache: Cache) -> _Presence:
+    question = Question(tuple(term.selector for term in terms))
+    return _Presence(cache.tallies.matching(question), lambda pod: question.counts(pod, cache.namespaces), key, cache)
 
 
-def _selects(term: PodTerm, pod: PodInfo, snapshot: Snapshot) -> bool:
-    return term.selector.matches(pod.namespace, pod.labels, snapshot.namespaces)
+def _holds(term: PodTerm, pod: PodInfo) -> bool:
+    return term in pod.terms
 
 
-def prefer_company(pod: PodInfo, snapshot: Snapshot, nodes: Sequence[NodeInfo]) -> Sequence[float] | None:
-    wishes = _wishes(pod, snapshot)
-    if not wishes:
-        return None
-    sums = [0] * len(nodes)
-    for key, weight, values in wishes:
-        for i, node in enumerate(nodes):
-            value = node.labels.get(key)
-            if value is not None and value in values:
-                sums[i] += weight * values[value]
-    low, high = min(sums), max(sums)
-    return [MAX_SCORE * (s - low) / (high - low) for s in sums] if high > low else None
+def _selects(term: PodTerm, pod: PodInfo, cache: Cache) -> bool:
+    return term.selector.matches(pod.namespace, pod.labels, cache.namespaces)
 
 
-def _wishes(pod: PodInfo, snapshot: Snapshot) -> list[tuple[str, int, Counts]]:
-    """(topology key, signed weight, number of pods by value)."""
-    nodes = snapshot.nodes
-    wishes: list[tuple[str, int, Counts]] = []
-    for terms, sign in ((pod.preferred_affinity, 1), (pod.preferred_anti_affinity, -1)):
-        for term in terms:
-            counts = snapshot.count(term.selector).by_value(term.topology_key, nodes)
-            wishes.append((term.topology_key, sign * term.weight, counts))
-    for kind, sign in (('preferred_affinity', 1), ('preferred_anti_affinity', -1), ('affinity', 1)):
-        for term, tally in snapshot.held(kind).items():  # type: ignore[arg-type]
-            if _selects(term, pod, snapshot):
-                weight = sign * (term.weight or HARD_AFFINITY_WEIGHT)
-                wishes.append((term.topology_key, weight, tally.by_value(term.topology_key, nodes)))
-    return [w for w in wishes if w[2]]
+def _repelling(holder: PodInfo, pod: PodInfo, cache: Cache) -> list[PodTerm]:
+    return [term for term in holder.terms if term.repels and not term.weight and _selects(term, pod, cache)]
 
 
-PLUGIN = Plugin(
-    'InterPodAffinity',
-    filter=check_pods,
-    score=prefer_company,
-    weight=2,
-    wakes=frozenset(
-        {
-            Happening.NODE_ADD,
-            Happening.NODE_LABELS,
-            Happening.POD_ADD,
-            Happening.POD_DELETE,
-            Happening.POD_LABELS,
-            Happening.NAMESPACE,
-        }
+def _is_company(pod: PodInfo, other: PodInfo, cache: Cache) -> bool:
+    wanted = [term for term in pod.terms if not term.repels and not term.weight]
+    return bool(wanted) and all(_selects(term, other, cache) for term in wanted)
+
+
+def _was_in_the_way(pod: PodInfo, other: PodInfo, cache: Cache) -> bool:
+    """When the last pod of a self-affine group leaves, the next one may go anywhere."""
+    return bool(_repelling(pod, other, cache) or _repelling(other, pod, cache)) or _is_company(pod, other, cache)
+
+
+_HINTS: dict[Happening, Hint] = {
+    Happening.POD_ADD: _is_company,
+    Happening.POD_DELETE: _was_in_the_way,
+    Happening.NODE_ADD: always,
+    Happening.NODE_LABELS: always,
+    Happening.NODE_DELETE: lambda pod, node, cache: any(_was_in_the_way(pod, p, cache) for p in node.pods.values()),
+    Happening.NAMESPACE: lambda pod, name, _: (
+        name == pod.namespace or any(t.selector.namespace_text for t in pod.terms)
     ),
-)
+}
+
+
+def plugin(hard_weight: int = 1, *, needs_own_preference: bool = False) -> Plugin:
+    """With `needs_own_preference`, the rules of placed pods score only for a pod that has preferred rules itself."""
+
+    def prefer(pod: PodInfo, cache: Cache, nodes: NodeSet) -> Scores | None:
+        wishes = [(term, cache.tallies.matching(Question((term.selector,)))) for term in pod.terms if term.weight]
+        if wishes or not needs_own_preference:
+            wishes += cache.tallies.selecting(pod)
+        sums = {0: nodes}
+        for term, tally in wishes:
+            if weight := -term.weight if term.repels else term.weight or hard_weight:
+                counts = tally.by_domain(term.topology_key, cache.table.all).column.groups(nodes)
+                sums = refine(sums, {count * weight: group for count, group in counts.items()}, add)
+        if len(sums) == 1:
+            return None
+        low, high = min(sums), max(sums)
+        return regroup(sums, lambda total: int(MAX_SCORE * ((total - low) / (high - low))))
+
+    return Plugin('InterPodAffinity', check_pods, prefer, weight=2, hints=_HINTS)

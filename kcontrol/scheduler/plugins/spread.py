@@ -8,138 +8,154 @@ Source: KEP-895, KEP-3022 (minDomains), KEP-3094 (node inclusion policies), KEP-
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Iterable, Sequence
+from operator import add
 
-from kcontrol.scheduler.framework import MAX_SCORE, Check, Happening, Plugin, Rejection
+from kcontrol.scheduler.cache import Cache
+from kcontrol.scheduler.framework import MAX_SCORE, Filter, Happening, Hint, Plugin, Rejection, Scores, always
 from kcontrol.scheduler.nodeinfo import HOSTNAME, ZONE, NodeInfo
-from kcontrol.scheduler.plugins.nodeaffinity import wants
+from kcontrol.scheduler.nodeset import NodeSet, refine, regroup, without
+from kcontrol.scheduler.plugins.nodeaffinity import admitted
+from kcontrol.scheduler.plugins.taints import untolerated
 from kcontrol.scheduler.podinfo import PodInfo
-from kcontrol.scheduler.snapshot import Snapshot
-from kcontrol.scheduler.terms import Spread, tolerated
+from kcontrol.scheduler.table import NodeTable
+from kcontrol.scheduler.tally import Question
+from kcontrol.scheduler.terms import (
+    ANY_NODE,
+    Spread,
+    pod_selector,
+)
 
-DEFAULT_SKEWS = ((HOSTNAME, 3), (ZONE, 5))
+SYSTEM_DEFAULTS = tuple(
+    Spread(key, skew, pod_selector(None, ()), hard=False) for key, skew in ((HOSTNAME, 3), (ZONE, 5))
+)
 UNEVEN = Rejection(("node(s) didn't match pod topology spread constraints",))
 NO_LABEL = Rejection(("node(s) didn't match pod topology spread constraints (missing required label)",), helpless=True)
 
-Counts = Mapping[str, int]
-Eligible = Callable[[NodeInfo], bool]
+
+def plugin(defaults: Sequence[Spread] = SYSTEM_DEFAULTS) -> Plugin:
+    """`defaults` apply to a pod without constraints, with the selector of its services and its controller."""
+
+    def rules(pod: PodInfo, cache: Cache, *, hard: bool) -> list[Spread]:
+        found = [rule for rule in pod.spread or defaults if rule.hard == hard]
+        if pod.spread or not found:
+            return found
+        siblings = cache.workloads.siblings(pod)
+        return [rule._replace(selector=siblings) for rule in found] if siblings else []
+
+    def check(pod: PodInfo, cache: Cache) -> Filter | None:
+        hard = rules(pod, cache, hard=True)
+        return _filter(hard, pod, cache) if hard else None
+
+    def prefer(pod: PodInfo, cache: Cache, nodes: NodeSet) -> Scores | None:
+        if not (soft := rules(pod, cache, hard=False)):
+            return None
+        lenient = defaults is SYSTEM_DEFAULTS and not pod.spread  # many clusters have no zones
+        labelled = cache.table.all if lenient else _labelled(soft, cache.table)
+        return _scores(soft, pod, cache, nodes & labelled, labelled) if nodes & labelled else None
+
+    def is_counted(pod: PodInfo, other: PodInfo, cache: Cache) -> bool:
+        return any(_question(rule).counts(other, cache.namespaces) for rule in rules(pod, cache, hard=True))
+
+    def has_labels(pod: PodInfo, node: NodeInfo, cache: Cache) -> bool:
+        return all(rule.topology_key in node.labels for rule in rules(pod, cache, hard=True))
+
+    hints: dict[Happening, Hint] = {
+        Happening.POD_ADD: is_counted,
+        Happening.POD_DELETE: is_counted,
+        Happening.NODE_ADD: has_labels,
+        Happening.NODE_DELETE: has_labels,
+        Happening.NODE_LABELS: always,
+        Happening.NODE_TAINTS: lambda pod, _node, _cache: any(rule.honor_taints for rule in pod.spread or defaults),
+        Happening.WORKLOAD: lambda pod, namespace, _cache: not pod.spread and namespace == pod.namespace,
+    }
+    return Plugin('PodTopologySpread', check, prefer, weight=2, hints=hints)
 
 
-def check_spread(pod: PodInfo, snapshot: Snapshot) -> Check | None:
-    hard = [s for s in pod.spread if s.hard]
-    if not hard:
-        return None
-    rules: list[tuple[str, Counts, int]] = []
-    for rule in hard:
-        counts = _counts(rule, hard, pod, snapshot)
-        lowest = min(counts.values(), default=0) if len(counts) >= rule.min_domains else 0
-        own = rule.selector.matches(pod.namespace, pod.labels, snapshot.namespaces)
-        rules.append((rule.topology_key, counts, lowest + rule.max_skew - own))
+def _question(rule: Spread) -> Question:
+    return Question((rule.selector,), living=True)
+
+
+def _labelled(rules: Iterable[Spread], table: NodeTable) -> NodeSet:
+    nodes = table.all
+    for rule in rules:
+        nodes &= table.labels.having(rule.topology_key)
+    return nodes
+
+
+def _eligible(rule: Spread, pod: PodInfo, table: NodeTable, nodes: NodeSet) -> NodeSet:
+    """The `nodes` whose pods and domains count for `rule`."""
+    if rule.honor_affinity and pod.node_rules is not ANY_NODE:
+        nodes &= admitted(pod.node_rules, table)
+    return without(nodes, sum(untolerated(pod, table).values())) if rule.honor_taints else nodes
+
+
+class _Limit:
+    """A hard constraint of one pod."""
+
+    def __init__(self, rule: Spread, pod: PodInfo, cache: Cache, labelled: NodeSet) -> None:
+        self.key, self._cache, self._question = rule.topology_key, cache, _question(rule)
+        eligible = _eligible(rule, pod, cache.table, labelled)
+        self._tally = cache.tallies.matching(self._question)
+        self._domains = self._tally.by_domain(self.key, eligible)
+        self._slack = rule.max_skew - self._question.counts(pod, cache.namespaces)
+        self._too_few = not eligible or (
+            rule.min_domains > 1 and cache.table.labels.distinct(self.key, eligible) < rule.min_domains
+        )
+
+    def admitted(self, nodes: NodeSet) -> NodeSet:
+        return self._domains.column.below(self._ceiling(self._domains.eligible) + 1, nodes)
+
+    def admits(self, node: NodeInfo) -> bool:
+        """`node` may have other pods than the cache knows."""
+        domains, value = self._domains, node.labels[self.key]
+        if not domains.eligible >> node.slot & 1:
+            return bool(self.admitted(1 << node.slot))
+        here = sum(self._question.counts(pod, self._cache.namespaces) for pod in node.pods.values())
+        count = domains.counts.get(value, 0) - self._tally.per_node.get(node.name, 0) + here
+        others = without(domains.eligible, self._cache.table.labels.by_value(self.key)[value])
+        return not (others or self._too_few) or count <= self._ceiling(others)
+
+    def _ceiling(self, compared_with: NodeSet) -> int:
+        return self._slack + (0 if self._too_few else self._domains.column.least(compared_with))
+
+
+def _filter(rules: Sequence[Spread], pod: PodInfo, cache: Cache) -> Filter:
+    table = cache.table
+    labelled = _labelled(rules, table)
+    limits = [_Limit(rule, pod, cache, labelled) for rule in rules]
+    left, unlabelled = table.all, 0
+    for limit in limits:
+        having = left & table.labels.having(limit.key)
+        left, unlabelled = limit.admitted(having), unlabelled | (left ^ having)
 
     def check(node: NodeInfo) -> Rejection | None:
-        labels = node.labels
-        for key, counts, ceiling in rules:
-            value = labels.get(key)
-            if value is None:
+        for limit in limits:
+            if limit.key not in node.labels:
                 return NO_LABEL
-            if counts.get(value, 0) > ceiling:
+            if not limit.admits(node):
                 return UNEVEN
         return None
 
-    return check
+    return Filter({NO_LABEL: unlabelled, UNEVEN: table.all ^ left}, check)
 
 
-def _counts(rule: Spread, peers: Sequence[Spread], pod: PodInfo, snapshot: Snapshot) -> Counts:
-    """Matching pods by topology value over the eligible nodes; eligible values without pods count 0."""
-    key = rule.topology_key
-    tally = snapshot.count(rule.selector, living=True)
-    eligible = _eligible(rule, peers, pod, snapshot)
-    if eligible is None:
-        return {**dict.fromkeys(snapshot.domains(key), 0), **tally.by_value(key, snapshot.nodes)}
-    counts: dict[str, int] = {}
-    for name, node in snapshot.nodes.items():
-        if eligible(node):
-            value = node.labels[key]
-            counts[value] = counts.get(value, 0) + tally.per_node.get(name, 0)
-    return counts
-
-
-def _eligible(rule: Spread, peers: Sequence[Spread], pod: PodInfo, snapshot: Snapshot) -> Eligible | None:
-    """Which nodes count for `rule`; None when all that have its label do, so that running sums can be used."""
-    keys = tuple({p.topology_key for p in peers})
-    all_labelled = len(keys) == 1 or all(sum(snapshot.domains(k).values()) == len(snapshot.order) for k in keys)
-    choosy = rule.honor_affinity and (bool(pod.node_selector) or pod.node_terms is not None)
-    if all_labelled and not choosy and not rule.honor_taints:
-        return None
-
-    def eligible(node: NodeInfo) -> bool:
-        if any(k not in node.labels for k in keys):
-            return False
-        if choosy and not wants(pod, node):
-            return False
-        return not rule.honor_taints or all(tolerated(t, pod.tolerations) for t in node.hard_taints)
-
-    return eligible
-
-
-def prefer_even(pod: PodInfo, snapshot: Snapshot, nodes: Sequence[NodeInfo]) -> Sequence[float] | None:
-    if pod.spread:
-        soft, need_labels = [s for s in pod.spread if not s.hard], True
-    else:
-        soft, need_labels = _defaults(pod, snapshot), False
-    if not soft:
-        return None
-    keys = [s.topology_key for s in soft]
-    counted = [not need_labels or all(k in n.labels for k in keys) for n in nodes]
-    sums = [0.0] * len(nodes)
-    for rule in soft:
-        counts = _soft_counts(rule, soft if need_labels else [rule], pod, snapshot)
-        key, base = rule.topology_key, rule.max_skew - 1
-        values = [n.labels.get(key) if c else None for n, c in zip(nodes, counted, strict=True)]
-        weight = math.log(len({v for v in values if v is not None}) + 2)
-        number = counts.get
-        sums = [s if v is None else s + number(v, 0) * weight + base for s, v in zip(sums, values, strict=True)]
-    return _inverted([round(s) if c else None for s, c in zip(sums, counted, strict=True)])
-
-
-def _soft_counts(rule: Spread, peers: Sequence[Spread], pod: PodInfo, snapshot: Snapshot) -> Counts:
-    tally = snapshot.count(rule.selector, living=True)
-    if _eligible(rule, peers, pod, snapshot) is None:
-        return tally.by_value(rule.topology_key, snapshot.nodes)
-    return _counts(rule, peers, pod, snapshot)
-
-
-def _inverted(sums: Sequence[int | None]) -> Sequence[float] | None:
-    """Fewest pods → highest score; a node that is not counted scores 0."""
-    known = [s for s in sums if s is not None]
-    if not known:
-        return None
-    low, high = min(known), max(known)
-    if high == 0:
-        return None if len(known) == len(sums) else [0 if s is None else MAX_SCORE for s in sums]
-    return [0 if s is None else MAX_SCORE * (high + low - s) // high for s in sums]
-
-
-def _defaults(pod: PodInfo, snapshot: Snapshot) -> list[Spread]:
-    siblings = snapshot.workloads.siblings(pod)
-    if siblings is None:
-        return []
-    return [Spread(key, skew, siblings, hard=False) for key, skew in DEFAULT_SKEWS]
-
-
-PLUGIN = Plugin(
-    'PodTopologySpread',
-    filter=check_spread,
-    score=prefer_even,
-    weight=2,
-    wakes=frozenset(
-        {
-            Happening.NODE_ADD,
-            Happening.NODE_LABELS,
-            Happening.NODE_TAINTS,
-            Happening.POD_ADD,
-            Happening.POD_DELETE,
-            Happening.POD_LABELS,
-        }
-    ),
-)
+def _scores(rules: Sequence[Spread], pod: PodInfo, cache: Cache, nodes: NodeSet, labelled: NodeSet) -> Scores:
+    """Fewest pods → highest score. A pod weighs more in a topology that has more domains."""
+    table, sums = cache.table, {0.0: nodes}
+    for rule in rules:
+        key = rule.topology_key
+        if not (having := nodes & table.labels.having(key)):
+            continue
+        if key == HOSTNAME:
+            size, eligible = nodes.bit_count(), table.all
+        else:
+            size, eligible = (
+                table.labels.distinct(key, nodes) + (having != nodes),
+                _eligible(rule, pod, table, labelled),
+            )
+        counts = cache.tallies.matching(_question(rule)).by_domain(key, eligible).column.groups(having)
+        weight, base = math.log(size + 2), rule.max_skew - 1
+        sums = refine(sums, {count * weight + base: group for count, group in counts.items()}, add)
+    low, high = round(min(sums)), round(max(sums))
+    return regroup(sums, lambda total: MAX_SCORE * (high + low - round(total)) // high if high else MAX_SCORE)

@@ -2,43 +2,59 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable
+from functools import partial
+from operator import add
 
-from kcontrol.scheduler.framework import MAX_SCORE, Check, Happening, Plugin, Rejection
+from kcontrol.scheduler.cache import Cache
+from kcontrol.scheduler.framework import MAX_SCORE, Filter, Happening, Plugin, Rejection, Scores
 from kcontrol.scheduler.nodeinfo import NodeInfo
+from kcontrol.scheduler.nodeset import NodeSet, refine, regroup
 from kcontrol.scheduler.podinfo import PodInfo
-from kcontrol.scheduler.snapshot import Snapshot
-from kcontrol.scheduler.terms import tolerated
+from kcontrol.scheduler.table import NodeTable
+from kcontrol.scheduler.terms import (
+    Taint,
+    tolerated,
+)
+
+SOFT = 'PreferNoSchedule'
 
 
-def check_taints(pod: PodInfo, snapshot: Snapshot) -> Check | None:
-    if not snapshot.tainted:
-        return None
-    tolerations = pod.tolerations
-
-    def check(node: NodeInfo) -> Rejection | None:
-        for taint in node.hard_taints:
-            if not tolerated(taint, tolerations):
-                return Rejection((f'node(s) had untolerated taint {{{taint.key}: {taint.value}}}',), helpless=True)
-        return None
-
-    return check
+def untolerated(pod: PodInfo, table: NodeTable) -> dict[Rejection, NodeSet]:
+    """The nodes that keep the pod off, by their first such taint."""
+    return {
+        Rejection((f'node(s) had untolerated taint {{{label[0]}: {label[1]}}}',), helpless=True): nodes
+        for label, nodes in regroup(table.taints, partial(_first_barrier, pod)).items()
+        if label
+    }
 
 
-def prefer_untainted(pod: PodInfo, _snapshot: Snapshot, nodes: Sequence[NodeInfo]) -> Sequence[float] | None:
+def _first_barrier(pod: PodInfo, taints: Iterable[Taint]) -> tuple[str, str] | None:
+    return next(((t.key, t.value) for t in taints if t.effect != SOFT and not tolerated(t, pod.tolerations)), None)
+
+
+def check_taints(pod: PodInfo, cache: Cache) -> Filter | None:
+    return Filter(untolerated(pod, cache.table)) if cache.table.taints else None
+
+
+def prefer_untainted(pod: PodInfo, cache: Cache, nodes: NodeSet) -> Scores | None:
     """Fewest intolerable soft taints wins."""
-    if not any(n.soft_taints for n in nodes):
+    if not (tainted := cache.table.taints):
         return None
-    tolerations = [t for t in pod.tolerations if t.effect in ('', 'PreferNoSchedule')]
-    bad = [sum(not tolerated(t, tolerations) for t in n.soft_taints) for n in nodes]
-    most = max(bad)
-    return [MAX_SCORE - MAX_SCORE * b // most for b in bad] if most else None
+    bad = regroup(tainted, lambda taints: sum(t.effect == SOFT and not tolerated(t, pod.tolerations) for t in taints))
+    counts = refine({0: nodes}, bad, add)
+    most = max(counts)
+    return regroup(counts, lambda count: MAX_SCORE - MAX_SCORE * count // most) if most else None
+
+
+def _tolerates(pod: PodInfo, node: NodeInfo, _cache: Cache) -> bool:
+    return _first_barrier(pod, node.taints) is None
 
 
 PLUGIN = Plugin(
     'TaintToleration',
-    filter=check_taints,
-    score=prefer_untainted,
+    check_taints,
+    prefer_untainted,
     weight=3,
-    wakes=frozenset({Happening.NODE_ADD, Happening.NODE_TAINTS, Happening.POD_UPDATE}),
+    hints={Happening.NODE_ADD: _tolerates, Happening.NODE_TAINTS: _tolerates},
 )

@@ -2,26 +2,28 @@
 
 from __future__ import annotations
 
-from kcontrol.scheduler.framework import Check, Happening, Plugin, Rejection
+from kcontrol.scheduler.cache import Cache
+from kcontrol.scheduler.framework import Filter, Happening, Plugin, Rejection
 from kcontrol.scheduler.nodeinfo import NodeInfo
 from kcontrol.scheduler.podinfo import PodInfo
-from kcontrol.scheduler.snapshot import Snapshot
-from kcontrol.scheduler.terms import Taint, tolerated
+from kcontrol.scheduler.terms import (
+    Taint,
+    tolerated,
+)
 
 CORDONED = Taint('node.kubernetes.io/unschedulable', '', 'NoSchedule')
 REJECTED = Rejection(('node(s) were unschedulable',), helpless=True)
 
 
-def check_cordon(pod: PodInfo, snapshot: Snapshot) -> Check | None:
-    if not snapshot.cordoned:
-        return None
-    if pod.tolerations and tolerated(CORDONED, pod.tolerations):
-        return None
-
-    def check(node: NodeInfo) -> Rejection | None:
-        return REJECTED if node.unschedulable else None
-
-    return check
+def check_cordon(pod: PodInfo, cache: Cache) -> Filter | None:
+    cordoned = cache.table.cordoned.get(True)
+    return Filter({REJECTED: cordoned}) if cordoned and not tolerated(CORDONED, pod.tolerations) else None
 
 
-PLUGIN = Plugin('NodeUnschedulable', filter=check_cordon, wakes=frozenset({Happening.NODE_ADD, Happening.NODE_TAINTS}))
+def _is_open(_pod: PodInfo, node: NodeInfo, _cache: Cache) -> bool:
+    return not node.unschedulable
+
+
+PLUGIN = Plugin(
+    'NodeUnschedulable', check_cordon, hints={Happening.NODE_ADD: _is_open, Happening.NODE_TAINTS: _is_open}
+)

@@ -7,10 +7,10 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
-from kcontrol.scheduler.framework import Check, Happening, Plugin, Rejection
+from kcontrol.scheduler.cache import Cache
+from kcontrol.scheduler.framework import Filter, Happening, Hint, Plugin, Rejection, always
 from kcontrol.scheduler.nodeinfo import NodeInfo
 from kcontrol.scheduler.podinfo import PodInfo
-from kcontrol.scheduler.snapshot import Snapshot
 from kcontrol.scheduler.volumes import Volumes
 from kcontrol.volumes import class_of
 from kcore.meta.objects import Obj, get_path, key_of
@@ -20,8 +20,8 @@ Handle = tuple[str, str]
 """A driver and one of its volumes."""
 
 
-def check_limits(pod: PodInfo, snapshot: Snapshot) -> Check | None:
-    known = snapshot.volumes
+def check_limits(pod: PodInfo, cache: Cache) -> Filter | None:
+    known = cache.volumes
     if not pod.claims or not known.csi_nodes or not (wanted := set(_of_pods([pod], known))):
         return None
     attached: dict[str, set[Handle]] = {}
@@ -38,7 +38,7 @@ def check_limits(pod: PodInfo, snapshot: Snapshot) -> Check | None:
         growing = {driver for driver, _ in wanted - used} & limits.keys()
         return REJECTED if any(sum(d == name for d, _ in used | wanted) > limits[name] for name in growing) else None
 
-    return check
+    return Filter(check=check, undecided=cache.table.all)
 
 
 def _of_volume(volume: Obj) -> Iterator[Handle]:
@@ -54,8 +54,11 @@ def _of_pods(pods: Iterable[PodInfo], known: Volumes) -> Iterator[Handle]:
             yield storage['provisioner'], f'claim {key_of(claim)}'
 
 
-PLUGIN = Plugin(
-    'NodeVolumeLimits',
-    filter=check_limits,
-    wakes=frozenset({Happening.NODE_ADD, Happening.POD_DELETE, Happening.STORAGE}),
-)
+_HINTS: dict[Happening, Hint] = {
+    Happening.NODE_ADD: always,
+    Happening.STORAGE: always,
+    Happening.CLAIM: always,
+    Happening.POD_ADD: lambda pod, other, _cache: not set(pod.claims).isdisjoint(other.claims),
+    Happening.POD_DELETE: lambda _pod, other, _cache: bool(other.claims),
+}
+PLUGIN = Plugin('NodeVolumeLimits', check_limits, hints=_HINTS)

@@ -7,10 +7,11 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from kcontrol.scheduler.framework import Check, Happening, Plugin, Rejection
+from kcontrol.scheduler.cache import Cache
+from kcontrol.scheduler.framework import Filter, Happening, Hint, Plugin, Rejection, always
 from kcontrol.scheduler.nodeinfo import NodeInfo
+from kcontrol.scheduler.plugins.volumes import is_own_claim
 from kcontrol.scheduler.podinfo import PodInfo
-from kcontrol.scheduler.snapshot import Snapshot
 from kcore.meta.objects import name_of, spec_of
 
 DISK_TAKEN = Rejection(('node(s) had no available disk',))
@@ -26,16 +27,18 @@ DISKS = {
 """Volume type → the fields that identify a disk."""
 
 
-def check_restrictions(pod: PodInfo, snapshot: Snapshot) -> Check | None:
+def check_restrictions(pod: PodInfo, cache: Cache) -> Filter | None:
     disks = list(_disks(pod))
-    claims = {name_of(x) for x in snapshot.volumes.claims_of(pod) if 'ReadWriteOncePod' in x['spec']['accessModes']}
+    if not disks and not pod.claims:
+        return None
+    claims = {name_of(x) for x in cache.volumes.claims_of(pod) if 'ReadWriteOncePod' in x['spec']['accessModes']}
     if not disks and not claims:
         return None
 
     def holds_claim(node: NodeInfo) -> bool:
         return any(name in claims for p in node.pods.values() if p.namespace == pod.namespace for name, _ in p.claims)
 
-    holders = {name for name, node in snapshot.nodes.items() if claims and holds_claim(node)}
+    holders = {name for name, node in cache.nodes.items() if claims and holds_claim(node)}
 
     def check(node: NodeInfo) -> Rejection | None:
         for disk, shared in disks:
@@ -44,7 +47,7 @@ def check_restrictions(pod: PodInfo, snapshot: Snapshot) -> Check | None:
         # Preemption passes the node without its victims, so `holders` counts only for the other nodes.
         return CLAIM_TAKEN if holders - {node.name} or holds_claim(node) else None
 
-    return check
+    return Filter(check=check, undecided=cache.table.all)
 
 
 def _disks(pod: PodInfo) -> Iterator[tuple[tuple[str, ...], bool]]:
@@ -57,8 +60,14 @@ def _disks(pod: PodInfo) -> Iterator[tuple[tuple[str, ...], bool]]:
                 yield (kind, monitor, *map(source.get, DISKS[kind])), shared
 
 
-PLUGIN = Plugin(
-    'VolumeRestrictions',
-    filter=check_restrictions,
-    wakes=frozenset({Happening.NODE_ADD, Happening.POD_DELETE, Happening.STORAGE}),
-)
+def _shared_a_volume(pod: PodInfo, other: PodInfo, _cache: Cache) -> bool:
+    return bool(dict(pod.claims).keys() & dict(other.claims) or dict(_disks(pod)).keys() & dict(_disks(other)))
+
+
+_HINTS: dict[Happening, Hint] = {
+    Happening.NODE_ADD: always,
+    Happening.NODE_DELETE: always,
+    Happening.CLAIM: is_own_claim,
+    Happening.POD_DELETE: _shared_a_volume,
+}
+PLUGIN = Plugin('VolumeRestrictions', check_restrictions, hints=_HINTS)

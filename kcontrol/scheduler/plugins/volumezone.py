@@ -5,10 +5,11 @@ Source: pkg/scheduler/framework/plugins/volumezone. `a__b` names several zones. 
 
 from __future__ import annotations
 
-from kcontrol.scheduler.framework import Check, Happening, Plugin, Rejection
+from kcontrol.scheduler.cache import Cache
+from kcontrol.scheduler.framework import Filter, Plugin, Rejection
 from kcontrol.scheduler.nodeinfo import REGION, ZONE, NodeInfo
+from kcontrol.scheduler.plugins.volumes import HINTS
 from kcontrol.scheduler.podinfo import PodInfo
-from kcontrol.scheduler.snapshot import Snapshot
 from kcore.meta.objects import labels_of
 
 REJECTED = Rejection(('node(s) had no available volume zone',), helpless=True)
@@ -21,10 +22,10 @@ LABELS = {
 """Label of a volume → the label that a node may have instead."""
 
 
-def check_zones(pod: PodInfo, snapshot: Snapshot) -> Check | None:
+def check_zones(pod: PodInfo, cache: Cache) -> Filter | None:
     if not pod.claims:
         return None
-    volumes = map(snapshot.volumes.volume_of, snapshot.volumes.claims_of(pod))
+    volumes = map(cache.volumes.volume_of, cache.volumes.claims_of(pod))
     wanted = [
         (key, value.split('__')) for v in volumes for key, value in labels_of(v).items() if key in LABELS and value
     ]
@@ -36,9 +37,7 @@ def check_zones(pod: PodInfo, snapshot: Snapshot) -> Check | None:
         )
         return None if fits else REJECTED
 
-    return check if wanted else None
+    return Filter(check=check, undecided=cache.table.all) if wanted else None
 
 
-PLUGIN = Plugin(
-    'VolumeZone', filter=check_zones, wakes=frozenset({Happening.NODE_ADD, Happening.NODE_LABELS, Happening.STORAGE})
-)
+PLUGIN = Plugin('VolumeZone', check_zones, hints=HINTS)

@@ -9,9 +9,8 @@ from typing import Any
 import pytest
 
 from kcontrol.scheduler.core import Bind, Core, Failure
-from kcontrol.scheduler.nodeinfo import NodeInfo
+from kcontrol.scheduler.plugins import DEFAULT_POLICY
 from kcontrol.scheduler.podinfo import PodInfo, parse_pod
-from kcontrol.scheduler.snapshot import Cache
 from kcore.meta.objects import Obj
 
 
@@ -52,7 +51,7 @@ class Bench:
 
     def __init__(self, seed: int = 1) -> None:
         self.now = 1_000.0
-        self.core = Core('default-scheduler', random.Random(seed), lambda: self.now)
+        self.core = Core(DEFAULT_POLICY, random.Random(seed), lambda: self.now)
 
     def nodes(self, *objs: Obj) -> None:
         for obj in objs:
@@ -110,19 +109,11 @@ def verdict() -> Callable[[Obj, Obj, list[Obj]], tuple[str, ...]]:
     """Reasons for which a pod does not fit one node that carries the given pods; empty when it fits."""
 
     def measure(wanted: Obj, on: Obj, present: list[Obj]) -> tuple[str, ...]:
-        cache = Cache()
-        cache.set_node(on)
+        bench = Bench()
+        bench.nodes(on)
         for other in present:
-            cache.place(parse_pod(other).at(on['metadata']['name']))
-        core = Core('default-scheduler', random.Random(1), lambda: 0.0)
-        core.cache = cache
-        snapshot = cache.snapshot()
-        target: NodeInfo = snapshot.nodes[on['metadata']['name']]
-        pod = parse_pod(wanted)
-        for _, check in core.framework.checks(pod, snapshot):
-            rejection = check(target)
-            if rejection is not None:
-                return rejection.reasons
-        return ()
+            bench.core.cache.add(parse_pod(other).at(on['metadata']['name']))
+        refusals = bench.core.attempt(parse_pod(wanted)).refusals()
+        return refusals[0].rejection.reasons if refusals else ()
 
     return measure

@@ -8,11 +8,10 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from kcontrol.scheduler.attempt import sample_size
 from kcontrol.scheduler.core import ASSUMPTION_S, Bind, Core, Failure
-from kcontrol.scheduler.framework import Framework, sample_size
-from kcontrol.scheduler.plugins import PLUGINS
+from kcontrol.scheduler.plugins import DEFAULT_POLICY
 from kcontrol.scheduler.podinfo import parse_pod
-from kcontrol.scheduler.snapshot import Cache
 
 
 def test_the_message_counts_the_reasons_over_all_nodes(bench, node, pod):
@@ -156,7 +155,7 @@ def test_uncordoning_a_node_wakes_the_pod_that_waits(bench, node, pod):
 
 def test_the_same_seed_decides_alike(node, pod):
     def run(seed: int) -> list[str]:
-        core = Core('default-scheduler', random.Random(seed), lambda: 0.0)
+        core = Core(DEFAULT_POLICY, random.Random(seed), lambda: 0.0)
         for i in range(20):
             core.node_changed(None, node(f'n{i}'))
         for i in range(40):
@@ -167,14 +166,15 @@ def test_the_same_seed_decides_alike(node, pod):
     assert run(7) != run(8)
 
 
-def test_big_clusters_are_sampled_from_where_the_last_search_ended(node, pod):
+def test_big_clusters_are_sampled_from_where_the_last_search_ended(bench, node, pod):
     assert [sample_size(n) for n in (1, 100, 150, 1_000, 5_000, 20_000)] == [1, 100, 100, 420, 500, 1_000]
-    cache = Cache()
-    for i in range(300):
-        cache.set_node(node(f'n{i:03}'))
-    framework = Framework(PLUGINS, random.Random(1))
-    seen = [framework.place(parse_pod(pod(f'p{i}')), cache.snapshot()).feasible for i in range(3)]
-    assert seen == [sample_size(300)] * 3
+    bench.nodes(*(node(f'n{i:03}', labels={'zone': str(i // 100)}) for i in range(300)))
+    attempt = bench.core.attempt(parse_pod(pod('p')))
+    first, end = attempt.feasible()
+    second, _ = attempt.feasible(end)
+    assert first.bit_count() == second.bit_count() == sample_size(300)
+    assert not first & second
+    assert all((first & zone).bit_count() > 30 for zone in attempt.table.labels.by_value('zone').values())
 
 
 CPU = st.integers(0, 12)
@@ -192,7 +192,7 @@ class World:
 
     def __init__(self, make_node, make_pod) -> None:
         self.now = 0.0
-        self.core = Core('default-scheduler', random.Random(3), lambda: self.now)
+        self.core = Core(DEFAULT_POLICY, random.Random(3), lambda: self.now)
         self.make_node, self.make_pod = make_node, make_pod
         self.capacity = {f'n{i}': 4 + 3 * i for i in range(4)}
         self.pods: dict[str, dict] = {}
@@ -248,7 +248,7 @@ class World:
     def check(self) -> None:
         for name, capacity in self.capacity.items():
             here = [p for p in self.pods.values() if p['spec'].get('nodeName') == name]
-            used = sum(parse_pod(p).cpu for p in here)
+            used = sum(parse_pod(p).requests.get('cpu', 0) for p in here)
             assert used <= capacity * 1000, f'{name} is over-committed'
             assert len(here) <= 6
 
@@ -295,5 +295,5 @@ def test_no_node_is_ever_over_committed_and_every_feasible_pod_gets_bound(builde
     for pod in waiting:
         for name, capacity in world.capacity.items():
             here = [parse_pod(p) for p in world.pods.values() if p['spec'].get('nodeName') == name]
-            free = capacity * 1000 - sum(p.cpu for p in here)
-            assert len(here) >= 6 or (pod.cpu and free < pod.cpu), f'{pod.name} would fit on {name}'
+            free = capacity * 1000 - sum(p.requests.get('cpu', 0) for p in here)
+            assert len(here) >= 6 or free < pod.requests.get('cpu', 0), f'{pod.name} would fit on {name}'

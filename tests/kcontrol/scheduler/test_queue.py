@@ -4,22 +4,23 @@ from __future__ import annotations
 
 import pytest
 
-from kcontrol.scheduler.framework import Happening
+from kcontrol.scheduler.cache import Cache
+from kcontrol.scheduler.framework import Happening, always
 from kcontrol.scheduler.podinfo import parse_pod
 from kcontrol.scheduler.queue import Place, SchedulingQueue
 
-WAKES = {'Fit': frozenset({Happening.POD_DELETE}), 'Taints': frozenset({Happening.NODE_TAINTS})}
+HINTS = {'Fit': {Happening.POD_DELETE: always}, 'Taints': {Happening.NODE_TAINTS: lambda _, node, __: node == 'open'}}
 
 
 class Clocked:
     def __init__(self) -> None:
         self.now = 0.0
-        self.queue = SchedulingQueue(WAKES, lambda: self.now)
+        self.queue = SchedulingQueue(Cache(), lambda: self.now, (1, 10))
 
     def refuse(self, *plugins: str) -> str:
         pod = self.queue.pop()
         assert pod is not None
-        self.queue.unfit(pod.uid, frozenset(plugins))
+        self.queue.unfit(pod.uid, [HINTS[name] for name in plugins])
         return pod.name
 
 
@@ -63,20 +64,21 @@ def test_a_woken_pod_serves_its_growing_back_off(clocked, info):
     assert waits == [1, 2, 4, 8, 10, 10]
 
 
-def test_what_happens_during_an_attempt_is_not_missed(clocked, info):
+@pytest.mark.parametrize(('node', 'place'), [('open', Place.BACKOFF), ('closed', Place.UNSCHEDULABLE)])
+def test_a_change_during_an_attempt_goes_through_the_hints(clocked, info, node, place):
     clocked.queue.put(info('a'))
     pod = clocked.queue.pop()
-    clocked.queue.happened(Happening.POD_DELETE)
-    clocked.queue.unfit(pod.uid, frozenset({'Fit'}))
-    assert clocked.queue.place_of(pod.uid) is Place.BACKOFF
+    clocked.queue.happened(Happening.NODE_TAINTS, node)
+    clocked.queue.unfit(pod.uid, [HINTS['Taints']])
+    assert clocked.queue.place_of(pod.uid) is place
 
 
-def test_a_pod_rejected_by_nobody_in_particular_wakes_for_anything(clocked, info):
+def test_a_pod_that_changes_during_its_attempt_is_not_parked(clocked, info):
     clocked.queue.put(info('a'))
-    clocked.refuse()
-    clocked.now = 60.0
-    clocked.queue.happened(Happening.NODE_ADD)
-    assert clocked.queue.pop().name == 'a'
+    pod = clocked.queue.pop()
+    clocked.queue.put(info('a', tolerations=[{'operator': 'Exists'}]))
+    clocked.queue.unfit(pod.uid, [HINTS['Taints']])
+    assert clocked.queue.place_of(pod.uid) is Place.BACKOFF
 
 
 def test_an_unschedulable_pod_is_tried_again_after_five_minutes(clocked, info):
@@ -113,7 +115,7 @@ def test_a_removed_pod_never_comes_out(clocked, info):
     clocked.queue.remove('uid-a')
     assert clocked.queue.pop().name == 'b'
     clocked.queue.remove('uid-b')
-    clocked.queue.unfit('uid-b', frozenset({'Fit'}))
+    clocked.queue.unfit('uid-b', [HINTS['Fit']])
     clocked.queue.happened(Happening.POD_DELETE)
     assert clocked.queue.pop() is None
     assert len(clocked.queue) == 0

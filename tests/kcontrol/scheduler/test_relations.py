@@ -157,7 +157,7 @@ def test_soft_spread_prefers_the_emptier_zone(zones, pod):
 
 def test_pods_of_a_workload_spread_by_default(zones, pod):
     owner = {'metadata': {'namespace': 'default', 'name': 'web'}, 'spec': {'selector': {'matchLabels': {'app': 'x'}}}}
-    zones.core.owner_changed('ReplicaSet', None, owner)
+    zones.core.workload_changed('ReplicaSet', None, owner)
     zones.pods(*(pod(f'p{i}', labels={'app': 'x'}, owner=('ReplicaSet', 'web')) for i in range(4)))
     assert sorted(zones.run().values()) == ['a1', 'a2', 'b1', 'b2']
 

@@ -5,6 +5,7 @@ import random
 import pytest
 
 from kcontrol.scheduler.core import VERDICTS_S, Core
+from kcontrol.scheduler.plugins import DEFAULT_POLICY
 from kcore.meta.causes import CHARS_MAX, Cause, Verdict
 
 
@@ -20,7 +21,7 @@ def refused_pod(core: Core):
 
 @pytest.mark.parametrize('unique', [0, 500])
 def test_the_verdicts_of_a_thousand_nodes_fit_into_the_header(unique):
-    core = Core('default-scheduler', random.Random(1), lambda: 0.0)
+    core = Core(DEFAULT_POLICY, random.Random(1), lambda: 0.0)
     for number in range(1_000):
         add_node(core, number, f't{number}' if number < unique else 'common')
     header = Cause(verdicts=core.new_verdicts(refused_pod(core))).header()
@@ -31,7 +32,7 @@ def test_the_verdicts_of_a_thousand_nodes_fit_into_the_header(unique):
 
 def test_verdicts_are_repeated_only_after_a_change_or_an_hour():
     now = 0.0
-    core = Core('default-scheduler', random.Random(1), lambda: now)
+    core = Core(DEFAULT_POLICY, random.Random(1), lambda: now)
     add_node(core, 1, 'one')
     pod = refused_pod(core)
     assert 'one' in core.new_verdicts(pod)

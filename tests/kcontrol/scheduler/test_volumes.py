@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+from functools import partial
+
 import pytest
 
-from kcontrol.scheduler.core import VOLUMES_S, Bind, BindVolumes, Failure
+from kcontrol.scheduler.core import Bind, BindVolumes, Failure
 from kcontrol.scheduler.nodeinfo import REGION, ZONE
 from kcontrol.volumes import COMPLETED, SELECTED_NODE, claim_ref
 
@@ -42,11 +44,15 @@ def uses(*claims: str) -> list[dict]:
 def world(bench, node):
     """Two nodes, a class of local volumes; `add` and `drop` are what the informers say."""
     bench.nodes(node('a'), node('b'))
-    bench.core.class_changed(None, storage('local'))
+    bench.core.storage_changed('classes', None, storage('local'))
 
     def add(*objs: dict) -> None:
         for obj in objs:
-            kind = bench.core.claim_changed if 'namespace' in obj['metadata'] else bench.core.volume_changed
+            kind = (
+                bench.core.claim_changed
+                if 'namespace' in obj['metadata']
+                else partial(bench.core.storage_changed, 'volumes')
+            )
             kind(None, obj)
 
     bench.add = add
@@ -132,7 +138,7 @@ def test_pods_that_share_a_claim_follow_the_first_choice(world, pod):
 
 def test_a_volume_is_made_for_the_node_that_was_chosen_and_another_is_found_when_that_fails(world, pod):
     topology = [{'matchLabelExpressions': [{'key': 'kubernetes.io/hostname', 'values': ['b']}]}]
-    world.core.class_changed(None, storage('made', 'example.com/p', allowedTopologies=topology))
+    world.core.storage_changed('classes', None, storage('made', 'example.com/p', allowedTopologies=topology))
     asked = claim('c', class_='made')
     world.add(asked)
     world.pods(pod('p', volumes=uses('c')))
@@ -151,20 +157,22 @@ def test_a_volume_is_made_for_the_node_that_was_chosen_and_another_is_found_when
 
 
 def test_a_node_that_was_chosen_for_a_claim_is_the_only_one(world, pod):
-    world.core.class_changed(None, storage('made', 'example.com/p'))
+    world.core.storage_changed('classes', None, storage('made', 'example.com/p'))
     world.add(claim('c', class_='made', annotations={SELECTED_NODE: 'b'}))
     world.pods(pod('p', volumes=uses('c')))
     assert world.core.next().pod.node == 'b'
 
 
 def test_drivers_that_publish_their_capacity_are_not_asked_for_more(world, pod):
-    world.core.class_changed(None, storage('made', 'example.com/p'))
-    world.core.driver_changed(None, {'metadata': {'name': 'example.com/p'}, 'spec': {'storageCapacity': True}})
+    world.core.storage_changed('classes', None, storage('made', 'example.com/p'))
+    world.core.storage_changed(
+        'drivers', None, {'metadata': {'name': 'example.com/p'}, 'spec': {'storageCapacity': True}}
+    )
     world.add(claim('c', '2Gi', class_='made'))
     text = '2 node(s) did not have enough free storage'
     assert world.failure(pod('p', volumes=uses('c'))).message == f'0/2 nodes are available: {text}. {UNHELPFUL}'
     for number, (where, size) in enumerate((('a', '1Gi'), ('b', '2Gi'))):
-        world.core.capacity_changed(None, {
+        world.core.storage_changed('capacities', None, {
             'metadata': {'name': f'c{number}', 'namespace': 'csi'}, 'storageClassName': 'made', 'capacity': size,
             'nodeTopology': {'matchLabels': {'kubernetes.io/hostname': where}},
         })  # fmt: skip
@@ -177,8 +185,8 @@ def test_what_does_not_come_true_in_time_is_given_up(world, pod):
     world.pods(pod('p', volumes=uses('c')))
     asked = world.core.next()
     world.core.volumes_written(asked.pod)
-    assert world.core.idle_s() == VOLUMES_S
-    world.now += VOLUMES_S
+    assert world.core.idle_s() == 600
+    world.now += 600
     assert world.core.next().message == 'binding volumes: context deadline exceeded'
     world.now += 2
     assert world.core.next().choice == asked.choice
@@ -209,7 +217,7 @@ def test_a_pod_that_goes_meanwhile_leaves_its_volume_to_others(world, pod):
 )
 def test_a_volume_is_reached_only_from_its_zones(bench, node, pod, *, of_volume, of_node, fits):
     bench.nodes(node('a', labels=of_node))
-    bench.core.volume_changed(None, volume('v') | {'metadata': {'name': 'v', 'labels': of_volume}})
+    bench.core.storage_changed('volumes', None, volume('v') | {'metadata': {'name': 'v', 'labels': of_volume}})
     bench.core.claim_changed(None, claim('c', volume='v'))
     bench.pods(pod('p', volumes=uses('c')))
     assert bool(bench.run()) == fits
@@ -218,15 +226,15 @@ def test_a_volume_is_reached_only_from_its_zones(bench, node, pod, *, of_volume,
 def test_a_node_takes_as_many_volumes_as_its_driver_allows(world, pod):
     for name, count in (('a', 2), ('b', 0)):
         drivers = [{'name': 'd', 'allocatable': {'count': count}}]
-        world.core.csi_node_changed(None, {'metadata': {'name': name}, 'spec': {'drivers': drivers}})
+        world.core.storage_changed('csi_nodes', None, {'metadata': {'name': name}, 'spec': {'drivers': drivers}})
     for name in 'xyz':
         world.add(claim(name, volume=name), volume(name) | {'spec': {'csi': {'driver': 'd', 'volumeHandle': name}}})
     attached = {'metadata': {'name': 'z'}, 'spec': {'nodeName': 'a', 'source': {'persistentVolumeName': 'z'}}}
-    world.core.attachment_changed(None, attached)
+    world.core.storage_changed('attachments', None, attached)
     world.pods(pod('first', volumes=uses('x')), pod('sharing', volumes=uses('x')))
     assert world.run() == {'first': 'a', 'sharing': 'a'}
     assert '2 node(s) exceed max volume count' in world.failure(pod('p', volumes=uses('y'))).message
-    world.core.attachment_changed(attached, None)
+    world.core.storage_changed('attachments', attached, None)
     world.now += 20
     assert world.run() == {'p': 'a'}
 

@@ -1,0 +1,127 @@
+"""`Cache`: nodes and their pods, as the informers and the scheduler's assumptions show them.
+
+Plugins read it directly: an attempt is synchronous, so nothing changes during one. A pod whose binding is under way is
+*assumed* on its node, so that the next pod sees the room as taken. The assumption ends when the informer shows the
+binding, when the binding fails, or when it expires.
+"""
+
+from __future__ import annotations
+
+from collections import OrderedDict
+
+from kcontrol.scheduler.nodeinfo import NodeInfo
+from kcontrol.scheduler.podinfo import PodInfo
+from kcontrol.scheduler.table import NodeTable
+from kcontrol.scheduler.tally import Tallies
+from kcontrol.scheduler.terms import Labels
+from kcontrol.scheduler.volumes import Volumes
+from kcontrol.scheduler.workloads import Workloads
+
+PodsByNode = dict[str, dict[str, PodInfo]]
+
+
+class Cache:
+    def __init__(self) -> None:
+        self._table = NodeTable()
+        self.nodes = self._table.by_name
+        self.pods: dict[str, PodInfo] = {}
+        """Placed pods by uid, assumed ones included."""
+        self.assumed: set[str] = set()
+        self.nominated: PodsByNode = {}
+        """Pods that preempted others and wait for their room."""
+        self.namespaces: dict[str, Labels] = {}
+        self.workloads, self.volumes = Workloads(), Volumes()
+        self.tallies = Tallies(self._table, self.pods, self.namespaces)
+        self._deadlines: OrderedDict[str, float] = OrderedDict()
+        """When assumptions lapse, earliest first."""
+        self._homeless: PodsByNode = {}
+        """Pods of nodes that are not known."""
+        self._nominees: dict[str, PodInfo] = {}
+
+    @property
+    def table(self) -> NodeTable:
+        """With all indexes up to date."""
+        if self._table.marked:
+            self._table.refresh()
+        return self._table
+
+    def set_node(self, node: NodeInfo) -> None:
+        """Add or update. `node` comes without pods and gets those that are placed under its name."""
+        old = self.nodes.get(node.name)
+        for pod in (old.pods if old else self._homeless.pop(node.name, {})).values():
+            node.add(pod)
+        self._table.put(node)
+
+    def remove_node(self, node: NodeInfo) -> None:
+        """Its pods are kept until another controller deletes them."""
+        self._table.remove(node)
+        if node.pods:
+            self._homeless[node.name] = dict(node.pods)
+
+    def set_namespace(self, name: str, labels: Labels) -> None:
+        if labels:
+            self.namespaces[name] = labels
+        else:
+            self.namespaces.pop(name, None)
+        self.tallies.namespaces_changed()
+
+    def add(self, pod: PodInfo) -> None:
+        assert pod.uid not in self.pods, f'{pod.key} is placed already'
+        self.pods[pod.uid] = pod
+        self.tallies.count(pod, 1)
+        if (node := self.nodes.get(pod.node)) is None:
+            self._homeless.setdefault(pod.node, {})[pod.uid] = pod
+        else:
+            node.add(pod)
+            self._table.marked.add(node.slot)
+
+    def remove(self, uid: str) -> PodInfo | None:
+        """The pod, if it was placed or assumed."""
+        if (pod := self.pods.pop(uid, None)) is None:
+            return None
+        self._end_assumption(uid)
+        self.tallies.count(pod, -1)
+        if (node := self.nodes.get(pod.node)) is None:
+            _discard(self._homeless, pod.node, uid)
+        else:
+            node.remove(pod)
+            self._table.marked.add(node.slot)
+        return pod
+
+    def confirm(self, pod: PodInfo) -> None:
+        """The informer shows a version of a placed or assumed pod that changes no sum and no count."""
+        self._end_assumption(pod.uid)
+        node = self.nodes.get(pod.node)
+        self.pods[pod.uid] = (node.pods if node else self._homeless[pod.node])[pod.uid] = pod
+
+    def assume(self, pod: PodInfo) -> None:
+        """Its binding to `pod.node` is being written."""
+        self.add(pod)
+        self.assumed.add(pod.uid)
+
+    def confirm_soon(self, uid: str, deadline: float) -> None:
+        """The binding is written. The informer should show it before `deadline`, which never decreases."""
+        if uid in self.assumed:
+            self._deadlines.setdefault(uid, deadline)
+
+    def next_expiry(self) -> tuple[str, float] | None:
+        """The uid and the deadline of the assumption that lapses first."""
+        return next(iter(self._deadlines.items()), None)
+
+    def nominate(self, uid: str, pod: PodInfo | None) -> PodInfo | None:
+        """Keep room on `pod.nominated`, or nowhere. Returns the version for which room was kept before."""
+        if (old := self._nominees.pop(uid, None)) is not None:
+            _discard(self.nominated, old.nominated, uid)
+        if pod is not None and pod.nominated:
+            self._nominees[uid] = self.nominated.setdefault(pod.nominated, {})[uid] = pod
+        return old
+
+    def _end_assumption(self, uid: str) -> None:
+        self.assumed.discard(uid)
+        self._deadlines.pop(uid, None)
+
+
+def _discard(pods: PodsByNode, node: str, uid: str) -> None:
+    del pods[node][uid]
+    if not pods[node]:
+        del pods[node]

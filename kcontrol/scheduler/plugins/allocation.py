@@ -1,0 +1,116 @@
+"""Scores by the use of resources: the strategies of NodeResourcesFit, and NodeResourcesBalancedAllocation.
+
+The default profile runs two of them for every pod and load, so they have an inlined form for cpu and memory.
+Source of the formulas: pkg/scheduler/framework/plugins/noderesources (v1.36).
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from itertools import pairwise
+
+from kcontrol.scheduler.framework import MAX_SCORE, Plugin
+from kcontrol.scheduler.podinfo import PodInfo
+from kcontrol.scheduler.resources import CPU, EPHEMERAL, MEMORY, PODS, evenness
+from kcontrol.scheduler.table import Load
+
+LoadScorer = Callable[[PodInfo, Sequence[Load]], list[int] | None]
+Weights = Mapping[str, int]
+CPU_AND_MEMORY: Weights = {CPU: 1, MEMORY: 1}
+
+
+def least_allocated(weights: Weights = CPU_AND_MEMORY) -> LoadScorer:
+    """The weighted mean of the free shares, in per cent."""
+
+    def general(pod: PodInfo, load: Load) -> int:
+        return int(_mean([((total - used) * MAX_SCORE // total, w) for used, total, w in _usage(pod, load, weights)]))
+
+    def usual(pod: PodInfo, loads: Sequence[Load]) -> list[int]:
+        cpu, memory = pod.scoring_cpu, pod.scoring_memory
+        return [
+            (c * MAX_SCORE // n.cpu + m * MAX_SCORE // n.memory) >> 1
+            if (c := n.cpu - n.scoring_cpu - cpu) > 0 and (m := n.memory - n.scoring_memory - memory) > 0
+            else general(pod, n)
+            for n in loads
+        ]
+
+    return usual if weights == CPU_AND_MEMORY else _each(general)
+
+
+def most_allocated(weights: Weights) -> LoadScorer:
+    """The weighted mean of the used shares, in per cent."""
+
+    def score(pod: PodInfo, load: Load) -> int:
+        return int(_mean([(used * MAX_SCORE // total, w) for used, total, w in _usage(pod, load, weights)]))
+
+    return _each(score)
+
+
+def capacity_ratio(weights: Weights, shape: Sequence[tuple[int, int]]) -> LoadScorer:
+    """`shape` maps a utilization in per cent to a score from 0 to 10. Resources that score 0 do not count."""
+    points = [(utilization, score * MAX_SCORE // 10) for utilization, score in shape]
+    curve = [points[0][1]] * (points[0][0] + 1)
+    for (x0, y0), (x1, y1) in pairwise([*points, (101, points[-1][1])]):
+        curve += [y0 + int((y1 - y0) * step / (x1 - x0)) for step in range(1, x1 - x0 + 1)]
+
+    def score(pod: PodInfo, load: Load) -> int:
+        scores = [(y, w) for used, total, w in _usage(pod, load, weights) if (y := curve[used * 100 // total])]
+        return int(_mean(scores) + 0.5)
+
+    return _each(score)
+
+
+def balanced(resources: Sequence[str] = (CPU, MEMORY)) -> Plugin:
+    """75 if the pod leaves the balance of the used shares as it is, up to 100 if it improves it, down to 50 if not."""
+
+    def general(pod: PodInfo, load: Load) -> int:
+        names = [name for name in resources if _counts(name, pod, load)]
+        before = [load.used.get(name, 0) / load.allocatable[name] for name in names]
+        after = [(load.used.get(name, 0) + pod.requests.get(name, 0)) / load.allocatable[name] for name in names]
+        return (150 + evenness(after) - evenness(before)) >> 1
+
+    def score(pod: PodInfo, loads: Sequence[Load]) -> list[int] | None:
+        if pod.requests.keys().isdisjoint(resources):
+            return None
+        if resources != (CPU, MEMORY):
+            return [general(pod, load) for load in loads]
+        cpu, memory, floor = pod.requests.get(CPU, 0), pod.requests.get(MEMORY, 0), math.floor
+        return [
+            (150 + floor((1.0 - abs(c / n.cpu - m / n.memory) * 0.5) * 100.0) - n.evenness) >> 1
+            if (c := n.used_cpu + cpu) < n.cpu and (m := n.used_memory + memory) < n.memory
+            else general(pod, n)
+            for n in loads
+        ]
+
+    return Plugin('NodeResourcesBalancedAllocation', score_loads=score)
+
+
+def _each(score: Callable[[PodInfo, Load], int]) -> LoadScorer:
+    return lambda pod, loads: [score(pod, load) for load in loads]
+
+
+def _counts(resource: str, pod: PodInfo, load: Load) -> bool:
+    """The node must have the resource. An extended resource counts only for pods that request it."""
+    wanted = resource in (CPU, MEMORY, EPHEMERAL) or (resource in pod.requests and resource != PODS)
+    return wanted and resource in load.allocatable
+
+
+def _usage(pod: PodInfo, load: Load, weights: Weights) -> Iterator[tuple[int, int, int]]:
+    """For each resource that counts: its use with the pod (at most the capacity), the capacity and the weight."""
+    for name, weight in weights.items():
+        if _counts(name, pod, load):
+            if name == CPU:
+                used = load.scoring_cpu + pod.scoring_cpu
+            elif name == MEMORY:
+                used = load.scoring_memory + pod.scoring_memory
+            else:
+                used = load.used.get(name, 0) + pod.requests.get(name, 0)
+            yield min(used, load.allocatable[name]), load.allocatable[name], weight
+
+
+def _mean(weighted: Iterable[tuple[int, int]]) -> float:
+    total = weights = 0
+    for score, weight in weighted:
+        total, weights = total + score * weight, weights + weight
+    return total / weights if weights else 0

@@ -1,0 +1,40 @@
+"""ImageLocality: prefer nodes that have the pod's images.
+
+An image counts by its size times the share of nodes that have it, so that the first node with an image does not get
+all of its pods. Source: pkg/scheduler/framework/plugins/imagelocality.
+"""
+
+from __future__ import annotations
+
+from functools import partial
+
+from kcontrol.scheduler.cache import Cache
+from kcontrol.scheduler.framework import MAX_SCORE, Plugin, Scores
+from kcontrol.scheduler.nodeset import NodeSet, refine, regroup
+from kcontrol.scheduler.podinfo import PodInfo
+
+BYTES_MIN, CONTAINER_BYTES_MAX = 23 * 2**20, 1_000 * 2**20
+"""The score rises from 0 at the first size to 100 at the second size for each container."""
+
+
+def prefer_present(pod: PodInfo, cache: Cache, nodes: NodeSet) -> Scores | None:
+    spec, table = pod.obj['spec'], cache.table
+    containers = [*(spec.get('initContainers') or ()), *(spec.get('containers') or ())]
+    sums = {0: nodes}
+    for container in containers:
+        image = container.get('image') or ''
+        name = image if image.rfind(':') > image.rfind('/') else f'{image}:latest'
+        if having := table.images.having(name):
+            share = having.bit_count() / len(table.by_slot)
+            sums = refine(sums, table.images.by_value(name), partial(_add_share, share))
+    if len(sums) == 1:
+        return None
+    span = CONTAINER_BYTES_MAX * len(containers) - BYTES_MIN
+    return regroup(sums, lambda size: MAX_SCORE * min(span, max(0, size - BYTES_MIN)) // span)
+
+
+def _add_share(share: float, total: int, size: int) -> int:
+    return total + int(size * share)
+
+
+PLUGIN = Plugin('ImageLocality', score=prefer_present)

@@ -1,0 +1,209 @@
+"""`NodeTable`: all nodes in slots, and indexes that answer a plugin's question with a set of nodes.
+
+A change only marks its slot. `refresh` brings the indexes up to date, at a cost that depends on the marked slots.
+The slots are dense and shuffled, so any run of them is a fair sample of zones and node pools.
+"""
+
+from __future__ import annotations
+
+import zlib
+from collections.abc import Hashable, Mapping
+from operator import attrgetter
+from typing import Any, Generic, TypeVar
+
+from kcontrol.scheduler.nodeinfo import NodeInfo
+from kcontrol.scheduler.nodeset import Column, NodeSet, members
+from kcontrol.scheduler.resources import CPU, MEMORY, Amounts, evenness
+from kcontrol.scheduler.terms import Taint
+
+K, V = TypeVar('K'), TypeVar('V')
+_NOTHING: Mapping[Any, Any] = {}
+_VACANT = NodeInfo('', {}, False, (), {}, {})
+_PRIORITY = attrgetter('priority')
+FEW_LOADS = 50
+"""Up to this many, testing each load against a set is faster than listing the set's members."""
+
+
+def _toggle(sets: dict[K, NodeSet], key: K, bit: NodeSet) -> None:
+    if nodes := sets.get(key, 0) ^ bit:
+        sets[key] = nodes
+    else:
+        del sets[key]
+
+
+class Groups(dict[V, NodeSet]):
+    """Nodes by one property. Nodes for which it is None are left out."""
+
+    def __init__(self) -> None:
+        self._of: dict[int, V | None] = {}
+
+    def put(self, slot: int, new: V | None) -> None:
+        if (old := self._of.get(slot)) != new:
+            self._of[slot] = new
+            for value in (old, new):
+                if value is not None:
+                    _toggle(self, value, 1 << slot)
+
+
+class Index(Generic[K, V]):
+    """Nodes by the entries of a mapping that each has, such as its labels."""
+
+    def __init__(self) -> None:
+        self._of: dict[int, Mapping[K, V]] = {}
+        self._having: dict[K, NodeSet] = {}
+        self._values: dict[K, dict[V, NodeSet]] = {}
+
+    def having(self, key: K) -> NodeSet:
+        return self._having.get(key, 0)
+
+    def by_value(self, key: K) -> Mapping[V, NodeSet]:
+        return self._values.get(key, _NOTHING)
+
+    def distinct(self, key: K, nodes: NodeSet) -> int:
+        """How many values of `key` occur among `nodes`."""
+        groups, having = self.by_value(key), self.having(key)
+        if len(groups) == having.bit_count():
+            return (nodes & having).bit_count()
+        return len([group for group in groups.values() if group & nodes])
+
+    def put(self, slot: int, new: Mapping[K, V]) -> None:
+        old = self._of.get(slot, _NOTHING)
+        if old is new or old == new:
+            return
+        self._of[slot], bit = new, 1 << slot
+        for key, value in old.items() ^ new.items():
+            _toggle(self._having, key, bit)
+            _toggle(self._values.setdefault(key, {}), value, bit)
+            if not self._values[key]:
+                del self._values[key]
+
+
+class Quantities:
+    """An amount of each resource for each node."""
+
+    def __init__(self) -> None:
+        self._of: dict[int, Amounts] = {}
+        self._columns: dict[str, Column] = {}
+
+    def below(self, resource: str, amount: int, nodes: NodeSet) -> NodeSet:
+        """The `nodes` that have less than `amount`, which is positive."""
+        column = self._columns.get(resource)
+        return nodes if column is None else column.below(amount, nodes)
+
+    def put(self, slot: int, new: Amounts) -> None:
+        old = self._of.get(slot, _NOTHING)
+        if old is new:
+            return
+        self._of[slot], bit = new, 1 << slot
+        for name in {**old, **new}:
+            if (before := old.get(name, 0)) != (after := new.get(name, 0)):
+                column = self._columns.pop(name, None) or Column()
+                column.change(bit, before, after)
+                if column:
+                    self._columns[name] = column
+
+
+class Load:
+    """The nodes that have the same capacity and the same use of it. Resource scores are computed once per load."""
+
+    __slots__ = (
+        'allocatable', 'cpu', 'evenness', 'free', 'key', 'memory', 'nodes', 'scoring_cpu', 'scoring_memory', 'used',
+        'used_cpu', 'used_memory',
+    )  # fmt: skip
+
+    def __init__(self, key: Hashable, node: NodeInfo) -> None:
+        self.key, self.nodes = key, 0
+        self.allocatable, self.used = total, used = node.allocatable, dict(node.used)
+        self.free = {name: max(0, amount - used.get(name, 0)) for name, amount in total.items()}
+        self.cpu, self.memory = total.get(CPU, 0), total.get(MEMORY, 0)
+        self.used_cpu, self.used_memory = used.get(CPU, 0), used.get(MEMORY, 0)
+        self.scoring_cpu, self.scoring_memory = node.scoring_cpu, node.scoring_memory
+        self.evenness = evenness([used.get(name, 0) / total[name] for name in (CPU, MEMORY) if name in total])
+
+
+class NodeTable:
+    def __init__(self) -> None:
+        self.by_name: dict[str, NodeInfo] = {}
+        self.by_slot: list[NodeInfo] = []
+        self.all: NodeSet = 0
+        self.layout = 0
+        """Increases when slots or labels change. Sets that were derived from an earlier layout are invalid."""
+        self.marked: set[int] = set()
+        self.labels = Index[str, str]()
+        self.images = Index[str, int]()
+        self.ports = Index[tuple[str, int], tuple[str, ...]]()
+        """(protocol, port) → the addresses on which it is taken."""
+        self.taints = Groups[tuple[Taint, ...]]()
+        self.cordoned = Groups[bool]()
+        self.allocatable, self.free = Quantities(), Quantities()
+        self._lowest_priority = Groups[int]()
+        self._loads: dict[Hashable, Load] = {}
+        self._load_by_slot: list[Load | None] = []
+
+    def put(self, node: NodeInfo) -> None:
+        """Add a node, or replace its namesake."""
+        old, self.by_name[node.name] = self.by_name.get(node.name), node
+        if old is None:  # one step of a Fisher-Yates shuffle
+            self.by_slot.append(node)
+            slot = zlib.crc32(node.name.encode()) % len(self.by_slot)
+            self._move(self.by_slot[slot], len(self.by_slot) - 1)
+            self.all = self.all << 1 | 1
+        else:
+            slot = old.slot
+        self._move(node, slot)
+        self.layout += old is None or old.labels != node.labels
+
+    def remove(self, node: NodeInfo) -> None:
+        del self.by_name[node.name]
+        self._move(self.by_slot[-1], node.slot)
+        self.by_slot.pop()
+        self.marked.add(len(self.by_slot))
+        self.all >>= 1
+        self.layout += 1
+
+    def named(self, name: str) -> NodeSet:
+        node = self.by_name.get(name)
+        return 0 if node is None else 1 << node.slot
+
+    def with_pods_below(self, priority: int) -> NodeSet:
+        return sum(nodes for lowest, nodes in self._lowest_priority.items() if lowest < priority)
+
+    def loads(self, nodes: NodeSet) -> list[Load]:
+        """The distinct loads of `nodes`."""
+        if len(self._loads) <= FEW_LOADS:
+            return [load for load in self._loads.values() if load.nodes & nodes]
+        return [*filter(None, dict.fromkeys(members(nodes, self._load_by_slot)))]
+
+    def refresh(self) -> None:
+        for slot in self.marked:
+            node = self.by_slot[slot] if slot < len(self.by_slot) else _VACANT
+            ports: dict[tuple[str, int], tuple[str, ...]] = {}
+            for ip, protocol, port in node.ports:
+                ports[protocol, port] = (*ports.get((protocol, port), ()), ip)
+            self.ports.put(slot, ports)
+            self.labels.put(slot, node.labels)
+            self.images.put(slot, node.images)
+            self.taints.put(slot, node.taints or None)
+            self.cordoned.put(slot, node.unschedulable)
+            self.allocatable.put(slot, node.allocatable)
+            self.free.put(slot, self._reload(slot, node).free)
+            self._lowest_priority.put(slot, min(map(_PRIORITY, node.pods.values()), default=None))
+        self.marked.clear()
+
+    def _move(self, node: NodeInfo, slot: int) -> None:
+        self.by_slot[slot], node.slot = node, slot
+        self.marked.add(slot)
+
+    def _reload(self, slot: int, node: NodeInfo) -> Load:
+        bit = 1 << slot
+        self._load_by_slot += [None] * (slot + 1 - len(self._load_by_slot))
+        if (old := self._load_by_slot[slot]) is not None:
+            old.nodes ^= bit
+            if not old.nodes:
+                del self._loads[old.key]
+        key = (*node.allocatable.items(), node.scoring_cpu, node.scoring_memory, *node.used.items())
+        if (load := self._loads.get(key)) is None:
+            load = self._loads[key] = Load(key, node)
+        load.nodes |= bit
+        self._load_by_slot[slot] = load
+        return load
