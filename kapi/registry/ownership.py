@@ -53,4 +53,4 @@ class Ownership:
 
     def _manager(self, kind: Kind, write: Write) -> fields.Manager:
         name = write.options.field_manager or UNKNOWN
-        return fields.Manager(name, write.operation, kind.resource.api_version, write.subresource)
+        return fields.manager(name, write.operation, kind.resource.api_version, write.subresource)

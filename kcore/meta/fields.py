@@ -8,29 +8,34 @@ Source: sigs.k8s.io/structured-merge-diff merge/update.go, apimachinery/pkg/util
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import datetime
+from functools import lru_cache
 from typing import Any, Literal
 
 import orjson
 
 from kcore.meta.fieldsets import (
     Path,
+    Tree,
+    changes,
     contains,
     decode,
     describe,
-    diff,
-    element_of,
     encode,
-    has_descendant,
     is_set,
     leaves,
     show,
+    subtract,
+    union,
 )
+from kcore.meta.merging import FieldsError as FieldsError  # noqa: PLC0414 — a released name
+from kcore.meta.merging import merge as merge  # noqa: PLC0414 — a released name
+from kcore.meta.merging import prune
 from kcore.meta.names import ANNOTATIONS_MAX_BYTES
 from kcore.meta.objects import Obj
-from kcore.meta.schema import ANY, Node
+from kcore.meta.schema import Node
 from kcore.meta.times import format_time
 
 UPDATE_MANAGERS_MAX = 10
@@ -46,10 +51,6 @@ _SERVER_METADATA = frozenset(
         'resourceVersion',
     )
 )  # fmt: skip
-
-
-class FieldsError(ValueError):
-    """The applied configuration itself is malformed (400)."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,8 +71,17 @@ class Manager:
         return self.name, self.operation, version, self.subresource
 
 
+_recent_manager = lru_cache(maxsize=1024)(Manager)
+
+
+def manager(name: str, operation: Literal['Apply', 'Update'], api_version: str, subresource: str) -> Manager:
+    """A shared instance, unless its texts are long. A cluster has few managers, and every write names several."""
+    short = len(name) + len(api_version) + len(subresource) <= 512
+    return (_recent_manager if short else Manager)(name, operation, api_version, subresource)
+
+
 class Owned:
-    """One entry of managedFields. Its FieldsV1 is taken apart only when it must change, which is seldom."""
+    """One entry of managedFields. Writes use `gain` and `lose`, which do not take its FieldsV1 apart into paths."""
 
     __slots__ = ('_fields', '_paths', 'manager', 'time')
 
@@ -101,6 +111,16 @@ class Owned:
         if self._paths is not None:
             return encode(self._paths)
         return self._fields if isinstance(self._fields, dict) else {}
+
+    def gain(self, more: Tree) -> bool:
+        """Returns whether any of it is new."""
+        before = self.fields or None
+        self._fields, self._paths = union(before, more), None
+        return self._fields is not before
+
+    def lose(self, less: Tree) -> None:
+        if less:
+            self._fields, self._paths = subtract(self.fields or None, less), None
 
 
 @dataclass(frozen=True, slots=True)
@@ -157,7 +177,7 @@ def read_managed(entries: Any) -> list[Owned]:
     for entry in entries if isinstance(entries, list) else ():
         if not isinstance(entry, dict) or entry.get('operation') not in {'Apply', 'Update'}:
             continue
-        who = Manager(
+        who = manager(
             str(entry.get('manager') or ''),
             entry['operation'],
             str(entry.get('apiVersion') or ''),
@@ -211,14 +231,14 @@ def _is_entry(entry: Any) -> bool:
 
 
 def _own(owned: list[Owned], who: Manager) -> Owned:
-    same = [o for o in owned if o.manager.identity() == who.identity()]
-    found = same[0] if same else Owned(who, set())
+    same = [o for o in owned if o.manager.name == who.name and o.manager.identity() == who.identity()]
+    found = same[0] if same else Owned(who)
     for other in same[1:]:  # from a release that kept one entry per API version of an applier
         found.paths |= other.paths
         owned.remove(other)
     if not same:
         owned.append(found)
-    elif found.manager != who:
+    elif found.manager.api_version != who.api_version:
         found.manager, found.time = who, ''
     return found
 
@@ -230,10 +250,13 @@ def _reset_field(subresource: str, *, has_status: bool) -> str:
 
 def _ownable(obj: Obj, subresource: str, *, has_status: bool) -> Obj:
     """The part that a manager may own through this endpoint: status or the rest, never what the server sets."""
-    skip = _reset_field(subresource, has_status=has_status)
-    kept = {k: v for k, v in obj.items() if k not in {'apiVersion', 'kind', 'metadata', skip}}
-    metadata = {k: v for k, v in (obj.get('metadata') or {}).items() if k not in _SERVER_METADATA}
-    return {**kept, 'metadata': metadata} if metadata else kept
+    kept = dict(obj)
+    for key in ('apiVersion', 'kind', 'metadata', _reset_field(subresource, has_status=has_status)):
+        kept.pop(key, None)
+    metadata = obj.get('metadata') or {}
+    if not _SERVER_METADATA.issuperset(metadata):
+        kept['metadata'] = {k: metadata[k] for k in metadata if k not in _SERVER_METADATA}
+    return kept
 
 
 # — update —
@@ -251,20 +274,18 @@ def record_update(
     entries = live.get('metadata', {}).get('managedFields') or []
     if not who.subresource:
         entries = _stated((new.get('metadata') or {}).get('managedFields'), entries)
-    changed, removed = diff(before, after, schema)
+    changed, removed = changes(before, after, schema)
     if not changed and not removed:
         return entries
     owned = read_managed(entries)
-    for owner in owned:
-        lost = removed if owner.manager == who else changed | removed
-        if any(owner.holds(path) for path in lost):
-            owner.paths -= lost
     mine = _own(owned, who)
-    gained = {path for path in changed if not mine.holds(path)}
-    if gained or mine.time == '':
+    for owner in owned:
+        owner.lose(removed)
+        if owner is not mine:
+            owner.lose(changed)
+    if mine.gain(changed) or not mine.time:
         mine.time = format_time(now)
-        mine.paths |= gained
-    return write_managed(_cap(owned))
+    return write_managed(_cap(owned) if len(owned) > UPDATE_MANAGERS_MAX else owned)
 
 
 def _cap(owned: list[Owned]) -> list[Owned]:
@@ -300,29 +321,32 @@ def apply(
     """
     has_status = has_status and 'status' in schema.fields
     current: Obj = live if live is not None else {}
-    wanted = leaves(_ownable(config, who.subresource, has_status=has_status), schema)
+    wanted = describe(_ownable(config, who.subresource, has_status=has_status), schema) or None
     owned = read_managed((current.get('metadata') or {}).get('managedFields'))
     if live is not None and not owned:
         everything = set(leaves(_ownable(live, '', has_status=has_status), schema))
         owned.append(Owned(Manager(BEFORE_FIRST_APPLY, 'Update', who.api_version), everything, format_time(now)))
     mine = _own(owned, who)
-    last = mine.paths
     others = [o for o in owned if o is not mine]
-    merged = _merge(current, config, schema)
-    taken: set[Path] = set().union(*(o.paths for o in others))
-    merged = _prune(merged, schema, last - wanted.keys(), wanted.keys() | taken)
+    merged = merge(current, config, schema)
+    if dropped := subtract(mine.fields or None, wanted):
+        merged = prune(merged, schema, decode(dropped), decode(wanted).union(*(decode(o.fields) for o in others)))
 
-    reset = (f'f:{_reset_field(who.subresource, has_status=has_status)}',)
-    changed, gone = ({path for path in paths if path[:1] != reset} for paths in diff(current, merged, schema))
-    conflicts = [FieldConflict(o.manager, o.time, p) for o in others for p in sorted(o.paths & changed)]
+    reset = f'f:{_reset_field(who.subresource, has_status=has_status)}'
+    changed, gone = (
+        {k: v for k, v in (tree or {}).items() if k != reset} or None for tree in changes(current, merged, schema)
+    )
+    paths = sorted(decode(changed)) if others else ()
+    conflicts = [FieldConflict(o.manager, o.time, p) for o in others for p in paths if o.holds(p)]
     conflicts = _without_client_side(conflicts, current, schema, who)
     if conflicts and not force:
         return Applied(merged, conflicts)
     for other in others:
-        other.paths -= changed | gone
-    if mine.paths != wanted.keys() or changed or gone or not mine.time:
+        other.lose(changed)
+        other.lose(gone)
+    mine.lose(dropped)
+    if mine.gain(wanted) or dropped or changed or gone or not mine.time:
         mine.time = format_time(now)
-    mine.paths = set(wanted)
     managed = write_managed(owned)
     merged = {**merged, 'metadata': {**(merged.get('metadata') or {}), 'managedFields': managed}}
     if who.name == KUBECTL:
@@ -359,94 +383,3 @@ def _without_client_side(conflicts: list[FieldConflict], live: Obj, schema: Node
     return [
         c for c in conflicts if c.path not in last and c.path != ('f:metadata', 'f:annotations', f'f:{LAST_APPLIED}')
     ]
-
-
-def merge(live: Any, config: Any, schema: Node) -> Any:
-    """Merge `config` into `live`, ignoring ownership and removing nothing. Raises FieldsError."""
-    return _merge(live, config, schema)
-
-
-def _merge(live: Any, config: Any, node: Node) -> Any:
-    if isinstance(config, dict) and isinstance(live, dict) and not (node.atomic and node.type != 'any'):
-        merged = dict(live)
-        for key, value in config.items():
-            child = node.child(key) or ANY
-            merged[key] = _merge(live[key], value, child) if key in live else _fresh(value, child)
-        return merged
-    if isinstance(config, list) and node.list_type != 'atomic':
-        return _merge_list(live if isinstance(live, list) else [], config, node)
-    return _copy(config)
-
-
-def _copy(value: Any) -> Any:
-    return orjson.loads(orjson.dumps(value)) if isinstance(value, dict | list) else value
-
-
-def _fresh(value: Any, node: Node) -> Any:
-    """A deep copy that checks list items for duplicates on the way."""
-    if isinstance(value, dict):
-        return {key: _fresh(item, node.child(key) or ANY) for key, item in value.items()}
-    if isinstance(value, list) and node.list_type != 'atomic':
-        return _merge_list([], value, node)
-    return _copy(value)
-
-
-def _merge_list(live: list[Any], config: list[Any], node: Node) -> list[Any]:
-    """Live items keep their order and come before new ones; shared ones follow the configuration's order."""
-    wanted: dict[str, Any] = {}
-    for item in config:
-        element = element_of(item, node)
-        if element in wanted:
-            raise FieldsError(f'duplicate entries for key [{element.partition(":")[2]}]')
-        wanted[element] = item
-    known = {element_of(item, node): item for item in live}
-    shared = iter([e for e in wanted if e in known])
-    order = [next(shared) if element in wanted else element for element in known]
-    order += [e for e in wanted if e not in known]
-    child = node.items or ANY
-    return [
-        _merge(known[e], wanted[e], child) if e in wanted and e in known
-        else _fresh(wanted[e], child) if e in wanted
-        else known[e]
-        for e in order
-    ]  # fmt: skip
-
-
-def _prune(obj: Obj, schema: Node, dropped: set[Path], owned: Iterable[Path]) -> Obj:
-    """Remove the dropped paths that no manager owns, and whatever map or list that leaves empty."""
-    kept = set(owned)
-    doomed = {p for p in dropped if p not in kept and not has_descendant(p, kept)}
-    return _remove(obj, schema, (), doomed) if doomed else obj
-
-
-def _remove(value: Any, node: Node, at: Path, doomed: set[Path]) -> Any:
-    if isinstance(value, dict) and has_descendant(at, doomed):
-        protected = _key_fields(at)
-        out: Obj = {}
-        for key, item in value.items():
-            where = (*at, f'f:{key}')
-            if where in doomed and key not in protected:
-                continue
-            left = _remove(item, node.child(key) or ANY, where, doomed)
-            if left in ({}, []) and item not in ({}, []):
-                continue
-            out[key] = left
-        return out
-    if isinstance(value, list) and node.list_type != 'atomic' and has_descendant(at, doomed):
-        return list(_remove_items(value, node, at, doomed))
-    return value
-
-
-def _remove_items(value: list[Any], node: Node, at: Path, doomed: set[Path]) -> Iterator[Any]:
-    for item in value:
-        where = (*at, element_of(item, node))
-        if where not in doomed:
-            yield _remove(item, node.items or ANY, where, doomed)
-
-
-def _key_fields(at: Path) -> Mapping[str, Any]:
-    """The fields by which the list item at this path is known; they stay as long as the item does."""
-    if at and at[-1].startswith('k:'):
-        found: dict[str, Any] = orjson.loads(at[-1][2:])
-        return found
-    return {}

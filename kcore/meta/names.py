@@ -9,6 +9,7 @@ from __future__ import annotations
 import ipaddress
 import re
 from collections.abc import Callable, Mapping
+from functools import wraps
 
 Complaints = tuple[str, ...]
 NameCheck = Callable[[str], Complaints]
@@ -20,6 +21,7 @@ DNS_SUBDOMAIN_MAX = 253
 CONFIG_KEY_MAX = 253
 PORT_NAME_MAX = 15
 ANNOTATIONS_MAX_BYTES = 256 * 1024
+_REMEMBERED_MAX = 2_048
 
 EMPTY = 'must be non-empty'
 PORT_RANGE = 'must be between 1 and 65535, inclusive'
@@ -107,6 +109,24 @@ def _check(value: str, pattern: re.Pattern[str], limit: int, error: str) -> Comp
     return long if pattern.fullmatch(value) else (*long, error)
 
 
+def remembered(check: NameCheck) -> NameCheck:
+    """For a vocabulary that many objects share, such as label keys. The last valid texts are not parsed again."""
+    valid: set[str] = set()
+
+    @wraps(check)
+    def checked(value: str) -> Complaints:
+        if value in valid:
+            return ()
+        complaints = check(value)
+        if not complaints and len(value) <= DNS_SUBDOMAIN_MAX:
+            if len(valid) >= _REMEMBERED_MAX:
+                valid.clear()
+            valid.add(value)
+        return complaints
+
+    return checked
+
+
 def dns_label(value: str) -> Complaints:
     """RFC 1123 label: names of namespaces, containers, volumes."""
     dotted = '.' in value and _subdomain_re.fullmatch(value)
@@ -132,9 +152,12 @@ def path_segment(value: str) -> Complaints:
     """Names that need only be safe in a URL: RBAC objects, whose names may hold colons."""
     if value in {'.', '..'}:
         return (f"may not be '{value}'",)
+    if '/' not in value and '%' not in value:
+        return ()
     return tuple(f"may not contain '{c}'" for c in ('/', '%') if c in value)
 
 
+@remembered
 def label_key(value: str) -> Complaints:
     """A qualified name: `name` or `prefix.example.com/name`."""
     prefix, slash, name = value.rpartition('/')
@@ -153,6 +176,7 @@ def label_key(value: str) -> Complaints:
     return tuple(found)
 
 
+@remembered
 def label_value(value: str) -> Complaints:
     return _check(value, _label_value_re, LABEL_VALUE_MAX, _LABEL_VALUE_ERROR)
 
@@ -165,6 +189,7 @@ def config_key(value: str) -> Complaints:
     return (*found, "must not start with '..'") if value.startswith('..') else found
 
 
+@remembered
 def env_name(value: str) -> Complaints:
     """Any printable ASCII but `=` (the relaxed rule, on by default since 1.32)."""
     if not value:
@@ -174,6 +199,7 @@ def env_name(value: str) -> Complaints:
     return ("a valid environment variable name must consist only of printable ASCII characters other than '='",)
 
 
+@remembered
 def port_name(value: str) -> Complaints:
     """IANA service name: `http`, `metrics-2`."""
     found: list[str] = []
@@ -215,6 +241,8 @@ def labels(values: Mapping[str, str]) -> list[tuple[str, str]]:
     """(offending key or value, complaint) of a label map."""
     found: list[tuple[str, str]] = []
     for key, value in values.items():
-        found += [(key, text) for text in label_key(key)]
-        found += [(value, text) for text in label_value(value)]
+        if complaints := label_key(key):
+            found += [(key, text) for text in complaints]
+        if complaints := label_value(value):
+            found += [(value, text) for text in complaints]
     return found

@@ -9,7 +9,8 @@ Sources: RFC 6902, RFC 7386, apimachinery/pkg/util/strategicpatch/patch.go (orde
 from __future__ import annotations
 
 import copy
-from collections.abc import Callable, Mapping, Sequence
+from collections import deque
+from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Any, cast
 
 import orjson
@@ -28,6 +29,7 @@ _PATCH = '$patch'
 _RETAIN = '$retainKeys'
 _ORDER = '$setElementOrder/'
 _DELETE_FROM = '$deleteFromPrimitiveList/'
+_NESTED = (dict, list)
 
 
 class PatchError(ValueError):
@@ -130,25 +132,28 @@ def _guarded(merge: Callable[[], Any]) -> Any:
 
 
 def _merge_map(original: Obj, patch: Obj, schema: Node) -> Obj:
-    directive = patch.get(_PATCH)
-    if directive is not None:
+    merged = dict(original)
+    done: Collection[str] = ()
+    if directed := '$' in ''.join(patch):
+        directive = patch.get(_PATCH)
         if directive == 'replace':
-            return cast(Obj, _without_directives({k: v for k, v in patch.items() if k != _PATCH}))
+            return cast(Obj, _without_directives(patch))
         if directive == 'delete':
             return {}
-        if directive != 'merge':
+        if directive is not None and directive != 'merge':
             raise BadPatch(f'unknown patch type found: {directive}')
-    merged = dict(original)
-    if _RETAIN in patch:
-        _retain_keys(merged, patch)
-    done = {_PATCH, _RETAIN} | _merge_ordered_lists(merged, patch, schema)
+        if _RETAIN in patch:
+            _retain_keys(merged, patch)
+        done = {_PATCH, _RETAIN} | _merge_ordered_lists(merged, patch, schema)
     for key, value in patch.items():
-        if key in done:
+        if directed and key in done:
             continue
-        if key.startswith(_DELETE_FROM):
+        if directed and key.startswith(_DELETE_FROM):
             _delete_primitives(merged, key.removeprefix(_DELETE_FROM), value)
         elif value is None:
             merged.pop(key, None)
+        elif type(value) is str:
+            merged[key] = value
         else:
             merged[key] = _merge_value(merged.get(key), value, schema.child(key) or ANY)
     return merged
@@ -243,20 +248,20 @@ def _merge_list(original: list[Any], patch: list[Any], schema: Node) -> list[Any
         return _in_order(both, patch, original, '')
     key = schema.merge_key
     items = [item for item in patch if not (isinstance(item, dict) and item.get(_PATCH) is not None)]
-    kept, replace = _apply_list_directives(original, patch, key)
+    kept, replace = _apply_list_directives(original, patch, key) if len(items) < len(patch) else (original, False)
     if replace:
         return [_without_directives(item) for item in items]
     merged = list(kept)
-    position = {_hashable(_identity(item, key)): i for i, item in reversed(list(enumerate(merged)))}
+    position = _positions(kept, key)
+    undisturbed, last = len(position) == len(kept), -1
     for item in items:
-        identity = _hashable(_identity(item, key))
-        at = position.get(identity)
-        if at is None:
-            position[identity] = len(merged)
+        at = position.setdefault(_hashable(item, key), len(merged))
+        if at == len(merged):
             merged.append(_without_directives(item))
         else:
             merged[at] = _merge_map(merged[at], item, schema.items or ANY)
-    return _in_order(merged, items, kept, key)
+        undisturbed, last = undisturbed and last < at < len(kept), at
+    return merged if undisturbed else _in_order(merged, items, kept, key)
 
 
 def _apply_list_directives(original: list[Any], patch: list[Any], key: str) -> tuple[list[Any], bool]:
@@ -278,31 +283,31 @@ def _apply_list_directives(original: list[Any], patch: list[Any], key: str) -> t
     return kept, replace
 
 
-def _hashable(value: Any) -> Any:
-    return repr(value) if isinstance(value, dict | list) else (type(value) is bool, value)
+def _hashable(item: Any, merge_key: str) -> Any:
+    """The identity of a list item as the key of a dict."""
+    value = _identity(item, merge_key)
+    if isinstance(value, str):
+        return value
+    return type(value) is bool, repr(value) if isinstance(value, _NESTED) else value
+
+
+def _positions(items: list[Any], merge_key: str) -> dict[Any, int]:
+    """The first index of each identity."""
+    return {_hashable(items[i], merge_key): i for i in range(len(items) - 1, -1, -1)}
 
 
 def _in_order(items: list[Any], order: list[Any], before: list[Any], key: str) -> list[Any]:
     """Items named in `order` in that order; the others keep their place relative to those that `before` knows."""
-    rank = {_hashable(_identity(o, key)): i for i, o in reversed(list(enumerate(order)))}
-    old = {_hashable(_identity(o, key)): i for i, o in reversed(list(enumerate(before)))}
-    ids = [_hashable(_identity(item, key)) for item in items]
-    named = sorted((i for i, identity in enumerate(ids) if identity in rank), key=lambda i: rank[ids[i]])
-    others = sorted((i for i, identity in enumerate(ids) if identity not in rank), key=lambda i: old.get(ids[i], -1))
+    rank, old = _positions(order, key), _positions(before, key)
+    ids = [_hashable(item, key) for item in items]
+    named = sorted([(rank[identity], i) for i, identity in enumerate(ids) if identity in rank])
+    others = deque(sorted([(old.get(identity, -1), i) for i, identity in enumerate(ids) if identity not in rank]))
     out: list[Any] = []
-    n = o = 0
-    while n < len(named) or o < len(others):
-        take_other = n == len(named)
-        if n < len(named) and o < len(others):
-            left, right = old.get(ids[others[o]]), old.get(ids[named[n]])
-            take_other = left is not None and right is not None and left < right
-        if take_other:
-            out.append(items[others[o]])
-            o += 1
-        else:
-            out.append(items[named[n]])
-            n += 1
-    return out
+    for _, i in named:
+        while others and 0 <= others[0][0] < old.get(ids[i], -1):
+            out.append(items[others.popleft()[1]])
+        out.append(items[i])
+    return out + [items[i] for _, i in others]
 
 
 def _without_directives(value: Any) -> Any:
@@ -310,11 +315,12 @@ def _without_directives(value: Any) -> Any:
     if isinstance(value, dict):
         if value.get(_PATCH) == 'delete':
             return {}
-        return {
-            k: _without_directives(v)
-            for k, v in value.items()
-            if v is not None and k not in {_PATCH, _RETAIN} and not k.startswith((_ORDER, _DELETE_FROM))
-        }
+        plain = {}
+        for key, item in value.items():
+            directive = '$' in key and (key in {_PATCH, _RETAIN} or key.startswith((_ORDER, _DELETE_FROM)))
+            if item is not None and not directive:
+                plain[key] = item if type(item) is str else _without_directives(item)
+        return plain
     if isinstance(value, list):
         return [
             _without_directives(item) for item in value if not (isinstance(item, dict) and item.get(_PATCH) is not None)

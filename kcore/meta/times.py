@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import re
 from datetime import UTC, datetime, timedelta
+from functools import lru_cache
 
 _RFC3339 = re.compile(
     r'(\d{4})-(\d\d)-(\d\d)[Tt](\d\d):(\d\d):(\d\d)(?:[.,](\d+))?(?:[Zz]|([+-])(\d\d):(\d\d))', re.ASCII
@@ -15,13 +16,20 @@ _RFC3339 = re.compile(
 _PART = re.compile(r'([0-9]+\.?[0-9]*|\.[0-9]+)(ns|us|µs|μs|ms|s|m|h)')
 _UNIT_US = {'ns': 1e-3, 'us': 1, 'µs': 1, 'μs': 1, 'ms': 1e3, 's': 1e6, 'm': 60e6, 'h': 3600e6}
 _DURATION_MAX = timedelta(microseconds=2**63 // 1000)
+_EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _MINUTE = 60
 _HOUR = 60 * _MINUTE
 
 
 def format_time(moment: datetime) -> str:
     """`2026-01-02T03:04:05Z`; the fraction is cut off. `moment` is aware."""
-    return f'{moment.astimezone(UTC).isoformat()[:19]}Z'
+    since = moment.astimezone(UTC) - _EPOCH
+    return _second(since.days, since.seconds)
+
+
+@lru_cache(maxsize=8)
+def _second(days: int, seconds: int) -> str:
+    return f'{(_EPOCH + timedelta(days, seconds)).isoformat()[:19]}Z'
 
 
 def format_micro(moment: datetime) -> str:

@@ -6,7 +6,7 @@ Source: sigs.k8s.io/structured-merge-diff typed/{validate,helpers}.go.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import Any
 
 from kcore.meta.fieldsets import KEY_DEFAULTS, element_of, show
@@ -19,7 +19,7 @@ _GO_TYPES = {str: 'string', bool: 'bool', int: 'int64', float: 'float64'}
 
 def misfits(obj: Any, schema: Node) -> list[str]:
     """One sentence per value that the schema has no place for; none when `obj` may be merged."""
-    return list(_walk(obj, schema, ''))
+    return list(_walk(obj, schema))
 
 
 def joined(errors: list[str]) -> str:
@@ -27,50 +27,50 @@ def joined(errors: list[str]) -> str:
     return errors[0] if len(errors) == 1 else '\n  '.join(('errors:', *errors))
 
 
-def _walk(value: Any, node: Node, at: str) -> Iterator[str]:
+def _walk(value: Any, node: Node) -> Sequence[str]:
+    """The paths in the errors are relative to `value`. Callers prepend theirs, so a valid object builds none."""
     if value is None or node.type == 'any':
-        return
+        return ()
     match node.type:
         case 'object' | 'map':
-            if isinstance(value, dict):
-                yield from _fields(value, node, at)
-            else:
-                yield f'{at}: expected map, got &{{{_go(value)}}}'
+            return _fields(value, node) if isinstance(value, dict) else [f': expected map, got &{{{_go(value)}}}']
         case 'array':
-            if isinstance(value, list):
-                yield from _items(value, node, at)
-            else:
-                yield f'{at}: expected list, got &{{{_go(value)}}}'
+            return _items(value, node) if isinstance(value, list) else [f': expected list, got &{{{_go(value)}}}']
         case _:
-            yield from _scalar(value, node, at)
+            return list(_scalar(value, node))
 
 
-def _fields(value: dict[str, Any], node: Node, at: str) -> Iterator[str]:
+def _fields(value: dict[str, Any], node: Node) -> list[str]:
+    errors = []
     for key, item in value.items():
         child = node.child(key)
-        if child is not None:
-            yield from _walk(item, child, f'{at}.{key}')
-        elif node.type == 'object' and not node.preserve_unknown:
-            yield f'{at}.{key}: field not declared in schema'
+        if child is None:
+            if node.type == 'object' and not node.preserve_unknown:
+                errors.append(f'.{key}: field not declared in schema')
+        elif (child.type != 'string' or type(item) is not str) and (below := _walk(item, child)):
+            errors += [f'.{key}{error}' for error in below]
+    return errors
 
 
-def _items(value: list[Any], node: Node, at: str) -> Iterator[str]:
+def _items(value: list[Any], node: Node) -> list[str]:
     child = node.items or ANY
+    errors = []
     seen: set[str] = set()
     for i, item in enumerate(value):
-        where = f'{at}[{i}]'
+        element = ''
         if node.list_type != 'atomic':
-            wrong = _unkeyed(item, node)
-            if wrong:
-                yield f'{at}: element {i}: {wrong}'
+            if wrong := _unkeyed(item, node):
+                errors.append(f': element {i}: {wrong}')
                 continue
             element = element_of(item, node)
             if element in seen:
-                yield f'{at}: duplicate entries for key {show((element,))}'
+                errors.append(f': duplicate entries for key {show((element,))}')
                 continue
             seen.add(element)
-            where = f'{at}{show((element,))}'
-        yield from _walk(item, child, where)
+        if below := _walk(item, child):
+            where = show((element,)) if element else f'[{i}]'
+            errors += [where + error for error in below]
+    return errors
 
 
 def _unkeyed(item: Any, node: Node) -> str:
@@ -88,15 +88,15 @@ def _unkeyed(item: Any, node: Node) -> str:
     return ''
 
 
-def _scalar(value: Any, node: Node, at: str) -> Iterator[str]:
+def _scalar(value: Any, node: Node) -> Iterator[str]:
     if node.type in _NUMERIC and (isinstance(value, bool) or not isinstance(value, int | float)):
-        yield f'{at}: expected numeric (int or float), got {_GO_TYPES.get(type(value), _container(value))}'
+        yield f': expected numeric (int or float), got {_GO_TYPES.get(type(value), _container(value))}'
     elif node.type in _TEXT and not isinstance(value, str):
-        yield f'{at}: expected string, got &value.valueUnstructured{{Value:{_go(value)}}}'
+        yield f': expected string, got &value.valueUnstructured{{Value:{_go(value)}}}'
     elif node.type == 'boolean' and not isinstance(value, bool):
-        yield f'{at}: expected boolean, got &{{{_go(value)}}}'
+        yield f': expected boolean, got &{{{_go(value)}}}'
     elif isinstance(value, dict | list):
-        yield f'{at}: expected any scalar, got &{{{_go(value)}}}'
+        yield f': expected any scalar, got &{{{_go(value)}}}'
 
 
 def _container(value: Any) -> str:
