@@ -65,6 +65,7 @@ class TimedChain:
 
     def __init__(self, inner: Chain, samples: Samples) -> None:
         self._inner, self._samples = inner, samples
+        self.mutates = inner.mutates
 
     async def mutate(self, a: Attributes) -> None:
         await self._timed('admission mutate', self._inner.mutate(a))

@@ -13,14 +13,19 @@ from typing import Literal
 import structlog
 
 from kapi.authn.user import User
+from kapi.memo import Memo
 from kapi.registry.kind import Kind
+from kapi.registry.options import DeleteOptions, WriteOptions, admission_options
 from kapi.storage.base import StorageError
+from kapi.storage.cache import ResourceCache
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj
 
 log = structlog.get_logger('kapi.admission')
 Operation = Literal['CREATE', 'UPDATE', 'DELETE', 'CONNECT']
 OPERATIONS: tuple[Operation, ...] = ('CREATE', 'UPDATE', 'DELETE', 'CONNECT')
+Phase = Literal['mutate', 'validate']
+Concern = Literal['always', 'if configured', 'never']
 
 
 @dataclass(slots=True)
@@ -40,12 +45,14 @@ class Attributes:
     requested: Kind | None = None
     """As which the client wrote, where `kind` is another version of that."""
     dry_run: bool = False
-    options: Obj = field(default_factory=dict)
+    request_options: WriteOptions | DeleteOptions | None = None
     warnings: list[str] = field(default_factory=list)
     annotations: dict[str, str] = field(default_factory=dict)
     """For the audit log."""
     undo: list[Callable[[], Awaitable[None]]] = field(default_factory=list)
     """Run when the write fails after admission let it pass (a quota's place is given back)."""
+    needs_defaults: bool = False
+    """A plugin may have added parts that lack their defaults."""
 
     async def failed(self) -> None:
         """The write came to nothing."""
@@ -55,6 +62,11 @@ class Attributes:
                 await undo()
             except StorageError as e:
                 log.warning('a reservation was not given back; it ends by itself', err=str(e), name=self.name)
+
+    @property
+    def options(self) -> Obj:
+        """The CreateOptions, UpdateOptions or DeleteOptions."""
+        return admission_options(self.operation, self.request_options) if self.request_options else {}
 
     @property
     def body(self) -> Resource:
@@ -78,6 +90,24 @@ class Plugin:
     operations: frozenset[Operation]
     about: frozenset[tuple[str, str]] | None = None
     """Group and plural of the resources that it looks at; None for any."""
+    subresources: frozenset[str] | None = None
+    """Those that it looks at, where the empty name is the resource itself; None for any."""
+    configuration: ResourceCache | None = None
+    """The objects that tell it what to do. It is not called while the cluster has none."""
+    keeps_defaults = False
+    """What its `mutate` adds needs no defaulting."""
+
+    def concerns(self, phase: Phase, a: Attributes) -> Concern:
+        """Asked once for each operation, resource and subresource, so it may depend on nothing else."""
+        r = a.kind.resource
+        if (
+            getattr(type(self), phase) is getattr(Plugin, phase)
+            or a.operation not in self.operations
+            or (self.about is not None and (r.group, r.plural) not in self.about)
+            or (self.subresources is not None and a.subresource not in self.subresources)
+        ):
+            return 'never'
+        return 'always' if self.configuration is None else 'if configured'
 
     async def mutate(self, a: Attributes) -> None:
         """Change `a.obj` in place. Raises Forbidden, Invalid, NotFound."""
@@ -86,45 +116,44 @@ class Plugin:
         """Refuse, or do nothing; never changes `a.obj`."""
 
 
-Step = Callable[[Attributes], Awaitable[None]]
-
-
-class _Phase:
-    """The steps of one phase, in order, for each operation and resource."""
-
-    def __init__(self, plugins: Sequence[Plugin], phase: Literal['mutate', 'validate']) -> None:
-        active = [p for p in plugins if getattr(type(p), phase) is not getattr(Plugin, phase)]
-        named = frozenset[tuple[str, str]]().union(*(p.about or () for p in active))
-        self._any: dict[Operation, tuple[Step, ...]] = {}
-        self._named: dict[tuple[Operation, str, str], tuple[Step, ...]] = {}
-        """For the resources that some plugin names."""
-        for op in OPERATIONS:
-            handling = [p for p in active if op in p.operations]
-            self._any[op] = tuple(getattr(p, phase) for p in handling if p.about is None)
-            for group, plural in named:
-                concerned = [p for p in handling if p.about is None or (group, plural) in p.about]
-                self._named[op, group, plural] = tuple(getattr(p, phase) for p in concerned)
-
-    def steps(self, a: Attributes) -> tuple[Step, ...]:
-        r = a.kind.resource
-        named = self._named.get((a.operation, r.group, r.plural))
-        return self._any[a.operation] if named is None else named
+Steps = list[tuple[Plugin, ResourceCache | None]]
+"""Plugins in order, each with the resource whose absence skips it."""
 
 
 class Chain:
     """Plugins in order."""
 
     def __init__(self, plugins: Sequence[Plugin]) -> None:
-        self._mutating, self._validating = _Phase(plugins, 'mutate'), _Phase(plugins, 'validate')
+        self._plugins = plugins
+        self._known = Memo[tuple[str, ...], Steps]()
+
+    def _steps(self, phase: Phase, a: Attributes) -> Steps:
+        r = a.kind.resource
+        key = phase, a.operation, r.group, r.plural, a.subresource
+        steps = self._known.get(key)
+        if steps is None:
+            steps = self._known.keep(key, [])
+            for plugin in self._plugins:
+                if (concern := plugin.concerns(phase, a)) != 'never':
+                    steps.append((plugin, None if concern == 'always' else plugin.configuration))
+        return steps
+
+    def mutates(self, a: Attributes) -> bool:
+        """Whether `mutate` would call a plugin now."""
+        return any(needed is None or needed.entries for _, needed in self._steps('mutate', a))
 
     async def mutate(self, a: Attributes) -> None:
-        for step in self._mutating.steps(a):
-            await step(a)
+        for plugin, needed in self._steps('mutate', a):
+            if needed is None or needed.entries:
+                await plugin.mutate(a)
+                if not plugin.keeps_defaults:
+                    a.needs_defaults = True
 
     async def validate(self, a: Attributes) -> None:
         try:
-            for step in self._validating.steps(a):
-                await step(a)
+            for plugin, needed in self._steps('validate', a):
+                if needed is None or needed.entries:
+                    await plugin.validate(a)
         except BaseException:
             await a.failed()
             raise

@@ -58,11 +58,12 @@ class Policies:
         self._find = find
         self._kind = kind
         stem = f'/registry/{CONFIGURATION_GROUP}/{kind.lower().removesuffix("policy")}'
-        self._policies, self._bindings = f'{stem}policies/', f'{stem}policybindings/'
+        self._policies = f'{stem}policies/'
+        self.bindings = cache.resource(f'{stem}policybindings/')
         self._selection = selection
 
     def bound(self, a: Attributes) -> Iterator[Bound]:
-        for entry in self._cache.resource(self._bindings).select(self._bindings):
+        for entry in self.bindings.select(self.bindings.prefix):
             spec = spec_of(entry.obj)
             found = self._cache.peek(f'{self._policies}{spec.get("policyName")}')
             if found is None:

@@ -71,8 +71,10 @@ class BuiltinStrategy(Strategy):
     def _check_name(self, obj: Field) -> None:
         check = type(self).name_check
         if check is not names.path_segment:  # the registry checks that for every kind
-            obj['metadata']['generateName'].optional(names.generate_name(check))
-            obj['metadata']['name'].optional(check)
+            metadata = obj['metadata']
+            if metadata.get('generateName'):
+                metadata['generateName'].matches(names.generate_name(check))
+            metadata['name'].optional(check)
 
 
 class PlainStrategy(BuiltinStrategy):

@@ -20,6 +20,8 @@ IMMUTABLE = 'field is immutable'
 NOT_NEGATIVE = 'must be greater than or equal to 0'
 POSITIVE = 'must be greater than zero'
 INT32_MAX = 2**31 - 1
+_blank = object.__new__
+"""The two methods that make most cursors fill them in directly: `__init__` would double their cost."""
 
 
 class Field:
@@ -35,10 +37,17 @@ class Field:
     # — reading —
 
     def __getitem__(self, key: str) -> Field:
-        return Field(self.value.get(key) if self.value else None, self, key)
+        child = _blank(Field)
+        child.value, child.parent, child.key = self.value.get(key) if self.value else None, self, key
+        return child
 
     def __iter__(self) -> Iterator[Field]:
-        return iter([Field(item, self, i) for i, item in enumerate(self.value)] if self.value else ())
+        items: list[Field] = []
+        for value in self.value or ():
+            item = _blank(Field)
+            item.value, item.parent, item.key = value, self, len(items)
+            items.append(item)
+        return iter(items)
 
     def __len__(self) -> int:
         return len(self.value or ())
@@ -58,19 +67,19 @@ class Field:
         value = self.value
         if not value or value.keys().isdisjoint(keys):
             return ()
-        return [Field(value[key], self, key) for key in keys if value.get(key) is not None]
+        return [self[key] for key in keys if value.get(key) is not None]
 
     def filled(self, *keys: str) -> Sequence[Field]:
         """The named children that are neither absent nor zero."""
         value = self.value
-        return [Field(value[key], self, key) for key in keys if value.get(key)] if value else ()
+        return [self[key] for key in keys if value.get(key)] if value else ()
 
     def each(self, *keys: str) -> Sequence[Field]:
         """The items of the named lists."""
         items: list[Field] = []
         for key in keys if self.value else ():
-            if values := self.value.get(key):
-                items += Field(values, self, key)
+            if self.value.get(key):
+                items += iter(self[key])
         return items
 
     def entry(self, key: str) -> Field:
@@ -196,6 +205,19 @@ class Field:
         if self.value not in supported and self.require():
             self.unsupported(*supported)
 
+    def has_name(self, key: str, check: names.NameCheck) -> None:
+        """`self[key].name(check)`. Like the other `has` methods, it makes a cursor only for an error."""
+        if not self.value or not (text := self.value.get(key)) or check(text):
+            self[key].name(check)
+
+    def has_choice(self, key: str, supported: Sequence[str]) -> None:
+        if not self.value or self.value.get(key) not in supported:
+            self[key].choice(*supported)
+
+    def has(self, key: str) -> None:
+        if not self.value or not self.value.get(key):
+            self[key].required()
+
     def at_least(self, low: int, detail: str = '') -> None:
         if self.value is not None and self.value < low:
             self.invalid(detail or f'must be greater than or equal to {low}')
@@ -275,7 +297,7 @@ def repeated(fields: Iterable[Field], *keys: str) -> Iterator[Field]:
     """The fields that equal an earlier one: in their value, or in the children `keys`."""
     seen = set()
     for field in fields:
-        identity = tuple(field.get(key) or None for key in keys) if keys else field.value
+        identity = tuple([field.get(key) or None for key in keys]) if keys else field.value
         if identity in seen:
             yield field
         seen.add(identity)
@@ -283,5 +305,7 @@ def repeated(fields: Iterable[Field], *keys: str) -> Iterator[Field]:
 
 def unique(items: Iterable[Field], key: str = '') -> None:
     """Report each repeated item, or each repetition of the non-empty child `key`."""
+    if isinstance(items, (Field, tuple)) and len(items) < 2:
+        return
     for field in repeated([item[key] for item in items if item.get(key)] if key else items):
         field.duplicate()

@@ -16,6 +16,7 @@ Address = ipaddress.IPv4Address | ipaddress.IPv6Address
 Network = ipaddress.IPv4Network | ipaddress.IPv6Network
 _LINK_LOCAL_MULTICAST = (ipaddress.ip_network('224.0.0.0/24'), ipaddress.ip_network('ff02::/16'))
 _SEARCH_LABEL = re.compile('_?[a-z0-9]([-_a-z0-9]*[a-z0-9])?')
+_IPV4 = re.compile(r'\.'.join(['(?:25[0-5]|2[0-4][0-9]|1[0-9][0-9]|[1-9]?[0-9])'] * 4))
 _ADDRESS_CHARS_MAX = 45
 _cached_address = lru_cache(maxsize=4096)(ipaddress.ip_address)
 
@@ -57,7 +58,11 @@ def family(text: str) -> str:
 
 
 def ip(text: str) -> Complaints:
-    return () if parse_ip(text) else ('must be a valid IP address, (e.g. 10.9.8.7 or 2001:db8::ffff)',)
+    return (
+        ()
+        if _IPV4.fullmatch(text) or parse_ip(text)
+        else ('must be a valid IP address, (e.g. 10.9.8.7 or 2001:db8::ffff)',)
+    )
 
 
 def cidr(text: str) -> Complaints:
@@ -125,6 +130,7 @@ def relative_path(path: str) -> Complaints:
     return (('must be a relative path',) if path.startswith('/') else ()) + no_backsteps(path)
 
 
+@names.remembered
 def volume_path(path: str) -> Complaints:
     """The path of a file that the node writes into a volume, where names that start with `..` are reserved."""
     reserved = path.startswith('..') and not path.startswith('../')

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from functools import lru_cache
 
 from kapi.kinds.field import NOT_NEGATIVE, Field
 from kcore.meta import names, quantity
@@ -22,14 +23,19 @@ _IN_QUOTAS = COUNTED | {
 
 def normalize_resources(resources: Obj | None) -> None:
     """Round quantities up to thousandths and write them canonically, in place. Validation reports a broken one."""
-    for name, amount in (resources or {}).items():
-        assert resources is not None
-        try:
-            text = quantity.canonical(amount)
-        except quantity.QuantityError:
-            continue
-        too_fine = text.endswith(('u', 'n')) and not text.startswith('-')
-        resources[name] = quantity.canonical(f'{quantity.milli(text)}m') if too_fine else text
+    if resources:
+        for name, amount in resources.items():
+            try:
+                resources[name] = _normalized(str(amount))
+            except quantity.QuantityError:
+                continue
+
+
+@lru_cache(maxsize=quantity.CACHED_QUANTITIES)
+def _normalized(amount: str) -> str:
+    text = quantity.canonical(amount)
+    too_fine = text.endswith(('u', 'n')) and not text.startswith('-')
+    return quantity.canonical(f'{quantity.milli(text)}m') if too_fine else text
 
 
 def is_extended(name: str) -> bool:
@@ -97,8 +103,21 @@ def check_overhead(overhead: Field) -> None:
     check_container_amounts(overhead, overhead.entries())
 
 
+def _is_ordinary(limits: Obj, requests: Obj) -> bool:
+    """Only standard resources, with 0 ≤ request ≤ limit."""
+    for name in limits | requests:
+        if name not in CONTAINER_RESOURCES:
+            return False
+        request = quantity.parse(requests.get(name) or 0)
+        if request < 0 or (name in limits and request > quantity.parse(limits[name] or 0)):
+            return False
+    return True
+
+
 def check_resources(resources: Field) -> None:
     """A ResourceRequirements."""
+    if _is_ordinary(resources.get('limits') or {}, resources.get('requests') or {}):
+        return
     limits, requests = resources['limits'], resources['requests'].entries()
     check_container_amounts(resources, [*limits.entries(), *requests])
     for request in requests:
@@ -116,6 +135,6 @@ def check_resources(resources: Field) -> None:
 
 def warn_fractional_bytes(*lists: Field) -> None:
     for amounts in lists:
-        for size in amounts.present('memory', 'ephemeral-storage', 'storage'):
-            if size.amount % 1:
-                amounts.entry(size.key).warn(f'fractional byte value "{size.value}" is invalid, must be an integer')
+        for name in ('memory', 'ephemeral-storage', 'storage') if amounts.value else ():
+            if (size := amounts.value.get(name)) and quantity.parse(size) % 1:
+                amounts.entry(name).warn(f'fractional byte value "{size}" is invalid, must be an integer')

@@ -20,6 +20,8 @@ class Catalog:
         self._kinds: dict[tuple[str, str, str], Kind] = {}
         self._stored: dict[str, dict[tuple[str, str], Kind]] = {}
         """By where their objects live in the store, group and version."""
+        self._named: dict[tuple[str, str, str], Kind] = {}
+        """By group, version and kind; made on demand."""
         self.generation = 0
         for kind in kinds:
             self.add(kind)
@@ -28,12 +30,14 @@ class Catalog:
         r = kind.resource
         self._kinds[r.group, r.version, r.plural] = kind
         self._stored.setdefault(key_prefix(kind.storage or r), {})[r.group, r.version] = kind
+        self._named.clear()
         self.generation += 1
 
     def remove(self, resource: Resource) -> None:
         kind = self._kinds.pop((resource.group, resource.version, resource.plural), None)
         if kind is not None:
             self._stored[key_prefix(kind.storage or kind.resource)].pop((resource.group, resource.version))
+        self._named.clear()
         self.generation += 1
 
     def find(self, group: str, version: str, plural: str) -> Kind | None:
@@ -44,9 +48,9 @@ class Catalog:
         return tuple(self._stored.get(key_prefix(kind.storage or kind.resource), {}).values())
 
     def by_kind(self, group: str, version: str, kind: str) -> Kind | None:
-        return next(
-            (k for k in self if (k.resource.group, k.resource.version, k.resource.kind) == (group, version, kind)), None
-        )
+        if not self._named:
+            self._named = {(g, v, k.resource.kind): k for (g, v, _), k in reversed(self._kinds.items())}
+        return self._named.get((group, version, kind))
 
     def serves(self, group: str, version: str) -> bool:
         return any(g == group and v == version for g, v, _ in self._kinds)

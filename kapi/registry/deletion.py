@@ -11,8 +11,7 @@ from datetime import datetime, timedelta
 from kapi.errors import Conflict
 from kapi.registry.kind import Kind
 from kapi.registry.options import DeleteOptions
-from kapi.storage.codec import clone
-from kcore.meta.objects import Obj, spec_of
+from kcore.meta.objects import Obj, spec_of, status_of
 from kcore.meta.times import format_time, parse_time
 
 ORPHAN = 'orphan'
@@ -36,8 +35,8 @@ def check_preconditions(kind: Kind, obj: Obj, options: DeleteOptions) -> None:
 
 def mark(kind: Kind, obj: Obj, options: DeleteOptions, now: datetime) -> Obj | None:
     """The object as it must be stored next, or None when it may be removed at once."""
-    marked = clone(obj)
-    metadata = marked['metadata']
+    metadata = dict(obj['metadata'])
+    marked = obj | {'metadata': metadata}
     if not metadata.get('deletionTimestamp') and kind.strategy.deletion_finalizers:
         metadata['finalizers'] = [*dict.fromkeys((*metadata.get('finalizers', ()), *kind.strategy.deletion_finalizers))]
     _set_gc_finalizers(kind, metadata, options)
@@ -49,7 +48,7 @@ def mark(kind: Kind, obj: Obj, options: DeleteOptions, now: datetime) -> Obj | N
         if kind.strategy.generation and metadata.get('generation'):
             metadata['generation'] += 1
     if _is_namespace(kind):
-        marked.setdefault('status', {})['phase'] = 'Terminating'
+        marked['status'] = status_of(obj) | {'phase': 'Terminating'}
     return None if finished(kind, marked) else marked
 
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from datetime import datetime
+from functools import cached_property
 from typing import Any
 
 from kapi.registry.conversion import Conversion
@@ -113,6 +114,6 @@ class Kind:
     def list_kind(self) -> str:
         return self.plural_kind or f'{self.resource.kind}List'
 
-    @property
+    @cached_property
     def has_status(self) -> bool:
         return any(isinstance(s, Status) for s in self.subresources)

@@ -92,15 +92,18 @@ def validate_new(kind: Kind, obj: Obj) -> Iterator[Invalid]:
     name = metadata.get('name')
     if not name:
         yield Invalid('metadata.name', 'Required value: name or generateName is required', 'FieldValueRequired')
-    else:
-        yield from complaints('metadata.name', name, names.path_segment(name))
-    yield from _validate_common(metadata)
-    yield from _finalizers(kind, metadata.get('finalizers') or ())
+    elif unsafe := names.path_segment(name):
+        yield from complaints('metadata.name', name, unsafe)
+    yield from _validate_common(metadata, {})
+    if finalizers := metadata.get('finalizers'):
+        yield from _finalizers(kind, finalizers)
 
 
 def validate_change(kind: Kind, new: Obj, old: Obj) -> Iterator[Invalid]:
     given, stored = new['metadata'], old['metadata']
-    yield from _validate_common(given)
+    yield from _validate_common(given, stored)
+    if given.get('finalizers') == stored.get('finalizers'):
+        return
     added = [f for f in given.get('finalizers') or () if f not in (stored.get('finalizers') or ())]
     if stored.get('deletionTimestamp') and added:
         listed = ', '.join(f'"{f}"' for f in sorted(added))
@@ -111,20 +114,25 @@ def validate_change(kind: Kind, new: Obj, old: Obj) -> Iterator[Invalid]:
     yield from _finalizers(kind, added)
 
 
-def _validate_common(metadata: Obj) -> Iterator[Invalid]:
-    for key, value in (metadata.get('labels') or {}).items():
-        for why in names.label_key(key):
-            yield invalid('metadata.labels', key, why)
-        for why in names.label_value(value):
-            yield invalid('metadata.labels', value, why)
+def _validate_common(given: Obj, stored: Obj) -> Iterator[Invalid]:
+    """What equals the stored value has passed before."""
+    if (labels := given.get('labels')) and labels != stored.get('labels'):
+        for offender, why in names.labels(labels):
+            yield invalid('metadata.labels', offender, why)
+    if (annotations := given.get('annotations')) and annotations != stored.get('annotations'):
+        yield from _annotations(annotations)
+    if (owners := given.get('ownerReferences')) and owners != stored.get('ownerReferences'):
+        yield from _owners(owners)
+
+
+def _annotations(annotations: Obj) -> Iterator[Invalid]:
     total = 0
-    for key, value in (metadata.get('annotations') or {}).items():
+    for key, value in annotations.items():
         for why in names.label_key(key.lower()):
             yield invalid('metadata.annotations', key, why)
         total += len(key.encode()) + len((value or '').encode())
     if total > names.ANNOTATIONS_MAX_BYTES:
         yield too_long('metadata.annotations', names.ANNOTATIONS_MAX_BYTES)
-    yield from _owners(metadata.get('ownerReferences') or ())
 
 
 def _owners(owners: Sequence[Obj]) -> Iterator[Invalid]:

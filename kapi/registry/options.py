@@ -46,7 +46,7 @@ def number(query: Query, name: str) -> int | None:
     return found
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class WriteOptions:
     """Of create, update and patch."""
 
@@ -58,6 +58,9 @@ class WriteOptions:
 
 def write_options(query: Query, kind: str, user_agent: str) -> WriteOptions:
     """`kind`: CreateOptions, UpdateOptions or PatchOptions, named in the 422."""
+    agent = user_agent.partition('/')[0][:FIELD_MANAGER_CHARS_MAX]
+    if not query:
+        return WriteOptions(field_manager=agent)
     broken: list[Invalid] = list(_dry_run(query.get('dryRun', ())))
     manager = text(query, 'fieldManager')
     if len(manager) > FIELD_MANAGER_CHARS_MAX:
@@ -73,7 +76,7 @@ def write_options(query: Query, kind: str, user_agent: str) -> WriteOptions:
         raise InvalidObject(kind, 'meta.k8s.io', '', broken)
     return WriteOptions(
         dry_run=bool(query.get('dryRun')),
-        field_manager=manager or user_agent.partition('/')[0][:FIELD_MANAGER_CHARS_MAX],
+        field_manager=manager or agent,
         field_validation=validation,  # type: ignore[arg-type]
         force=flag(query, 'force') if 'force' in query else None,
     )

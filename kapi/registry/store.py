@@ -14,17 +14,18 @@ from typing import Protocol
 import orjson
 
 from kapi.admission.chain import Attributes, Chain, Operation
-from kapi.errors import AlreadyExists, BadRequest, Conflict, Forbidden, InvalidObject, NotFound, TooLarge
+from kapi.errors import AlreadyExists, BadRequest, Conflict, Forbidden, InvalidObject, NotFound
 from kapi.registry import deletion, metadata
 from kapi.registry.catalog import key_prefix
+from kapi.registry.encoding import encoded, unless_same
 from kapi.registry.kind import Kind
-from kapi.registry.options import DeleteOptions, admission_options
+from kapi.registry.options import DeleteOptions
 from kapi.registry.ownership import Ownership
 from kapi.registry.strategy import Invalid
 from kapi.registry.write import Write
-from kapi.storage.base import VALUE_BYTES_MAX, KeyExists, KeyMissing, RevisionConflict, Versioned
+from kapi.storage.base import KeyExists, KeyMissing, RevisionConflict, Versioned
 from kapi.storage.cache import Cache
-from kapi.storage.codec import clone, decode, encode
+from kapi.storage.codec import clone, copies, decode, encode
 from kapi.storage.entries import Entry
 from kcore.env import Env
 from kcore.meta.gvk import Resource
@@ -32,7 +33,7 @@ from kcore.meta.objects import Obj
 from kcore.meta.schema import Node
 
 Transform = Callable[[Obj], Awaitable[Obj]]
-"""From a private copy of the stored object to the wanted one; may run several times."""
+"""From a draft of the stored object (see `Rules.draft`) to the wanted one; may run several times."""
 
 GENERATE_ATTEMPTS_MAX = 8
 DELETE_ATTEMPTS_MAX = 20
@@ -100,7 +101,9 @@ class Registry:
         if kind.conversion is None:
             return decode(current.value, current.rv)
         cached = self.cache.peek(current.key)
-        entry = cached if cached is not None and cached.rv == current.rv else Entry(*_parts(current))
+        entry = (
+            cached if cached is not None and cached.rv == current.rv else Entry(current.key, current.value, current.rv)
+        )
         return clone((await self._seen(kind, entry)).obj)
 
     # — create —
@@ -109,14 +112,14 @@ class Registry:
         """Raises AlreadyExists, InvalidObject, and what admission raises. `obj` is changed."""
         meta = metadata.place(kind, obj, namespace)
         base = '' if meta.get('name') else meta.get('generateName') or ''
-        attempts = GENERATE_ATTEMPTS_MAX if base else 1
-        for attempt in range(1, attempts + 1):
-            if base:
-                meta['name'] = metadata.generated_name(base, self.env.rng)
+        if not base:
+            return await self._create_once(kind, namespace, obj, write)
+        for attempt, named in enumerate(copies(obj), 1):
+            named['metadata']['name'] = metadata.generated_name(base, self.env.rng)
             try:
-                return await self._create_once(kind, namespace, clone(obj) if base else obj, write)
+                return await self._create_once(kind, namespace, named, write)
             except AlreadyExists:
-                if attempt == attempts:
+                if attempt == GENERATE_ATTEMPTS_MAX:
                     raise
         raise AssertionError('unreachable')
 
@@ -130,10 +133,11 @@ class Registry:
         strategy.default(obj)
         attributes = self._attributes('CREATE', kind, namespace, write, obj=obj, old=None)
         await self.admission.mutate(attributes)
-        strategy.default(obj)
+        if attributes.needs_defaults:
+            strategy.default(obj)
         strategy.prepare(obj, None)
-        if kind.has_status and strategy.first_status is not None:
-            obj.setdefault('status', clone(dict(strategy.first_status)))
+        if kind.has_status and strategy.first_status is not None and 'status' not in obj:
+            obj['status'] = clone(dict(strategy.first_status))
         if strategy.generation:
             obj['metadata']['generation'] = 1
         strategy.observe(obj)
@@ -152,7 +156,7 @@ class Registry:
                 if self.cache.peek(key) is not None:
                     raise KeyExists(key)
                 return Entry(key, encode(obj), 0)
-            value = await _encoded(kind, obj, write)
+            value = await encoded(kind, obj, write)
             stored = await self.cache.create(key, value, ttl_s=self.ttl_s.get(kind.resource.qualified, 0))
         except BaseException as e:
             await attributes.failed()
@@ -175,7 +179,7 @@ class Registry:
 
             async def change(current: Versioned) -> bytes:
                 old = await self._decoded(kind, current)
-                new = await transform(await self._decoded(kind, current))
+                new = await transform(old if write.replaces else write.rules.draft(old))
                 new = await self._updated(kind, (namespace, name), new, old, write)
                 if deletion.finished(kind, new):
                     raise _Finished(current, new)
@@ -184,7 +188,7 @@ class Registry:
                     before[:] = hooks.held(old)  # noqa: B023
                 if write.options.dry_run:
                     return encode(new)
-                return _unless_same(await _encoded(kind, new, write), current.value)
+                return unless_same(await encoded(kind, new, write), current.value, new, old)
 
             try:
                 entry = await self._store_update(key, change, kind, write)
@@ -230,11 +234,12 @@ class Registry:
         metadata.carry_over(new, old)
         new = write.rules.shape(kind, new, old)
         strategy = kind.strategy
-        strategy.default(new)
+        write.rules.default(kind, new)
         attributes = self._attributes('UPDATE', kind, namespace, write, obj=new, old=old)
-        if not write.admitted:
+        if not write.admitted and self.admission.mutates(attributes):
+            new = attributes.obj = clone(new)  # it may share parts with `old`
             await self.admission.mutate(attributes)
-        strategy.default(new)
+            strategy.default(new)
         broken = [*metadata.validate_change(kind, new, old), *write.rules.check(kind, new, old)]
         self._refuse(kind, new, [*broken, *write.view_errors(new, old)])
         if not write.admitted:
@@ -294,7 +299,7 @@ class Registry:
             raise Forbidden.on(kind.resource, meta['name'], why)
         if not write.admitted:
             attributes = self._attributes('DELETE', kind, meta.get('namespace', ''), write, obj=None, old=old)
-            attributes.options = admission_options('DELETE', options)
+            attributes.request_options = options
             await self.admission.mutate(attributes)
             await self.admission.validate(attributes)
         marked = deletion.mark(kind, stored_obj, options, self.env.clock.wall())
@@ -328,7 +333,7 @@ class Registry:
         return Attributes(
             operation, kind, namespace, name, obj, old, write.user,
             subresource=write.subresource, dry_run=write.options.dry_run, warnings=write.warnings,
-            annotations=write.annotations, options=admission_options(operation, write.options), requested=write.asked,
+            annotations=write.annotations, request_options=write.options, requested=write.asked,
         )  # fmt: skip
 
     @staticmethod
@@ -341,37 +346,6 @@ def served(entry: Entry) -> Obj:
     """The object of an entry, also of a dry run's, which has no version."""
     obj: Obj = entry.obj if entry.rv else orjson.loads(entry.value)
     return obj
-
-
-async def _encoded(kind: Kind, obj: Obj, write: Write) -> bytes:
-    """The value to store. An object that fits only without its managed fields loses them, unless it is applied.
-
-    Source: apiserver pkg/endpoints/handlers/patch.go (isTooLargeError).
-    """
-    stored = obj if kind.conversion is None else await kind.conversion.stored(obj)
-    value = encode(stored)
-    if len(value) <= VALUE_BYTES_MAX:
-        return value
-    bare = encode({**stored, 'metadata': {k: v for k, v in stored['metadata'].items() if k != 'managedFields'}})
-    if len(bare) > VALUE_BYTES_MAX:
-        return value  # the store refuses it
-    if write.operation == 'Apply':
-        raise TooLarge(
-            f'the object has {len(value)} bytes, the limit is {VALUE_BYTES_MAX}: {len(value) - len(bare)} of them are '
-            'metadata.managedFields, which server-side apply needs; create or replace the object instead'
-        )
-    return bare
-
-
-def _parts(current: Versioned) -> tuple[str, bytes, int]:
-    return current.key, current.value, current.rv
-
-
-def _unless_same(value: bytes, stored: bytes) -> bytes:
-    """`stored` where `value` says the same in another order, as a protobuf client's does: that is no change."""
-    if len(value) == len(stored) and value != stored and orjson.loads(value) == orjson.loads(stored):
-        return stored
-    return value
 
 
 def _unmoved(rv: int) -> Callable[[Versioned], None]:

@@ -60,6 +60,10 @@ class Strategy:
     def default(self, obj: Obj) -> None:
         """Fill in the API's defaults, in place; idempotent. Runs on every write and after mutating admission."""
 
+    def default_status(self, obj: Obj) -> None:
+        """As `default`, for a write that takes the spec from the stored object."""
+        self.default(obj)
+
     def prepare(self, new: Obj, old: Obj | None) -> None:
         """Reset what a client may not set, in place; `old` is None on create. `status` is handled by the registry."""
 

@@ -23,9 +23,16 @@ from kcore.meta.objects import Obj
 class Rules:
     """What an update may change. This base class restricts nothing: it is for handlers that build the object."""
 
+    def draft(self, old: Obj) -> Obj:
+        """A copy of the stored object for the handler to edit."""
+        return draft_of(old, old)
+
     def shape(self, kind: Kind, new: Obj, old: Obj) -> Obj:
         """The requested object without the changes that this write may not make. Runs before admission."""
         return new
+
+    def default(self, kind: Kind, new: Obj) -> None:
+        kind.strategy.default(new)
 
     def check(self, kind: Kind, new: Obj, old: Obj) -> Iterable[Invalid]:
         """Fill in the fields that the server owns, then validate. Runs after mutating admission."""
@@ -47,8 +54,14 @@ class _Whole(Rules):
 
 
 class _Status(Rules):
+    def draft(self, old: Obj) -> Obj:
+        return draft_of(old, ('status',))
+
     def shape(self, kind: Kind, new: Obj, old: Obj) -> Obj:
         return status_view(new, old, kind.strategy.status_keeps)
+
+    def default(self, kind: Kind, new: Obj) -> None:
+        kind.strategy.default_status(new)
 
     def check(self, kind: Kind, new: Obj, old: Obj) -> Iterable[Invalid]:
         kind.strategy.prepare_status(new, old)
@@ -79,7 +92,6 @@ class Part(Rules):
         return self.validate(new, old) if self.validate is not None else ()
 
 
-UNRESTRICTED = Rules()
 WHOLE: Rules = _Whole()
 """Everything except the status, if the kind has a status subresource."""
 STATUS: Rules = _Status()
@@ -101,12 +113,26 @@ class Write:
     """As recorded in the managed fields."""
     admitted: bool = False
     """Admission has already run on the request's own body (a Scale, an Eviction) instead of the object."""
+    replaces: bool = False
+    """The handler builds an object of its own and at most reads the stored one, so it needs no draft."""
     asked: Kind | None = None
     """The kind of the URL, where that is a view of the one that is written."""
 
     def view_errors(self, new: Obj, old: Obj | None) -> Iterable[Invalid]:
         """A view may have stricter rules than the stored kind."""
         return self.asked.strategy.validate(new, old) if self.asked and self.asked.alias else ()
+
+
+def draft_of(old: Obj, fields: Iterable[str]) -> Obj:
+    """`old` with copies of its metadata and of `fields`. Managed fields stay shared: nothing edits them in place."""
+    stored = old['metadata']
+    own = {name: old[name] for name in fields if name in old}
+    managed = stored.get('managedFields')
+    own['metadata'] = stored | {'managedFields': None} if managed else stored
+    draft = old | clone(own)
+    if managed:
+        draft['metadata']['managedFields'] = managed
+    return draft
 
 
 def _copy_status(new: Obj, old: Obj) -> None:
@@ -125,13 +151,21 @@ def _copied(old: Obj, field: str, new: Obj) -> Any:
 
 
 def status_view(new: Obj, old: Obj, keeps: Sequence[str]) -> Obj:
-    """What a write through /status stores: the old object with the new status, and the new metadata but for `keeps`."""
-    view = {k: _copied(old, k, new) for k in old if k not in {'metadata', 'status'}}
+    """What a write through /status stores: the old object with the new status, and the new metadata but for `keeps`.
+
+    The result shares with `old` what it takes from it.
+    """
+    view = dict(old)
+    kept = view.pop('metadata')
+    view.pop('status', None)
     if 'status' in new:
         view['status'] = new['status']
     given = new['metadata']
-    kept = clone(old['metadata']) if keeps else {}
     if '*' in keeps:
         given = kept | {k: v for k, v in given.items() if k == 'managedFields'}
-    view['metadata'] = {k: v for k, v in given.items() if k not in keeps} | {k: kept[k] for k in keeps if k in kept}
+    view['metadata'] = given = dict(given)
+    for name in keeps:
+        given.pop(name, None)
+        if name in kept:
+            given[name] = kept[name]
     return view

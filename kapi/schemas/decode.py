@@ -44,10 +44,10 @@ def parse_json(body: bytes) -> Obj:
         raise DecodeError('json parse error: the body must be a JSON object')
     # A repeated key loses its colon when the object is encoded again. Only an escaped colon could make up for it.
     try:
-        same = orjson.dumps(obj).count(b':') == body.count(b':') and not _ESCAPED_COLON.search(body)
+        again = orjson.dumps(obj)
     except orjson.JSONEncodeError:
         raise DecodeError(f'json parse error: nested deeper than {MAX_DEPTH} levels') from None
-    if same:
+    if body.startswith(again) or (again.count(b':') == body.count(b':') and not _ESCAPED_COLON.search(body)):
         return obj
     return _with_duplicates(body) or obj
 
@@ -75,9 +75,9 @@ def conform(obj: Obj, schema: Schema, validation: Validation = 'Warn', strict_er
     `strict_error` is what a strict parser found wrong before. `obj` may be changed in place.
     Raises DecodeError on a wrong type, StrictError on unknown or duplicate fields.
     """
-    if not isinstance(obj, Pairs) and not strict_error and schema.is_valid(obj):
-        return obj, []
     try:
+        if not strict_error and schema.sift(obj):
+            return obj, []
         found = schema.inspect(obj)
         if found.type_error:
             raise DecodeError(_cannot(schema, found.type_error))

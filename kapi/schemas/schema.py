@@ -1,26 +1,20 @@
-"""One kind's schema, ready to check objects: a compiled validator for the usual case, a walk for the exact message.
+"""One kind's schema, ready to check objects: a sieve for the usual case, a walk for the exact message.
 
-A valid object costs some ten microseconds. Only what fails is walked in Python, to say what a Go server would say
+Only what fails the sieve is walked again, to say what a Go server would say
 (source of texts: encoding/json `UnmarshalTypeError`, sigs.k8s.io/json strict errors) and to drop what is unknown.
 """
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator
 from dataclasses import dataclass, field
-from functools import cached_property
 from typing import Any
 
+from kapi.schemas.sieve import INT_RANGES, is_base64, sieve_of
 from kcore.meta.quantity import QuantityError, parse
 from kcore.meta.schema import Node
 from kcore.meta.times import parse_time
 
-INT_RANGES = {'int32': (-(2**31), 2**31 - 1), 'int64': (-(2**63), 2**63 - 1)}
-_BASE64 = r'^([A-Za-z0-9+/]{4})*([A-Za-z0-9+/]{2}==|[A-Za-z0-9+/]{3}=)?$'
-_TIME = r'^\d{4}-\d\d-\d\d[Tt]\d\d:\d\d:\d\d([.,]\d+)?([Zz]|[+-]\d\d:\d\d)$'
-_QUANTITY = r'^[+-]?(\d+(\.\d*)?|\.\d+)([numkMGTPE]?|[KMGTPE]i|[eE][+-]?\d+)$'
-_base64_re = re.compile(_BASE64)
 _GO_SCALARS = {'string': 'string', 'int32': 'int32', 'int64': 'int64', 'number': 'float64', 'boolean': 'bool'}
 
 
@@ -56,16 +50,9 @@ class Schema:
         self.version = version
         self.kind = kind
 
-    @cached_property
-    def _validator(self) -> Any:
-        import jsonschema_rs  # noqa: PLC0415 — compiled on first use, so that a start does not pay for every kind
-
-        return jsonschema_rs.Draft4Validator(json_schema(self.root))
-
-    def is_valid(self, obj: Any) -> bool:
-        """Whether `obj` can be taken as it is: every field known, of its type, neither null nor an empty optional
-        list or map."""
-        return bool(self._validator.is_valid(obj))
+    def sift(self, obj: Any) -> bool:
+        """True if `inspect` would find nothing and `drop_nulls` is done. Otherwise a part of the latter may be."""
+        return bool(sieve_of(self.root)(obj))
 
     def inspect(self, obj: Any) -> Findings:
         """Everything wrong with `obj`; changes nothing."""
@@ -88,58 +75,6 @@ class Schema:
         So is an optional list or map that is empty, because a Go server leaves it out (`omitempty`).
         """
         _drop_nulls(self.root, obj)
-
-
-def json_schema(root: Node) -> dict[str, Any]:
-    """`root` as draft 4 JSON schema with nothing unknown allowed; draft 4, because there 1.0 is no integer."""
-    defined: dict[str, Any] = {}
-
-    def build(node: Node) -> dict[str, Any]:
-        if node.name and not node.preserve_unknown:
-            if node.name not in defined:
-                defined[node.name] = None  # before its fields, because of cycles
-                defined[node.name] = _object_schema(node, build)
-            return {'$ref': f'#/definitions/{node.name}'}
-        return _plain_schema(node, build)
-
-    top = build(root)
-    return {'$schema': 'http://json-schema.org/draft-04/schema#', **top, 'definitions': defined}
-
-
-def _object_schema(node: Node, build: Any) -> dict[str, Any]:
-    return {
-        'type': 'object',
-        'properties': {
-            key: build(child) if key in node.required else {**build(child), **_NOT_EMPTY.get(child.type, {})}
-            for key, child in node.fields.items()
-        },
-        'additionalProperties': node.preserve_unknown,
-    }
-
-
-def _plain_schema(node: Node, build: Any) -> dict[str, Any]:
-    match node.type:
-        case 'object':
-            return _object_schema(node, build)
-        case 'map':
-            return {'type': 'object', 'additionalProperties': build(node.items) if node.items else True}
-        case 'array':
-            return {'type': 'array', 'items': build(node.items) if node.items else {}}
-        case 'int32' | 'int64':
-            low, high = INT_RANGES[node.type]
-            return {'type': 'integer', 'minimum': low, 'maximum': high}
-        case 'quantity':
-            return {'type': ['string', 'number'], 'pattern': _QUANTITY}
-        case 'int-or-string':
-            return {'type': ['string', 'integer']}
-        case 'time' | 'micro-time':
-            return {'type': 'string', 'pattern': _TIME}
-        case 'bytes':
-            return {'type': 'string', 'pattern': _BASE64}
-        case 'any':
-            return {}
-        case _:
-            return {'type': node.type}
 
 
 def _json_word(value: Any) -> str:
@@ -286,7 +221,7 @@ def _scalar(node: Node, value: Any, plain: str, owner: Node) -> Iterator[str]:
             return
         case _:
             fits = isinstance(value, str)
-            if fits and not _base64_re.fullmatch(value):
+            if fits and not is_base64(value):
                 yield 'illegal base64 data at input byte 0'
     if not fits:
         yield _mismatch(node, value, plain, owner)
@@ -338,15 +273,12 @@ _ZERO: dict[str, Any] = {
 }
 
 
-_NOT_EMPTY: dict[str, dict[str, int]] = {'array': {'minItems': 1}, 'map': {'minProperties': 1}}
-
-
 def _omitted(node: Node, key: str, item: Any) -> bool:
     """Whether a Go server would leave the field out: an optional list or map with nothing in it."""
     if item or not isinstance(item, dict | list) or key in node.required:
         return False
     child = node.fields.get(key)
-    return child is not None and child.type in _NOT_EMPTY
+    return child is not None and child.type in {'array', 'map'}
 
 
 def _drop_nulls(node: Node, value: Any) -> None:

@@ -31,6 +31,7 @@ LIST_KEYS = 'x-kubernetes-list-map-keys'
 MAP_TYPE = 'x-kubernetes-map-type'
 OBJECT_META = 'io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta'
 _TYPE_META = ('apiVersion', 'kind', 'metadata')
+_NESTED = frozenset({dict, list, Pairs})
 _SCALARS: dict[str, NodeType] = {'string': 'string', 'boolean': 'boolean', 'integer': 'int64', 'number': 'number'}
 
 
@@ -53,8 +54,8 @@ class Structural:
         return node_of(self.props, root=True)
 
     @cached_property
-    def _has_defaults(self) -> bool:
-        return _mentions(self.props, 'default')
+    def _shape(self) -> Shape:
+        return Shape(self.props, root=True)
 
     def conform(self, obj: Obj, validation: Validation, strict_error: str = '') -> tuple[Obj, list[str]]:
         """The object without unknown fields and out-of-place nulls, and warnings for its sender.
@@ -66,7 +67,10 @@ class Structural:
         strict = [strict_error] if strict_error else []
         try:
             metadata = obj.get('metadata')
-            if isinstance(metadata, dict) and (isinstance(obj, Pairs) or not object_meta().is_valid(metadata)):
+            if object_meta().sift(metadata):
+                if not strict and self._shape.is_clean(obj):
+                    return obj, []
+            elif isinstance(metadata, dict):
                 found = object_meta().inspect(metadata)
                 if found.type_error:
                     raise DecodeError(
@@ -91,12 +95,13 @@ class Structural:
         prune(self.props, obj, root=True)
 
     def default(self, obj: Obj) -> None:
-        if self._has_defaults:
-            default(self.props, obj)
+        self._shape.default(obj)
 
     def settled(self, obj: Obj) -> Obj:
         """`obj` as it is read from storage: pruned and with defaults. The same object when nothing is to do."""
-        if not self._has_defaults and next(iter(unknown(self.props, obj, '', root=True)), None) is None:
+        if self._shape.is_clean(obj, defaulted=True):
+            return obj
+        if not self._shape.has_defaults and next(iter(unknown(self.props, obj, '', root=True)), None) is None:
             return obj
         copied: Obj = orjson.loads(orjson.dumps(obj))
         self.prune(copied)
@@ -106,6 +111,70 @@ class Structural:
 
     def _cannot(self, why: str) -> str:
         return f'{self.kind} in version "{self.version}" cannot be handled as a {self.kind}: {why}'
+
+
+class Shape:
+    """One level of a schema, indexed for the walks that every object takes. Deeper levels are made on first use."""
+
+    def __init__(self, props: Props, *, root: bool = False) -> None:
+        self._props, self._root = props, root
+        fields = {key: p for key, p in (props.get('properties') or {}).items() if isinstance(p, dict)}
+        self._properties = fields
+        self._known = {*fields, *(_TYPE_META if root or props.get(EMBEDDED) else ())}
+        self._open = bool(props.get('additionalProperties') or props.get(PRESERVE))
+        self._defaults = {k: orjson.dumps(p['default']) for k, p in fields.items() if p.get('default') is not None}
+
+    @cached_property
+    def has_defaults(self) -> bool:
+        return _mentions(self._props, 'default')
+
+    @cached_property
+    def _fields(self) -> dict[str, Shape]:
+        return {key: Shape(props) for key, props in self._properties.items()}
+
+    @cached_property
+    def _values(self) -> Shape | None:
+        return Shape(props) if isinstance(props := self._props.get('additionalProperties'), dict) else None
+
+    @cached_property
+    def _items(self) -> Shape | None:
+        return Shape(props) if isinstance(props := self._props.get('items'), dict) else None
+
+    def is_clean(self, value: Any, *, defaulted: bool = False) -> bool:
+        """True if `unknown`, `drop_nulls` and, if asked, `default` have nothing to do. False means that they may."""
+        if type(value) is list:
+            items = self._items
+            return items is None or all(items.is_clean(item, defaulted=defaulted) for item in value)
+        if type(value) is not dict:
+            return not isinstance(value, Pairs)
+        if not (self._open or self._known.issuperset(value)) or (defaulted and self._defaults.keys() - value.keys()):
+            return False
+        for key, item in value.items():
+            if item is None:
+                return False
+            if type(item) not in _NESTED or (self._root and key == 'metadata'):
+                continue
+            if key == 'metadata' and self._props.get(EMBEDDED):
+                return False
+            below = self._fields.get(key) or self._values
+            if below is not None and not below.is_clean(item, defaulted=defaulted):
+                return False
+        return True
+
+    def default(self, value: Any) -> None:
+        """Fill in defaults, in place, outside in, so that a default object gets its own fields' defaults."""
+        if not self.has_defaults:
+            return
+        if isinstance(value, dict):
+            for key, encoded in self._defaults.items():
+                if key not in value:
+                    value[key] = orjson.loads(encoded)
+            for key, item in value.items():
+                if type(item) in _NESTED and (below := self._fields.get(key) or self._values):
+                    below.default(item)
+        elif isinstance(value, list) and self._items is not None:
+            for item in value:
+                self._items.default(item)
 
 
 def _below(prefix: str, text: str) -> str:
@@ -204,21 +273,6 @@ def drop_nulls(props: Props, value: Any) -> None:
 def nullable(props: Props) -> bool:
     """Whether a null may stay: it is allowed, or nothing is said about the type."""
     return bool(props.get('nullable')) or not (props.get('type') or props.get(INT_OR_STRING))
-
-
-def default(props: Props, value: Any) -> None:
-    """Fill in defaults, in place, outside in, so that a default object gets its own fields' defaults."""
-    if isinstance(value, dict):
-        for key, below in (props.get('properties') or {}).items():
-            if 'default' in below and key not in value and below['default'] is not None:
-                value[key] = orjson.loads(orjson.dumps(below['default']))
-        for key, item in value.items():
-            known = child(props, key)
-            if known is not None and isinstance(item, dict | list):
-                default(known, item)
-    elif isinstance(value, list) and isinstance(props.get('items'), dict):
-        for item in value:
-            default(props['items'], item)
 
 
 def node_of(props: Props, *, root: bool = False) -> Node:

@@ -7,6 +7,8 @@ occurrence is the object's own because the two values before it are names checke
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+
 import orjson
 
 from kcore.meta.objects import Obj
@@ -16,11 +18,13 @@ _METADATA = b'"metadata":{'
 
 def encode(obj: Obj) -> bytes:
     """The stored form: no resourceVersion, no null fields of the metadata. `obj` is not changed."""
-    metadata = {k: v for k, v in obj['metadata'].items() if k not in {'resourceVersion', 'selfLink'} and v is not None}
-    ordered: Obj = {'apiVersion': obj['apiVersion'], 'kind': obj['kind'], 'metadata': metadata}
-    for key, value in obj.items():
-        if key not in ordered:
-            ordered[key] = value
+    metadata = obj['metadata'].copy()
+    metadata.pop('resourceVersion', None)
+    metadata.pop('selfLink', None)
+    if None in metadata.values():
+        metadata = {k: v for k, v in metadata.items() if v is not None}
+    ordered = {'apiVersion': obj['apiVersion'], 'kind': obj['kind'], 'metadata': None, **obj}
+    ordered['metadata'] = metadata
     return orjson.dumps(ordered)
 
 
@@ -34,6 +38,14 @@ def clone(obj: Obj) -> Obj:
     """A deep copy of JSON; several times faster than `copy.deepcopy`."""
     copied: Obj = orjson.loads(orjson.dumps(obj))
     return copied
+
+
+def copies(obj: Obj) -> Iterator[Obj]:
+    """For attempts that change their input: first `obj` itself, then copies of what it was."""
+    pristine = orjson.dumps(obj)
+    yield obj
+    while True:
+        yield orjson.loads(pristine)
 
 
 def decode(value: bytes, rv: int) -> Obj:

@@ -6,8 +6,7 @@ Query parameters: `ca`, `cert`, `key` (paths) for TLS; `deadline_s` for the long
 from __future__ import annotations
 
 import asyncio
-import contextlib
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any
 from urllib.parse import SplitResult, parse_qs
@@ -45,23 +44,31 @@ REPORTED = (
 )  # fmt: skip
 
 
-@contextlib.contextmanager
-def _translated() -> Iterator[None]:
-    try:
-        yield
-    except errors.Compacted as e:
-        raise Compacted(str(e), oldest=e.compact_revision) from e
-    except errors.FutureRevision as e:
-        raise FutureRevision(str(e)) from e
-    except errors.NoSpace as e:
-        raise StorageFull(str(e)) from e
-    except errors.TooLarge as e:
-        raise ValueTooLarge(str(e)) from e
-    except (errors.Timeout, errors.SessionExpired) as e:
-        raise StorageUnavailable(f'the store did not answer in time: {e}; it needs a majority of its members') from e
-    except errors.StoreError as e:
-        kind = StorageUnavailable if e.retriable else StorageError
-        raise kind(f'{type(e).__name__}: {e}') from e
+class _Translation:
+    """Raises the store's errors as those of a `Storage`."""
+
+    def __enter__(self) -> None: ...
+
+    def __exit__(self, _kind: object, e: BaseException | None, _traceback: object) -> None:
+        match e:
+            case None:
+                return
+            case errors.Compacted():
+                raise Compacted(str(e), oldest=e.compact_revision) from e
+            case errors.FutureRevision():
+                raise FutureRevision(str(e)) from e
+            case errors.NoSpace():
+                raise StorageFull(str(e)) from e
+            case errors.TooLarge():
+                raise ValueTooLarge(str(e)) from e
+            case errors.Timeout() | errors.SessionExpired():
+                why = f'the store did not answer in time: {e}; it needs a majority of its members'
+                raise StorageUnavailable(why) from e
+            case errors.StoreError():
+                raise (StorageUnavailable if e.retriable else StorageError)(f'{type(e).__name__}: {e}') from e
+
+
+_translated = _Translation()
 
 
 class KstoreStorage:
@@ -86,7 +93,7 @@ class KstoreStorage:
         await self.client.close()
 
     async def get(self, key: str) -> Versioned:
-        with _translated():
+        with _translated:
             reply = await self.client.get(key.encode())
         if reply.kv is None:
             raise KeyMissing(key)
@@ -94,42 +101,42 @@ class KstoreStorage:
 
     async def list(self, prefix: str, *, rv: int = 0, limit: int = 0, after: str = '') -> Page:
         start = after.encode() + b'\x00' if after else prefix.encode()
-        with _translated():
+        with _translated:
             reply = await self.client.range(start, prefix_end(prefix.encode()), limit=limit, revision=rv)
         items = [_versioned(kv) for kv in reply.kvs]
         return Page(items, rv or reply.revision, remaining=max(0, reply.count - len(items)) if reply.more else 0)
 
     async def create(self, key: str, value: bytes, *, ttl_s: int = 0) -> Versioned:
-        with _translated():
+        with _translated:
             reply = await self.client.cas(key.encode(), 0, value, lease=await self._leases.lease(ttl_s))
         if not reply.succeeded:
             raise KeyExists(key)
         return Versioned(key, value, reply.revision)
 
     async def update(self, key: str, change: Change, *, ttl_s: int = 0, origin: Versioned | None = None) -> Versioned:
-        async def put_if(seen: Versioned, value: bytes) -> int | None:
-            with _translated():
+        async def put_if(seen: Versioned, value: bytes) -> int | Versioned | None:
+            with _translated:
                 lease = await self._leases.lease(ttl_s)
                 reply = await self.client.cas(key.encode(), seen.rv, value, lease=lease)
-            return reply.revision if reply.succeeded else None
+            return reply.revision if reply.succeeded else reply.kv and _versioned(reply.kv)
 
         return await update_loop(key, change, origin, self.get, put_if)
 
     async def delete(self, key: str, *, check: Check | None = None, origin: Versioned | None = None) -> Versioned:
         async def delete_if(seen: Versioned) -> int | None:
-            with _translated():
+            with _translated:
                 reply = await self.client.cad(key.encode(), seen.rv)
             return reply.revision if reply.succeeded else None
 
         return await delete_loop(key, check, origin, self.get, delete_if)
 
     async def current_revision(self) -> int:
-        with _translated():
+        with _translated:
             return await self.client.revision()
 
     async def watch(self, prefix: str, *, from_rv: int) -> AsyncIterator[Batch]:
         start = prefix.encode()
-        with _translated():
+        with _translated:
             watch = self.client.watch(start, prefix_end(start), revision=from_rv + 1, progress=True)
             async with watch as stream:
                 self._streams.append(stream)

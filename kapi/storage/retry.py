@@ -1,7 +1,8 @@
 """The optimistic loops of update and delete, shared by every driver: read, decide, write if unchanged, again.
 
 A driver supplies three primitives: a fresh read, a conditional put and a conditional delete. Each conditional
-primitive answers with the written revision, or None when the value had changed.
+primitive answers with the written revision, or None when the value had changed. A put that has learnt the current
+value returns that instead of None, which saves the read.
 """
 
 from __future__ import annotations
@@ -11,7 +12,7 @@ from collections.abc import Awaitable, Callable
 from kapi.storage.base import CONFLICT_RETRIES_MAX, Change, Check, RevisionConflict, Versioned
 
 Read = Callable[[str], Awaitable[Versioned]]
-PutIf = Callable[[Versioned, bytes], Awaitable[int | None]]
+PutIf = Callable[[Versioned, bytes], Awaitable[int | Versioned | None]]
 DeleteIf = Callable[[Versioned], Awaitable[int | None]]
 
 
@@ -38,10 +39,10 @@ async def update_loop(key: str, change: Change, origin: Versioned | None, read: 
                 return current
             current, fresh = latest, True
             continue
-        rv = await put_if(current, value)
-        if rv is not None:
-            return Versioned(key, value, rv)
-        current, fresh = await read(key), True
+        outcome = await put_if(current, value)
+        if isinstance(outcome, int):
+            return Versioned(key, value, outcome)
+        current, fresh = outcome or await read(key), True
     raise RevisionConflict(f'{key} kept changing')
 
 

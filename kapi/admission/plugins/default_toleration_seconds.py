@@ -12,16 +12,16 @@ class DefaultTolerationSeconds(Plugin):
     name = 'DefaultTolerationSeconds'
     operations: frozenset[Operation] = frozenset({'CREATE'})
     about = frozenset({('', 'pods')})
+    subresources = frozenset({''})
+    keeps_defaults = True
 
     async def mutate(self, a: Attributes) -> None:
-        if not a.is_for('', 'pods') or a.obj is None:
+        if a.obj is None:
             return
         tolerations = a.obj.setdefault('spec', {}).setdefault('tolerations', [])
+        covered = {t.get('key') or '' for t in tolerations if t.get('effect') in {None, '', 'NoExecute'}}
         for key in KEYS:
-            covered = any(
-                t.get('key') in {None, '', key} and t.get('effect') in {None, '', 'NoExecute'} for t in tolerations
-            )
-            if not covered:
+            if key not in covered and '' not in covered:
                 tolerations.append(
                     {'key': key, 'operator': 'Exists', 'effect': 'NoExecute', 'tolerationSeconds': SECONDS}
                 )

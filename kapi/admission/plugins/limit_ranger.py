@@ -24,9 +24,11 @@ class LimitRanger(Plugin):
     name = 'LimitRanger'
     operations: frozenset[Operation] = frozenset({'CREATE', 'UPDATE'})
     about = frozenset({('', 'pods'), ('', 'persistentvolumeclaims')})
+    subresources = frozenset({'', 'resize'})
 
     def __init__(self, cache: Cache) -> None:
         self._cache = cache
+        self.configuration = cache.resource(LIMIT_RANGES)
 
     def _limits(self, namespace: str) -> Iterator[Obj]:
         for entry in self._cache.resource(LIMIT_RANGES).select(f'{LIMIT_RANGES}{namespace}/'):

@@ -42,6 +42,7 @@ class MutatingPolicies(Plugin):
     ) -> None:  # fmt: skip
         self._authz = authz
         self._policies = Policies(cache, find, self.name, selection)
+        self.configuration = self._policies.bindings
         self._conform = conform
         self._node = node
 

@@ -15,6 +15,7 @@ IMMORTAL = frozenset({'default', 'kube-system', 'kube-public'})
 class NamespaceLifecycle(Plugin):
     name = 'NamespaceLifecycle'
     operations: frozenset[Operation] = frozenset({'CREATE', 'DELETE'})
+    keeps_defaults = True
 
     def __init__(self, cache: Cache) -> None:
         self._cache = cache

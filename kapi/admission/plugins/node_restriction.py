@@ -61,9 +61,7 @@ class NodeRestriction(Plugin):
         if a.operation == 'DELETE':
             return
         before, after = _labels(old), _labels(new)
-        changed = {k for k in before.keys() | after.keys() if before.get(k) != after.get(k)}
-        bad = sorted(k for k in changed if _forbidden_label(k))
-        if bad:
+        if before != after and (bad := sorted({k for k, _ in before.items() ^ after.items() if _forbidden_label(k)})):
             raise self._refusal(a, f'is not allowed to modify labels: {", ".join(bad)}')
         if a.operation == 'CREATE':
             return

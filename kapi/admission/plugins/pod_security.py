@@ -30,6 +30,8 @@ _TEMPLATES = {
 class PodSecurity(Plugin):
     name = 'PodSecurity'
     operations: frozenset[Operation] = frozenset({'CREATE', 'UPDATE'})
+    about = frozenset({('', 'namespaces'), ('', 'pods'), *_TEMPLATES})
+    subresources = frozenset({'', 'ephemeralcontainers', 'resize'})
 
     def __init__(self, cache: Cache) -> None:
         self._cache = cache

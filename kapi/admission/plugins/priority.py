@@ -15,12 +15,17 @@ class Priority(Plugin):
     name = 'Priority'
     operations: frozenset[Operation] = frozenset({'CREATE'})
     about = frozenset({('', 'pods')})
+    subresources = frozenset({''})
+    keeps_defaults = True
 
     def __init__(self, cache: Cache) -> None:
         self._cache = cache
+        self._classes = cache.resource(PREFIX)
+        self._global: Obj | None = None
+        self._changes = -1
 
     async def mutate(self, a: Attributes) -> None:
-        if not a.is_for('', 'pods') or a.obj is None:
+        if a.obj is None:
             return
         spec = a.obj.setdefault('spec', {})
         name = spec.get('priorityClassName') or ''
@@ -47,6 +52,7 @@ class Priority(Plugin):
         return entry.obj if entry is not None else None
 
     def _default(self) -> Obj | None:
-        classes = (e.obj for e in self._cache.resource(PREFIX).select(PREFIX))
-        found = [c for c in classes if c.get('globalDefault')]
-        return min(found, key=lambda c: c['value']) if found else None
+        if self._changes != self._classes.changes:
+            found = [e.obj for e in self._classes.select(PREFIX) if e.obj.get('globalDefault')]
+            self._global, self._changes = min(found, key=lambda c: c['value'], default=None), self._classes.changes
+        return self._global

@@ -23,12 +23,14 @@ from kcore.meta.quota import Amounts, in_scope, usage_of
 class ResourceQuota(Plugin):
     name = 'ResourceQuota'
     operations: frozenset[Operation] = frozenset({'CREATE', 'UPDATE'})
+    subresources = frozenset({'', 'resize'})
 
     def __init__(self, cache: Cache, env: Env) -> None:
         self._ledger = Ledger(cache, env)
+        self.configuration = cache.resource(QUOTAS)
 
     async def validate(self, a: Attributes) -> None:
-        if not a.namespace or a.obj is None or (a.subresource and a.subresource != 'resize'):
+        if not a.namespace or a.obj is None:
             return
         quotas = self._ledger.quotas(a.namespace)
         if not quotas:

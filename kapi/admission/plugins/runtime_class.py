@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from kapi.admission.chain import Attributes, Operation, Plugin
 from kapi.errors import Forbidden
+from kapi.kinds.resources import normalize_resources
 from kapi.storage.cache import Cache
 from kcore.meta.gvk import PODS
 from kcore.meta.objects import Obj
@@ -15,12 +16,14 @@ class RuntimeClass(Plugin):
     name = 'RuntimeClass'
     operations: frozenset[Operation] = frozenset({'CREATE'})
     about = frozenset({('', 'pods')})
+    subresources = frozenset({''})
+    keeps_defaults = True
 
     def __init__(self, cache: Cache) -> None:
         self._cache = cache
 
     async def mutate(self, a: Attributes) -> None:
-        if not a.is_for('', 'pods') or a.obj is None:
+        if a.obj is None:
             return
         spec = a.obj.setdefault('spec', {})
         name = spec.get('runtimeClassName')
@@ -42,6 +45,7 @@ class RuntimeClass(Plugin):
             raise Forbidden.on(PODS, a.name, why)
         if fixed:
             spec['overhead'] = dict(fixed)
+            normalize_resources(spec['overhead'])
 
     def _schedule(self, a: Attributes, spec: Obj, scheduling: Obj) -> None:
         selector = spec.get('nodeSelector') or {}

@@ -27,13 +27,15 @@ class ServiceAccount(Plugin):
     name = 'ServiceAccount'
     operations: frozenset[Operation] = frozenset({'CREATE'})
     about = frozenset({('', 'pods')})
+    subresources = frozenset({''})
+    keeps_defaults = True
 
     def __init__(self, cache: Cache, env: Env) -> None:
         self._cache = cache
         self._env = env
 
     async def mutate(self, a: Attributes) -> None:
-        if not a.is_for('', 'pods') or a.obj is None or _mirror(a.obj):
+        if a.obj is None or _mirror(a.obj):
             return
         spec = a.obj.setdefault('spec', {})
         name = spec.get('serviceAccountName') or spec.get('serviceAccount') or DEFAULT
@@ -48,7 +50,7 @@ class ServiceAccount(Plugin):
             spec['imagePullSecrets'] = [dict(s) for s in account['imagePullSecrets']]
 
     async def validate(self, a: Attributes) -> None:
-        if not a.is_for('', 'pods') or a.obj is None:
+        if a.obj is None:
             return
         if _mirror(a.obj):
             self._check_mirror(a)

@@ -13,7 +13,7 @@ import orjson
 
 from kapi.admission.cel import EXPRESSION_BYTES_MAX, CelError, Scope
 from kapi.admission.celauthz import Decisions
-from kapi.admission.chain import Attributes, Operation, Plugin
+from kapi.admission.chain import Attributes, Concern, Operation, Phase, Plugin
 from kapi.admission.matching import CONFIGURATION_GROUP, Selection, exempt
 from kapi.admission.plugins.owner_references import Find
 from kapi.admission.policies import Bound, Policies, denial
@@ -48,6 +48,13 @@ class ValidatingPolicies(Plugin):
         self._checking = checking
         self._authz = authz
         self._policies = Policies(cache, find, self.name, selection)
+        self.configuration = self._policies.bindings
+
+    def concerns(self, phase: Phase, a: Attributes) -> Concern:
+        """Policies themselves are checked even while none is bound."""
+        if a.kind.resource.group == CONFIGURATION_GROUP:
+            return 'always'
+        return 'never' if phase == 'mutate' else super().concerns(phase, a)
 
     async def mutate(self, a: Attributes) -> None:
         """Changes nothing but the status of policies themselves: what is wrong with their types."""

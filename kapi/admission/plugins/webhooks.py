@@ -25,7 +25,7 @@ from kapi.admission.webhooks.client import CallFailed, WebhookClient
 from kapi.audit.audit import PATCH_ANNOTATION
 from kapi.authz.union import Union
 from kapi.errors import ApiError, Denied, Forbidden, InternalError
-from kapi.storage.cache import Cache
+from kapi.storage.cache import Cache, ResourceCache
 from kapi.storage.codec import clone
 from kcore.env import Env
 from kcore.meta import patch as patches
@@ -66,20 +66,18 @@ class _Webhooks(Plugin):
         self, cache: Cache, env: Env, client: WebhookClient, authz: Union, *,
         selection: Selection,
     ) -> None:  # fmt: skip
-        self._cache = cache
         self._env = env
         self._client = client
+        self.configuration: ResourceCache = cache.resource(f'/registry/{CONFIGURATION_GROUP}/{self.plural}/')
         self._selection = selection
         self._authz = authz
 
     def hooks(self, a: Attributes) -> Iterator[Hook]:
         """All of them in order; none where none may judge."""
-        prefix = f'/registry/{CONFIGURATION_GROUP}/{self.plural}/'
-        configurations = self._cache.resource(prefix)
-        if not configurations.keys or exempt(a):
+        if exempt(a):
             return
         index = 0
-        for entry in configurations.select(prefix):
+        for entry in self.configuration.select(self.configuration.prefix):
             for spec in entry.obj.get('webhooks') or ():
                 yield Hook(spec, entry.obj['metadata']['name'], index)
                 index += 1
@@ -242,9 +240,6 @@ class MutatingWebhooks(_Webhooks):
         a.obj.clear()
         a.obj.update(changed)
         return True
-
-    async def validate(self, a: Attributes) -> None:
-        """Judging is the other plugin's."""
 
 
 class ValidatingWebhooks(_Webhooks):

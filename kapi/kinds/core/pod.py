@@ -42,6 +42,9 @@ class PodStrategy(BuiltinStrategy):
     def default(self, obj: Obj) -> None:
         default_pod(obj)
 
+    def default_status(self, obj: Obj) -> None:
+        """Only the spec has defaults."""
+
     def prepare(self, new: Obj, old: Obj | None) -> None:
         if old is None:
             new['status'] = {'phase': 'Pending', 'qosClass': qos_class(new)}
@@ -67,8 +70,8 @@ class PodStrategy(BuiltinStrategy):
         check_pod_spec(spec)
         check_volumes_of_pod(obj)
         for container in spec.each(*CONTAINER_LISTS):
-            if (image := container['image']).text != image.text.strip():
-                image.invalid('must not have leading or trailing whitespace')
+            if (image := container.get('image')) and image != image.strip():
+                container['image'].invalid('must not have leading or trailing whitespace')
 
     def check_create(self, obj: Field) -> None:
         spec = obj['spec']

@@ -18,10 +18,10 @@ def qos_class(pod: Obj) -> str:
     for container in (spec,) if spec.get('resources') else containers:
         resources = container.get('resources') or {}
         limits, requests = resources.get('limits') or {}, resources.get('requests') or {}
-        if any(_positive(amounts.get(name)) for amounts in (limits, requests) for name in COMPUTE):
-            best_effort = False
-        if not all(_positive(limits.get(name)) and _equal(limits.get(name), requests.get(name)) for name in COMPUTE):
-            guaranteed = False
+        for name in COMPUTE:
+            limited = _positive(limits.get(name))
+            best_effort = best_effort and not limited and not _positive(requests.get(name))
+            guaranteed = guaranteed and limited and _equal(limits[name], requests.get(name))
     return 'BestEffort' if best_effort else 'Guaranteed' if guaranteed else 'Burstable'
 
 

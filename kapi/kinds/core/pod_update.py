@@ -99,8 +99,10 @@ def check_pod_status(status: Field) -> None:
 
 def _conditions(conditions: Field) -> None:
     for condition in conditions:
-        condition['type'].matches(names.label_key)
-        condition.not_negative('observedGeneration')
+        if names.label_key(condition.get('type') or ''):
+            condition['type'].matches(names.label_key)
+        if 'observedGeneration' in condition.value:
+            condition['observedGeneration'].at_least(0)
 
 
 def _addresses(addresses: Field) -> None:
@@ -108,7 +110,8 @@ def _addresses(addresses: Field) -> None:
         address['ip'].matches(formats.ip)
         if (addresses.key, address.key) == ('hostIPs', 0) and address.get('ip') != addresses.parent.get('hostIP'):
             address['ip'].invalid('must be equal to `hostIP`')
-    check_one_per_family(addresses, [address['ip'].text for address in addresses])
+    if len(addresses) > 1:
+        check_one_per_family(addresses, [address['ip'].text for address in addresses])
 
 
 def _transitions(statuses: Field) -> None:

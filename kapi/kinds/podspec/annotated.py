@@ -26,10 +26,10 @@ def profile_of(annotation: str) -> Obj:
 
 
 def check_pod_annotations(pod: Field) -> None:
-    notes, spec = pod['metadata']['annotations'], pod['spec']
-    if not notes:
+    if not annotations_of(pod.value or {}):
         return
-    containers = {container.get('name') for container in spec.each(*CONTAINER_LISTS)}
+    notes, spec = pod['metadata']['annotations'], pod['spec']
+    containers = {container.get('name') for container in containers_of(spec.value or {})}
     for note in notes.entries():
         if note.key == MIRROR and not spec['nodeName']:
             note.invalid('must set spec.nodeName if mirror pod annotation is set')
@@ -49,8 +49,10 @@ def check_pod_annotations(pod: Field) -> None:
 
 def check_profiles_agree(pod: Field) -> None:
     """An annotation and the field that replaced it must name the same profile."""
+    if not annotations_of(pod.value or {}):
+        return
     notes, spec = pod['metadata']['annotations'], pod['spec']
-    if not notes:
+    if not any(key.startswith((SECCOMP_POD, SECCOMP_CONTAINER, APPARMOR)) for key in notes.value):
         return
     shared = spec['securityContext']
     _agree('seccomp', notes[SECCOMP_POD], shared['seccompProfile'])
@@ -70,9 +72,9 @@ def _agree(what: str, note: Field, profile: Field) -> None:
 
 
 def check_annotation_update(pod: Field) -> None:
-    notes = pod['metadata']['annotations']
-    if notes.value == notes.old:
+    if annotations_of(pod.value) == annotations_of(pod.old):
         return
+    notes = pod['metadata']['annotations']
     for key in sorted({*(notes.value or ()), *(notes.old or ())}):
         if (key == MIRROR or key.startswith(APPARMOR)) and (note := notes.entry(key)).changed:
             what = 'mirror pod annotation' if key == MIRROR else 'AppArmor annotations'

@@ -19,7 +19,7 @@ _NOT_EPHEMERAL = 'cannot be set for an Ephemeral Container'
 
 
 def check_containers(spec: Field) -> None:
-    spec['containers'].require()
+    spec.has('containers')
     volumes = {volume.get('name'): volume for volume in spec.get('volumes') or ()}
     main, init, ephemeral = spec.each('containers'), spec.each('initContainers'), spec.each('ephemeralContainers')
     for container in (*main, *init, *ephemeral):
@@ -27,7 +27,8 @@ def check_containers(spec: Field) -> None:
     unique((*main, *init, *ephemeral), 'name')
     _host_ports(main)
     for container in main:
-        container['restartPolicy'].forbid('may not be set for non-init containers')
+        for policy in container.present('restartPolicy'):
+            policy.forbidden('may not be set for non-init containers')
         _probes_and_hooks(container, spec)
     for container in init:
         _host_ports([container])
@@ -42,15 +43,17 @@ def check_containers(spec: Field) -> None:
 
 
 def _container(container: Field, volumes: Mapping[str, Obj]) -> None:
-    container['name'].name(names.dns_label)
-    container['image'].require()
-    container['imagePullPolicy'].choice(*PULL_POLICIES)
-    container['terminationMessagePolicy'].choice('FallbackToLogsOnError', 'File')
-    for field in container.filled(*_CHECKS):
-        _CHECKS[field.key](field)
-    if 'volumeMounts' in container:
+    container.has_name('name', names.dns_label)
+    container.has('image')
+    container.has_choice('imagePullPolicy', PULL_POLICIES)
+    container.has_choice('terminationMessagePolicy', ('FallbackToLogsOnError', 'File'))
+    given = container.value
+    for key, check in _CHECKS.items():
+        if given.get(key):
+            check(container[key])
+    if 'volumeMounts' in given:
         _mounts(container, volumes)
-    if 'volumeDevices' in container:
+    if 'volumeDevices' in given:
         _devices(container, volumes)
 
 
@@ -68,13 +71,15 @@ def _ephemeral(containers: Sequence[Field], targets: Collection[str]) -> None:
 def _ports(ports: Field) -> None:
     unique(ports, 'name')
     for port in ports:
-        port['containerPort'].require()
+        port.has('containerPort')
         for field in port.filled('name', 'containerPort', 'hostPort'):
             field.port()
-        port['protocol'].choice(*PROTOCOLS)
+        port.has_choice('protocol', PROTOCOLS)
 
 
 def _host_ports(containers: Sequence[Field]) -> None:
+    if not [port for c in containers for port in c.value.get('ports') or () if 'hostPort' in port]:
+        return
     ports = [port for container in containers for port in container.each('ports') if port.get('hostPort')]
     for port in repeated(ports, 'protocol', 'hostIP', 'hostPort'):
         port['hostPort'].holding(f'{port.get("protocol")}/{port["hostIP"].text}/{port.get("hostPort")}').duplicate()
@@ -82,12 +87,12 @@ def _host_ports(containers: Sequence[Field]) -> None:
 
 def _mounts(container: Field, volumes: Mapping[str, Obj]) -> None:
     mounts = container.each('volumeMounts')
-    for path in repeated([mount['mountPath'] for mount in mounts]):
+    for path in repeated([mount['mountPath'] for mount in mounts]) if len(mounts) > 1 else ():
         path.invalid('must be unique')
     for mount in mounts:
         if mount.get('name') not in volumes and mount['name'].require():
             mount['name'].not_found()
-        mount['mountPath'].require()
+        mount.has('mountPath')
         if mount.present('subPath', 'subPathExpr', 'mountPropagation', 'recursiveReadOnly'):
             _mount_options(mount, container)
 
@@ -150,7 +155,7 @@ def _probes_and_hooks(container: Field, spec: Field) -> None:
             probe['successThreshold'].between(1, 1, 'must be 1')
         elif grace.given:
             grace.invalid('must not be set for readinessProbes')
-    for hook in container['lifecycle'].present('postStart', 'preStop'):
+    for hook in container['lifecycle'].present('postStart', 'preStop') if container.get('lifecycle') else ():
         _handler(hook)
         limit = spec['terminationGracePeriodSeconds'].number
         why = f'must be non-negative and less than terminationGracePeriodSeconds ({limit})'

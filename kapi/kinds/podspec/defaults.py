@@ -6,7 +6,6 @@ that may have been defaulted (a port's protocol).
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from typing import Any
 
 from kapi.kinds.base import ensure_spec, fill_empty, put_defaults
@@ -24,17 +23,19 @@ CONTAINER_LISTS = ('initContainers', 'containers', 'ephemeralContainers')
 PROBES = ('livenessProbe', 'readinessProbe', 'startupProbe')
 
 
-def containers_of(spec: Obj) -> Iterator[Obj]:
+def containers_of(spec: Obj) -> list[Obj]:
     """Init, main and ephemeral containers, in this order."""
+    found: list[Obj] = []
     for field in CONTAINER_LISTS:
-        yield from spec.get(field) or ()
+        found += spec.get(field) or ()
+    return found
 
 
 def default_pod(pod: Obj) -> None:
     """Defaults of a Pod object; a superset of those of a template."""
     spec = ensure_spec(pod)
     default_pod_spec(spec)
-    put_defaults(spec, enableServiceLinks=True)
+    spec.setdefault('enableServiceLinks', True)
     if spec['terminationGracePeriodSeconds'] < 0:
         spec['terminationGracePeriodSeconds'] = 1
     for container in containers_of(spec):
@@ -50,18 +51,10 @@ def default_template(template: Obj | None) -> None:
         default_pod_spec(ensure_spec(template))
 
 
-def _without_claims(spec: Obj) -> None:
-    """Dynamic resource allocation is off, as by default upstream: what asks for it is dropped without a word."""
-    spec.pop('resourceClaims', None)
-    for container in containers_of(spec):
-        if isinstance(container.get('resources'), dict):
-            container['resources'].pop('claims', None)
-
-
 def default_pod_spec(spec: Obj) -> None:
     fill_empty(spec, dnsPolicy='ClusterFirst', restartPolicy='Always', schedulerName=SCHEDULER)
     put_defaults(spec, terminationGracePeriodSeconds=GRACE_PERIOD_S, securityContext={})
-    _without_claims(spec)
+    spec.pop('resourceClaims', None)  # dynamic resource allocation is off, as by default upstream
     _service_account(spec)
     for container in containers_of(spec):
         default_container(container)
@@ -90,8 +83,10 @@ def default_container(container: Obj) -> None:
         if isinstance(hook, dict):
             _http(hook)
     for env in container.get('env') or ():
-        _field_ref((env.get('valueFrom') or {}).get('fieldRef'))
+        if source := env.get('valueFrom'):
+            _field_ref(source.get('fieldRef'))
     resources = container.setdefault('resources', {})
+    resources.pop('claims', None)
     normalize_resources(resources.get('limits'))
     normalize_resources(resources.get('requests'))
 
@@ -134,7 +129,7 @@ _SOURCE_MODES = ('secret', 'configMap', 'downwardAPI', 'projected')
 
 def default_volume(volume: Obj) -> None:
     """A volume without a source is an emptyDir."""
-    if all(key == 'name' for key in volume):
+    if volume.keys() <= {'name'}:
         volume['emptyDir'] = {}
     for source in _SOURCE_MODES:
         if source in volume:

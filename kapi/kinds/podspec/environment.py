@@ -30,8 +30,8 @@ _ONLY_ONE = 'may not have more than one field specified at a time'
 
 def check_env(env: Field) -> None:
     for variable in env:
-        variable['name'].name(names.env_name)
-        if 'valueFrom' in variable:
+        variable.has_name('name', names.env_name)
+        if 'valueFrom' in variable.value:
             _value_from(variable['valueFrom'])
 
 

@@ -18,23 +18,25 @@ _IN_SELECTOR = 'exists in both matchLabelKeys and labelSelector'
 
 def check_tolerations(tolerations: Field) -> None:
     for toleration in tolerations:
-        key, operator, effect = toleration['key'], toleration['operator'], toleration['effect']
-        value = toleration.get('value')
-        key.optional(names.label_key)
-        if operator.value == 'Exists':
+        given = toleration.value
+        key, operator, value = given.get('key'), given.get('operator'), given.get('value')
+        if key:
+            toleration.has_name('key', names.label_key)
+        if operator == 'Exists':
             if value:
-                operator.holding(value).invalid("value must be empty when `operator` is 'Exists'")
-        elif operator.text not in {'', 'Equal'}:
-            operator.unsupported('Equal', 'Exists')
+                toleration['operator'].holding(value).invalid("value must be empty when `operator` is 'Exists'")
+        elif operator and operator != 'Equal':
+            toleration['operator'].unsupported('Equal', 'Exists')
         elif not key:
-            operator.invalid('operator must be Exists when `key` is empty, which means "match all values and all keys"')
+            why = 'operator must be Exists when `key` is empty, which means "match all values and all keys"'
+            toleration['operator'].invalid(why)
         else:
-            operator.holding(value).matches(names.label_value)
-        if effect.value != 'NoExecute':
-            if 'tolerationSeconds' in toleration:
-                effect.invalid("effect must be 'NoExecute' when `tolerationSeconds` is set")
-            if effect:
-                effect.one_of(*EFFECTS)
+            toleration['operator'].holding(value).matches(names.label_value)
+        if given.get('effect') != 'NoExecute':
+            if 'tolerationSeconds' in given:
+                toleration['effect'].invalid("effect must be 'NoExecute' when `tolerationSeconds` is set")
+            if given.get('effect'):
+                toleration.has_choice('effect', EFFECTS)
 
 
 def pod_affinity_terms(affinity: Field) -> Iterator[Field]:

@@ -43,7 +43,8 @@ def check_container_security(context: Field) -> None:
 
 
 def check_pod_security(spec: Field) -> None:
-    if context := spec['securityContext']:
+    if spec.get('securityContext'):
+        context = spec['securityContext']
         _shared(context)
         _sysctls(context['sysctls'], spec)
         context['fsGroupChangePolicy'].one_of('Always', 'OnRootMismatch')
@@ -54,10 +55,10 @@ def check_pod_security(spec: Field) -> None:
     if spec.get('hostUsers') is False:
         for field in spec.filled('hostNetwork', 'hostPID', 'hostIPC'):
             field.forbidden('when `pod.Spec.HostUsers` is false')
-    if any(
-        'windowsOptions' in holder.get('securityContext', ()) for holder in (spec.value, *containers_of(spec.value))
-    ):
-        _host_process(spec)
+    for holder in (spec.value, *containers_of(spec.value)):
+        if 'windowsOptions' in holder.get('securityContext', ()):
+            _host_process(spec)
+            break
 
 
 def _shared(context: Field) -> None:

@@ -17,6 +17,9 @@ from kcore.meta import names
 
 
 def check_template(template: Field) -> None:
+    stored = template.old
+    if stored and stored is not template.value and stored == template.value:
+        return  # an update is spared the errors of the stored object
     check_template_metadata(template)
     check_profiles_agree(template)
     check_pod_spec(template['spec'])

@@ -7,6 +7,7 @@ from kapi.kinds.compare import without
 from kapi.kinds.core.claim_spec import check_claim_spec
 from kapi.kinds.core.storage_sources import check_storage_source, only_source
 from kapi.kinds.field import Field, repeated, unique
+from kapi.kinds.podspec.defaults import FILE_MODE
 from kapi.kinds.podspec.environment import FILE_FIELDS, check_field_ref, check_resource_ref
 from kapi.kinds.rules import check_annotations, check_labels, check_token_lifetime
 from kcore.meta import names
@@ -16,7 +17,7 @@ from kcore.meta.objects import name_of
 def check_volumes(volumes: Field) -> None:
     unique(volumes, 'name')
     for volume in volumes:
-        volume['name'].name(names.dns_label)
+        volume.has_name('name', names.dns_label)
         if (source := only_source(volume, ('name',))) is not None:
             _source(source)
 
@@ -42,7 +43,7 @@ def _source(source: Field) -> None:
 
 
 def _mode(holder: Field, key: str) -> None:
-    if key in holder:
+    if holder.get(key) not in {None, FILE_MODE}:
         holder[key].between(0, 0o777, 'must be a number between 0 and 0777 (octal), both inclusive')
 
 
@@ -50,7 +51,7 @@ def _files(source: Field, name_key: str) -> list[Field]:
     """Check a source that maps keys or pod fields to files. Returns their paths."""
     downward, paths = source.key == 'downwardAPI', []
     if not downward:
-        source[name_key].require()
+        source.has(name_key)
     for item in source['items']:
         paths.append(item['path'])
         paths[-1].name(formats.volume_path)
@@ -58,16 +59,16 @@ def _files(source: Field, name_key: str) -> list[Field]:
         if downward:
             _downward_file(item)
         else:
-            item['key'].require()
+            item.has('key')
     return paths
 
 
 def _downward_file(item: Field) -> None:
-    if 'fieldRef' in item:
+    if 'fieldRef' in item.value:
         check_field_ref(item['fieldRef'], FILE_FIELDS)
-        if 'resourceFieldRef' in item:
+        if 'resourceFieldRef' in item.value:
             item.holding('resource').invalid('fieldRef and resourceFieldRef can not be specified simultaneously')
-    elif 'resourceFieldRef' in item:
+    elif 'resourceFieldRef' in item.value:
         item['resourceFieldRef']['containerName'].require()
         check_resource_ref(item['resourceFieldRef'])
     else:
@@ -83,7 +84,7 @@ def _projected(projected: Field) -> None:
         for key in projection.value:
             source = projection[key]
             if key == 'serviceAccountToken':
-                source['path'].name(formats.volume_path)
+                source.has_name('path', formats.volume_path)
                 check_token_lifetime(source['expirationSeconds'])
             elif key != 'clusterTrustBundle':
                 paths += _files(source, 'name')
@@ -104,6 +105,8 @@ def _claim_template(template: Field) -> None:
 def check_volumes_of_pod(pod: Field) -> None:
     """The rules that do not apply to templates."""
     spec = pod['spec']
+    if spec.get('serviceAccountName') and not [v for v in spec.get('volumes') or () if 'ephemeral' in v]:
+        return
     volumes = spec.each('volumes')
     generated = {f'{name_of(pod.value)}-{v["name"].text}': v for v in volumes if 'ephemeral' in v}
     for claim, volume in generated.items():

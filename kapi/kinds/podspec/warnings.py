@@ -14,6 +14,7 @@ from kapi.kinds.podspec.placement import PREFERRED, REQUIRED, pod_affinity_terms
 from kapi.kinds.resources import warn_fractional_bytes
 from kapi.kinds.rules import warn_ip, warn_keys
 from kcore.meta import names
+from kcore.meta.objects import annotations_of
 
 DEPRECATED_NODE_LABELS = {
     'beta.kubernetes.io/arch': 'deprecated since v1.14; use "kubernetes.io/arch" instead',
@@ -58,7 +59,7 @@ def warn_pod(pod: Field) -> None:
     containers = spec.each(*CONTAINER_LISTS)
     if spec.present('nodeSelector', 'affinity', 'topologySpreadConstraints'):
         _placement(spec)
-    if pod['metadata']['annotations']:
+    if annotations_of(pod.value or {}):
         _annotations(pod, containers)
     for volume in spec['volumes']:
         _volume(volume)
@@ -66,7 +67,7 @@ def warn_pod(pod: Field) -> None:
         _lists(spec)
     for container in containers:
         warn_fractional_bytes(*container['resources'].present('limits', 'requests'))
-        for variable in repeated(container['env'], 'name') if len(container['env']) > 1 else ():
+        for variable in repeated(container['env'], 'name') if len(container.get('env') or ()) > 1 else ():
             name, value = variable['name'].text, variable['value'].text
             if f'$({name})' not in value or value == f'$({name})':
                 variable.warn(f'hides previous definition of "{name}", which may be dropped when using apply')
@@ -118,16 +119,17 @@ def _lists(spec: Field) -> None:
 
 
 def _volume(volume: Field) -> None:
-    warn_storage_source(volume)
-    if 'ephemeral' in volume:
+    if _FILE_SOURCES.keys().isdisjoint(volume.value):
+        warn_storage_source(volume)
+    if 'ephemeral' in volume.value:
         warn_claim_spec(volume['ephemeral']['volumeClaimTemplate']['spec'])
     for source in volume.present(*_FILE_SOURCES):
         title, projections = f'volume "{volume.get("name")}" ({_FILE_SOURCES[source.key]})', source.get('sources') or ()
         if not all(projections):
             source.warn(f'{title} has no sources provided')
         parts = [part for projection in projections for part in projection.values()] or [source.value]
-        files = [file for part in parts for file in part.get('items', (part,))]
-        paths = sorted([file['path'].rstrip('/') + '/' for file in files if file.get('path')])
+        paths = [f['path'].rstrip('/') + '/' for part in parts for f in part.get('items', (part,)) if f.get('path')]
+        paths.sort()
         for outer, inner in itertools.pairwise(paths):
             if inner.startswith(outer):
                 source.warn(f'{title}: overlapping paths: "{inner[:-1]}" with "{outer[:-1]}"')

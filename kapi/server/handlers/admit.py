@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from kapi.admission.chain import Attributes, Operation
 from kapi.registry.kind import Kind
-from kapi.registry.options import WriteOptions, admission_options
+from kapi.registry.options import WriteOptions
 from kapi.server.context import Context
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj
@@ -18,7 +18,7 @@ async def admit(
     asked = Attributes(
         operation, kind, ctx.info.namespace, name or ctx.info.name, obj, old, ctx.user, ctx.info.subresource, body,
         dry_run=options is not None and options.dry_run, warnings=ctx.warnings, annotations=ctx.annotations,
-        options=admission_options(operation, options) if options is not None else {},
+        request_options=options,
     )  # fmt: skip
     await ctx.server.admission.mutate(asked)
     await ctx.server.admission.validate(asked)

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
-
 from kapi.authz.union import Attributes, forbidden
 from kapi.errors import AlreadyExists, BadRequest, InvalidObject, NotFound
 from kapi.registry.alias import stored_kind, to_stored
@@ -33,7 +31,8 @@ async def apply(ctx: Context, kind: Kind) -> Reply:
     if strict_error and options.field_validation == 'Warn':
         ctx.warnings.append(strict_error)
     config = to_stored(kind, conform(ctx, kind, config, 'Ignore'))
-    write = replace(ctx.write(options), operation='Apply')
+    write = ctx.write(options)
+    write.operation, write.replaces = 'Apply', True
     rules = stored_kind(kind)
     registry, namespace, name = ctx.server.registry, namespace_of(ctx, kind), ctx.info.name
 

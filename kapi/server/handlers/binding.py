@@ -7,7 +7,7 @@ import orjson
 from kapi.errors import BadRequest, Conflict, InvalidObject
 from kapi.registry.kind import Kind
 from kapi.registry.options import write_options
-from kapi.registry.write import UNRESTRICTED, Write
+from kapi.registry.write import Rules, Write, draft_of
 from kapi.server.context import Context, Reply
 from kapi.server.decoding import read_object
 from kapi.server.handlers.admit import admit
@@ -15,6 +15,14 @@ from kcore.meta.gvk import PODS, Resource
 from kcore.meta.objects import Obj, set_condition, spec_of
 
 BINDINGS = Kind(Resource('', 'v1', 'bindings', 'Binding'))
+
+
+class _Assignment(Rules):
+    def draft(self, old: Obj) -> Obj:
+        return draft_of(old, ('status',)) | {'spec': dict(old['spec'])}
+
+    def default(self, kind: Kind, new: Obj) -> None:
+        """Nothing that a binding sets has defaults."""
 
 
 async def bind(ctx: Context, kind: Kind) -> Reply:
@@ -43,7 +51,7 @@ async def bind(ctx: Context, kind: Kind) -> Reply:
         set_condition(pod, 'PodScheduled', 'True', now)
         return pod
 
-    write = Write(ctx.user, options, ctx.warnings, rules=UNRESTRICTED, admitted=True)
+    write = Write(ctx.user, options, ctx.warnings, rules=_Assignment(), admitted=True)
     await ctx.server.registry.update(pods, ctx.info.namespace, name, transform, write)
     done = {'kind': 'Status', 'apiVersion': 'v1', 'metadata': {}, 'status': 'Success', 'code': 201}
     return Reply(orjson.dumps(done), 201)

@@ -41,9 +41,13 @@ async def patch(ctx: Context, kind: Kind) -> Reply:
     write = ctx.write(options)
 
     async def transform(old: Obj) -> Obj:
-        new = change(to_served(kind, old))
+        before = to_served(kind, old)
+        new = change(before)
         check_type(kind, new)
-        return to_stored(kind, conform(ctx, kind, new, options.field_validation, patched=True))
+        # Merge patches share what they leave alone, and that has passed the schema before.
+        kept = {k: new[k] for k in ('spec', 'status') if before.get(k) and new.get(k) is before[k]}
+        fine = conform(ctx, kind, new | {k: {} for k in kept}, options.field_validation, patched=True)
+        return to_stored(kind, fine | kept)
 
     entry = await ctx.server.registry.update(
         stored_kind(kind), namespace_of(ctx, kind), ctx.info.name, transform, write

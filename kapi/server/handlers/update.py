@@ -10,7 +10,7 @@ from kapi.server.context import Context, Reply
 from kapi.server.decoding import read_object
 from kapi.server.handlers.get import namespace_of
 from kapi.server.respond import entry_reply
-from kapi.storage.codec import clone
+from kapi.storage.codec import copies
 from kcore.meta.objects import Obj
 
 
@@ -25,10 +25,12 @@ async def update(ctx: Context, kind: Kind) -> Reply:
             raise BadRequest('name must be provided')
         raise BadRequest(f'the name of the object ({given}) does not match the name on the URL ({name})')
     write = ctx.write(options)
+    write.replaces = True
     stored, rules = to_stored(kind, wanted), stored_kind(kind)
+    versions = copies(stored)
 
     async def transform(_: Obj) -> Obj:
-        return clone(stored)
+        return next(versions)
 
     try:
         entry = await ctx.server.registry.update(rules, namespace, name, transform, write)
@@ -36,6 +38,7 @@ async def update(ctx: Context, kind: Kind) -> Reply:
         if not kind.strategy.create_on_update or ctx.info.subresource:
             raise
         # Source: Store.Update in apiserver's registry/generic/registry/store.go.
+        stored = next(versions)
         if uid := stored['metadata'].get('uid'):
             why = f'Precondition failed: UID in precondition: {uid}, UID in object meta: '
             raise Conflict.of(kind.resource, name, why) from None

@@ -30,7 +30,7 @@ def check_one(kind, rng):
     obj['metadata'] = {**obj.get('metadata', {}), 'name': 'x', 'namespace': 'n', 'uid': 'u'}
     assert schema.inspect(obj) == Findings()
     schema.drop_nulls(obj)
-    assert schema.is_valid(obj)
+    assert schema.sift(obj)
     other = value_of(schema.root, rng)
     other['metadata'] = dict(obj['metadata'])
     strategy = kind.strategy

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import pytest
 
+from kapi.admission.chain import Attributes, Chain, Plugin
 from kapi.registry.write import status_view
+from kapi.storage.codec import encode
 from kcore.meta.objects import Obj
 
 
@@ -19,7 +21,7 @@ def stored() -> Obj:
 
 
 @pytest.mark.parametrize('spec', [stored()['spec'], {'nodeName': 'elsewhere'}, None])
-def test_only_status_and_metadata_of_a_status_write_count_and_nothing_is_shared_with_the_old_object(spec: Obj | None):
+def test_only_status_and_metadata_of_a_status_write_count(spec: Obj | None):
     old, new = stored(), {**stored(), 'status': {'phase': 'Running'}}
     new['metadata'] = {'name': 'a', 'labels': {'a': 'c'}, 'ownerReferences': []}
     if spec is None:
@@ -30,8 +32,6 @@ def test_only_status_and_metadata_of_a_status_write_count_and_nothing_is_shared_
     assert view['status'] == {'phase': 'Running'}
     assert view['spec'] == stored()['spec']
     assert view['metadata'] == {'name': 'a', 'labels': {'a': 'c'}, 'ownerReferences': [{'uid': 'u'}]}
-    view['spec']['containers'].append({'name': 'd'})
-    view['metadata']['ownerReferences'][0]['uid'] = 'v'
     assert old == stored()
 
 
@@ -40,3 +40,48 @@ def test_a_status_write_may_leave_all_metadata_as_it_was():
     assert status_view(new, stored(), ('*',))['metadata'] == {
         **stored()['metadata'], 'managedFields': [{'manager': 'm'}],
     }  # fmt: skip
+
+
+PODS = '/api/v1/namespaces/default/pods'
+POD = {'metadata': {'name': 'a'}, 'spec': {'containers': [{'name': 'c', 'image': 'i'}]}}
+
+
+class Sidecar(Plugin):
+    operations = frozenset({'CREATE', 'UPDATE'})
+    about = frozenset({('', 'pods')})
+
+    async def mutate(self, a: Attributes) -> None:
+        a.obj['spec']['containers'].append({'name': a.operation.lower(), 'image': 'i'})
+
+    async def validate(self, a: Attributes) -> None:
+        self.seen = a
+
+
+async def test_what_a_plugin_adds_gets_defaults_and_never_reaches_the_old_object(world, api):
+    world.server.registry.admission = Chain([plugin := Sidecar()])
+    created = (await api.post(PODS, POD)).json
+    assert created['spec']['containers'][1]['imagePullPolicy'] == 'Always'
+    await api.patch(f'{PODS}/a/status', {'status': {'phase': 'Running'}})
+    assert plugin.seen.obj['spec']['containers'][2]['imagePullPolicy'] == 'Always'
+    assert plugin.seen.old == created
+
+
+@pytest.mark.parametrize(
+    ('kind', 'change'),
+    [
+        ('merge-patch', {'spec': {'nodeName': 'n'}}),
+        ('strategic-merge-patch', {'spec': {'containers': [{'name': 'c', 'image': 'other'}]}}),
+        ('json-patch', [{'op': 'replace', 'path': '/spec/containers/0/image', 'value': 'other'}]),
+    ],
+)
+async def test_a_status_patch_cannot_change_the_spec_that_its_draft_shares(api, kind, change):
+    created = (await api.post(PODS, POD)).json
+    assert (await api.patch(f'{PODS}/a/status', change, kind)).json == created
+
+
+async def test_a_stored_impossible_date_does_not_block_the_removal_of_a_finalizer(world, api):
+    pod = (await api.post(f'{PODS}?dryRun=All', POD)).json
+    pod['metadata']['finalizers'], pod['status']['startTime'] = ['a.b/c'], '2024-13-01T00:00:00Z'
+    assert (await api.post(PODS, pod)).status == 400
+    await world.server.cache.create('/registry/pods/default/a', encode(pod))
+    assert (await api.patch(f'{PODS}/a', {'metadata': {'finalizers': None}})).status == 200

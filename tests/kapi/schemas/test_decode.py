@@ -112,8 +112,8 @@ def test_depth_is_bounded():
 def test_every_kind_has_a_schema(kind):
     schema = schema_for(kind.resource)
     good = {'apiVersion': kind.resource.api_version, 'kind': kind.resource.kind, 'metadata': {'name': 'x'}}
-    assert schema.is_valid(good)
-    assert not schema.is_valid({'nope': 1})
+    assert schema.sift(good)
+    assert not schema.sift({'nope': 1})
 
 
 def test_empty_optional_lists_and_maps_are_left_out_as_by_a_go_server():
@@ -146,7 +146,7 @@ def test_any_object_is_either_refused_or_made_valid(obj):
         made, _ = conform(obj, DEPLOYMENT, 'Warn')
     except DecodeError:
         return
-    assert DEPLOYMENT.is_valid(made)
+    assert DEPLOYMENT.sift(made)
 
 
 @given(st.binary(max_size=60))

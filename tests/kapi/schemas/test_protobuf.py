@@ -22,7 +22,7 @@ def test_every_captured_body_fits_the_schema_of_its_kind(path):
     obj = decode(path.read_bytes())
     group, _, version = obj['apiVersion'].rpartition('/')
     schema = find(group, version, obj['kind'])
-    assert schema.is_valid(obj), schema.inspect(obj)
+    assert schema.sift(obj), schema.inspect(obj)
 
 
 def test_a_pointer_keeps_its_zero_and_a_plain_field_loses_it():

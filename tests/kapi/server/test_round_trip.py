@@ -6,11 +6,11 @@ No valid object has all fields, so validation and admission are off here. `tests
 from __future__ import annotations
 
 from typing import Any
-from unittest.mock import AsyncMock
 
 import orjson
 import pytest
 
+from kapi.admission.chain import Chain
 from kapi.kinds import GOVERNING, KINDS
 from kapi.schemas import schema_for
 from kcore.meta.schema import Node
@@ -63,7 +63,7 @@ def unchecked(api, world, monkeypatch):
     for kind in STORED:
         monkeypatch.setattr(kind.strategy, 'validate', lambda *_: ())
         monkeypatch.setattr(kind.strategy, 'validate_status', lambda *_: ())
-    world.server.registry.admission = AsyncMock()
+    world.server.registry.admission = Chain([])
     world.server.registry.hooks.clear()
     return api
 

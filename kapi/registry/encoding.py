@@ -1,0 +1,44 @@
+"""From an admitted object to the value that the store gets."""
+
+from __future__ import annotations
+
+import orjson
+
+from kapi.errors import TooLarge
+from kapi.registry.kind import Kind
+from kapi.registry.write import Write
+from kapi.storage.base import VALUE_BYTES_MAX
+from kapi.storage.codec import encode
+from kcore.meta.objects import Obj
+
+
+async def encoded(kind: Kind, obj: Obj, write: Write) -> bytes:
+    """The value to store. An object that fits only without its managed fields loses them, unless it is applied.
+
+    Source: apiserver pkg/endpoints/handlers/patch.go (isTooLargeError).
+    """
+    stored = obj if kind.conversion is None else await kind.conversion.stored(obj)
+    value = encode(stored)
+    if len(value) <= VALUE_BYTES_MAX:
+        return value
+    bare = encode({**stored, 'metadata': {k: v for k, v in stored['metadata'].items() if k != 'managedFields'}})
+    if len(bare) > VALUE_BYTES_MAX:
+        return value  # the store refuses it
+    if write.operation == 'Apply':
+        raise TooLarge(
+            f'the object has {len(value)} bytes, the limit is {VALUE_BYTES_MAX}: {len(value) - len(bare)} of them are '
+            'metadata.managedFields, which server-side apply needs; create or replace the object instead'
+        )
+    return bare
+
+
+def unless_same(value: bytes, stored: bytes, new: Obj, old: Obj) -> bytes:
+    """`stored` where `value` says the same in another order, as a protobuf client's does: that is no change.
+
+    A heartbeat also keeps its length. The objects behind the values rule it out without decoding.
+    """
+    if len(value) != len(stored) or value == stored:
+        return value
+    if new.get('status') != old.get('status') or new.get('spec') != old.get('spec'):
+        return value
+    return stored if orjson.loads(value) == orjson.loads(stored) else value
