@@ -4,16 +4,22 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import os
 import socket
 import ssl
 from collections.abc import Callable, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING, Any, Protocol
+
+from kcore import tlsserver
 
 if TYPE_CHECKING:
     from aiohttp import BaseConnector
 
 ProtocolFactory = Callable[[], asyncio.Protocol]
 BACKLOG = 1_024
+HANDSHAKE_THREADS = max(1, min(4, (os.cpu_count() or 1) - 1))
+"""One processor is left to the event loop."""
 PROBES = {'TCP_KEEPIDLE': 4, 'TCP_KEEPINTVL': 2, 'TCP_KEEPCNT': 3}
 SILENCE_S = 10
 """A connection fails when the other machine has acknowledged nothing for this long."""
@@ -103,12 +109,12 @@ class RealServer:
 
 
 class _RealIncoming:
-    def __init__(self, sock: socket.socket) -> None:
-        self._socket = sock
+    def __init__(self, sock: socket.socket, threads: ThreadPoolExecutor) -> None:
+        self._socket, self._threads = sock, threads
 
     async def serve(self, factory: ProtocolFactory, tls: ssl.SSLContext, handshake_s: float) -> None:
-        loop = asyncio.get_running_loop()
-        await loop.connect_accepted_socket(factory, self._socket, ssl=tls, ssl_handshake_timeout=handshake_s)
+        async with asyncio.timeout(handshake_s):
+            await tlsserver.serve(self._socket, factory, tls, self._threads)
 
     def close(self) -> None:
         self._socket.close()
@@ -118,12 +124,14 @@ class _RealAcceptor:
     def __init__(self, sock: socket.socket) -> None:
         self._socket = sock
         self.address: tuple[str, int] = sock.getsockname()[:2]
+        self._threads = ThreadPoolExecutor(HANDSHAKE_THREADS, 'handshake')
 
     async def accept(self) -> Incoming:
         connection, _ = await asyncio.get_running_loop().sock_accept(self._socket)
-        return _RealIncoming(connection)
+        return _RealIncoming(connection, self._threads)
 
     def close(self) -> None:
+        self._threads.shutdown(wait=False)
         self._socket.close()
 
 
