@@ -28,8 +28,9 @@ from bench.common import Figures, Settings, emit, now
 from kapi import requestinfo
 from kapi.admission.chain import Attributes, Chain
 from kapi.config import ApiConfig
+from kapi.flow.deadlines import Deadline
 from kapi.server.context import Context, Reply
-from kapi.server.pipeline import PIPELINE
+from kapi.server.pipeline import PIPELINE, time_limit
 from kapi.server.respond import finish
 from kapi.server.service import ApiServer
 from kapi.storage.urls import open_storage
@@ -140,11 +141,11 @@ async def once(server: ApiServer, raw: web.BaseRequest, samples: Samples, wanted
 
     ctx = context(server, raw)
     lap('parse')
-    async with asyncio.timeout(None) as ctx.deadline:
+    with Deadline(server.deadlines, time_limit(ctx)):
         for stage in PIPELINE:
-            await stage(ctx)
+            if (waiting := stage(ctx)) is not None:
+                await waiting
             lap('handler' if stage.__name__ == 'dispatch' else stage.__name__)
-    server.deadlines.drop(ctx.deadline)
     for undo in ctx.on_exit:
         undo()
     lap('leave')

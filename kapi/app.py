@@ -12,7 +12,8 @@ from aiohttp import web
 
 from kapi.config import ApiConfig
 from kapi.loops import endpoints
-from kapi.server.listener import HEAD_BYTES_MAX, Door, Listener
+from kapi.server.connection import HEAD_BYTES_MAX
+from kapi.server.listener import Door, Listener
 from kapi.server.service import ApiServer
 from kapi.storage.base import StorageError, StorageUnavailable
 from kapi.storage.encryption import KEYS_LOOK_S, EncryptedStorage, encrypted

@@ -35,10 +35,7 @@ class RequestInfo(NamedTuple):
     subresource: str = ''
     rest: str = ''
     """What follows the subresource (proxy paths)."""
-
-    @property
-    def long_running(self) -> bool:
-        return self.verb == 'watch' or self.subresource in LONG_SUBRESOURCES or self.path in LONG_PATHS
+    long_running: bool = False
 
 
 def of(method: str, target: str) -> RequestInfo:
@@ -74,7 +71,7 @@ def parse(method: str, path: str, query: Mapping[str, Sequence[str]]) -> Request
     elif parts[0] == 'apis' and len(parts) > 3:
         group, version, rest = parts[1], parts[2], parts[3:]
     else:
-        return RequestInfo(path, method.lower(), query)
+        return RequestInfo(path, method.lower(), query, long_running=path in LONG_PATHS)
     verb = _VERBS.get(method, method.lower())
     watch_path = rest[0] == 'watch' and len(rest) > 1
     if watch_path:
@@ -89,8 +86,9 @@ def parse(method: str, path: str, query: Mapping[str, Sequence[str]]) -> Request
         verb = 'deletecollection'
     if plural == 'namespaces' and not group and not namespace:
         namespace = name
+    long_running = verb == 'watch' or subresource in LONG_SUBRESOURCES
     return RequestInfo(
-        path, verb, query, True, group, version, namespace, plural, name, subresource, '/'.join(rest[3:])
+        path, verb, query, True, group, version, namespace, plural, name, subresource, '/'.join(rest[3:]), long_running
     )
 
 

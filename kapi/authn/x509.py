@@ -30,7 +30,8 @@ from kcore.meta import revocation
 
 PEERS_MAX = 1_024
 """Certificates remembered, so that each is read once; the oldest is forgotten first."""
-REVOKED_KEY = f'/registry/configmaps/kube-system/{revocation.CONFIGMAP}'
+CONFIGMAPS = '/registry/configmaps/'
+REVOKED_KEY = f'{CONFIGMAPS}kube-system/{revocation.CONFIGMAP}'
 EXTRA_PREFIX = 'x-remote-extra-'
 
 
@@ -110,13 +111,13 @@ class ClientCertificate:
     name = 'x509'
 
     def __init__(self, peers: Peers, cache: Cache) -> None:
-        self._peers, self._cache = peers, cache
+        self._peers, self._configmaps = peers, cache.resource(CONFIGMAPS)
 
     async def authenticate(self, request: web.BaseRequest) -> User | None:
         peer = self._peers.of(request)
         if peer is None or peer.user is None or peer.speaks != 'for itself':
             return None
-        listed = self._cache.peek(REVOKED_KEY)
+        listed = self._configmaps.entries.get(REVOKED_KEY)
         if listed and revocation.revoked(listed.obj.get('data') or {}, peer.name, peer.user.groups, peer.begins):
             raise Unauthorized
         return peer.user

@@ -54,12 +54,8 @@ DISCOVERY_PATHS = ('/api', '/apis', '/openapi')
 """Open to authenticated users."""
 
 
-def matches(rule: Allow, a: Attributes) -> bool:
-    return (
-        (a.verb in rule.verbs or '*' in rule.verbs)
-        and rule.group in {'*', a.group}
-        and ('*' in rule.resources or a.full_resource in rule.resources)
-    )
+def _covers(rule: Allow, a: Attributes) -> bool:
+    return rule.group in {'*', a.group} and ('*' in rule.resources or a.full_resource in rule.resources)
 
 
 def _below(path: str, roots: tuple[str, ...]) -> bool:
@@ -80,5 +76,8 @@ class Components:
             return ALLOW if open_to_all or readable or manager else NO_OPINION
         rules = USERS.get(a.user.name, ())
         for group in a.user.groups:
-            rules = (*rules, *GROUPS.get(group, ()))
-        return ALLOW if any(matches(r, a) for r in rules) else NO_OPINION
+            rules = rules + GROUPS.get(group, ())
+        for rule in rules:
+            if (a.verb in rule.verbs or rule.verbs is ALL) and _covers(rule, a):
+                return ALLOW
+        return NO_OPINION

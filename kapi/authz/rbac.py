@@ -110,7 +110,7 @@ class Rbac:
     def __init__(self, cache: Cache) -> None:
         self._cache = cache
         self._sources = tuple(cache.resource(prefix) for prefix in _ALL)
-        self._seen: tuple[int, ...] = ()
+        self._seen = -1
         self._grants: dict[str, dict[str, list[Grant]]] = {}
         """subject → namespace (or EVERYWHERE) → what bindings give it."""
         self._verdicts: Memo[tuple[str | tuple[str, ...], ...], Verdict] = Memo()
@@ -154,7 +154,9 @@ class Rbac:
                     yield from found.get(where, ())
 
     def _index(self) -> dict[str, dict[str, list[Grant]]]:
-        seen = tuple([source.changes for source in self._sources])
+        seen = 0
+        for source in self._sources:
+            seen += source.changes
         if seen != self._seen:
             self._grants = {}
             self._rules = {}

@@ -4,41 +4,56 @@ from __future__ import annotations
 
 import asyncio
 import math
+from functools import cached_property
+
+
+class Deadline:
+    """As `asyncio.timeout`, for a plain `with` block, and without a timer of its own. Raises TimeoutError."""
+
+    __slots__ = ('_cancelling', '_deadlines', 'task')
+
+    def __init__(self, deadlines: Deadlines, limit_s: float) -> None:
+        task = asyncio.current_task(deadlines.loop)
+        assert task is not None
+        self._deadlines, self.task, self._cancelling = deadlines, task, task.cancelling()
+        when = deadlines.due[self] = deadlines.loop.time() + limit_s
+        if when < deadlines.timer_at:
+            deadlines.arm(when)
+
+    def __enter__(self) -> None:
+        pass
+
+    def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
+        struck = self._deadlines.due.pop(self, None) is None
+        if struck and self.task.uncancel() <= self._cancelling and kind is asyncio.CancelledError:
+            raise TimeoutError from error
 
 
 class Deadlines:
     """When which request must have ended."""
 
     def __init__(self) -> None:
-        self._due: dict[asyncio.Timeout, float] = {}
+        self.due: dict[Deadline, float] = {}
         self._timer: asyncio.TimerHandle | None = None
-        self._timer_at = math.inf
+        self.timer_at = math.inf
 
-    def add(self, timeout: asyncio.Timeout, limit_s: float) -> None:
-        """Let `timeout` strike in so many seconds, unless it is dropped before."""
-        loop = asyncio.get_running_loop()
-        when = self._due[timeout] = loop.time() + limit_s
-        if when < self._timer_at:
-            self._arm(loop, when)
-
-    def drop(self, timeout: asyncio.Timeout) -> None:
-        self._due.pop(timeout, None)
+    @cached_property
+    def loop(self) -> asyncio.AbstractEventLoop:
+        return asyncio.get_running_loop()
 
     def close(self) -> None:
         if self._timer is not None:
             self._timer.cancel()
 
-    def _arm(self, loop: asyncio.AbstractEventLoop, when: float) -> None:
-        if self._timer is not None:
-            self._timer.cancel()
-        self._timer, self._timer_at = loop.call_at(when, self._strike), when
+    def arm(self, when: float) -> None:
+        self.close()
+        self._timer, self.timer_at = self.loop.call_at(when, self._strike), when
 
     def _strike(self) -> None:
-        loop = asyncio.get_running_loop()
-        now = loop.time()
-        self._timer, self._timer_at = None, math.inf
-        for timeout in [t for t, when in self._due.items() if when <= now]:
-            self.drop(timeout)
-            timeout.reschedule(now)
-        if self._due:
-            self._arm(loop, min(self._due.values()))
+        now = self.loop.time()
+        self._timer, self.timer_at = None, math.inf
+        for deadline in [d for d, when in self.due.items() if when <= now]:
+            del self.due[deadline]
+            deadline.task.cancel()
+        if (first := min(self.due.values(), default=math.inf)) < math.inf:
+            self.arm(first)

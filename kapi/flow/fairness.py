@@ -8,7 +8,7 @@ Source: apiserver pkg/util/flowcontrol, KEP-1040.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 
 from kapi.authn.user import User
@@ -36,7 +36,8 @@ QUEUES, HAND_SIZE, QUEUE_LENGTH = 64, 8, 50
 class Ticket:
     """Where a request belongs."""
 
-    schema_uid: str
+    headers: Mapping[str, str]
+    """Of the response: they name the schema and the level."""
     level: Level
     flow: str
     stats: Stats
@@ -45,9 +46,12 @@ class Ticket:
 class Seat:
     """What a request has taken."""
 
-    __slots__ = ('_begun', '_monotonic', '_ticket', '_width')
+    __slots__ = ('_begun', '_monotonic', '_ticket', '_width', 'queued_s')
 
-    def __init__(self, ticket: Ticket, width: int, monotonic: Callable[[], float], begun: float) -> None:
+    def __init__(
+        self, ticket: Ticket, width: int, monotonic: Callable[[], float], begun: float, queued_s: float = 0.0
+    ) -> None:
+        self.queued_s = queued_s
         self._ticket: Ticket | None = ticket
         self._width = width
         self._monotonic = monotonic
@@ -114,7 +118,7 @@ class Fairness:
         stats.unaccommodated += 1
         now = self._monotonic()
         stats.waits.add(now - begun)
-        return Seat(ticket, width, self._monotonic, now)
+        return Seat(ticket, width, self._monotonic, now, now - begun)
 
     def classify(self, info: RequestInfo, user: User) -> Ticket:
         self.refresh()
@@ -138,7 +142,9 @@ class Fairness:
         stats = self.stats.get((name, level.name))
         if stats is None:
             stats = self.stats[name, level.name] = Stats(name, level.name)
-        return Ticket(schema.get('uid', ''), level, f'{name}/{flow[:FLOW_CHARS_MAX]}', stats)
+        uid = schema.get('uid', '')
+        headers = {'X-Kubernetes-PF-FlowSchema-UID': uid, 'X-Kubernetes-PF-PriorityLevel-UID': level.uid}
+        return Ticket(headers if uid else {}, level, f'{name}/{flow[:FLOW_CHARS_MAX]}', stats)
 
     def refresh(self) -> None:
         """Take in what has changed of the stored objects."""

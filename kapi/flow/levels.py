@@ -11,12 +11,13 @@ from __future__ import annotations
 
 import asyncio
 import hashlib
-from collections import deque
+from collections import defaultdict, deque
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from functools import lru_cache
 
 from kapi.errors import TooManyRequests
+from kapi.flow.deadlines import Deadline
 from kapi.flow.demand import Demand
 from kapi.flow.turns import LoopBudget, Round
 
@@ -47,7 +48,7 @@ class Flow:
 
     requests: deque[Waiting] = field(default_factory=deque)
     owed: int = 0
-    """LoopBudget to let pass, because the last request was wide."""
+    """Turns to let pass, because the last request was wide."""
 
 
 @dataclass(slots=True, eq=False)
@@ -66,7 +67,7 @@ class Level:
     width_max: int = 1
     """The widest that a request may be."""
     queue_count: int = 0
-    queues: dict[int, Queue] = field(default_factory=dict)
+    queues: dict[int, Queue] = field(default_factory=lambda: defaultdict(deque))
     """Only those that are not empty."""
     hand: int = 8
     length_max: int = 50
@@ -76,7 +77,7 @@ class Level:
     waiting: int = 0
     """Requests in all queues together."""
     waiting_seats: int = 0
-    _flows: dict[str, Flow] = field(default_factory=dict)
+    _flows: dict[str, Flow] = field(default_factory=lambda: defaultdict(Flow))
     _round: Round[str] = field(default_factory=Round)
 
     def enter(self, flow: str, width: int, now: float) -> bool:
@@ -112,9 +113,9 @@ class Level:
             raise Refused(
                 'queue-full', f'the queues of priority level {self.name} hold {self.length_max} requests each'
             )
-        request = Waiting(flow, width, asyncio.get_running_loop().create_future(), index, now)
-        self.queues.setdefault(index, Queue()).append(request)
-        self._flows.setdefault(flow, Flow()).requests.append(request)
+        request = Waiting(flow, width, self.turns.loop.create_future(), index, now)
+        self.queues[index].append(request)
+        self._flows[flow].requests.append(request)
         self._round.join(flow)
         self.waiting += 1
         self.waiting_seats += width
@@ -122,12 +123,8 @@ class Level:
         if self.ready():
             self.turns.join(self)
         try:
-            async with asyncio.timeout(None) as limit:
-                self.turns.deadlines.add(limit, QUEUE_WAIT_S_MAX)
-                try:
-                    await request.seat
-                finally:
-                    self.turns.deadlines.drop(limit)
+            with Deadline(self.turns.deadlines, QUEUE_WAIT_S_MAX):
+                await request.seat
         except BaseException as e:
             if request.seat.done() and not request.seat.cancelled():
                 self.leave(width)  # given a seat and gone at the same moment
@@ -147,7 +144,7 @@ class Level:
         self.busy -= width
         self.executing -= 1
         self.demand.note(self.busy + self.waiting_seats, now)
-        if self.ready():
+        if self.waiting and self.ready():
             self.turns.join(self)
 
     def begin(self) -> bool:
@@ -211,8 +208,12 @@ class Level:
 
     def _shortest(self, flow: str) -> tuple[int, int]:
         """(index, length) of the queue of `flow` with the fewest requests."""
-        lengths = ((i, len(self.queues.get(i, ()))) for i in dealt(flow, self.queue_count, self.hand))
-        return min(lengths, key=lambda found: found[1])
+        hand, queues = dealt(flow, self.queue_count, self.hand), self.queues
+        for index in hand:
+            if index not in queues:
+                return index, 0
+        lengths = [len(queues[index]) for index in hand]
+        return hand[lengths.index(least := min(lengths))], least
 
     def requests(self) -> Iterator[tuple[int, int, Waiting]]:
         """(queue, place in it, request) of all that wait."""

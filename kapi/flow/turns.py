@@ -19,6 +19,7 @@ from __future__ import annotations
 import asyncio
 from collections import deque
 from collections.abc import Callable
+from functools import cached_property
 from typing import Generic, Protocol, TypeVar
 
 from kapi.flow.deadlines import Deadlines
@@ -108,6 +109,11 @@ class LoopBudget:
         self._open = False
         """Whether something has begun in this turn, or wants to in the next."""
 
+    @cached_property
+    def loop(self) -> asyncio.AbstractEventLoop:
+        """Before Python 3.12, each look-up is a system call."""
+        return asyncio.get_running_loop()
+
     def take(self, *, newcomer: bool = False) -> bool:
         """Take a place in this turn, if there is one."""
         if self._places and not self._line:
@@ -133,7 +139,7 @@ class LoopBudget:
         """Be called when the next turn begins."""
         if not self._open:
             self._open = True
-            asyncio.get_running_loop().call_soon(self._next)
+            self.loop.call_soon(self._next)
 
     def _next(self) -> None:
         """The next turn begins."""
@@ -175,7 +181,7 @@ class Line:
         self._turns.note_request('')
         if not self._waiting and self._turns.take():
             return
-        turn: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        turn: asyncio.Future[None] = self._turns.loop.create_future()
         self._waiting.append(turn)
         self._turns.join(self)
         await turn

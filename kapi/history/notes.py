@@ -23,8 +23,8 @@ from kapi.storage.base import VALUE_BYTES_MAX, KeyMissing, Storage, StorageError
 
 log = structlog.get_logger('kapi.history')
 
-_OWN_WRITE = Note(SYSTEM.name)
-REQUEST: ContextVar[Note] = ContextVar('request', default=_OWN_WRITE)
+OWN_WRITE = Note(SYSTEM.name)
+REQUEST: ContextVar[Note] = ContextVar('request', default=OWN_WRITE)
 """The request that the current task serves."""
 PUBLISH_S = 0.5
 """The pause after a batch."""

@@ -11,10 +11,11 @@ import structlog
 from kapi.server.context import Context
 from kapi.server.handlers.patch import APPLY, media_of
 from kapi.server.metrics import Labels
-from kapi.server.routes import subresources_of
+from kapi.server.routes import subresource_of
 
 log = structlog.get_logger('kapi.request')
 
+COMPONENT = 'apiserver'
 SLOW_REQUEST_S = 1.0
 """Slower requests are logged at info level."""
 _VERBS = {
@@ -23,7 +24,7 @@ _VERBS = {
 }  # fmt: skip
 
 
-async def count_long_running(ctx: Context) -> None:
+def count_long_running(ctx: Context) -> None:
     """A stage of the pipeline: count a watch or stream while it is open."""
     if ctx.info.long_running:
         gauge = ctx.server.metrics.longrunning.labels(*_labels(ctx))
@@ -38,7 +39,8 @@ def account(ctx: Context, code: int, seconds: float, *, terminated: bool) -> Non
         metrics.terminations.labels(*_labels(ctx), code).inc()
     if terminated or ctx.kind is not None:
         dry_run = 'All' if 'dryRun' in info.query else ''
-        metrics.observe(_labels(ctx), code, dry_run=dry_run, seconds=seconds, queued_s=ctx.queued_s)
+        queued_s = ctx.seat.queued_s if ctx.seat is not None else 0.0
+        metrics.observe(_labels(ctx), code, dry_run=dry_run, seconds=seconds, queued_s=queued_s)
     if seconds > SLOW_REQUEST_S and not (info.long_running or ctx.is_long_poll):
         log.info('request was slow', path=info.path, verb=info.verb, code=code, took_ms=round(seconds * 1000),
                  user=ctx.user.name, request=ctx.audit_id)  # fmt: skip
@@ -48,11 +50,11 @@ def _labels(ctx: Context) -> Labels:
     info = ctx.info
     verb = _VERBS.get(info.verb, 'other')
     kind = ctx.kind or ctx.server.catalog.find(info.group, info.version, info.plural)
-    if kind is None or (info.subresource and all(s.name != info.subresource for s in subresources_of(kind))):
-        return Labels(verb)
+    if kind is None or (info.subresource and subresource_of(kind, info.subresource) is None):
+        return verb, '', '', '', '', '', COMPONENT
     if info.subresource and info.long_running:
         verb = 'CONNECT'
     elif verb == 'PATCH' and media_of(ctx) == APPLY:
         verb = 'APPLY'
     scope = 'resource' if info.name or verb == 'POST' else 'namespace' if info.namespace else 'cluster'
-    return Labels(verb, info.group, info.version, info.plural, info.subresource, scope)
+    return verb, info.group, info.version, info.plural, info.subresource, scope, COMPONENT

@@ -29,7 +29,7 @@ UNIDENTIFIED = User('')
 Stage = Literal['RequestReceived', 'ResponseStarted', 'ResponseComplete', 'Panic']
 
 
-async def audit(ctx: Context) -> None:
+def audit(ctx: Context) -> None:
     """After authentication: choose the level, and log the arrival."""
     if _begin(ctx, ctx.user):
         _write(ctx, 'RequestReceived')

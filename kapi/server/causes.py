@@ -6,7 +6,7 @@ import orjson
 
 from kapi.audit.audit import secret
 from kapi.errors import AlreadyExists, ApiError, Conflict, NotFound, to_status
-from kapi.history.notes import REQUEST
+from kapi.history.notes import OWN_WRITE, REQUEST
 from kapi.history.records import UNRECORDED, Note, Type
 from kapi.server.context import Context
 from kcore.meta.causes import CHARS_MAX, HEADER, Cause
@@ -16,7 +16,7 @@ NAME_CHARS_MAX, MESSAGE_CHARS_MAX, CAUSES_MAX = 256, 1_024, 10
 _WRITES = frozenset({'create', 'update', 'patch', 'delete', 'deletecollection'})
 
 
-async def attribute(ctx: Context) -> None:
+def attribute(ctx: Context) -> None:
     """Runs after authorization. Source of the header `Kubectl-Command`: KEP-859."""
     info = ctx.info
     if info.verb not in _WRITES:
@@ -37,6 +37,12 @@ async def attribute(ctx: Context) -> None:
     agent = headers.get('User-Agent', '')[:NAME_CHARS_MAX]
     REQUEST.set(Note(ctx.user.name, ctx.impersonator, agent, info.verb, info.subresource, ctx.audit_id, cause))
     ctx.verdicts = verdicts
+
+
+def forget(ctx: Context) -> None:
+    """The next request of the connection runs in the same task."""
+    if ctx.info.verb in _WRITES:
+        REQUEST.set(OWN_WRITE)
 
 
 def accepted(ctx: Context) -> None:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from dataclasses import dataclass, field
 from datetime import datetime
@@ -61,7 +60,6 @@ class Context:
     """What an update through this URL may change."""
     warnings: list[str] = field(default_factory=list)
     reply: Reply | web.StreamResponse | None = None
-    deadline: asyncio.Timeout | None = None
     answer_headers: dict[str, str] = field(default_factory=dict)
     annotations: dict[str, str] = field(default_factory=dict)
     """For the audit log."""
@@ -73,7 +71,6 @@ class Context:
     """Whether the request has passed authentication and flow control."""
     is_long_poll: bool = False
     seat: Seat | None = None
-    queued_s: float = 0.0
     on_exit: list[Callable[[], None]] = field(default_factory=list)
 
     @property

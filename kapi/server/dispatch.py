@@ -8,7 +8,7 @@ from kapi.server.context import Context, Handler
 from kapi.server.handlers import history
 from kapi.server.handlers.aggregated import proxy
 from kapi.server.nonresource import nonresource
-from kapi.server.routes import COMPUTED, VERBS, subresources_of
+from kapi.server.routes import COMPUTED, VERBS, subresource_of
 from kcore.logql.model import API as LOKI_API
 
 
@@ -69,7 +69,7 @@ def _check_scope(ctx: Context, kind: Kind) -> None:
 def _subresource_handler(ctx: Context, kind: Kind) -> Handler:
     """Also sets `ctx.rules`."""
     info = ctx.info
-    found = next((s for s in subresources_of(kind) if s.name == info.subresource), None)
+    found = subresource_of(kind, info.subresource)
     if found is None or (info.rest and not found.is_proxy):
         raise UnknownPath(info.path)
     if info.verb not in found.verbs and not (found.is_proxy and info.verb == 'options'):

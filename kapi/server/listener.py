@@ -1,7 +1,7 @@
 """The API server's connections: limits on their number and on the time and size of a request's head.
 
 A client that sends a head slowly holds a socket for REQUEST_S at most. The request's deadline bounds its body, and
-keep-alive bounds idle time. A handshake costs as much as several requests, and parsing a request costs a third of
+keep-alive bounds idle time. Setting a connection up costs as much as several requests, and parsing one costs a third of
 serving it. So new connections, and the bytes of busy flows, wait for their turn (`kapi/flow/turns.py`).
 """
 
@@ -10,14 +10,15 @@ from __future__ import annotations
 import asyncio
 import errno
 import ssl
-from collections.abc import Awaitable, Callable, Sequence
-from typing import Any, NoReturn
+from collections.abc import Sequence
+from typing import Any, NoReturn, cast
 
 import structlog
-from aiohttp import EMPTY_PAYLOAD, StreamReader, web
+from aiohttp import web
 from aiohttp.web_protocol import RequestHandler
 
-from kapi.flow.turns import LoopBudget, Reads
+from kapi.flow.turns import LoopBudget
+from kapi.server.connection import Connection, Serve
 from kcore import routine, tasks
 from kcore.net import Acceptor, Incoming, Network
 
@@ -27,82 +28,13 @@ CONNECTIONS_MAX = 10_000
 """One more is closed at once."""
 REQUEST_S = 30.0
 """A request whose head is not whole by then ends its connection, and so does a first one that does not come."""
-HEAD_BYTES_MAX = 1 << 20
-"""Request line and headers together (Go's figure); more ends the connection."""
 HANDSHAKES, HANDSHAKE_S = 16, 0.1
 """So many are made at once, each a millisecond of work or two; one that takes longer waits for its client."""
-HELD_BYTES_MAX = 64 * 1024
-"""Bytes of a request that wait to be read; beyond it the client must wait with the rest."""
 ACCEPT_RETRY_S = 0.2
 _LEFT = frozenset({errno.ECONNABORTED, errno.EPROTO, errno.ECONNRESET})
 """The client left before it was let in. Anything else is our trouble: descriptors, memory."""
-CLIENT_LEFT = 499
-"""nginx's status for a client that has left; an exception would log a traceback each time."""
 SWEEPS = 6
 """How often in `REQUEST_S` connections are looked at."""
-
-
-class Connection(RequestHandler):
-    """aiohttp's protocol, which remembers since when a head has been under way.
-
-    And it lets a new request wait unread when its flow has had its share of the turn.
-    """
-
-    __slots__ = ('_held', '_reads', 'body', 'busy', 'flow', 'head_bytes', 'head_since')
-
-    def __init__(
-        self, manager: web.Server, *, loop: asyncio.AbstractEventLoop, reads: Reads | None = None, **options: Any
-    ) -> None:
-        super().__init__(manager, loop=loop, **options)
-        self._reads = reads
-        self._held = b''
-        self.flow = ''
-        """The flow of the last request; empty before the first one and for exempt flows."""
-        self.busy = False
-        self.body: StreamReader = EMPTY_PAYLOAD
-        """Of the last request. After an early refusal aiohttp discards its rest, so the client can read the answer."""
-        self.head_since: float | None = loop.time()
-        self.head_bytes = 0
-
-    def data_received(self, data: bytes) -> None:
-        if not self.busy and self.body.is_eof():
-            if self.head_since is None:
-                self.head_since, self.head_bytes = self._loop.time(), 0
-            self.head_bytes += len(data)
-            if self.head_bytes > HEAD_BYTES_MAX:
-                self.abort('head of a request is too large')
-                return
-        if self._held:
-            self._held += data
-            if len(self._held) >= HELD_BYTES_MAX:
-                self._pause_transport_reading()
-        elif self.busy or not self.flow or self._reads is None or self._upgraded or self._reads.may(self.flow):
-            self._parse(data)
-        else:
-            self._held = data
-            self._reads.hold(self.flow, self)
-
-    def read(self) -> None:
-        """Go on with what was held."""
-        held, self._held = self._held, b''
-        if self.transport is None:
-            return  # the client left
-        self._parse(held)
-        if len(held) >= HELD_BYTES_MAX and not (self._reading_paused or self._buffer_paused):
-            self._resume_transport_reading()
-
-    def _parse(self, data: bytes) -> None:
-        super().data_received(data)
-        if self._messages:
-            self.head_ended()  # bytes that follow a whole head belong to a body, or to the next request
-
-    def head_ended(self) -> None:
-        self.head_since, self.head_bytes = None, 0
-
-    def abort(self, why: str) -> None:
-        if self.transport is not None:
-            log.info('connection was closed', why=why, peer=str(self.peername))
-            self.transport.abort()
 
 
 class Listener(web.Server):
@@ -110,7 +42,7 @@ class Listener(web.Server):
 
     def __init__(
         self,
-        handler: Callable[[web.BaseRequest], Awaitable[web.StreamResponse]],
+        handler: Serve,
         *,
         turns: LoopBudget | None = None,
         connections_max: int = CONNECTIONS_MAX,
@@ -118,14 +50,14 @@ class Listener(web.Server):
         **options: Any,
     ) -> None:
         # Upstream takes no compressed bodies either; unpacking one would cost the loop what its sender likes.
-        super().__init__(self._handle, auto_decompress=False, **options)
+        super().__init__(cast(Any, handler), auto_decompress=False, **options)
         self._serve = handler
         self._reads = turns.reads if turns is not None else None
         self._connections_max, self._request_s = connections_max, request_s
         self._sweeping: routine.Timer | None = None
 
     def __call__(self) -> RequestHandler:
-        return Connection(self, loop=self._loop, reads=self._reads, **self._kwargs)
+        return Connection(self, self._serve, loop=self._loop, reads=self._reads, **self._kwargs)
 
     def connection_made(self, handler: RequestHandler, transport: asyncio.Transport) -> None:
         super().connection_made(handler, transport)
@@ -157,19 +89,6 @@ class Listener(web.Server):
         if self._sweeping is not None:
             self._sweeping.cancel()
         await super().shutdown(timeout)
-
-    async def _handle(self, request: web.BaseRequest) -> web.StreamResponse:
-        connection = request.protocol
-        assert isinstance(connection, Connection)
-        connection.busy, connection.body = True, request.content
-        connection.head_ended()
-        try:
-            return await self._serve(request)
-        except ConnectionResetError:
-            connection.abort('its client left')
-            return web.Response(status=CLIENT_LEFT)
-        finally:
-            connection.busy = False
 
 
 class Door:

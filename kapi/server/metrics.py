@@ -5,17 +5,20 @@ Names, labels and buckets are those of kube-apiserver 1.33.4, which the dashboar
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from typing import NamedTuple
+from collections import defaultdict
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
 
-from prometheus_client import Counter, Gauge, Histogram
-from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
+from prometheus_client import Counter, Gauge
+from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, HistogramMetricFamily, Metric
 from prometheus_client.registry import Collector
+from prometheus_client.utils import floatToGoString
 
 from kapi.aggregation.aggregator import PREFIX, Aggregator
 from kapi.flow.inflight import InFlight
 from kapi.registry.catalog import Catalog, key_prefix
 from kapi.storage.cache import Cache
+from kcore.buckets import Buckets
 from kcore.meta.objects import condition_is, name_of
 from kcore.metrics import CollectorRegistry, describe_process
 
@@ -24,65 +27,75 @@ EXPIRY_BUCKETS_S = (
     *(hours * 3_600 for hours in (0, 0.5, 1, 2, 6, 12)),
     *(days * 86_400 for days in (1, 2, 4, 7, 30, 90, 180, 360)),
 )
+DURATION_BUCKETS_S = (0.005, 0.025, *SLI_BUCKETS_S)
+LABELS = ('verb', 'group', 'version', 'resource', 'subresource', 'scope', 'component')
+Labels = tuple[str, ...]
+"""The values of LABELS for a request."""
 
 
-class Labels(NamedTuple):
-    """Of a request."""
+@dataclass(slots=True)
+class Series:
+    """Of requests with the same labels and code. Other codes share its histograms."""
 
-    verb: str
-    group: str = ''
-    version: str = ''
-    resource: str = ''
-    subresource: str = ''
-    scope: str = ''
-    component: str = 'apiserver'
+    duration: Buckets
+    sli: Buckets
+    count: int = 0
 
 
-class Metrics:
+class Metrics(Collector):
+    """What every request or event changes is kept in plain numbers; the library's types take a lock each time."""
+
     def __init__(self) -> None:
         self.registry = registry = CollectorRegistry()
         describe_process(registry)
-        labels = Labels._fields
-        self._requests = Counter(
-            'apiserver_request', 'Requests by code.', (*labels, 'dry_run', 'code'), registry=registry
-        )
-        self._duration = Histogram(
-            'apiserver_request_duration_seconds', 'Latency of requests.', (*labels, 'dry_run'),
-            buckets=(0.005, 0.025, *SLI_BUCKETS_S), registry=registry,
-        )  # fmt: skip
-        self._sli = Histogram(
-            'apiserver_request_sli_duration_seconds', 'Latency of requests without their time in a queue.', labels,
-            buckets=SLI_BUCKETS_S, registry=registry,
-        )  # fmt: skip
         self.terminations = Counter(
-            'apiserver_request_terminations', 'Requests ended by flow control or their deadline.', (*labels, 'code'),
+            'apiserver_request_terminations', 'Requests ended by flow control or their deadline.', (*LABELS, 'code'),
             registry=registry,
         )  # fmt: skip
         self.longrunning = Gauge(
-            'apiserver_longrunning_requests', 'Open watches and streams.', labels, registry=registry
+            'apiserver_longrunning_requests', 'Open watches and streams.', LABELS, registry=registry
         )
-        self.watch_events = Counter(
-            'apiserver_watch_events', 'Watch events sent.', ('group', 'version', 'kind'), registry=registry
-        )
-        self.certificate_expiry = Histogram(
-            'apiserver_client_certificate_expiration_seconds', "Time left to each request's client certificate.",
-            buckets=EXPIRY_BUCKETS_S, registry=registry,
-        )  # fmt: skip
-        self._series: dict[tuple[Labels, str, int], tuple[Counter, Histogram, Histogram]] = {}
-        """Looking a series up by its labels costs more than counting."""
+        self.watch_events: dict[Labels, int] = defaultdict(int)
+        """By group, version and kind."""
+        self.certificate_expiry = Buckets(EXPIRY_BUCKETS_S)
+        self._series: dict[tuple[Labels, str, int], Series] = {}
+        self._durations: dict[Labels, Buckets] = defaultdict(lambda: Buckets(DURATION_BUCKETS_S))
+        self._slis: dict[Labels, Buckets] = defaultdict(lambda: Buckets(SLI_BUCKETS_S))
+        registry.register(self)
 
     def observe(self, labels: Labels, code: int, *, dry_run: str, seconds: float, queued_s: float) -> None:
         series = self._series.get((labels, dry_run, code))
         if series is None:
-            series = self._series[labels, dry_run, code] = (
-                self._requests.labels(*labels, dry_run, code),
-                self._duration.labels(*labels, dry_run),
-                self._sli.labels(*labels),
-            )
-        requests, duration, sli = series
-        requests.inc()
-        duration.observe(seconds)
-        sli.observe(seconds - queued_s)
+            series = self._series[labels, dry_run, code] = Series(self._durations[*labels, dry_run], self._slis[labels])
+        series.count += 1
+        series.duration.add(seconds)
+        series.sli.add(seconds - queued_s)
+
+    def collect(self) -> Iterator[Metric]:
+        counts = {(*labels, dry_run, str(code)): s.count for (labels, dry_run, code), s in self._series.items()}
+        yield _counter('request', 'Requests by code.', (*LABELS, 'dry_run', 'code'), counts)
+        yield _counter('watch_events', 'Watch events sent.', ('group', 'version', 'kind'), self.watch_events)
+        yield _histogram('request_duration', 'Latency of requests.', (*LABELS, 'dry_run'), self._durations)
+        yield _histogram(
+            'request_sli_duration', 'Latency of requests without their time in a queue.', LABELS, self._slis
+        )
+        text = "Time left to each request's client certificate."
+        yield _histogram('client_certificate_expiration', text, (), {(): self.certificate_expiry})
+
+
+def _counter(name: str, text: str, labels: Labels, series: Mapping[Labels, int]) -> Metric:
+    family = CounterMetricFamily(f'apiserver_{name}', text, labels=labels)
+    for values, count in series.items():
+        family.add_metric(values, count)
+    return family
+
+
+def _histogram(name: str, text: str, labels: Labels, series: Mapping[Labels, Buckets]) -> Metric:
+    family = HistogramMetricFamily(f'apiserver_{name}_seconds', text, labels=labels)
+    for values, buckets in series.items():
+        counts = [(floatToGoString(bound), count) for bound, count in buckets.form()]  # type: ignore[no-untyped-call]
+        family.add_metric(values, counts, buckets.total)
+    return family
 
 
 class StateCollector(Collector):

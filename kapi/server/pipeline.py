@@ -1,52 +1,54 @@
 """The stages of a request, in order: read `PIPELINE` from top to bottom.
 
-A stage is an async function of the context. It passes by returning, refuses by raising, and leaves what must be
-undone at the end in `ctx.on_exit`. `serve` is the net around all of them: whatever is raised becomes a Status.
+A stage is a function of the context; one that has to wait returns an awaitable. It refuses by raising, and leaves
+what must be undone at the end in `ctx.on_exit`. `serve` turns whatever is raised into a Status.
 """
 
 from __future__ import annotations
 
 import asyncio
+import math
 from collections.abc import Awaitable, Callable
+from functools import partial
 from urllib.parse import unquote
 
 import structlog
-from aiohttp import web
 
 from kapi import requestinfo
 from kapi.authn.user import ANONYMOUS, AUTHENTICATED, MASTERS, UNAUTHENTICATED, User
 from kapi.authz.union import Attributes, Decision, forbidden
 from kapi.errors import ApiError, BadRequest, DeadlineExceeded, Forbidden, Unauthorized, UnknownPath, known
 from kapi.flow import inflight, work
+from kapi.flow.deadlines import Deadline
 from kapi.flow.levels import Refused
 from kapi.registry.catalog import key_prefix
 from kapi.registry.options import text
 from kapi.server import audit, browsers, causes, negotiation, websockets
 from kapi.server.accounting import account, count_long_running
+from kapi.server.connection import Answer, Connection
 from kapi.server.context import Context, Reply
 from kapi.server.dispatch import dispatch
-from kapi.server.listener import Connection
 from kapi.server.respond import error_reply, finish, not_found_text
 from kcore.meta.selectors import parse_field_selector
 from kcore.meta.times import parse_duration
 
 log = structlog.get_logger('kapi.request')
 
-Stage = Callable[[Context], Awaitable[None]]
+Stage = Callable[[Context], Awaitable[None] | None]
 EXTRA = 'impersonate-extra-'
 REFUSED = 'refused'
 """The flow under which connections without a known user are read."""
 _WIDE = frozenset({'list', 'watch', 'deletecollection'})
 
 
-async def deadline(ctx: Context) -> None:
+def time_limit(ctx: Context) -> float:
     """Everything but watches and streams ends in time; `timeout=` may shorten it."""
-    if ctx.info.long_running or ctx.deadline is None:
-        return
+    if ctx.info.long_running:
+        return math.inf
     limit = ctx.server.config.request_timeout_s
-    if asked := text(ctx.info.query, 'timeout'):
+    if ctx.info.query and (asked := text(ctx.info.query, 'timeout')):
         limit = min(limit, go_duration(asked) or limit)
-    ctx.server.deadlines.add(ctx.deadline, limit)
+    return limit
 
 
 def go_duration(value: str) -> float:
@@ -67,18 +69,9 @@ async def authenticate(ctx: Context) -> None:
         raise
 
 
-async def same_origin(ctx: Context) -> None:
+def same_origin(ctx: Context) -> None:
     """Raises Forbidden when a foreign web page uses the browser's client certificate."""
     browsers.check_origin(ctx.raw)
-
-
-async def in_flight_limit(ctx: Context) -> None:
-    """So many at once; the rest gets 429."""
-    server, info = ctx.server, ctx.info
-    if info.long_running or inflight.exempt(info, ctx.user):
-        return
-    kind = server.in_flight.enter(info)
-    ctx.on_exit.append(lambda: server.in_flight.leave(kind))
 
 
 async def fairness(ctx: Context) -> None:
@@ -87,24 +80,27 @@ async def fairness(ctx: Context) -> None:
     if not info.long_running or info.verb == 'watch':
         ticket = fair.classify(info, ctx.user)
         fair.turns.note_request(ticket.flow)
-        if ticket.schema_uid:
-            ctx.answer_headers['X-Kubernetes-PF-FlowSchema-UID'] = ticket.schema_uid
-            ctx.answer_headers['X-Kubernetes-PF-PriorityLevel-UID'] = ticket.level.uid
-        if isinstance(ctx.raw.protocol, Connection):
+        ctx.answer_headers |= ticket.headers
+        if isinstance(connection := ctx.raw.protocol, Connection):
             # Probes are exempt for all users, so they may begin at any time, but are not all read at once.
-            ctx.raw.protocol.flow = '' if MASTERS in ctx.user.groups else ticket.flow
+            connection.flow = '' if MASTERS in ctx.user.groups else ticket.flow
         if not inflight.exempt(info, ctx.user):
-            arrived = ctx.server.env.clock.monotonic()
-            ctx.seat = await fair.enter(ticket, _width(ctx, ticket.level.width_max))
-            ctx.queued_s = ctx.server.env.clock.monotonic() - arrived
+            ctx.seat = await fair.enter(ticket, _width(ctx, ticket.level.width_max) if info.verb in _WIDE else 1)
             ctx.on_exit.append(ctx.seat.leave)
     ctx.admitted = True
+
+
+def in_flight_limit(ctx: Context) -> None:
+    """So many at once; the rest gets 429. A request that needs no seat is exempt."""
+    if ctx.seat is not None and not ctx.info.long_running:
+        in_flight = ctx.server.in_flight
+        ctx.on_exit.append(partial(in_flight.leave, in_flight.enter(ctx.info)))
 
 
 def _width(ctx: Context, most: int) -> int:
     """In seats, at most so many."""
     info, server = ctx.info, ctx.server
-    if most == 1 or info.verb not in _WIDE:
+    if most == 1:
         return 1
     kind = server.catalog.find(info.group, info.version, info.plural)
     if kind is None:
@@ -112,8 +108,15 @@ def _width(ctx: Context, most: int) -> int:
     return work.width(info, len(server.cache.resource(key_prefix(kind.storage or kind.resource)).keys), most)
 
 
-async def impersonate(ctx: Context) -> None:
+def impersonate(ctx: Context) -> Awaitable[None] | None:
     """`kubectl --as`: act as another user, if allowed."""
+    for name, _ in ctx.raw.raw_headers:
+        if name[0] in b'Ii' and name.lower().startswith(b'impersonate-'):
+            return _impersonate(ctx)
+    return None
+
+
+async def _impersonate(ctx: Context) -> None:
     headers = ctx.raw.headers
     name = headers.get('Impersonate-User', '')
     groups = headers.getall('Impersonate-Group', [])
@@ -166,8 +169,8 @@ async def authorize(ctx: Context) -> None:
             raise Forbidden(f'forbidden: User "{user.name}" cannot {info.verb} path "{info.path}"', details={})
         return
     question = Attributes(
-        user, info.verb, info.group, info.version, info.plural, info.subresource, info.namespace, _named(info),
-        field_selector=text(info.query, 'fieldSelector'),
+        user, info.verb, info.group, info.version, info.plural, info.subresource, info.namespace,
+        info.name or _selected_name(info), '', text(info.query, 'fieldSelector') if info.query else '',
     )  # fmt: skip
     decision = await ctx.server.authz.decide(question)
     _note(ctx, decision)
@@ -181,17 +184,17 @@ def _note(ctx: Context, decision: Decision) -> None:
     ctx.annotations['authorization.k8s.io/reason'] = decision.reason
 
 
-def _named(info: requestinfo.RequestInfo) -> str:
-    """The object's name; a list or watch of `metadata.name=x` is about x."""
-    if info.name or info.verb not in {'list', 'watch'}:
-        return info.name
+def _selected_name(info: requestinfo.RequestInfo) -> str:
+    """A list or watch of `metadata.name=x` is about x."""
+    if info.verb not in {'list', 'watch'}:
+        return ''
     selector = text(info.query, 'fieldSelector')
     if 'metadata.name' not in selector:
         return ''
     return parse_field_selector(selector).exact('metadata.name') or ''
 
 
-async def negotiate(ctx: Context) -> None:
+def negotiate(ctx: Context) -> None:
     """In which form to answer. Raises NotAcceptable."""
     if ctx.server.aggregator.remote_of(ctx.info.path) is not None:
         return  # another server answers
@@ -199,21 +202,22 @@ async def negotiate(ctx: Context) -> None:
         ctx.form = negotiation.negotiate(websockets.accept(ctx.raw), watch=ctx.info.verb == 'watch')
 
 
-async def inject_faults(ctx: Context) -> None:
+def inject_faults(ctx: Context) -> Awaitable[None] | None:
     """Before flow control, so that a delayed request holds no seat."""
     if ctx.server.on_request is not None:
         ctx.server.on_request(ctx.request)
     if ctx.server.faults.rules:
-        await ctx.server.faults.inject(ctx.request, applied=False)
+        return ctx.server.faults.inject(ctx.request, applied=False)
+    return None
 
 
-async def lose_reply(ctx: Context) -> None:
+def lose_reply(ctx: Context) -> Awaitable[None] | None:
     if ctx.server.faults.rules and isinstance(ctx.reply, Reply):
-        await ctx.server.faults.inject(ctx.request, applied=True)
+        return ctx.server.faults.inject(ctx.request, applied=True)
+    return None
 
 
 PIPELINE: tuple[Stage, ...] = (
-    deadline,
     authenticate,
     audit.audit,
     same_origin,
@@ -232,19 +236,18 @@ PIPELINE: tuple[Stage, ...] = (
 
 async def run_stages(ctx: Context) -> None:
     try:
-        async with asyncio.timeout(None) as ctx.deadline:
+        with Deadline(ctx.server.deadlines, time_limit(ctx)):
             for stage in PIPELINE:
-                await stage(ctx)
+                if (waiting := stage(ctx)) is not None:
+                    await waiting
     except TimeoutError as e:
         raise DeadlineExceeded from e
     finally:
-        if ctx.deadline is not None:
-            ctx.server.deadlines.drop(ctx.deadline)
         for undo in ctx.on_exit:
             undo()
 
 
-async def serve(ctx: Context) -> web.StreamResponse:
+async def serve(ctx: Context) -> Answer:
     """Answer one request, whatever happens."""
     clock = ctx.server.env.clock
     begun = clock.monotonic()
@@ -268,6 +271,8 @@ async def serve(ctx: Context) -> web.StreamResponse:
         if crashed:
             log.error('request crashed', path=ctx.info.path, method=ctx.raw.method, exc_info=e)
         reply = error_reply(e)
+    finally:
+        causes.forget(ctx)
     account(ctx, reply.status, clock.monotonic() - begun, terminated=terminated)
     audit.answered(ctx, reply, crashed=crashed)
     if not ctx.admitted:

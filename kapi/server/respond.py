@@ -5,16 +5,20 @@ from __future__ import annotations
 import asyncio
 import zlib
 from collections.abc import Iterable
+from http import HTTPStatus
 from typing import Any
 
 import orjson
 from aiohttp import HttpVersion11, web
+from aiohttp.helpers import rfc822_formatted_time
+from aiohttp.http import SERVER_SOFTWARE
 
 from kapi.errors import NotAcceptable, headers_of, to_status
 from kapi.registry import table
 from kapi.registry.alias import served_entry
 from kapi.registry.kind import Kind
 from kapi.registry.options import flag, text
+from kapi.server.connection import Answer, Connection
 from kapi.server.context import Context, Parts, Reply
 from kapi.server.negotiation import ACCEPTED, JSON, PARTIAL, YAML, Form
 from kapi.storage.entries import Entry
@@ -31,6 +35,9 @@ GZIP_LEVEL = 1
 WARNINGS_CHARS_MAX, WARNING_CHARS_MAX = 4_096, 256
 """All warnings of an answer, and one of them when all would be more (upstream's figures)."""
 _GZIP_WINDOW = 31
+_USUAL_STARTS = {
+    code: f'HTTP/1.1 {code} {HTTPStatus(code).phrase}\r\nContent-Type: {JSON}\r\n' for code in (200, 201, 404, 409)
+}
 
 
 def dump(obj: Any, form: Form) -> bytes:
@@ -71,7 +78,7 @@ def _served(kind: Kind, entry: Entry) -> bytes:
 
 
 def served_obj(kind: Kind, entry: Entry) -> Obj:
-    return entry.obj if entry.rv else entry.decoded
+    return entry.glance() if entry.rv else entry.decoded
 
 
 def error_reply(exc: BaseException) -> Reply:
@@ -104,19 +111,45 @@ def _warning(message: str) -> str:
     return f'299 - "{escaped}"'
 
 
-async def finish(ctx: Context, reply: Reply) -> web.StreamResponse:
+async def finish(ctx: Context, reply: Reply) -> Answer:
     """The HTTP response, compressed off the loop when it is large and the client takes gzip."""
     body = reply.body
-    takes_gzip = 'gzip' in ctx.raw.headers.get('Accept-Encoding', '')
     if isinstance(body, Parts):
-        return await _send(ctx, reply, body, zipped=takes_gzip)
-    zipped = takes_gzip and len(body) > GZIP_BYTES_MIN
+        return await _send(ctx, reply, body, zipped=_takes_gzip(ctx))
+    zipped = len(body) > GZIP_BYTES_MIN and _takes_gzip(ctx)
     if 0 < len(body) <= PRETTY_BYTES_MAX and reply.content_type == JSON and wants_indentation(ctx):
         body = await ctx.server.env.disk.offload(_indented, body)
+    if not zipped and isinstance(ctx.raw.protocol, Connection) and (head := _usual_head(ctx, reply, len(body))):
+        return head + body
     response = web.Response(status=reply.status)
     _head(ctx, reply, response, zipped=zipped)
     response.body = await ctx.server.env.disk.offload(_gzip, body) if zipped else body
     return response
+
+
+def _takes_gzip(ctx: Context) -> bool:
+    return 'gzip' in ctx.raw.headers.get('Accept-Encoding', '')
+
+
+def _usual_head(ctx: Context, reply: Reply, size: int) -> bytes | None:
+    """The head that aiohttp would write for JSON on a persistent connection. None for any other response."""
+    raw, start = ctx.raw, _USUAL_STARTS.get(reply.status)
+    if start is None or reply.content_type != JSON or reply.headers or ctx.warnings or not ctx.audit_id.isprintable():
+        return None
+    if (
+        raw.method in {'HEAD', 'CONNECT'}
+        or raw.version != HttpVersion11
+        or 'Upgrade' in raw.headers
+        or not raw.keep_alive
+    ):
+        return None
+    more = ''
+    for name, value in ctx.answer_headers.items():
+        more += f'{name}: {value}\r\n'
+    return (
+        f'{start}Audit-Id: {ctx.audit_id}\r\nCache-Control: no-cache, private\r\n{more}Content-Length: {size}\r\n'
+        f'Date: {rfc822_formatted_time()}\r\nServer: {SERVER_SOFTWARE}\r\n\r\n'
+    ).encode()
 
 
 async def _send(ctx: Context, reply: Reply, body: Parts, *, zipped: bool) -> web.StreamResponse:

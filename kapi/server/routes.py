@@ -110,6 +110,13 @@ def subresources_of(kind: Kind) -> tuple[Subresource, ...]:
     return (*map(_generic, kind.subresources), *SUBRESOURCES.get((kind.resource.group, kind.resource.plural), ()))
 
 
+def subresource_of(kind: Kind, name: str) -> Subresource | None:
+    for found in subresources_of(kind):
+        if found.name == name:
+            return found
+    return None
+
+
 def _generic(declared: Status | Scale) -> Subresource:
     if isinstance(declared, Status):
         return _STATUS

@@ -43,6 +43,7 @@ from kapi.registry.addresses import ServiceAddresses
 from kapi.registry.catalog import Catalog
 from kapi.registry.own import OwnWrites
 from kapi.registry.store import Registry
+from kapi.server.connection import Answer
 from kapi.server.context import Context, Reply
 from kapi.server.discovery import Discovery
 from kapi.server.kubelet import Kubelets
@@ -77,7 +78,7 @@ class ApiServer(Services):
         webhook = (WebhookAuthorizer(self._access, env),) if self._access is not None else ()
         self.authz = Authorizers((Masters(), NodeAuthorizer(self.cache), Components(), self.rbac, *webhook))
         self.authentication = authentication(
-            config, env, self.cache, lambda secret: note_use(self.own, secret), self.metrics.certificate_expiry.observe
+            config, env, self.cache, lambda secret: note_use(self.own, secret), self.metrics.certificate_expiry.add
         )
         self.authn = self.authentication.union
         self.tokens = self.authentication.tokens
@@ -127,7 +128,7 @@ class ApiServer(Services):
             await self._addons.install()
         self._bootstrapped = True
 
-    async def handle(self, request: web.BaseRequest) -> web.StreamResponse:
+    async def handle(self, request: web.BaseRequest) -> Answer:
         try:
             info = requestinfo.of(request.method, request.raw_path)
         except ValueError as e:

@@ -10,7 +10,8 @@ from aiohttp import web
 
 from kapi.app import HEADER_BYTES_MAX, tls_context
 from kapi.loops import endpoints
-from kapi.server.listener import HEAD_BYTES_MAX, Listener
+from kapi.server.connection import HEAD_BYTES_MAX, Answer
+from kapi.server.listener import Listener
 from kapi.server.service import ApiServer
 from kapi.storage.cache import Cache
 from kcontrol.controllers import CONTROLLERS
@@ -79,7 +80,7 @@ class Api(Machine):
             await cancel(*self._handlers)
             await listener.shutdown(0)
 
-    async def _handle(self, request: web.BaseRequest) -> web.StreamResponse:
+    async def _handle(self, request: web.BaseRequest) -> Answer:
         self._handlers[request.task] = None
         try:
             if address := self.agents.get(request.headers.get('User-Agent', '')):
@@ -88,7 +89,7 @@ class Api(Machine):
         finally:
             del self._handlers[request.task]
 
-    async def _handle_agent(self, request: web.BaseRequest, address: str) -> web.StreamResponse:
+    async def _handle_agent(self, request: web.BaseRequest, address: str) -> Answer:
         """Applies the faults of the simulated network to a real connection."""
         switch = self._world.switch
         timer: asyncio.TimerHandle

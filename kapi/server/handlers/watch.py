@@ -241,7 +241,7 @@ class _Stream:
     async def _follow(self) -> None:
         view, render, sent = self.view.name, self.view.render, self.ctx.server.metrics.watch_events
         resource = self.kind.resource
-        count = sent.labels(resource.group, resource.version, resource.kind)
+        labels = (resource.group, resource.version, resource.kind)
         write, take, time = self.response.write, self.watcher.take, self.loop.time
         transport, cache, faults = self.ctx.raw.transport, self.ctx.server.cache, self.ctx.server.faults
         while not cache.closing:
@@ -256,7 +256,7 @@ class _Stream:
                 for chunk in _joined(event.frame(kind, view, render) for kind, event in taken):
                     await write(chunk)
                 self.watcher.progress = taken[-1][1].rv
-                count.inc(len(taken))
+                sent[labels] += len(taken)
             elif transport is None or transport.is_closing():
                 return  # the client left
             # Also after events: the timer may have fired while they were written.

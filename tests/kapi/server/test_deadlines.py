@@ -8,16 +8,12 @@ from typing import Any
 
 import pytest
 
-from kapi.flow.deadlines import Deadlines
+from kapi.flow.deadlines import Deadline, Deadlines
 
 
 async def held(deadlines: Deadlines, limit_s: float) -> None:
-    async with asyncio.timeout(None) as timeout:
-        deadlines.add(timeout, limit_s)
-        try:
-            await asyncio.get_running_loop().create_future()
-        finally:
-            deadlines.drop(timeout)
+    with Deadline(deadlines, limit_s):
+        await asyncio.get_running_loop().create_future()
 
 
 async def test_a_deadline_strikes_its_own_request_whatever_the_order_they_came_in() -> None:
@@ -37,12 +33,11 @@ async def test_a_deadline_strikes_its_own_request_whatever_the_order_they_came_i
 
 async def test_a_request_that_has_ended_is_not_struck() -> None:
     deadlines = Deadlines()
-    async with asyncio.timeout(None) as ended:
-        deadlines.add(ended, 0.01)
-        deadlines.drop(ended)
-        with pytest.raises(TimeoutError):
-            await held(deadlines, 0.02)
-    assert not ended.expired()
+    with Deadline(deadlines, 0.01):
+        pass
+    with pytest.raises(TimeoutError):
+        await held(deadlines, 0.02)
+    assert not asyncio.current_task().cancelling()
     deadlines.close()
 
 

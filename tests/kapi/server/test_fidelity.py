@@ -12,6 +12,7 @@ from kapi.faults.engine import Faults
 from kapi.kinds import KINDS
 from kapi.registry.options import ListOptions
 from kapi.server.handlers import watch as watches
+from kapi.server.metrics import Metrics
 from kapi.storage.codec import encode
 from kapi.storage.entries import CacheEvent, Entry
 from kapi.storage.watchers import Watcher
@@ -201,7 +202,7 @@ class _SlowSink:
 async def test_a_watch_whose_bell_rang_while_it_wrote_ends_all_the_same(env):
     kind = next(k for k in KINDS if k.resource.plural == 'configmaps')
     obj = {'apiVersion': 'v1', 'kind': 'ConfigMap', 'metadata': {'name': 'a'}}
-    metrics = SimpleNamespace(watch_events=SimpleNamespace(labels=lambda *_: SimpleNamespace(inc=lambda _: None)))
+    metrics = Metrics()
     fairness = SimpleNamespace(turns=SimpleNamespace(pieces=None))  # nothing is written in pieces here
     server = SimpleNamespace(
         env=env,

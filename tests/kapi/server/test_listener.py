@@ -13,7 +13,8 @@ import pytest
 from aiohttp import web
 
 from kapi.flow.turns import READS_OF_FLOW, LoopBudget
-from kapi.server.listener import HANDSHAKES, HELD_BYTES_MAX, Door, Listener
+from kapi.server.connection import HELD_BYTES_MAX
+from kapi.server.listener import HANDSHAKES, Door, Listener
 from kcore import tasks
 from kcore.net import RealNetwork
 
