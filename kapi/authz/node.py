@@ -75,10 +75,10 @@ class NodeGraph:
             self._pods.clear()
             self._refs.clear()
             for entry in pods.select(PODS):
-                self._put(entry.key, entry.obj)
+                self._put(entry.key, entry.glance())
         elif self._seen < self._cache.revision:
             for event in pods.history.since(self._seen, PODS):
-                self._put(event.entry.key, None if event.type == 'DELETED' else event.entry.obj)
+                self._put(event.entry.key, None if event.type == 'DELETED' else event.entry.glance())
         self._seen = max(self._cache.revision, pods.history.floor)
 
     def _put(self, key: str, pod: Obj | None) -> None:

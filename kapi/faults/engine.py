@@ -69,7 +69,7 @@ class Faults:
         """The events to send, or None to close the watch. Raises Expired."""
         request, sent, delaying = self._watches[watcher], [], []
         for event in events:
-            obj, copies = event[1].entry.obj, 1
+            obj, copies = event.event.entry.obj, 1
             about = request._replace(info=request.info._replace(name=name_of(obj), namespace=namespace_of(obj)))
             for rule in self.rules:
                 if rule.watch and watcher not in self._ending and self._strikes(rule, about):

@@ -27,12 +27,12 @@ from kapi.flow.deadlines import Deadlines
 PLACES, PLACES_BESIDE_WATCHERS = 1, 4
 """Places of a normal turn, and of one that notified many watchers. A place is some tenths of a millisecond."""
 READS_OF_FLOW = 2
-"""Requests of one flow that are read in a turn as they come, more than usually begin in it."""
+"""Requests of one flow that are read in a turn as they come. A flow that is alone reads PLACES_ALONE."""
 READS_HELD = 2
 """Held requests, of all flows together, that are also read in a turn."""
 MANY_WATCHERS = 50
 """Notifying them costs more than four requests of the usual kind."""
-PLACES_ALONE, COMPANY_TURNS = 4, 300
+PLACES_ALONE, COMPANY_TURNS = 8, 300
 """Places when all requests of so many turns (about 0.1 s) came from one flow."""
 NEWCOMERS = 1
 """How many newcomers may begin in it besides."""
@@ -144,8 +144,8 @@ class LoopBudget:
     def _next(self) -> None:
         """The next turn begins."""
         self._open = False
-        self.reads.next()
         places = self._shared_out()
+        self.reads.next(0 if self._company else places)
         self._places, self._newcomers = places, NEWCOMERS
         line = self._line
         while self._places and line:
@@ -209,6 +209,7 @@ class Reads:
 
     def __init__(self, turns: LoopBudget) -> None:
         self._turns = turns
+        self._reads_of_flow = READS_OF_FLOW
         self._read: dict[str, int] = {}
         self._held: dict[str, deque[Reader]] = {}
         self._round: Round[str] = Round()
@@ -216,7 +217,7 @@ class Reads:
     def may(self, flow: str) -> bool:
         """Whether one more request of `flow` may be read in this turn; counts it."""
         count = self._read.get(flow, 0)
-        if count >= READS_OF_FLOW or flow in self._held:
+        if count >= self._reads_of_flow or flow in self._held:
             return False
         self._read[flow] = count + 1
         self._turns.soon()
@@ -228,10 +229,11 @@ class Reads:
         self._round.join(flow)
         self._turns.soon()
 
-    def next(self) -> None:
-        """A turn begins."""
+    def next(self, places_alone: int) -> None:
+        """A turn begins. `places_alone` is 0 if there are several flows."""
+        self._reads_of_flow = places_alone or READS_OF_FLOW
         self._read.clear()
-        for _ in range(READS_HELD):
+        for _ in range(places_alone or READS_HELD):
             if not self._round:
                 return
             flow = self._round.first()

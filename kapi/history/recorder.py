@@ -21,7 +21,7 @@ from kapi.history.records import LEASES, NOTES, SECOND, UNRECORDED, Record, is_r
 from kapi.history.segment import Span
 from kapi.history.writer import Queued, Snapshot, Writer
 from kapi.storage.base import Batch, Event, StorageError, Versioned
-from kapi.storage.cache import MASTER_LEASES, REGISTRY, Cache
+from kapi.storage.cache import MASTER_LEASES, REGISTRY, Cache, Observer
 from kcore import tasks
 from kcore.env import Clock
 from kcore.meta.times import parse_time
@@ -45,7 +45,7 @@ STOP_S = 1.0
 _SPECIAL = (*UNRECORDED, LEASES)
 
 
-class Recorder:
+class Recorder(Observer):
     """The cache's observer while `run` runs."""
 
     def __init__(
@@ -124,7 +124,7 @@ class Recorder:
     # — the task —
 
     async def run(self) -> NoReturn:
-        self._cache.observer = self
+        self._cache.observers.append(self)
         publisher = tasks.start_detached('history notes', self._notes.run())
         try:
             while True:
@@ -134,7 +134,7 @@ class Recorder:
                     self._fail(f'it could not be written ({e.strerror if isinstance(e, OSError) else e})')
                 await asyncio.sleep(RETRY_S)
         finally:
-            self._cache.observer = None
+            self._cache.observers.remove(self)
             await tasks.stop(publisher)
             await self._finish()
 

@@ -48,7 +48,7 @@ class History:
 
     @property
     def is_running(self) -> bool:
-        return self._cache.observer is self.recorder
+        return self.recorder in self._cache.observers
 
     def remark(self, key: str, kind: Type, value: bytes) -> None:
         """Record something that the current request says about an object, without a change of the object."""

@@ -1,4 +1,4 @@
-"""Lists: which version, which objects, which page. Answers come from the cache but for pages of an older version.
+"""Lists: which version, which objects, which page. Answers come from the cache, as far as its history reaches.
 
 A continue token names the version and the last key of the page before. Source of rules and texts: apiserver
 pkg/storage/continue.go, storage/etcd3/errors.go.
@@ -20,8 +20,9 @@ from kapi.registry.kind import Kind
 from kapi.registry.options import ListOptions
 from kapi.registry.selection import Selection, select
 from kapi.storage.base import Compacted, FutureRevision
-from kapi.storage.cache import Cache, ResourceCache
+from kapi.storage.cache import Cache
 from kapi.storage.entries import Entry
+from kapi.storage.resource import ResourceCache
 
 PAGE_READ_FACTOR = 4
 """A page of an old version that is filtered by a selector reads this many times its limit at once."""
@@ -45,11 +46,20 @@ class Listed:
     remaining: int | None = None
 
 
+@dataclass(slots=True)
+class _Range:
+    resource: ResourceCache
+    scope: str
+    narrowed: str
+    """The scope, or the one key in it that the selector names."""
+    selection: Selection
+
+
 def scope_of(kind: Kind, namespace: str, name: str | None = None) -> tuple[str, str]:
     """(the resource's prefix, the prefix or key that a list or watch is about)."""
     prefix = key_prefix(kind.storage or kind.resource)
     scope = f'{prefix}{namespace}/' if namespace else prefix
-    if name and (namespace or not kind.resource.namespaced):
+    if name and '/' not in name and (namespace or not kind.resource.namespaced):
         return prefix, scope + name
     return prefix, scope
 
@@ -61,24 +71,25 @@ async def list_objects(cache: Cache, kind: Kind, namespace: str, options: ListOp
     if kind.conversion is not None and selection.asks:
         await settle(cache, options)
         await kind.conversion.served(list(cache.resource(prefix).select(scope)))
-    listed = await _listed(cache, (prefix, scope), selection, options)
+    narrowed = scope_of(kind, namespace, selection.name)[1]
+    listed = await _listed(cache, _Range(cache.resource(prefix), scope, narrowed, selection), options)
     if kind.conversion is not None:
         listed = replace(listed, entries=await kind.conversion.served(listed.entries))
     return listed
 
 
-async def _listed(cache: Cache, place: tuple[str, str], selection: Selection, options: ListOptions) -> Listed:
-    prefix, scope = place
+async def _listed(cache: Cache, asked: _Range, options: ListOptions) -> Listed:
     if options.continue_:
-        rv, after = _read_token(options.continue_, scope)
+        rv, after = _read_token(options.continue_, asked.scope)
         if options.version:
             raise BadRequest('specifying resource version is not allowed when using continue')
-        return await _page(cache, scope, selection, rv or await cache.fresh(), after=after, limit=options.limit)
+        return await _exact(cache, asked, rv or await cache.fresh(), after=after, limit=options.limit)
     if options.match == 'Exact' or (options.limit and options.version and not options.match):
         # Without a match rule, a limited list at a given version is exact too, so that its pages agree.
-        return await _exact(cache, scope, selection, options)
+        return await _exact(cache, asked, options.version, after='', limit=options.limit)
     await settle(cache, options)
-    return await _newest(cache.resource(prefix), scope, selection, cache.revision, options)
+    # resourceVersion=0 asks for whatever is at hand, and gets all of it (client-go's first list relies on it).
+    return await _cached(asked, cache.revision, after='', limit=options.limit if options.resource_version != '0' else 0)
 
 
 async def settle(cache: Cache, options: ListOptions) -> None:
@@ -92,23 +103,37 @@ async def settle(cache: Cache, options: ListOptions) -> None:
             raise TooLargeVersion(options.version, e.current) from e
 
 
-async def _newest(resource: ResourceCache, scope: str, selection: Selection, rv: int, options: ListOptions) -> Listed:
-    entries, matches = resource.entries, selection.matches
-    if selection.name is not None and scope != resource.prefix:
-        found = entries.get(scope + selection.name)
-        keys = [found.key] if found is not None else []
-    else:
-        keys = resource.range(scope)
-    # resourceVersion=0 asks for whatever is at hand, and gets all of it (client-go's first list relies on it).
-    limit = options.limit if options.resource_version != '0' else 0
+async def _exact(cache: Cache, asked: _Range, rv: int, *, after: str, limit: int) -> Listed:
+    try:
+        # An empty range: the store alone decides when a version expires, so that all API servers agree.
+        await cache.storage.list(f'{asked.scope}/', rv=rv, limit=1)
+        if asked.resource.history.floor <= rv <= cache.revision:
+            return await _cached(asked, rv, after=after, limit=limit)
+        return await _stored(cache, asked.scope, asked.selection, rv, after=after, limit=limit)
+    except FutureRevision as e:
+        raise TooLargeVersion(rv, e.current) from e
+    except Compacted as e:
+        if after:
+            raise Expired(EXPIRED_CONTINUE, continue_=_token(0, after, asked.scope)) from e
+        raise Expired('The resourceVersion for the provided list is too old.') from e
+
+
+async def _cached(asked: _Range, rv: int, *, after: str, limit: int) -> Listed:
+    """A page at `rv`: the present objects, with the later changes undone."""
+    resource, scope, matches = asked.resource, asked.scope, asked.selection.matches
+    keys, entries = resource.candidates(asked.narrowed, asked.selection.filter, after), resource.entries
+    earlier: dict[str, Entry | None] = {}
+    for event in resource.history.since(rv, asked.narrowed):
+        if event.entry.key > after:
+            earlier.setdefault(event.entry.key, event.prev)
+    if earlier:
+        keys = sorted([key for key in keys if key not in earlier] + [key for key, old in earlier.items() if old])
+    taken = [earlier.get(key) or entries[key] for key in (keys[:limit] if limit and matches is None else keys)]
     if matches is None:
-        taken = [entries[k] for k in (keys[:limit] if limit else keys)]
         more = len(keys) - len(taken)
-        if not more:
-            return Listed(taken, rv)
-        return Listed(taken, rv, _token(rv, taken[-1].key, scope), more)
+        return Listed(taken, rv, _token(rv, taken[-1].key, scope), more) if more else Listed(taken, rv)
     picked: list[Entry] = []
-    for count, entry in enumerate([entries[key] for key in keys], 1):  # a copy: the list stays at `rv`
+    for count, entry in enumerate(taken, 1):
         if count % SELECT_ITEMS == 0:
             await asyncio.sleep(0)
         if matches(entry):
@@ -118,24 +143,12 @@ async def _newest(resource: ResourceCache, scope: str, selection: Selection, rv:
     return Listed(picked, rv)
 
 
-async def _exact(cache: Cache, scope: str, selection: Selection, options: ListOptions) -> Listed:
-    try:
-        return await _page(cache, scope, selection, options.version, after='', limit=options.limit)
-    except FutureRevision as e:
-        raise TooLargeVersion(options.version, e.current) from e
-
-
-async def _page(cache: Cache, scope: str, selection: Selection, rv: int, *, after: str, limit: int) -> Listed:
+async def _stored(cache: Cache, scope: str, selection: Selection, rv: int, *, after: str, limit: int) -> Listed:
     """A page at exactly `rv`, read from the store's history."""
     picked: list[Entry] = []
     step = limit if selection.matches is None else limit * PAGE_READ_FACTOR
     while True:
-        try:
-            page = await cache.storage.list(scope, rv=rv, limit=step, after=after)
-        except Compacted as e:
-            if after:
-                raise Expired(EXPIRED_CONTINUE, continue_=_token(0, after, scope)) from e
-            raise Expired('The resourceVersion for the provided list is too old.') from e
+        page = await cache.storage.list(scope, rv=rv, limit=step, after=after)
         for i, item in enumerate(page.items):
             entry = cache.peek(item.key)  # an unchanged object is shared with all other readers
             if entry is None or entry.rv != item.rv:

@@ -10,8 +10,8 @@ from kapi.registry.conversion import Conversion
 from kapi.registry.kind import Kind, TextOf
 from kapi.registry.options import ListOptions
 from kapi.storage.entries import Entry
-from kapi.storage.watchers import Matches
-from kcore.meta.objects import Obj, get_path
+from kapi.storage.resource import NODE_NAME
+from kapi.storage.watchers import Filter, Matches
 from kcore.meta.selectors import FieldSelector, LabelSelector, SelectorError, parse_field_selector, parse_label_selector
 
 SELECTOR_CHARS_MAX = 32_768
@@ -24,22 +24,14 @@ class Selection:
     fields: FieldSelector
     name: str | None
     """The one name that can match, when the field selector says so."""
-    matches: Matches | None
+    filter: Filter | None
     """None matches everything."""
     asks: bool = False
     """Whether entries must be converted before `matches` can test them."""
 
-
-def field_text(obj: Obj, path: str | TextOf) -> str:
-    """A field as selectors compare it: empty when absent, `true`/`false` for booleans."""
-    if not isinstance(path, str):
-        return path(obj)
-    value = get_path(obj, path)
-    if value is None:
-        return ''
-    if isinstance(value, bool):
-        return 'true' if value else 'false'
-    return str(value)
+    @property
+    def matches(self) -> Matches | None:
+        return None if self.filter is None else self.filter.matches
 
 
 def select(kind: Kind, options: ListOptions) -> Selection:
@@ -55,10 +47,26 @@ def select(kind: Kind, options: ListOptions) -> Selection:
     for requirement in fields.requirements:
         if requirement.field not in paths:
             raise BadRequest(_unsupported(kind, requirement.field))
-    matches = _matches(labels, fields, paths)
+    only = None
+    if matches := _seen(kind.conversion, _matches(labels, fields, paths)):
+        identity = id(kind), options.label_selector, options.field_selector
+        only = Filter(identity, matches, *_required(kind, fields, paths))
     custom = any(r.field in kind.selectable for r in fields.requirements)
     asks = kind.conversion is not None and not kind.conversion.simple and custom
-    return Selection(labels, fields, fields.exact('metadata.name'), _seen(kind.conversion, matches), asks)
+    return Selection(labels, fields, fields.exact('metadata.name'), only, asks)
+
+
+def _required(kind: Kind, fields: FieldSelector, paths: Mapping[str, str | TextOf]) -> tuple[str | TextOf | None, str]:
+    """The most selective field that must have one value in the stored object, and that value."""
+    required = {
+        paths[r.field]: r.value
+        for r in fields.requirements
+        if r.op == '=' and (kind.conversion is None or r.field not in kind.selectable)
+    }
+    for path in (NODE_NAME, 'metadata.name', *required):
+        if path in required:
+            return path, required[path]
+    return None, ''
 
 
 def _paths(kind: Kind) -> dict[str, str | TextOf]:
@@ -90,13 +98,13 @@ def _seen(conversion: Conversion | None, matches: Matches | None) -> Matches | N
 def _matches(labels: LabelSelector, fields: FieldSelector, paths: Mapping[str, str | TextOf]) -> Matches | None:
     if labels.empty and fields.empty:
         return None
+    any_labels = labels.empty
     wanted = [(paths[r.field], r.value, r.op == '=') for r in fields.requirements]
 
     def matches(entry: Entry) -> bool:
-        obj = entry.obj
         for path, value, equal in wanted:
-            if (field_text(obj, path) == value) != equal:
+            if (entry.field(path) == value) != equal:
                 return False
-        return labels.matches(obj['metadata'].get('labels'))
+        return any_labels or labels.matches(entry.labels)
 
     return matches

@@ -16,6 +16,7 @@ from kapi.registry.options import text
 from kapi.server.context import Context, Parts, Reply
 from kapi.server.negotiation import ACCEPTED, JSON, PARTIAL_LIST, YAML, Form
 from kapi.server.respond import PRETTY_BYTES_MAX, dump, wants_indentation
+from kapi.storage.entries import Entry
 from kcore.meta.objects import Obj
 
 T = TypeVar('T')
@@ -34,7 +35,7 @@ async def list_reply(ctx: Context, kind: Kind, listed: Listed) -> Reply:
         meta['remainingItemCount'] = listed.remaining
     entries = listed.entries if kind.alias is None else [served_entry(kind, e) for e in listed.entries]
     if ctx.form.media != JSON or ctx.form.transform:
-        return await _reply(ctx, kind, entries, lambda e: e.obj, meta)
+        return await _reply(ctx, kind, entries, Entry.glance, meta)
     items = [e.raw for e in entries]  # shared with the cache
     head, tail = orjson.dumps(_empty_list(kind, meta))[:-2], b']}'
     size = len(head) + sum(map(len, items)) + max(len(items) - 1, 0) + len(tail)

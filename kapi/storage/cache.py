@@ -13,13 +13,12 @@ per resource with its own progress; see docs/divergences.md.
 from __future__ import annotations
 
 import asyncio
-from bisect import bisect_left, bisect_right, insort
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator
+from collections.abc import AsyncIterator, Awaitable, Iterable
 from heapq import heapify, heappop, heappush
-from typing import Protocol
 
 import structlog
 
+from kapi.storage.barrier import Barrier
 from kapi.storage.base import (
     Batch,
     Change,
@@ -35,8 +34,8 @@ from kapi.storage.base import (
 )
 from kapi.storage.entries import CacheEvent, Entry
 from kapi.storage.history import History, Total, trim
-from kapi.storage.watchers import Hub, Matches, Watcher, replay
-from kcore import tasks
+from kapi.storage.resource import ResourceCache
+from kapi.storage.watchers import Filter, Watcher
 from kcore.env import Env
 
 log = structlog.get_logger('kapi.cache')
@@ -51,7 +50,6 @@ NUDGE_S = 0.05
 RETRY_S = 0.1
 LOAD_PAGE_KEYS = 5_000
 """Keys per read of the first load: bounds one reply, not the total."""
-_LAST = '\U0010ffff'
 
 
 def resource_prefix(key: str) -> str:
@@ -65,66 +63,7 @@ def resource_prefix(key: str) -> str:
     return f'/registry/{parts[2]}/'
 
 
-class ResourceCache:
-    """One resource: entries by key, keys in order, recent events, watchers."""
-
-    def __init__(self, prefix: str, history: History) -> None:
-        self.prefix = prefix
-        self.entries: dict[str, Entry] = {}
-        self.keys: list[str] = []
-        self.hub = Hub()
-        self.history = history
-        self.changes = 0
-        """Grows with every change, so that what is derived from the entries can be kept until then."""
-
-    def range(self, prefix: str, after: str = '') -> list[str]:
-        """Keys under `prefix`, in order."""
-        if prefix == self.prefix and not after:
-            return self.keys
-        lo = bisect_right(self.keys, after) if after > prefix else bisect_left(self.keys, prefix)
-        return self.keys[lo : bisect_left(self.keys, prefix + _LAST)]
-
-    def select(self, prefix: str) -> Iterator[Entry]:
-        entries = self.entries
-        return (entries[k] for k in self.range(prefix))
-
-    def load(self, item: Versioned) -> None:
-        """An object of the first load, in key order or not."""
-        self.changes += 1
-        if item.key not in self.entries:
-            if self.keys and item.key < self.keys[-1]:
-                insort(self.keys, item.key)
-            else:
-                self.keys.append(item.key)
-        self.entries[item.key] = Entry(item.key, item.value, item.rv)
-
-    def apply(self, event: Event) -> int:
-        """Apply a change. Returns the number of watchers that were notified."""
-        prev = self.entries.get(event.key)
-        if event.deleted:
-            if prev is None:
-                return 0
-            del self.entries[event.key]
-            del self.keys[bisect_left(self.keys, event.key)]
-            change = CacheEvent('DELETED', Entry(event.key, event.value or prev.value, event.rv), prev)
-        else:
-            entry = Entry(event.key, event.value, event.rv)
-            if prev is None:
-                insort(self.keys, event.key)
-            self.entries[event.key] = entry
-            change = CacheEvent('MODIFIED' if prev is not None else 'ADDED', entry, prev)
-        self.changes += 1
-        self.history.add(change)
-        below = event.key[len(self.prefix) :]
-        namespace = below.partition('/')[0] if '/' in below else ''
-        scopes = (self.prefix, f'{self.prefix}{namespace}/', event.key) if namespace else (self.prefix, event.key)
-        notified = self.hub.publish(change, scopes)
-        if prev is not None:
-            prev.shed()
-        return notified
-
-
-class Observer(Protocol):
+class Observer:
     """Follows all resources. Its methods neither block nor raise."""
 
     def changed(self, events: Iterable[Event]) -> None:
@@ -142,7 +81,7 @@ class Cache:
 
     def __init__(self, storage: Storage, env: Env) -> None:
         self.storage = storage
-        self.observer: Observer | None = None
+        self.observers: list[Observer] = []
         self._env = env
         self._resources: dict[str, ResourceCache] = {}
         self._remembered = Total()
@@ -151,14 +90,11 @@ class Cache:
         """The cache reflects the store at this revision."""
         self.notified = 0
         """How often a watcher was notified of a change."""
-        self.on_event: Callable[[Event], None] | None = None
         self.closing = False
         """The server stops: watches end as at their time limit."""
         self._waiting: list[tuple[int, int, asyncio.Future[None]]] = []
         self._ticket = 0
-        self._asking: asyncio.Future[int] | None = None
-        self._next: asyncio.Future[int] | None = None
-        self._following: asyncio.Task[None] | None = None
+        self._barrier = Barrier(self._ask_revision)
         self._base = 0
         """Revision of the last load; every change after it has been seen."""
 
@@ -177,9 +113,8 @@ class Cache:
         self._base, self.revision = other._base, other.revision
         for prefix, theirs in other._resources.items():
             mine = self.resource(prefix)
-            mine.entries, mine.keys = theirs.entries.copy(), theirs.keys.copy()
+            mine.replace(theirs.entries.copy())
             mine.history.copy_from(theirs.history)
-            mine.changes += 1
 
     def end_watches(self) -> None:
         """Let all watches end in good order."""
@@ -189,33 +124,24 @@ class Cache:
                 watcher.wake()
 
     async def _load(self) -> None:
-        fresh: dict[str, ResourceCache] = {}
+        fresh: dict[str, dict[str, Entry]] = {}
         page = await self.storage.list(REGISTRY, limit=LOAD_PAGE_KEYS)
         rv = page.rv
         while True:
             for item in page.items:
-                prefix = resource_prefix(item.key)
-                cache = fresh.get(prefix)
-                if cache is None:
-                    cache = fresh[prefix] = self._opened(prefix, rv)
-                cache.load(item)
+                fresh.setdefault(resource_prefix(item.key), {})[item.key] = Entry(item.key, item.value, item.rv)
             if not page.remaining:
                 break
             page = await self.storage.list(REGISTRY, rv=rv, limit=LOAD_PAGE_KEYS, after=page.items[-1].key)
-        for old in self._resources.values():
-            for watcher in old.hub.everyone():
+        for resource in map(self.resource, [*(self._resources | fresh)]):
+            for watcher in resource.hub.everyone():
                 watcher.cut()
-            # Other parts hold references to this object, so it is updated in place.
-            new = fresh.get(old.prefix) or self._opened(old.prefix, rv)
-            old.entries, old.keys = new.entries, new.keys
-            old.history.restart(rv)
-            old.changes += 1
-            fresh[old.prefix] = old
-        self._resources = fresh
+            resource.replace(fresh.get(resource.prefix, {}))  # in place: other parts hold references to it
+            resource.history.restart(rv)
         self._base = rv
         self._advance(rv)
-        if self.observer is not None:
-            self.observer.reloaded()
+        for observer in self.observers:
+            observer.reloaded()
         log.info('registry loaded', rv=rv, resources=len(fresh))
 
     async def run(self) -> None:
@@ -243,12 +169,10 @@ class Cache:
         events = [e for e in batch.events if e.rv > self.revision]  # a resumed watch may repeat its last revision
         for event in events:
             self.notified += self.resource(resource_prefix(event.key)).apply(event)
-            if self.on_event is not None:
-                self.on_event(event)
         trim(self._remembered, (r.history for r in self._resources.values()))
         self._advance(batch.rv)
-        if self.observer is not None:
-            self.observer.changed(events)
+        for observer in self.observers:
+            observer.changed(events)
 
     def _advance(self, rv: int) -> None:
         self.revision = max(self.revision, rv)
@@ -264,28 +188,31 @@ class Cache:
         cache = self._resources.get(prefix)
         if cache is None:
             # Nothing of the resource existed up to now, so its history is complete from the last load on.
-            cache = self._resources[prefix] = self._opened(prefix, self._base)
+            cache = self._resources[prefix] = ResourceCache(prefix, History(self._base, self._remembered))
         return cache
-
-    def _opened(self, prefix: str, floor: int) -> ResourceCache:
-        return ResourceCache(prefix, History(floor, self._remembered))
 
     async def reach(self, rv: int) -> None:
         """Wait until the cache reflects `rv`. Raises FutureRevision after FUTURE_WAIT_S."""
         if rv <= self.revision:
             return
-        future: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        loop = asyncio.get_running_loop()
+        future: asyncio.Future[None] = loop.create_future()
         self._ticket += 1
         heappush(self._waiting, (rv, self._ticket, future))
-        nudge = asyncio.get_running_loop().call_later(NUDGE_S, self.storage.nudge)
+
+        def nudge() -> None:
+            nonlocal timer
+            timer = loop.call_later(FUTURE_WAIT_S - NUDGE_S, lambda: future.done() or future.set_result(None))
+            self.storage.nudge()
+
+        timer = loop.call_later(NUDGE_S, nudge)
         try:
-            async with asyncio.timeout(FUTURE_WAIT_S):
-                await future
-        except TimeoutError:
-            raise FutureRevision(current=self.revision) from None
+            await future
+            if rv > self.revision:
+                raise FutureRevision(current=self.revision)
         finally:
-            nudge.cancel()
-            if future.cancelled():  # its revision may never come
+            timer.cancel()
+            if rv > self.revision:  # it may never come
                 self._waiting = [waiter for waiter in self._waiting if not waiter[2].done()]
                 heapify(self._waiting)
 
@@ -297,7 +224,7 @@ class Cache:
 
         Raises StorageUnavailable when the store has no quorum or its watch lags behind for FUTURE_WAIT_S.
         """
-        rv = await self.current_revision()
+        rv = await self._barrier.revision()
         try:
             await self.reach(rv)
         except FutureRevision:
@@ -305,38 +232,10 @@ class Cache:
         return self.revision
 
     async def current_revision(self) -> int:
-        """As the driver's; callers that arrive while a question is under way share the next one."""
-        # A question already asked may have been answered before this caller's own last write.
-        if self._asking is None:
-            return await self._ask()
-        if self._next is None:
-            self._next = asyncio.get_running_loop().create_future()
-        return await asyncio.shield(self._next)
+        return await self._barrier.revision()
 
-    async def _ask(self) -> int:
-        loop = asyncio.get_running_loop()
-        self._asking = loop.create_future()
-        try:
-            rv = await self.storage.current_revision()
-        finally:
-            self._asking = None
-            followers, self._next = self._next, None
-            if followers is not None:
-                self._answer_followers(followers)
-        return rv
-
-    def _answer_followers(self, followers: asyncio.Future[int]) -> None:
-        async def ask() -> None:
-            try:
-                rv = await self._ask()
-            except Exception as e:
-                if not followers.done():
-                    followers.set_exception(e)
-            else:
-                if not followers.done():
-                    followers.set_result(rv)
-
-        self._following = tasks.start_detached('ask revision', ask())
+    def _ask_revision(self) -> Awaitable[int]:
+        return self.storage.current_revision()
 
     async def get(self, key: str) -> Versioned:
         await self.fresh()
@@ -389,19 +288,19 @@ class Cache:
         return self._wrote(await self.storage.delete(key, check=check, origin=origin))
 
     def _wrote(self, stored: Versioned, replaced: bytes | None = None) -> Versioned:
-        if self.observer is not None:
-            self.observer.wrote(stored, replaced)
+        for observer in self.observers:
+            observer.wrote(stored, replaced)
         return stored
 
     # — watching —
 
-    def subscribe(self, prefix: str, scope: str, from_rv: int, matches: Matches | None) -> Watcher:
+    def subscribe(self, prefix: str, scope: str, from_rv: int, only: Filter | None) -> Watcher:
         """A watcher of `scope` that will get every change after `from_rv`. Raises Compacted; no await, so no gap."""
         cache = self.resource(prefix)
         if from_rv < cache.history.floor:
             raise Compacted(oldest=cache.history.floor)
-        watcher = Watcher(matches)
-        for _, event in replay(None, cache.history.since(from_rv, scope)):
+        watcher = Watcher(only)
+        for event in cache.history.since(from_rv, scope):
             watcher.offer(event)
         cache.hub.add(scope, watcher)
         return watcher
@@ -416,7 +315,7 @@ class Cache:
         try:
             while True:
                 taken = await watcher.take()
-                events = [_as_event(e) for _, e in taken]
+                events = [_as_event(delivery.event) for delivery in taken]
                 if events:
                     yield Batch(events[-1].rv, events)
         finally:

@@ -34,6 +34,11 @@ def stamp(value: bytes, rv: int) -> bytes:
     return b'%b"resourceVersion":"%d",%b' % (value[:at], rv, value[at:])
 
 
+def unstamp(raw: bytes, rv: int) -> bytes:
+    """The inverse of `stamp`."""
+    return raw.replace(b'%b"resourceVersion":"%d",' % (_METADATA, rv), _METADATA, 1)
+
+
 def clone(obj: Obj) -> Obj:
     """A deep copy of JSON; several times faster than `copy.deepcopy`."""
     copied: Obj = orjson.loads(orjson.dumps(obj))

@@ -1,33 +1,39 @@
-"""What the watch cache holds: one entry an object version, one event a change, each rendered at most once."""
+"""What the watch cache holds: one entry an object version, one event a change."""
 
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import lru_cache
 from typing import Literal
 
 import orjson
 
 from kapi.storage.base import Versioned
-from kapi.storage.codec import stamp
-from kcore.meta.objects import Obj
+from kapi.storage.codec import stamp, unstamp
+from kcore.meta.objects import Obj, get_path
 
 EventType = Literal['ADDED', 'MODIFIED', 'DELETED']
 VIEWS_MAX = 16
 """Versions in which one custom resource is kept; definitions that change leave old ones behind."""
 Render = Callable[['Entry'], bytes]
 """Another representation of an entry, for example a Table row."""
+FieldPath = str | Callable[[Obj], str]
+"""A dotted path, or a function that computes the field."""
 
 
 class Entry:
-    """One version of one object: its stored bytes, its served bytes, and the decoded object on demand."""
+    """One version of one object. It holds one text, the stored or the served one, and other forms on demand."""
 
-    __slots__ = ('_obj', '_raw', '_served', '_views', 'key', 'rv', 'value')
+    __slots__ = ('_fields', '_labels', '_obj', '_raw', '_served', '_value', '_views', 'key', 'rv', 'size')
 
     def __init__(self, key: str, value: bytes, rv: int) -> None:
         self.key = key
-        self.value = value
         self.rv = rv
-        self._raw: bytes | None = None
+        self.size = len(value)
+        self._value: bytes | None = value
+        self._raw = b''
+        self._labels: dict[str, str] | None = None
+        self._fields: dict[FieldPath, str] | None = None
         self._obj: Obj | None = None
         self._views: dict[str, bytes] | None = None
         self._served: dict[object, Entry | None] | None = None
@@ -36,10 +42,16 @@ class Entry:
     @property
     def raw(self) -> bytes:
         """JSON with resourceVersion; shared by all readers."""
-        raw = self._raw
-        if raw is None:
-            raw = self._raw = stamp(self.value, self.rv)
-        return raw
+        if (value := self._value) is not None:
+            self._raw = stamp(value, self.rv)
+            self._value = None  # last, because the recorder's thread reads `value`
+        return self._raw
+
+    @property
+    def value(self) -> bytes:
+        """As stored."""
+        value = self._value
+        return unstamp(self._raw, self.rv) if value is None else value
 
     @property
     def obj(self) -> Obj:
@@ -48,6 +60,27 @@ class Entry:
         if obj is None:
             obj = self._obj = orjson.loads(self.raw)
         return obj
+
+    def glance(self) -> Obj:
+        """As `obj`, for a pass over many objects. It is not kept: it takes several times the text's memory."""
+        return self._obj or _decode_recent(self)
+
+    @property
+    def labels(self) -> dict[str, str]:
+        if self._labels is None:
+            self._labels = self.glance()['metadata'].get('labels') or {}
+        return self._labels
+
+    def field(self, path: FieldPath) -> str:
+        """A field as selectors compare it: empty when absent, `true` or `false` for booleans."""
+        if self._fields is None:
+            self._fields = {}
+        text = self._fields.get(path)
+        if text is None:
+            value = get_path(self.glance(), path) if isinstance(path, str) else path(self.glance())
+            text = '' if value is None else str(value).lower() if isinstance(value, bool) else str(value)
+            self._fields[path] = text
+        return text
 
     @property
     def decoded(self) -> Obj:
@@ -84,30 +117,33 @@ class Entry:
         served[view] = None if entry is self else entry
 
     def shed(self) -> None:
-        """Free what can be made from the value again: a newer version has taken this one's place."""
-        self._raw = self._obj = self._views = None
+        """Free what can be made from the text again: a newer version has taken this one's place."""
+        self._obj = self._views = self._labels = self._fields = None
         for entry in (self._served or {}).values():
             if entry is not None:
                 entry.shed()
 
 
+@lru_cache(2)
+def _decode_recent(entry: Entry) -> Obj:
+    """Selectors read several fields of the two versions of an event."""
+    obj: Obj = orjson.loads(entry.raw)
+    return obj
+
+
 class CacheEvent:
     """One change of one object; `entry` is the new version, or for a deletion the last one under the new revision."""
 
-    __slots__ = ('_frames', '_gone', 'entry', 'prev', 'rv', 'type')
+    __slots__ = ('_gone', 'entry', 'prev', 'rv', 'size', 'type')
 
     def __init__(self, kind: EventType, entry: Entry, prev: Entry | None) -> None:
         self.type = kind
         self.entry = entry
         self.prev = prev
         self.rv = entry.rv
-        self._frames: dict[tuple[str, str], bytes] = {}
-        self._gone: Entry | None = None
-
-    @property
-    def size(self) -> int:
+        self.size = entry.size + (prev.size if prev is not None else 0)
         """Stored bytes of both versions."""
-        return len(self.entry.value) + (len(self.prev.value) if self.prev is not None else 0)
+        self._gone: Entry | None = None
 
     @property
     def gone(self) -> Entry:
@@ -118,16 +154,16 @@ class CacheEvent:
             self._gone = Entry(self.prev.key, self.prev.value, self.rv)
         return self._gone
 
-    def frame(self, kind: EventType, view: str, render: Render | None) -> bytes:
-        """The watch line `{"type":…,"object":…}\\n`, made once per event type and representation."""
-        frames = self._frames
-        found = frames.get((kind, view))
-        if found is None:
-            entry = self.gone if kind == 'DELETED' else self.entry
-            body = entry.raw if render is None else entry.view(view, render)
-            found = frames[kind, view] = frame(kind, body)
-        return found
-
 
 def frame(kind: str, body: bytes) -> bytes:
-    return b'{"type":"%b","object":%b}\n' % (kind.encode(), body)
+    """One line of a watch."""
+    return b''.join(frame_parts(kind, body))
+
+
+def frame_parts(kind: str, body: bytes) -> tuple[bytes, ...]:
+    return b'{"type":"%b","object":' % kind.encode(), body, b'}\n'
+
+
+def within(scope: str, key: str) -> bool:
+    """A scope is a prefix that ends in a slash, or the key of one object."""
+    return key == scope or (key.startswith(scope) and scope[-1] == '/')

@@ -10,7 +10,7 @@ from collections import deque
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 
-from kapi.storage.entries import CacheEvent
+from kapi.storage.entries import CacheEvent, within
 
 HISTORY_EVENTS_MAX = 10_000
 """Changes of one resource; an older start gets 410 and lists."""
@@ -63,7 +63,7 @@ class History:
         for event in reversed(self._events):
             if event.rv <= rv:
                 break
-            if event.entry.key.startswith(scope):
+            if within(scope, event.entry.key):
                 recent.append(event)
         return reversed(recent)
 

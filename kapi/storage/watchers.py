@@ -1,5 +1,11 @@
 """Fan-out: which watcher gets which change, with no more work per watcher than appending to its buffer.
 
+Watchers with the same scope and selector form a group, for which a change is tested once. A change visits only the
+groups of its namespace, its name and the values of its fields, so other watchers cost nothing.
+
+Each write to a client is a system call. The members of a large group are therefore woken a few at a time: requests are
+served in between, and the changes that they make go out in the same writes.
+
 A publisher never waits. A watcher whose buffer is full is cut: it gets `Overflow`, its connection is closed, and its
 client lists again or resumes from the last version it saw.
 """
@@ -7,17 +13,49 @@ client lists again or resumes from the last version it saw.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Iterator
+from collections import Counter, deque
+from collections.abc import Callable, Hashable, Iterable
+from dataclasses import dataclass, field
+from functools import cached_property
 
-from kapi.storage.entries import CacheEvent, Entry, EventType
+from kapi.storage.entries import CacheEvent, Entry, EventType, FieldPath, frame_parts
 
 WATCH_BUFFER_EVENTS_MAX = 10_000
 """Events one watcher may lag behind before it is cut; a few seconds of the busiest resource."""
 WATCH_BUFFER_BYTES_MAX = 64 * 1024 * 1024
 """Stored bytes of the objects in these events."""
+WAKES_MIN, WAKES_SHARE = 16, 32
+"""Of the waiting members of large groups, an event-loop iteration wakes 16, or one in 32 if that is more."""
 
 Matches = Callable[[Entry], bool]
-Delivery = tuple[EventType, CacheEvent]
+
+
+@dataclass(frozen=True, slots=True)
+class Filter:
+    """A compiled selector. Filters with the same `identity` select the same objects."""
+
+    identity: Hashable
+    matches: Matches = field(compare=False)
+    path: FieldPath | None = None
+    value: str = ''
+    """All selected objects have this value at `path`, if there is a path."""
+
+
+@dataclass
+class Delivery:
+    """What a change is to a group of watchers."""
+
+    type: EventType
+    event: CacheEvent
+
+    @property
+    def entry(self) -> Entry:
+        return self.event.gone if self.type == 'DELETED' else self.event.entry
+
+    @cached_property
+    def parts(self) -> tuple[bytes, ...]:
+        """Of its line in a plain watch. The object's text is not copied."""
+        return frame_parts(self.type, self.entry.raw)
 
 
 class Overflow(Exception):
@@ -27,10 +65,12 @@ class Overflow(Exception):
 class Watcher:
     """One watch: a filter, a bounded buffer and a wake-up."""
 
-    __slots__ = ('_buffer', '_closed', '_matches', '_size', '_waiter', 'on_cut', 'progress')
+    __slots__ = ('_buffer', '_closed', '_size', '_waiter', 'filter', 'on_cut', 'progress', 'taken_bytes')
 
-    def __init__(self, matches: Matches | None) -> None:
-        self._matches = matches
+    def __init__(self, only: Filter | None) -> None:
+        self.filter = only
+        self.taken_bytes = 0
+        """Stored bytes of the objects that the last `take` returned."""
         self._buffer: list[Delivery] = []
         self._size = 0
         self._waiter: asyncio.Future[None] | None = None
@@ -42,20 +82,27 @@ class Watcher:
 
     def offer(self, event: CacheEvent) -> None:
         """Buffer the event if it concerns this watcher; never waits."""
-        kind = event.type if self._matches is None else _transition(self._matches, event)
-        if kind is None or self._closed is not None:
-            return
-        self._size += len(event.entry.value)
-        if len(self._buffer) >= WATCH_BUFFER_EVENTS_MAX or self._size > WATCH_BUFFER_BYTES_MAX:
-            self.cut()
-            return
-        self._buffer.append((kind, event))
-        if self._waiter is not None:
-            self.wake()
+        for delivery in replay(self.filter.matches if self.filter else None, (event,)):
+            _wake(self.deliver(delivery, (self,)))
+
+    @staticmethod
+    def deliver(delivery: Delivery, watchers: Iterable[Watcher]) -> list[asyncio.Future[None]]:
+        """Buffer it for each watcher. Returns the futures of those that wait, for the caller to wake."""
+        size, waiters = delivery.entry.size, []
+        for watcher in watchers:
+            watcher._size += size
+            if watcher._size > WATCH_BUFFER_BYTES_MAX or len(watcher._buffer) >= WATCH_BUFFER_EVENTS_MAX:
+                watcher.cut()
+            elif watcher._closed is None:
+                watcher._buffer.append(delivery)
+                if watcher._waiter is not None:
+                    waiters.append(watcher._waiter)
+                    watcher._waiter = None
+        return waiters
 
     def cut(self) -> None:
         """End the watch: what is buffered is dropped, the next `take` raises Overflow."""
-        self._closed = Overflow
+        self._closed, self._size = Overflow, 0
         self._buffer.clear()
         self.wake()
         if self.on_cut is not None:
@@ -78,8 +125,15 @@ class Watcher:
             await self._waiter
         if self._closed is not None:
             raise self._closed
-        taken, self._buffer, self._size = self._buffer, [], 0
+        taken, self.taken_bytes = self._buffer, self._size
+        self._buffer, self._size = [], 0
         return taken
+
+
+def _wake(waiters: Iterable[asyncio.Future[None]]) -> None:
+    for waiter in waiters:
+        if not waiter.done():
+            waiter.set_result(None)
 
 
 def _transition(matches: Matches, event: CacheEvent) -> EventType | None:
@@ -95,44 +149,81 @@ def _transition(matches: Matches, event: CacheEvent) -> EventType | None:
     return 'DELETED' if before else None
 
 
-def replay(matches: Matches | None, events: Iterator[CacheEvent]) -> list[Delivery]:
+def replay(matches: Matches | None, events: Iterable[CacheEvent]) -> list[Delivery]:
     """What a watcher with this filter would have got."""
     if matches is None:
-        return [(e.type, e) for e in events]
-    return [(kind, e) for e in events if (kind := _transition(matches, e)) is not None]
+        return [Delivery(e.type, e) for e in events]
+    return [Delivery(kind, e) for e in events if (kind := _transition(matches, e)) is not None]
+
+
+Route = tuple[str, FieldPath | None, str]
+"""A scope, and a field with its value."""
+
+
+def _route(scope: str, only: Filter | None) -> Route:
+    return (scope, None, '') if only is None else (scope, only.path, only.value)
 
 
 class Hub:
-    """The watchers of one resource, grouped by key prefix so that a change visits only those it may concern."""
+    """The watchers of one resource."""
 
     def __init__(self) -> None:
-        self._groups: dict[str, dict[Watcher, None]] = {}
+        self._groups: dict[Route, dict[Filter | None, dict[Watcher, None]]] = {}
+        self._paths: dict[str, Counter[FieldPath | None]] = {}
+        """By scope: the number of watchers that are routed by each field."""
+        self._due: deque[asyncio.Future[None]] = deque()
 
     def __len__(self) -> int:
-        return sum(len(g) for g in self._groups.values())
+        return len(self.everyone())
 
     def add(self, scope: str, watcher: Watcher) -> None:
         """`scope`: the resource's prefix, a namespace's prefix below it, or one object's whole key."""
-        self._groups.setdefault(scope, {})[watcher] = None
+        route = _route(scope, watcher.filter)
+        self._groups.setdefault(route, {}).setdefault(watcher.filter, {})[watcher] = None
+        self._paths.setdefault(scope, Counter())[route[1]] += 1
 
     def remove(self, scope: str, watcher: Watcher) -> None:
-        group = self._groups.get(scope)
-        if group is not None:
-            group.pop(watcher, None)
-            if not group:
-                del self._groups[scope]
+        route = _route(scope, watcher.filter)
+        groups = self._groups[route]
+        del groups[watcher.filter][watcher]
+        if not groups[watcher.filter]:
+            del groups[watcher.filter]
+        if not groups:
+            del self._groups[route]
+        self._paths[scope] -= Counter([route[1]])
+        if not self._paths[scope]:
+            del self._paths[scope]
 
     def publish(self, event: CacheEvent, scopes: tuple[str, ...]) -> int:
-        """Offer the event to the watchers of these scopes. Returns their number."""
+        """Deliver the event to the watchers of these scopes that it concerns. Returns their number."""
         notified = 0
         for scope in scopes:
-            group = self._groups.get(scope)
-            if group:
-                notified += len(group)
-                for watcher in tuple(group):
-                    watcher.offer(event)
+            for path in self._paths.get(scope, ()):
+                value = '' if path is None else event.entry.field(path)
+                notified += self._deliver(event, (scope, path, value))
+                if path is not None and event.prev is not None and (before := event.prev.field(path)) != value:
+                    notified += self._deliver(event, (scope, path, before))
         return notified
 
-    def everyone(self) -> Iterator[Watcher]:
-        for group in tuple(self._groups.values()):
-            yield from tuple(group)
+    def _deliver(self, event: CacheEvent, route: Route) -> int:
+        notified = 0
+        for only, group in self._groups.get(route, {}).items():
+            if kind := event.type if only is None else _transition(only.matches, event):
+                notified += len(group)
+                waiters = Watcher.deliver(Delivery(kind, event), group)
+                if len(group) <= WAKES_MIN:
+                    _wake(waiters)
+                    continue
+                if waiters and not self._due:
+                    asyncio.get_running_loop().call_soon(self._wake_some)
+                self._due += waiters
+        return notified
+
+    def _wake_some(self) -> None:
+        due = self._due
+        _wake([due.popleft() for _ in range(max(min(WAKES_MIN, len(due)), len(due) // WAKES_SHARE))])
+        if due:
+            asyncio.get_running_loop().call_soon(self._wake_some)
+
+    def everyone(self) -> list[Watcher]:
+        return [watcher for groups in self._groups.values() for group in groups.values() for watcher in group]

@@ -163,7 +163,8 @@ class Cluster(Assertions):
     def _build(self, saved: Snapshot | None) -> None:
         self._parts = Parts(self._world, saved)
         server = self._parts.api.server
-        server.cache.on_event, server.on_request = self._journal.note_event, self._journal.note_request
+        server.cache.observers.append(self._journal)
+        server.on_request = self._journal.note_request
         server.faults.exempt.append(lambda request: request.user == TESTER)
 
     async def _take_identity(self) -> None:

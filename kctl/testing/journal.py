@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from datetime import datetime
 from typing import NamedTuple
 
 from kapi.faults.rule import Request
 from kapi.history.records import NOTES
 from kapi.storage.base import Event
-from kapi.storage.cache import MASTER_LEASES, resource_prefix
+from kapi.storage.cache import MASTER_LEASES, Observer, resource_prefix
 from kctl.testing.calls import Call
 from kctl.testing.clock import Clock
 
@@ -41,7 +42,7 @@ def parse_key(key: str) -> tuple[str, str, str]:
     return '.'.join(reversed(prefix.split('/')[2:-1])), namespace, name
 
 
-class Journal:
+class Journal(Observer):
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
         self.writes: list[Write] = []
@@ -51,9 +52,12 @@ class Journal:
         self.writes.clear()
         self.calls.clear()
 
-    def note_event(self, event: Event) -> None:
-        if event.key.startswith(HEARTBEATS):
-            return
+    def changed(self, events: Iterable[Event]) -> None:
+        for event in events:
+            if not event.key.startswith(HEARTBEATS):
+                self._note_event(event)
+
+    def _note_event(self, event: Event) -> None:
         verb = 'delete' if event.deleted else 'create' if event.prev is None else 'update'
         write = Write(self._clock.now(), verb, *parse_key(event.key), event.rv)
         self.writes.append(write)

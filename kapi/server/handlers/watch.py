@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import math
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 
 import orjson
@@ -53,6 +53,9 @@ class View:
     name: str
     render: Render | None
 
+    def body(self, entry: Entry) -> bytes:
+        return entry.raw if self.render is None else entry.view(self.name, self.render)
+
 
 def view_of(ctx: Context, kind: Kind) -> View:
     form: Form = ctx.form
@@ -62,12 +65,12 @@ def view_of(ctx: Context, kind: Kind) -> View:
 
         def rows(entry: Entry) -> bytes:
             meta = {'resourceVersion': str(entry.rv)}
-            obj = served_entry(kind, entry).obj
+            obj = served_entry(kind, entry).glance()
             return orjson.dumps(table.table(kind, [obj], now(), include=include, meta=meta, version=form.version))
 
         return View(f'table/{kind.resource.api_version}/{kind.edition}/{form.version}/{include}', rows)
     if form.transform == PARTIAL:
-        return View('partial', lambda entry: orjson.dumps(table.partial_metadata(entry.obj)))
+        return View('partial', lambda entry: orjson.dumps(table.partial_metadata(entry.glance())))
     if kind.alias is not None or kind.conversion is not None:
         name = f'served/{kind.resource.api_version}/{kind.edition}'
         return View(name, lambda entry: served_entry(kind, entry).raw)
@@ -82,24 +85,25 @@ async def watch(ctx: Context, kind: Kind) -> web.StreamResponse:
     prefix, scope = scope_of(kind, namespace_of(ctx, kind), name)
     await settle(ctx.server.cache, options)
     watcher, initial, failure = _subscribe(ctx, options, selection, prefix, scope)
-    if kind.conversion is not None:
-        initial = await _converted(kind.conversion, selection, initial)
-    response = _opened(ctx, watcher)
     try:
-        audit.started(ctx, response.status)
-        await response.prepare(ctx.raw)
-        if failure is not None or watcher is None:
-            await response.write(failure or b'')
-        else:
-            late = selection.matches if selection.asks else None
-            stream = _Stream(ctx, kind, options, view=view, watcher=watcher, response=response, late=late)
-            await stream.run(initial)
-        await response.write_eof()
-    except (InternalError, Expired) as e:  # a conversion webhook failed in the middle, or a fault was injected
-        await response.write(frame('ERROR', orjson.dumps(to_status(e))))
-        await response.write_eof()
-    except (ConnectionResetError, Overflow):
-        pass  # the client left, or was too slow and starts again
+        if kind.conversion is not None:
+            initial = await _converted(kind.conversion, selection, initial)
+        response = _opened(ctx, watcher)
+        try:
+            audit.started(ctx, response.status)
+            await response.prepare(ctx.raw)
+            if failure is not None or watcher is None:
+                await response.write(failure or b'')
+            else:
+                late = selection.matches if selection.asks else None
+                stream = _Stream(ctx, kind, options, view=view, watcher=watcher, response=response, late=late)
+                await stream.run(initial)
+            await response.write_eof()
+        except (InternalError, Expired) as e:  # a conversion webhook failed in the middle, or a fault was injected
+            await response.write(frame('ERROR', orjson.dumps(to_status(e))))
+            await response.write_eof()
+        except (ConnectionResetError, Overflow):
+            pass  # the client left, or was too slow and starts again
     finally:
         if watcher is not None:
             ctx.server.cache.unsubscribe(prefix, scope, watcher)
@@ -122,18 +126,19 @@ def _subscribe(
 ) -> tuple[Watcher | None, list[Entry], bytes | None]:
     """(watcher, objects to show first, frame of a failure). No await here: nothing may fall in between."""
     cache = ctx.server.cache
-    matches = None if selection.asks else selection.matches
+    only = None if selection.asks else selection.filter
     wants_state = options.initial_events if options.initial_events is not None else options.version == 0
     start = cache.revision if wants_state else options.version or cache.revision
     try:
-        watcher = cache.subscribe(prefix, scope, start, matches)
+        watcher = cache.subscribe(prefix, scope, start, only)
     except Compacted as e:
         status = to_status(Expired(f'too old resource version: {start} ({e.oldest})'))
         return None, [], frame('ERROR', orjson.dumps(status))
     initial: list[Entry] = []
     if wants_state:
         resource = cache.resource(prefix)
-        initial = [e for e in resource.select(scope) if matches is None or matches(e)]
+        found = (resource.entries[key] for key in resource.candidates(scope, only))
+        initial = [entry for entry in found if only is None or only.matches(entry)]
     watcher.progress = start
     return watcher, initial, None
 
@@ -198,6 +203,7 @@ class _Stream:
         try:
             with self._seated():
                 await self._write_initial(initial)
+            initial.clear()  # else the watch would keep these versions in memory
             with self.ctx.server.faults.watching(self.watcher, self.ctx.request):
                 await self._follow()
         finally:
@@ -219,14 +225,13 @@ class _Stream:
             self.ctx.seat.leave()
 
     async def _write_initial(self, initial: list[Entry]) -> None:
-        render, name = self.view.render, self.view.name
         pieces = self.ctx.server.fairness.turns.pieces
         chunk: list[bytes] = []
         size = 0
         for number, entry in enumerate(initial):
-            if render is not None and number % SLICE_ITEMS == SLICE_ITEMS - 1:
+            if self.view.render is not None and number % SLICE_ITEMS == SLICE_ITEMS - 1:
                 await pieces.turn()
-            body = entry.raw if render is None else entry.view(name, render)
+            body = self.view.body(entry)
             chunk.append(frame('ADDED', body))
             size += len(body)
             if size > CHUNK_BYTES:
@@ -239,7 +244,7 @@ class _Stream:
             await self.response.write(b''.join(chunk))
 
     async def _follow(self) -> None:
-        view, render, sent = self.view.name, self.view.render, self.ctx.server.metrics.watch_events
+        sent = self.ctx.server.metrics.watch_events
         resource = self.kind.resource
         labels = (resource.group, resource.version, resource.kind)
         write, take, time = self.response.write, self.watcher.take, self.loop.time
@@ -253,15 +258,23 @@ class _Stream:
                     return
                 taken = disturbed
             if taken:
-                for chunk in _joined(event.frame(kind, view, render) for kind, event in taken):
+                for chunk in self._chunks(taken):
                     await write(chunk)
-                self.watcher.progress = taken[-1][1].rv
+                self.watcher.progress = taken[-1].event.rv
                 sent[labels] += len(taken)
             elif transport is None or transport.is_closing():
                 return  # the client left
             # Also after events: the timer may have fired while they were written.
             if time() >= self.due and await self._is_over():
                 return
+
+    def _chunks(self, taken: list[Delivery]) -> Iterable[bytes]:
+        if self.view.render is not None or self.watcher.taken_bytes > CHUNK_BYTES:
+            return _joined(frame(delivery.type, self.view.body(delivery.entry)) for delivery in taken)
+        parts: list[bytes] = []
+        for delivery in taken:
+            parts += delivery.parts
+        return (b''.join(parts),)
 
     async def _is_over(self) -> bool:
         """What is due: a bookmark, or the end after a last one."""
@@ -279,9 +292,9 @@ class _Stream:
 
     async def _convert(self, conversion: Conversion, taken: list[Delivery]) -> list[Delivery]:
         """Make sure that every event can be rendered in this watch's version."""
-        versions = (e for _, event in taken for e in (event.entry, event.gone, event.prev) if e is not None)
+        versions = (e for d in taken for e in (d.event.entry, d.event.gone, d.event.prev) if e is not None)
         await conversion.served(list(versions))
-        return taken if self.late is None else replay(self.late, iter([event for _, event in taken]))
+        return taken if self.late is None else replay(self.late, [d.event for d in taken])
 
     def _arm(self) -> None:
         # Also without bookmarks: a client that left is noticed when the stream looks round.

@@ -145,7 +145,7 @@ async def test_a_flow_that_is_alone_begins_more_a_turn_until_another_comes(turns
         turns.note_request('flood')
         turns.soon()
         await asyncio.sleep(0)
-    flood = [asyncio.ensure_future(enter(lv, 'flood')) for _ in range(100)]
+    flood = [asyncio.ensure_future(enter(lv, 'flood')) for _ in range(25 * PLACES_ALONE)]
     await asyncio.sleep(0)
 
     async def begun_in(turns: int) -> int:

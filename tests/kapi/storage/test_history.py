@@ -54,12 +54,13 @@ def test_what_is_forgotten_is_counted_back(cache: Cache) -> None:
     assert (cache._remembered.size, history.floor) == (0, 19)
 
 
-def test_an_old_version_keeps_its_value_alone(cache: Cache) -> None:
+def test_an_old_version_keeps_one_text_alone(cache: Cache) -> None:
     put(cache, f'{PODS}a/one', 1)
     old = cache.resource(PODS).entries[f'{PODS}a/one']
     old.view('x', lambda e: e.raw + bytes(str(e.obj), 'ascii'))
     put(cache, f'{PODS}a/one', 2)
-    assert (old._raw, old._obj, old._views) == (None, None, None)
+    assert (old._value, old._obj, old._views) == (None, None, None)
+    assert old.value == value('one')
     assert old.obj['metadata'] == {'name': 'one', 'resourceVersion': '1'}
 
 

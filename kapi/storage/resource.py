@@ -1,0 +1,94 @@
+"""The cached objects of one resource, with their index, recent changes and watchers."""
+
+from __future__ import annotations
+
+from bisect import bisect_left, bisect_right, insort
+from collections import defaultdict
+from collections.abc import Iterator
+
+from kapi.storage.base import Event
+from kapi.storage.entries import CacheEvent, Entry
+from kapi.storage.history import History
+from kapi.storage.watchers import Filter, Hub
+
+NODE_NAME = 'spec.nodeName'
+"""The indexed field: every node lists its own pods."""
+_LAST = '\U0010ffff'
+
+
+class ResourceCache:
+    """One resource: entries by key, keys in order, recent events, watchers."""
+
+    def __init__(self, prefix: str, history: History) -> None:
+        self.prefix = prefix
+        self.entries: dict[str, Entry] = {}
+        self.keys: list[str] = []
+        self.hub = Hub()
+        self.history = history
+        self.changes = 0
+        """Grows with every change, so that what is derived from the entries can be kept until then."""
+        self._by_node: dict[str, set[str]] | None = None
+        """Keys; built at the first use."""
+
+    def range(self, prefix: str, after: str = '') -> list[str]:
+        """Keys under `prefix`, in order."""
+        if prefix == self.prefix and not after:
+            return self.keys
+        lo = bisect_right(self.keys, after) if after > prefix else bisect_left(self.keys, prefix)
+        return self.keys[lo : bisect_left(self.keys, prefix + _LAST)]
+
+    def select(self, prefix: str) -> Iterator[Entry]:
+        entries = self.entries
+        return (entries[k] for k in self.range(prefix))
+
+    def candidates(self, scope: str, only: Filter | None, after: str = '') -> list[str]:
+        """Keys in order, among which are all that the filter selects. `scope` may be the key of one object."""
+        if not scope.endswith('/'):
+            return [scope] if scope in self.entries and scope > after else []
+        if only is None or only.path != NODE_NAME:
+            return self.range(scope, after)
+        if self._by_node is None:
+            self._by_node = defaultdict(set)
+            for key, entry in self.entries.items():
+                self._by_node[entry.field(NODE_NAME)].add(key)
+        return sorted(key for key in self._by_node.get(only.value, ()) if key.startswith(scope) and key > after)
+
+    def replace(self, entries: dict[str, Entry]) -> None:
+        self.entries, self.keys, self._by_node = entries, sorted(entries), None
+        self.changes += 1
+
+    def apply(self, event: Event) -> int:
+        """Apply a change. Returns the number of watchers that were notified."""
+        prev = self.entries.get(event.key)
+        if event.deleted:
+            if prev is None:
+                return 0
+            del self.entries[event.key]
+            del self.keys[bisect_left(self.keys, event.key)]
+            change = CacheEvent('DELETED', Entry(event.key, event.value or prev.value, event.rv), prev)
+        else:
+            entry = Entry(event.key, event.value, event.rv)
+            if prev is None:
+                insort(self.keys, event.key)
+            self.entries[event.key] = entry
+            change = CacheEvent('MODIFIED' if prev is not None else 'ADDED', entry, prev)
+        self.changes += 1
+        self.history.add(change)
+        if self._by_node is not None:
+            _reindex(self._by_node, change)
+        end = event.key.find('/', len(self.prefix)) + 1
+        scopes = (self.prefix, event.key[:end], event.key) if end else (self.prefix, event.key)
+        notified = self.hub.publish(change, scopes)
+        if prev is not None:
+            prev.shed()
+        return notified
+
+
+def _reindex(by_node: dict[str, set[str]], change: CacheEvent) -> None:
+    if change.prev is not None:
+        node = change.prev.field(NODE_NAME)
+        by_node[node].discard(change.prev.key)
+        if not by_node[node]:
+            del by_node[node]
+    if change.type != 'DELETED':
+        by_node[change.entry.field(NODE_NAME)].add(change.entry.key)
