@@ -27,6 +27,7 @@ NAMES = (
     'chain',
     'fairness',
     'api',
+    'definitions',
     'history',
     'pods',
     'controllers',

@@ -38,6 +38,11 @@ def fields(data: bytes) -> list[tuple[int, int, Any]]:
     found: list[tuple[int, int, Any]] = []
     at, end = 0, len(data)
     while at < end:
+        tag = data[at]
+        if tag & 0x87 == BYTES and at + 1 < end and (size := data[at + 1]) < 0x80 and at + 2 + size <= end:
+            at += 2 + size  # the usual field: its tag and its length have one byte each
+            found.append((tag >> 3, BYTES, data[at - size : at]))
+            continue
         tag, at = read_varint(data, at)
         wire = tag & 7
         if wire == VARINT:

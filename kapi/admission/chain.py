@@ -17,7 +17,7 @@ from kapi.memo import Memo
 from kapi.registry.kind import Kind
 from kapi.registry.options import DeleteOptions, WriteOptions, admission_options
 from kapi.storage.base import StorageError
-from kapi.storage.cache import ResourceCache
+from kapi.storage.resource import ResourceCache
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj
 

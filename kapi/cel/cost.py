@@ -154,8 +154,8 @@ class _Estimate:
     def _select(self, e: Expr) -> _Value:
         on = self.of(e.parts[0])
         cost = _add(on.cost, 1) if on.type.kind in {'map', 'object'} else on.cost
-        below = on.type.fields.get(unescape(e.word)) if on.type.kind == 'object' else on.type.items
-        return _Value(cost, below or DYN, path=self._step(on, lambda decl: decl.fields.get(unescape(e.word))))
+        below = on.type.child(unescape(e.word)) if on.type.kind == 'object' else on.type.items
+        return _Value(cost, below or DYN, path=self._step(on, lambda decl: decl.child(unescape(e.word))))
 
     def _step(self, on: _Value, pick: Callable[[Decl], Decl | None]) -> Decl:
         """The path one step on; from a computed value it begins anew."""

@@ -18,7 +18,7 @@ _LEAST = {'boolean': 4, 'integer': 1, 'number': 1, 'string': 2, 'date': 12, 'dat
 _KINDS = {'boolean': 'bool', 'integer': 'int', 'number': 'double'}
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class Decl:
     """The type of a value. `max` counts characters, bytes, items or entries; 0 where nothing is counted."""
 
@@ -29,7 +29,14 @@ class Decl:
     """Bytes of the shortest JSON."""
     items: Decl | None = None
     """Of a list or the values of a map."""
-    fields: Mapping[str, Decl] = field(default_factory=dict)
+    properties: Mapping[str, Props] | None = None
+    made: dict[str, Decl | None] = field(default_factory=dict, compare=False)
+
+    def child(self, name: str) -> Decl | None:
+        """Made on demand: a rule at the top of a large schema reads few of its fields."""
+        if name not in self.made and self.properties and name in self.properties:
+            self.made[name] = decl_of(self.properties[name])
+        return self.made.get(name)
 
     @property
     def times_max(self) -> int:
@@ -82,10 +89,10 @@ def _object(props: Props, *, root: bool) -> Decl:
         text: Props = {'type': 'string'}
         named |= {'apiVersion': text, 'kind': text}
         named['metadata'] = {'type': 'object', 'properties': {'name': text, 'generateName': text}}
-    found = {name: decl for name, below in named.items() if (decl := decl_of(below)) is not None}
-    needed = [n for n in props.get('required') or () if n in found and named[n].get('default') is None]
-    least = 2 + sum(len(n) + found[n].least + 4 for n in needed)
-    return Decl('object', least=least, fields=found)
+    needed = [n for n in props.get('required') or () if n in named and named[n].get('default') is None]
+    made = {name: decl_of(named[name]) for name in set(needed)}
+    least = 2 + sum(len(name) + decl.least + 4 for name in needed if (decl := made[name]) is not None)
+    return Decl('object', least=least, properties=named, made=made)
 
 
 def _string(props: Props) -> Decl:

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 
 from kapi.cel.cost import ENDLESS, estimate
 from kapi.cel.decls import Decl, decl_of
-from kapi.crd.rules import RULES_WORD
+from kapi.crd.rules import RULES_WORD, TOWARDS_RULES, may_have_rules
 from kapi.registry.broken import forbidden
 from kapi.registry.strategy import Invalid
 from kapi.schemas.structural import Props
@@ -35,6 +35,8 @@ class _Place:
 
 def check_costs(props: Props, at: str) -> Iterator[Invalid]:
     """What the rules of a well-formed schema cost too much."""
+    if not may_have_rules(props):
+        return
     found: list[tuple[int, str]] = []
     for place in _places(props, at, times=1, root=True):
         for i, raw in enumerate(place.rules):
@@ -74,7 +76,8 @@ def _places(props: Props, at: str, *, times: int | None, root: bool = False) -> 
     if rules and (decl := decl_of(props, root=root)) is not None:
         yield _Place(at, rules, decl, decl.times_max if times is None else times)
     for key, below in (props.get('properties') or {}).items():
-        yield from _places(below, f'{at}.properties[{key}]', times=times)
+        if not TOWARDS_RULES.isdisjoint(below):
+            yield from _places(below, f'{at}.properties[{key}]', times=times)
     for word, limit in (('additionalProperties', 'maxProperties'), ('items', 'maxItems')):
         if isinstance(props.get(word), dict):
             most = props.get(limit)

@@ -34,8 +34,12 @@ TYPES = ('array', 'boolean', 'integer', 'number', 'object', 'string')
 COLUMN_TYPES = ('boolean', 'date', 'integer', 'number', 'string')
 _COLUMN_FORMATS = ('byte', 'date', 'date-time', 'double', 'float', 'int32', 'int64', 'password')
 _UNSUPPORTED = ('$ref', '$schema', 'id', 'definitions', 'dependencies', 'patternProperties', 'additionalItems')
-_PLAIN_WORDS, _PLAIN_TYPES = {'type', 'description', 'format'}, set(TYPES) - {'array'}
-"""Most of a large schema is leaves with only these, about which there is nothing to check."""
+_PLAIN_WORDS = frozenset({
+    'description', 'enum', 'format', 'maxItems', 'maxLength', 'maximum', 'minItems', 'minLength', 'minimum', 'nullable',
+    'required', 'title', 'type',
+})  # fmt: skip
+_PLAIN_STRUCT, _PLAIN_TYPES = _PLAIN_WORDS | {'properties'}, set(TYPES) - {'array'}
+"""Most of a large schema is leaves and structs with only these, about which there is nothing to check."""
 _JUNCTORS = ('allOf', 'anyOf', 'oneOf')
 _NOT_IN_JUNCTORS = {
     'type': 'must be empty to be structural', 'title': 'must be empty to be structural',
@@ -78,9 +82,9 @@ def _check(props: Props, at: str, depth: int, *, correlatable: bool) -> Iterator
     if depth > SCHEMA_DEPTH_MAX:
         yield forbidden(at, f'the schema is nested deeper than {SCHEMA_DEPTH_MAX} levels')
         return
-    if props.keys() <= _PLAIN_WORDS and props.get('type') in _PLAIN_TYPES:
-        return
-    if broken := list(_structure(props, at, depth, correlatable=correlatable)):
+    if _PLAIN_STRUCT.issuperset(props) and props.get('type') in _PLAIN_TYPES:
+        yield from _fields(props, at, depth, correlatable=correlatable)
+    elif broken := list(_structure(props, at, depth, correlatable=correlatable)):
         yield from broken
     else:  # defaults and rules rely on the schema below them
         yield from _default(props, at)
@@ -95,10 +99,7 @@ def _structure(props: Props, at: str, depth: int, *, correlatable: bool) -> Iter
             yield from _junctor(part, f'{at}.{word}[{i}]', props, depth + 1)
     if isinstance(props.get('not'), dict):
         yield from _junctor(props['not'], f'{at}.not', props, depth + 1)
-    for key, below in (props.get('properties') or {}).items():
-        where = f'{at}.properties[{key}]'
-        yield from _typed(below, where, 'object fields')
-        yield from _check(below, where, depth + 1, correlatable=correlatable)
+    yield from _fields(props, at, depth, correlatable=correlatable)
     more, items = props.get('additionalProperties'), props.get('items')
     if isinstance(more, dict):
         yield from _typed(more, f'{at}.additionalProperties', 'object fields')
@@ -107,6 +108,14 @@ def _structure(props: Props, at: str, depth: int, *, correlatable: bool) -> Iter
         yield from _typed(items, f'{at}.items', 'array items')
         correlatable = correlatable and not uncorrelatable(props)
         yield from _check(items, f'{at}.items', depth + 1, correlatable=correlatable)
+
+
+def _fields(props: Props, at: str, depth: int, *, correlatable: bool) -> Iterator[Invalid]:
+    for key, below in (props.get('properties') or {}).items():
+        if depth == SCHEMA_DEPTH_MAX or not _PLAIN_WORDS.issuperset(below) or below.get('type') not in _PLAIN_TYPES:
+            where = f'{at}.properties[{key}]'
+            yield from _typed(below, where, 'object fields')
+            yield from _check(below, where, depth + 1, correlatable=correlatable)
 
 
 def _typed(props: Props, at: str, what: str) -> Iterator[Invalid]:
@@ -206,8 +215,11 @@ def _junctor(part: Any, at: str, parent: Props, depth: int) -> Iterator[Invalid]
     if not isinstance(part, dict) or depth > SCHEMA_DEPTH_MAX:
         return
     for word, why in _NOT_IN_JUNCTORS.items():
-        allowed = word == 'type' and parent.get(INT_OR_STRING)
-        if part.get(word) not in (None, False, '', []) and not allowed:
+        if (
+            word in part
+            and part[word] not in (None, False, '', [])
+            and not (word == 'type' and parent.get(INT_OR_STRING))
+        ):
             yield forbidden(f'{at}.{word}', why)
     for key, below in (part.get('properties') or {}).items():
         known = (parent.get('properties') or {}).get(key)

@@ -9,6 +9,8 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import Any
 
+import orjson
+
 from kapi.cel.checker import BOOL, DYN, OPTIONAL, STRING, Checker, Type
 from kapi.cel.engine import Budget, OverBudget
 from kapi.cel.lexer import CompileError
@@ -20,6 +22,8 @@ from kapi.registry.strategy import Cause, Invalid
 from kapi.schemas.structural import LIST_TYPE, Props
 
 RULES_WORD = 'x-kubernetes-validations'
+TOWARDS_RULES = frozenset({RULES_WORD, 'properties', 'additionalProperties', 'items'})
+"""A schema without any of these has no rules in or below it."""
 EXPRESSION_CHARS_MAX = 10_000
 """Longer rules are refused with the definition."""
 MESSAGE_CHARS_MAX = 5 * 1024
@@ -90,16 +94,27 @@ def compile_rule(raw: dict[str, Any]) -> Rule:
     )  # fmt: skip
 
 
+def may_have_rules(props: Props) -> bool:
+    """Searching a schema's text is ten times as fast as walking it."""
+    return RULES_WORD.encode() in orjson.dumps(props)
+
+
 def compile_tree(props: Props) -> RuleNode | None:
     """All rules of a schema; None when there are none. Raises RuleError."""
-    node = RuleNode(props, tuple(compile_rule(raw) for raw in props.get(RULES_WORD) or ()))
+    return _compiled(props) if may_have_rules(props) else None
+
+
+def _compiled(props: Props) -> RuleNode | None:
+    if TOWARDS_RULES.isdisjoint(props):
+        return None
+    node = RuleNode(props, tuple(map(compile_rule, props.get(RULES_WORD) or ())))
     for key, below in (props.get('properties') or {}).items():
-        if (compiled := compile_tree(below)) is not None:
+        if (compiled := _compiled(below)) is not None:
             node.fields[key] = compiled
     if isinstance(props.get('additionalProperties'), dict):
-        node.values = compile_tree(props['additionalProperties'])
+        node.values = _compiled(props['additionalProperties'])
     if isinstance(props.get('items'), dict):
-        node.items = compile_tree(props['items'])
+        node.items = _compiled(props['items'])
     return node if node.rules or node.fields or node.values or node.items else None
 
 

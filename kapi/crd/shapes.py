@@ -12,6 +12,9 @@ from kapi.registry.broken import invalid
 from kapi.registry.strategy import Invalid
 from kapi.schemas.structural import EMBEDDED, INT_OR_STRING, LIST_KEYS, LIST_TYPE, MAP_TYPE, PRESERVE
 
+Errors = list[tuple[str, Any, str]]
+"""(relative path, value, complaint). Callers prepend their step, so a valid schema builds no paths."""
+
 _JUNCTORS = ('allOf', 'anyOf', 'oneOf')
 _ELEMENTS = {'required': str, LIST_KEYS: str, 'x-kubernetes-validations': dict, **dict.fromkeys(_JUNCTORS, dict)}
 _TYPES: dict[str, tuple[type, ...]] = {
@@ -27,23 +30,41 @@ _TYPES: dict[str, tuple[type, ...]] = {
 
 def check_shape(props: Any, at: str) -> Iterator[Invalid]:
     """Also removes nulls as Go's decoder does: a null keyword is absent, and a null property is an empty schema."""
-    todo = [(props, at)]
-    while todo:
-        props, at = todo.pop()
-        if not isinstance(props, dict):
-            yield invalid(at, props, 'must be an object')
-            continue
-        for word, value in list(props.items()):
+    for path, value, why in _malformed(props):
+        yield invalid(at + path, value, why)
+
+
+def _malformed(props: Any) -> Errors:
+    if not isinstance(props, dict):
+        return [('', props, 'must be an object')]
+    found: Errors = []
+    deeper: list[tuple[str, Errors]] = []
+    nulls = []
+    for word, value in props.items():
+        kind = type(value)
+        if kind not in _TYPES.get(word, ()) or (word in _ELEMENTS and set(map(type, value)) - {_ELEMENTS[word]}):
             if value is None:
-                del props[word]
-            elif word not in _TYPES:
-                continue
-            elif type(value) not in _TYPES[word] or (word in _ELEMENTS and set(map(type, value)) - {_ELEMENTS[word]}):
-                yield invalid(f'{at}.{word}', value, 'is of the wrong type')
-            elif word == 'properties':
-                value.update({key: {} for key, below in value.items() if below is None})
-                todo += ((below, f'{at}.properties[{key}]') for key, below in value.items())
-            elif type(value) is dict:
-                todo.append((value, f'{at}.{word}'))
-            elif _ELEMENTS.get(word) is dict:
-                todo += ((below, f'{at}.{word}[{i}]') for i, below in enumerate(value))
+                nulls.append(word)
+            elif word in _TYPES:
+                found.append((f'.{word}', value, 'is of the wrong type'))
+        elif kind is not str:
+            deeper += _malformed_below(word, value)
+    for word in nulls:
+        del props[word]
+    while deeper:
+        step, errors = deeper.pop()
+        found += [(step + path, value, why) for path, value, why in errors]
+    return found
+
+
+def _malformed_below(word: str, value: Any) -> Iterator[tuple[str, Errors]]:
+    if word == 'properties':
+        for key, below in value.items():
+            if below is None:
+                value[key] = {}
+            elif errors := _malformed(below):
+                yield f'.properties[{key}]', errors
+    elif type(value) is dict and (errors := _malformed(value)):
+        yield f'.{word}', errors
+    elif _ELEMENTS.get(word) is dict:
+        yield from ((f'.{word}[{i}]', errors) for i, errors in enumerate(map(_malformed, value)) if errors)

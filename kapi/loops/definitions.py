@@ -19,8 +19,8 @@ from kapi.loops.triggers import Changes
 from kapi.registry.catalog import key_prefix
 from kapi.registry.kind import Kind
 from kapi.registry.own import OwnWrites
+from kapi.registry.write import STATUS
 from kapi.storage.base import StorageError
-from kapi.storage.codec import clone
 from kapi.storage.entries import Entry
 from kcore import tasks
 from kcore.meta.objects import Obj, condition_is, deleting, name_of, set_condition
@@ -79,7 +79,7 @@ class Definitions:
             others = (e.obj for k, e in self._own.cache.resource(PREFIX).entries.items() if k != entry.key)
             return accept(crd, others, self._own.clock.wall())
 
-        if settle(clone(entry.obj)):
+        if settle(STATUS.draft(entry.obj)):
             await self._own.change_status(KIND, entry.obj, settle)
 
     # — deletion —

@@ -8,7 +8,9 @@ Source: apiserver pkg/registry/generic/registry/store.go, pkg/registry/rest/{cre
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+import asyncio
+from collections.abc import Awaitable, Callable, Iterable
+from itertools import chain
 from typing import Protocol
 
 import orjson
@@ -72,6 +74,7 @@ class Registry:
         self.env = env
         self.admission = admission
         self.ownership = Ownership(env, node_of)
+        self._validating = asyncio.Lock()
         self.hooks: dict[str, Hooks] = {}
         """By qualified resource name."""
         self.ttl_s: dict[str, int] = {}
@@ -131,7 +134,7 @@ class Registry:
         if kind.has_status and not strategy.status_on_create:
             obj.pop('status', None)
         strategy.default(obj)
-        attributes = self._attributes('CREATE', kind, namespace, write, obj=obj, old=None)
+        attributes = _attributes('CREATE', kind, namespace, write, obj=obj, old=None)
         await self.admission.mutate(attributes)
         if attributes.needs_defaults:
             strategy.default(obj)
@@ -141,9 +144,8 @@ class Registry:
         if strategy.generation:
             obj['metadata']['generation'] = 1
         strategy.observe(obj)
-        self._refuse(
-            kind, obj, [*metadata.validate_new(kind, obj), *strategy.validate(obj, None), *write.view_errors(obj, None)]
-        )
+        errors = chain(metadata.validate_new(kind, obj), strategy.validate(obj, None), write.view_errors(obj, None))
+        _refuse(kind, obj, await self._off_loop(errors) if strategy.is_slow_to_validate(obj) else list(errors))
         await self.admission.validate(attributes)
         write.warnings.extend(strategy.warnings(obj, None))
         self.ownership.record(kind, obj, None, write)
@@ -230,18 +232,22 @@ class Registry:
         metadata.check_precondition(kind, name, new, old)
         if not kind.strategy.unconditional_update and meta.get('resourceVersion') in {None, '', '0'}:
             missing = Invalid('metadata.resourceVersion', 'Invalid value: 0x0: must be specified for an update')
-            self._refuse(kind, new, [missing])
+            _refuse(kind, new, [missing])
         metadata.carry_over(new, old)
         new = write.rules.shape(kind, new, old)
         strategy = kind.strategy
         write.rules.default(kind, new)
-        attributes = self._attributes('UPDATE', kind, namespace, write, obj=new, old=old)
+        attributes = _attributes('UPDATE', kind, namespace, write, obj=new, old=old)
         if not write.admitted and self.admission.mutates(attributes):
             new = attributes.obj = clone(new)  # it may share parts with `old`
             await self.admission.mutate(attributes)
             strategy.default(new)
-        broken = [*metadata.validate_change(kind, new, old), *write.rules.check(kind, new, old)]
-        self._refuse(kind, new, [*broken, *write.view_errors(new, old)])
+        broken = list(metadata.validate_change(kind, new, old))
+        errors = write.rules.check(kind, new, old)
+        broken += (
+            await self._off_loop(errors) if not write.subresource and strategy.is_slow_to_validate(new) else errors
+        )
+        _refuse(kind, new, [*broken, *write.view_errors(new, old)])
         if not write.admitted:
             await self.admission.validate(attributes)
         if write.subresource != 'status':
@@ -298,7 +304,7 @@ class Registry:
         if why := kind.strategy.deletion_refusal(old):
             raise Forbidden.on(kind.resource, meta['name'], why)
         if not write.admitted:
-            attributes = self._attributes('DELETE', kind, meta.get('namespace', ''), write, obj=None, old=old)
+            attributes = _attributes('DELETE', kind, meta.get('namespace', ''), write, obj=None, old=old)
             attributes.request_options = options
             await self.admission.mutate(attributes)
             await self.admission.validate(attributes)
@@ -326,20 +332,26 @@ class Registry:
         if hooks:
             await hooks.release(hooks.held(obj))
 
-    def _attributes(
-        self, operation: Operation, kind: Kind, namespace: str, write: Write, *, obj: Obj | None, old: Obj | None
-    ) -> Attributes:
-        name = (obj or old or {}).get('metadata', {}).get('name', '')
-        return Attributes(
-            operation, kind, namespace, name, obj, old, write.user,
-            subresource=write.subresource, dry_run=write.options.dry_run, warnings=write.warnings,
-            annotations=write.annotations, request_options=write.options, requested=write.asked,
-        )  # fmt: skip
+    async def _off_loop(self, errors: Iterable[Invalid]) -> list[Invalid]:
+        """Run a lazy validation in a thread. Only one runs at a time: each competes with the loop for the GIL."""
+        async with self._validating:
+            return await self.env.disk.offload(list, errors)
 
-    @staticmethod
-    def _refuse(kind: Kind, obj: Obj, broken: list[Invalid]) -> None:
-        if broken:
-            raise InvalidObject(kind.resource.kind, kind.resource.group, obj['metadata'].get('name', ''), broken)
+
+def _attributes(
+    operation: Operation, kind: Kind, namespace: str, write: Write, *, obj: Obj | None, old: Obj | None
+) -> Attributes:
+    name = (obj or old or {}).get('metadata', {}).get('name', '')
+    return Attributes(
+        operation, kind, namespace, name, obj, old, write.user,
+        subresource=write.subresource, dry_run=write.options.dry_run, warnings=write.warnings,
+        annotations=write.annotations, request_options=write.options, requested=write.asked,
+    )  # fmt: skip
+
+
+def _refuse(kind: Kind, obj: Obj, broken: list[Invalid]) -> None:
+    if broken:
+        raise InvalidObject(kind.resource.kind, kind.resource.group, obj['metadata'].get('name', ''), broken)
 
 
 def served(entry: Entry) -> Obj:

@@ -73,6 +73,10 @@ class Strategy:
     def observe(self, new: Obj) -> None:
         """Note in the status what the server itself has seen to, in place; the generation is the new one already."""
 
+    def is_slow_to_validate(self, obj: Obj) -> bool:
+        """Whether `validate` would hold up other requests, and so runs in a thread."""
+        return False
+
     def validate(self, new: Obj, old: Obj | None) -> Iterator[Invalid]:
         """The kind's own 422 rules, after metadata and schema were checked."""
         yield from ()

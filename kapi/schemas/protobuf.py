@@ -78,7 +78,10 @@ def _message(name: str, data: bytes) -> dict[str, Any]:
                 raise ProtobufError(f'{name} has a field number {number} that this server does not know')
             continue
         json_name, shape, flags = entry
-        if 'm' in flags:
+        if shape == 's' and not flags:
+            if raw != b'':
+                out[json_name] = _text(raw)
+        elif 'm' in flags:
             key, value = _map_entry(shape, _as_bytes(raw))
             out.setdefault(json_name, {})[key] = value
         elif 'r' in flags:
@@ -111,6 +114,8 @@ def _repeated(shape: str, wire: int, raw: Any) -> list[Any]:
 
 
 def _value(shape: str, wire: int, raw: Any) -> Any:
+    if shape[0] == '@':
+        return _message(shape[1:], _as_bytes(raw))
     match shape:
         case 'v' | 'b':
             if wire != VARINT:
@@ -125,8 +130,6 @@ def _value(shape: str, wire: int, raw: Any) -> Any:
             if not isinstance(raw, bytes) or len(raw) != size:
                 raise ProtobufError('a float is not encoded as one')
             return struct.unpack(layout, raw)[0]
-        case _ if shape[0] == '@':
-            return _message(shape[1:], _as_bytes(raw))
     return _special(shape, _as_bytes(raw))
 
 

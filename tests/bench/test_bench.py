@@ -40,6 +40,7 @@ def bench(*argv: str) -> list[dict[str, object]]:
         'schedule',
         'authz',
         'chain',
+        'definitions',
         'fairness',
         'cluster',
         'proxy',

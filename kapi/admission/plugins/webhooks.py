@@ -25,8 +25,9 @@ from kapi.admission.webhooks.client import CallFailed, WebhookClient
 from kapi.audit.audit import PATCH_ANNOTATION
 from kapi.authz.union import Union
 from kapi.errors import ApiError, Denied, Forbidden, InternalError
-from kapi.storage.cache import Cache, ResourceCache
+from kapi.storage.cache import Cache
 from kapi.storage.codec import clone
+from kapi.storage.resource import ResourceCache
 from kcore.env import Env
 from kcore.meta import patch as patches
 from kcore.meta.gvk import Resource

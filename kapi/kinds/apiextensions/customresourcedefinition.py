@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any
 
+import orjson
+
 from kapi.crd.budget import check_costs
 from kapi.crd.checks import check_columns, check_conversion, check_schema, check_selectable, check_subresources
 from kapi.kinds.base import BuiltinStrategy, ensure_spec
@@ -19,6 +21,8 @@ from kcore.meta.objects import Obj, condition_is, get_path, spec_of, status_of
 
 FINALIZER = 'customresourcecleanup.apiextensions.k8s.io'
 APPROVED = 'api-approved.kubernetes.io'
+QUICK_BYTES_MAX = 128 * 1024
+"""A spec of this size takes some ten milliseconds to validate."""
 NO_SCHEMA_PRESERVE = (
     'cannot set to true, set x-kubernetes-preserve-unknown-fields to true in spec.versions[*].schema instead'
 )
@@ -52,6 +56,9 @@ class CustomResourceDefinitionStrategy(BuiltinStrategy):
         known = status.get('storedVersions') or []
         if stored and stored[0] not in known:
             status['storedVersions'] = [*known, *stored]
+
+    def is_slow_to_validate(self, obj: Obj) -> bool:
+        return len(orjson.dumps(spec_of(obj))) > QUICK_BYTES_MAX
 
     def check(self, obj: Field) -> None:
         obj['spec']['scope'].choice('Cluster', 'Namespaced')

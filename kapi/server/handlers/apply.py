@@ -47,7 +47,7 @@ async def apply(ctx: Context, kind: Kind) -> Reply:
             if ctx.info.subresource:
                 raise
         await _may_create(ctx)
-        fresh = clone(registry.ownership.apply(rules, None, config, write))
+        fresh = registry.ownership.apply(rules, None, config, write)
         for field in ('resourceVersion', 'uid'):
             if fresh['metadata'].get(field):
                 raise NotFound.of(kind.resource, name)

@@ -360,3 +360,18 @@ def test_an_update_leaves_every_field_with_its_last_writer(old, new, who):
     assert owned.get(who, set()) >= changed
     assert set().union(*owned.values()) == after.keys()
     assert sum(map(len, owned.values())) == len(after)
+
+
+_paths = st.sets(st.lists(st.sampled_from(['f:a', 'f:b']), min_size=1, max_size=3).map(tuple))
+
+
+@given(_paths, _paths)
+def test_trees_unite_and_subtract_as_their_sets_do(ours, theirs):
+    left, right = fieldsets.encode(ours) or None, fieldsets.encode(theirs) or None
+    for tree, paths in (
+        (fieldsets.union(left, right), ours | theirs),
+        (fieldsets.subtract(left, right), ours - theirs),
+    ):
+        assert orjson.dumps(tree) == orjson.dumps(fieldsets.encode(paths) or None)
+        assert (tree is left) == (paths == ours)
+    assert (fieldsets.decode(left), fieldsets.decode(right)) == (ours, theirs)
