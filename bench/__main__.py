@@ -36,6 +36,7 @@ NAMES = (
     'images',
     'growth',
     'cluster',
+    'footprint',
     'machines',
     'dashboard',
     'logs',

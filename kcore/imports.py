@@ -31,7 +31,8 @@ def quickly() -> Iterator[None]:
             restore.callback(gc.enable)
             wrap(ssl.SSLContext, 'set_default_verify_paths', _defer_authorities)
             if sys.version_info < (3, 13):
-                wrap(dataclasses, '_create_fn', _defer_method)
+                wrap(dataclasses, '_create_fn', _Method)
+                wrap(dataclasses, '_process_class', _skip_signature)
         known = len(sys.modules)
         yield
         if len(sys.modules) > known:
@@ -54,22 +55,23 @@ def _defer_authorities(load: Callable[[ssl.SSLContext], None], context: ssl.SSLC
     vars(context).update({name: partial(first_use, name) for name in uses})
 
 
-def _defer_method(create: Callable[..., Any], name: str, *args: Any, **options: Any) -> object:
-    """Before Python 3.13, `dataclass` runs the compiler for each method, six times for a frozen class.
-
-    Most of these methods are never called. Source: `_create_fn` in Lib/dataclasses.py of 3.11 and 3.12.
-    """
-    build = partial(create, name, *args, **options)
-    return build() if name == '__init__' else _Method(name, build)
+def _skip_signature(process: Callable[..., type], cls: type, *args: Any) -> type:
+    """A dataclass without a docstring gets the signature of `__init__` as one, which would compile that method."""
+    cls.__doc__ = cls.__doc__ or cls.__name__
+    return process(cls, *args)
 
 
 class _Method:
-    """Compiles a method at its first use, and replaces itself with it in the class."""
+    """A generated method of a dataclass. It is compiled at its first use, and then replaces this object in the class.
+
+    Before Python 3.13, `dataclass` runs the compiler for each method, six times for a frozen class. Most of these
+    methods are never called. Source: `_create_fn` and `_process_class` in Lib/dataclasses.py of 3.11 and 3.12.
+    """
 
     __slots__ = '__name__', '_build', '_function'
 
-    def __init__(self, name: str, build: Callable[[], Any]) -> None:
-        self.__name__, self._build = name, build
+    def __init__(self, create: Callable[..., Any], name: str, *args: Any, **options: Any) -> None:
+        self.__name__, self._build = name, partial(create, name, *args, **options)
         self._function: Any = None
 
     def _compiled(self) -> Any:

@@ -1,0 +1,100 @@
+"""`python -m bench footprint`: start time, idle memory and idle CPU of a local cluster with all its processes."""
+
+from __future__ import annotations
+
+import ctypes
+import os
+import subprocess
+import sys
+import tempfile
+import time
+from collections import defaultdict
+from collections.abc import Iterator
+from contextlib import suppress
+from pathlib import Path
+
+import psutil
+
+from bench.common import Figures, Settings, emit, now
+from kcore.env import Env
+from kctl.local import clusters
+from kctl.local.layout import Layout
+
+SHAPES = {'3 stores, 2 nodes': ('--stores=3', '--nodes=2'), '1 store, 1 node': ('--stores=1', '--nodes=1')}
+SETTLE_S = 5.0
+IDLE_S = 10.0
+"""The period of node heartbeats and of most other periodic work."""
+
+
+def kctl(verb: str, data: Path, *flags: str) -> float:
+    """Seconds from the start of the interpreter to its exit."""
+    argv, began = [sys.executable, '-m', 'kctl', 'cluster', verb, f'--data-dir={data}', *flags], now()
+    env = os.environ | {'PYTHONDONTWRITEBYTECODE': ''}
+    done = subprocess.run(argv, env=env, capture_output=True, text=True, check=False)
+    if done.returncode:
+        raise RuntimeError(done.stderr)
+    return now() - began
+
+
+def processes(data: Path) -> Iterator[tuple[str, psutil.Process]]:
+    """Each with its role. The holder of pod networks is no descendant; it has the namespace that the agents keep."""
+    supervisor = clusters.of(Layout(data), Env.real())[clusters.SUPERVISOR]
+    yield 'supervisor', supervisor
+    opened = set()
+    for child in supervisor.children():
+        yield child.name().partition('-')[0], child
+        yield from (('helper', helper) for helper in child.children(recursive=True))
+        opened |= {os.path.basename(os.path.realpath(fd)) for fd in Path(f'/proc/{child.pid}/fd').iterdir()}
+    opened.discard(os.readlink('/proc/self/ns/net'))
+    for other in psutil.process_iter():
+        with suppress(OSError):
+            if os.readlink(f'/proc/{other.pid}/ns/net') in opened:
+                yield 'helper', other
+
+
+def precise_cpu_s(pid: int) -> float:
+    """/proc counts in ticks of 10 ms, which is all that an idle process uses in several seconds."""
+    clock = ctypes.c_int()
+    if error := ctypes.CDLL(None).clock_getcpuclockid(pid, ctypes.byref(clock)):
+        raise OSError(error, os.strerror(error))
+    return time.clock_gettime(clock.value)
+
+
+def idle(data: Path, seconds: float) -> dict[str, float]:
+    """Totals, and the share of each role."""
+    found = [(role, process, precise_cpu_s(process.pid)) for role, process in processes(data)]
+    began = now()
+    time.sleep(seconds)
+    figures: dict[str, float] = defaultdict(float, processes=len(found))
+    for role, process, before in found:
+        percent = 100 * (precise_cpu_s(process.pid) - before) / (now() - began)
+        pss_mb = process.memory_full_info().pss / 2**20
+        figures['start_cpu_s'] += before
+        for prefix in ('', f'{role}_'):
+            figures[f'{prefix}pss_mb'] += pss_mb
+            figures[f'{prefix}idle_cpu_percent'] += percent
+    return figures
+
+
+def measure(flags: tuple[str, ...], figures: Figures, settings: Settings) -> None:
+    """Cold: a new data directory. Warm: the same directory after `down`."""
+    with tempfile.TemporaryDirectory(prefix='bench-') as folder:
+        data = Path(folder).resolve()
+        try:
+            figures.add(cold_up_s=kctl('up', data, '--image-sources=catalogue', *flags))
+            if not settings.smoke:
+                kctl('down', data)
+                figures.add(warm_up_s=kctl('up', data))
+                time.sleep(SETTLE_S)
+            figures.add(**idle(data, settings.seconds if settings.smoke else max(settings.seconds, IDLE_S)))
+        finally:
+            figures.add(down_s=kctl('down', data))
+
+
+def run(settings: Settings) -> None:
+    cases = [case for case in SHAPES if settings.wants('footprint', case)]
+    for case in cases[-1:] if settings.smoke else cases:
+        figures = Figures()
+        for _ in range(settings.runs):
+            measure(SHAPES[case], figures, settings)
+        emit('footprint', case, figures)
