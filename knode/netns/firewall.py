@@ -10,6 +10,7 @@ switches all pods in one, then deletes the unused ones.
 
 from __future__ import annotations
 
+import asyncio
 import socket
 from collections.abc import Iterator
 from ipaddress import IPv4Network
@@ -45,20 +46,26 @@ class Firewall:
         self._lists: dict[Ranges, int] = {}
         self._numbers = count()
 
-    def update(self, ingress: Isolated, egress: Isolated) -> None:
+    async def update(self, ingress: Isolated, egress: Isolated) -> None:
         """Raises OSError. Complete rules then stay in force, and a new Firewall has to take over."""
         wanted = {INGRESS: ingress, EGRESS: egress} if ingress or egress else {}
         if wanted == self._applied and not self.inherited:
             return
         if wanted:
             used = {(direction, permits) for direction, pods in wanted.items() for permits in pods.values()}
-            nft.commit_in_parts(self._netlink, self._additions(used))
+            await self._commit_in_parts(self._additions(used))
             nft.commit(self._netlink, *self._switch(wanted), *map(nft.no_table, self.inherited))
-            nft.commit_in_parts(self._netlink, self._removals(used))
+            await self._commit_in_parts(self._removals(used))
         else:
             nft.commit(self._netlink, *map(nft.no_table, self.inherited or [self._table]))
             self._chains, self._lists = {}, {}
         self._applied, self.inherited = wanted, []
+
+    async def _commit_in_parts(self, messages: Iterator[Message]) -> None:
+        """The agent goes on serving between the parts: ten thousand rules take seconds."""
+        for part in nft.parts(messages):
+            nft.commit(self._netlink, *part)
+            await asyncio.sleep(0)
 
     def _frame(self) -> Iterator[Message]:
         table, accept = self._table, nft.accept()

@@ -75,18 +75,18 @@ def commit(netlink: Netlink, *messages: Message) -> None:
     netlink.ask(begin, *(replace(m, answered=False) for m in messages[:-1]), messages[-1], end)
 
 
-def commit_in_parts(netlink: Netlink, messages: Iterable[Message]) -> None:
-    """Any number of them, in order. Raises OSError."""
+def parts(messages: Iterable[Message]) -> Iterator[list[Message]]:
+    """Any number of them, in order, as lists that each fit into one `commit`."""
     part: list[Message] = []
     size = 0
     for message in messages:
         part.append(message)
         size += len(message.body)
         if size > PART_BYTES:
-            commit(netlink, *part)
+            yield part
             part, size = [], 0
     if part:
-        commit(netlink, *part)
+        yield part
 
 
 def tables(netlink: Netlink) -> list[str]:

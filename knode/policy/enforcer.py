@@ -41,7 +41,9 @@ class Enforcer:
         self._known = asyncio.Event()
         self._active = True
         """The kernel may have rules."""
-        self._wake, self._updated = asyncio.Event(), asyncio.Event()
+        self._wake = asyncio.Event()
+        self._admitting: set[asyncio.Event] = set()
+        """Each is set by the first complete update that began after it was added."""
         self._trouble = 'the node has not read them from the API server yet'
         policies.store.add_indexer(NAMESPACE_INDEX, by_namespace)
         slices.store.add_indexer(peers.LABEL, peers.group_of)
@@ -89,9 +91,11 @@ class Enforcer:
             pods, policies = self._local_pods(), cache(self._policies_of)
             ingress, self._egress = (isolated(direction, pods, policies) for direction in ('Ingress', 'Egress'))
             self._known.set()
-            firewall.update(ingress, self._egress)
+            self._active, covered = True, list(self._admitting)
+            await firewall.update(ingress, self._egress)
             self._active = bool(ingress or self._egress)
-            self._updated.set()
+            for admitted in covered:
+                admitted.set()
             if self._active:
                 await asyncio.sleep(PAUSE_S)
             await self._wake.wait()
@@ -103,13 +107,15 @@ class Enforcer:
                 return
         elif not self._active and not self._policies.store:
             return
-        self._updated.clear()
+        self._admitting.add(admitted := asyncio.Event())
         self._wake.set()
         try:
             async with asyncio.timeout(ADMIT_S):
-                await self._updated.wait()
+                await admitted.wait()
         except TimeoutError:
             raise NetworkError(f'NetworkPolicies are not in force: {self._trouble}') from None
+        finally:
+            self._admitting.discard(admitted)
 
     def _local_pods(self) -> dict[str, Obj]:
         """By address. A pod keeps its rules while it runs, even after it was deleted by force."""

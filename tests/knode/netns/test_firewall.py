@@ -38,13 +38,13 @@ async def test_rules_outlive_their_agent_until_the_next_one_has_its_own(networks
         return [c for c in clients if await admits(networks, c)]
 
     with await networks.netfilter() as sock:
-        Firewall(sock, PODS, '').update({A: frozenset({Permit(spans(REMOTE))})}, {})
+        await Firewall(sock, PODS, '').update({A: frozenset({Permit(spans(REMOTE))})}, {})
     with await networks.netfilter() as sock:
         firewall = Firewall(sock, PODS, '')
         assert await admitted() == [REMOTE]
-        firewall.update({A: frozenset({Permit(spans('127.0.0.1')), Permit(spans(REMOTE), 'TCP', ())})}, {})
+        await firewall.update({A: frozenset({Permit(spans('127.0.0.1')), Permit(spans(REMOTE), 'TCP', ())})}, {})
         assert await admitted() == ['127.0.0.1']
-        firewall.update({}, {})
+        await firewall.update({}, {})
         assert await admitted() == clients
         assert not Firewall(sock, PODS, '').inherited
 
@@ -57,9 +57,14 @@ async def test_rules_beyond_one_transaction(networks, pod):
     everywhere = dict.fromkeys(map(str, PODS.hosts()), permits)
     with await networks.netfilter() as sock:
         firewall, clients = Firewall(sock, PODS, ''), ('127.64.80.2', '127.64.80.3', '127.9.0.1')
-        firewall.update(everywhere, everywhere)
+        updating, turns = asyncio.ensure_future(firewall.update(everywhere, everywhere)), 0
+        while not updating.done():
+            await asyncio.sleep(0)
+            turns += 1
+        await updating
+        assert turns > 3, 'other tasks run between the transactions'
         assert [await admits(networks, c) for c in clients] == [True, False, True]
-        firewall.update({A: permits - {even}}, {})
+        await firewall.update({A: permits - {even}}, {})
         assert [await admits(networks, c) for c in clients] == [False, False, True]
 
 
