@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import os
 from collections.abc import Awaitable, Callable, Mapping
-from contextlib import closing
+from contextlib import closing, suppress
 from typing import TYPE_CHECKING
 
 import structlog
@@ -253,7 +253,6 @@ class Agent:
     def _tasks(self) -> dict[str, Callable[[], Awaitable[object]]]:
         """What runs for ever, and again when it fails."""
         tasks: dict[str, Callable[[], Awaitable[object]]] = {
-            'volumes': self._volumes.run,  # first, so that the node registers with the label of its store
             'watch node': self._keeper.informer.run,
             'node status': self._keeper.run_status,
             'node lease': self._keeper.run_lease,
@@ -269,8 +268,10 @@ class Agent:
             'mirror pods': self._mirrors.run,
             **self._logs.tasks,
         }
-        if self._config.labels.get(STORE) == SIMULATED:
-            del tasks['volumes']
+        if self._config.labels.get(STORE) != SIMULATED:
+            with suppress(OSError):  # the task tries again and reports the error
+                self._volumes.open()  # now, so that the node registers with the label of its store
+            tasks['volumes'] = self._volumes.run
         if self._network is not None:
             tasks |= self._network.tasks()
         if (path := self._config.pod_manifest_path) is None:

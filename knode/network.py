@@ -9,7 +9,7 @@ from collections.abc import Awaitable, Callable
 from functools import partial
 from ipaddress import IPv4Address
 from pathlib import Path
-from typing import NoReturn
+from typing import TYPE_CHECKING, NoReturn
 
 import structlog
 from prometheus_client import CollectorRegistry
@@ -32,7 +32,6 @@ from knode.dns.forward import Forwarder
 from knode.dns.server import DnsServer
 from knode.dns.zone import Sources, Zone, cluster_ip, named_addresses
 from knode.mesh.clusterset import PORT_OFFSET, ClusterSet
-from knode.mesh.mesh import Mesh
 from knode.netns.networks import PodNetworks
 from knode.node import NodeKeeper, reference
 from knode.pods.workers import Workers
@@ -45,6 +44,9 @@ from knode.proxy.ports import reason
 from knode.proxy.proxier import POD, SERVICE_INDEX, Proxier, service_of
 from knode.proxy.sockets import lowest_port, may_listen
 from knode.volumes import etc
+
+if TYPE_CHECKING:
+    from knode.mesh.mesh import Mesh
 
 log = structlog.get_logger('knode.network')
 
@@ -85,7 +87,9 @@ class ServiceNetwork:
         side = self._side(client, pool, pods, workers)
         warn = partial(self._events.event, reference(config.name), 'Warning')
         if networks is not None and side is not None and _faces_other_machines(config):
-            self._mesh = mesh = Mesh(
+            from knode.mesh import mesh as meshes  # noqa: PLC0415 — a local cluster has no other machines
+
+            self._mesh = mesh = meshes.Mesh(
                 config, env, client, keeper=keeper, pool=pool, pods=pods, slices=self._slices, networks=networks,
                 services=services, warn=warn,
             )  # fmt: skip

@@ -33,11 +33,15 @@ from knode.pods.state import PodState
 from knode.pods.workers import Workers
 from knode.runtime.driver import Record
 from knode.stats.handlers import StatsHandlers
-from knode.streams.handlers import StreamHandlers
 from knode.traffic import Traffic
 
 log = structlog.get_logger('knode.server')
 
+STREAM_PATHS = (
+    '/exec/{namespace}/{pod}/{container}',
+    '/attach/{namespace}/{pod}/{container}',
+    '/portForward/{namespace}/{pod}',
+)
 SHUTDOWN_S = 0.1
 """How long open requests may delay the end of the agent. Streams never end by themselves."""
 HEAD_LINE_BYTES_MAX = 1 << 20
@@ -74,8 +78,15 @@ class NodeServer:
         app.router.add_post('/checkpoint/{namespace}/{pod}/{container}', self._checkpoint)
         NodeLogs(self._env, self._workers).add_routes(app.router)
         app.router.add_routes(routes)
-        StreamHandlers(self._workers).add_routes(app.router)
+        for path in STREAM_PATHS:
+            for method in ('GET', 'POST'):  # WebSockets begin with the one, SPDY with either
+                app.router.add_route(method, path, self._stream)
         self.port = await self._listen(app, config.listen, self._tls())
+
+    async def _stream(self, request: web.Request) -> web.StreamResponse:
+        from knode.streams.handlers import StreamHandlers  # noqa: PLC0415 — most agents never serve a stream
+
+        return await StreamHandlers(self._workers).serve(request)
 
     def _reading(self, app: web.Application) -> web.Application:
         """Add the routes that the read-only port has, too."""

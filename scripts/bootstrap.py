@@ -8,6 +8,7 @@ install: nothing has to be built, so nothing unlocked has to be fetched.
 """
 
 import fcntl
+import glob
 import hashlib
 import os
 import subprocess
@@ -91,6 +92,10 @@ def install(lock, stamp):
     )
     site = subprocess.check_output([PYTHON, '-c', 'import sysconfig; print(sysconfig.get_path("purelib"))'])
     link(site.decode().strip())
+    # As pip does for the libraries. With PYTHONDONTWRITEBYTECODE set, every start would compile our modules again.
+    packages = [os.path.dirname(found) for found in glob.glob(os.path.join(glob.escape(ROOT), 'k*', '__init__.py'))]
+    if packages:
+        subprocess.call([PYTHON, '-m', 'compileall', '-qq', '-j0'] + packages)
     with open(stamp, 'w') as f:
         f.write(digest(lock))
     sys.stderr.write('%.1f s\n' % (time.time() - began))

@@ -64,17 +64,19 @@ class ApiServices:
         self._aggregator = aggregator
         self._transport = transport
         self._generation = -1
+        """Of the catalog whose groups are all registered."""
 
     async def run(self) -> NoReturn:
         with Changes(self._own.cache, PREFIX) as changes:
             while True:
                 await self._pass()
-                await changes.wait(PROBE_INTERVAL_S)
+                if await changes.wait(PROBE_INTERVAL_S) and self._damaged():
+                    self._generation = -1
 
     async def _pass(self) -> None:
         self._registrar.sync()
         try:
-            if self._generation != self._catalog.generation or self._damaged():
+            if self._generation != self._catalog.generation:
                 generation = self._catalog.generation
                 await self._register_local()
                 self._generation = generation

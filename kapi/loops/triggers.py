@@ -43,13 +43,14 @@ class Changes:
         for resource in self._resources:
             resource.hub.remove(resource.prefix, self._watcher)
 
-    async def wait(self, timeout_s: float | None = None) -> None:
-        """Return when something has changed since the last call, or after the timeout."""
+    async def wait(self, timeout_s: float | None = None) -> bool:
+        """Return True when something has changed since the last call, or False after the timeout."""
         try:
             async with asyncio.timeout(None) if timeout_s is None else routine.timeout(timeout_s):
                 await self._watcher.take()
         except TimeoutError:
-            return
+            return False
         except Overflow:  # events were lost, which is harmless: the caller reads the current state
             self.__exit__()
             self.__enter__()
+        return True

@@ -341,4 +341,6 @@ class Plan:
             leaf.user,
             name=lay.context,
         )
-        disk.replace(lay.kubeconfig if people else lay.pki / f'{leaf.name}.kubeconfig', text)
+        path = lay.kubeconfig if people else lay.pki / f'{leaf.name}.kubeconfig'
+        if people or not disk.exists(path) or disk.read(path) != text:  # a write waits for the disk twice
+            disk.replace(path, text)

@@ -20,7 +20,7 @@ from knode.pods.model import SIGNAL_GRACE_S
 from knode.runtime import cgroups
 from knode.runtime.remains import end_all
 from knode.runtime.shim import host
-from knode.runtime.shim.core import SOCKET_FILE, TERM_GRACE_S
+from knode.runtime.shim.contract import SOCKET_FILE, TERM_GRACE_S
 from knode.runtime.shim.state import STATE_FILE, latest
 from knode.runtime.shim_client import connect_socket
 from knode.volumes import memory

@@ -10,6 +10,7 @@ import contextlib
 import gc
 import importlib
 import io
+from collections import Counter
 from collections.abc import Sequence
 
 from kcore import imports, process
@@ -21,9 +22,9 @@ LIBRARIES = ('uvloop', 'aiohttp.web', 'kcore.metrics')
 
 
 def shared(components: Sequence[Component]) -> list[Component]:
-    """All but a single API server. It imports its modules after the fork, on another core, and only it holds them."""
-    single = sum(c.role == 'api' for c in components) == 1
-    return [c for c in components if not (single and c.role == 'api')]
+    """All but a single store member or API server: it imports its modules after the fork, and only it holds them."""
+    count = Counter(c.role for c in components)
+    return [c for c in components if c.role not in ('store', 'api') or count[c.role] > 1]
 
 
 class Warm:
@@ -35,6 +36,8 @@ class Warm:
         with imports.quickly():
             for name in LIBRARIES:
                 importlib.import_module(name)
+            if any(c.role == 'node' for c in components):
+                importlib.import_module('kctl.local.pods')  # stops the pods, even if the files have changed by then
         for component in components:
             with contextlib.suppress(SystemExit), contextlib.redirect_stderr(io.StringIO()):
                 self._entries[component] = self.entry(component)

@@ -15,7 +15,7 @@ from knode.pods.steps.order import steps
 from knode.pods.steps.step import Container, Note
 from knode.runtime.driver import ContainerSpec, Record
 from knode.runtime.facts import Facts
-from knode.runtime.shim.container import MARK
+from knode.runtime.shim.contract import MARK
 
 RETRY_S = 5.0
 """Pause before a container with a broken configuration is tried again."""

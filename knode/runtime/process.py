@@ -38,7 +38,7 @@ from knode.runtime.driver import (
 )
 from knode.runtime.networked import Networked
 from knode.runtime.shim import host
-from knode.runtime.shim.core import SOCKET_FILE
+from knode.runtime.shim.contract import SOCKET_FILE
 from knode.runtime.shim.state import STATE_FILE, State, latest
 from knode.runtime.shim_client import FdChannel, ShimConnection
 from knode.runtime.zygote import Zygote

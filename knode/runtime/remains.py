@@ -9,7 +9,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
 from knode.runtime.shim import host
-from knode.runtime.shim.container import MARK
+from knode.runtime.shim.contract import MARK
 
 State = Mapping[str, Any]
 

@@ -14,7 +14,7 @@ from typing import Any
 from knode.errors import RunError
 from knode.runtime.driver import ContainerSpec, Record
 from knode.runtime.shim import host
-from knode.runtime.shim.container import MARK
+from knode.runtime.shim.contract import MARK
 
 
 def start_spec(spec: ContainerSpec, cgroups: Sequence[str]) -> dict[str, Any]:

@@ -12,7 +12,7 @@ from collections.abc import Iterator, Mapping
 
 from knode.runtime.driver import NS, Record, Stats
 from knode.runtime.shim import host
-from knode.runtime.shim.container import MARK
+from knode.runtime.shim.contract import MARK
 
 _TICK_NS = NS // os.sysconf('SC_CLK_TCK')
 _PAGE_BYTES = os.sysconf('SC_PAGE_SIZE')

@@ -107,10 +107,11 @@ class Zygote:
         ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
         ours.setblocking(False)
         arguments, kept = self.keeps
+        flags = '-SB' if sys.dont_write_bytecode else '-S'  # only the zygote imports, and so caches, the shim's code
         try:
             with theirs:
                 self._process = await self._env.processes.spawn(
-                    [sys.executable, '-I', '-S', str(SHIM_MAIN), *([self.ids] if self.ids else []), *arguments],
+                    [sys.executable, '-I', flags, str(SHIM_MAIN), *([self.ids] if self.ids else []), *arguments],
                     stdin=theirs.fileno(), env={}, new_session=True, pass_fds=kept,
                 )  # fmt: skip
         except BaseException:

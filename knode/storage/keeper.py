@@ -43,10 +43,15 @@ class VolumeKeeper:
         )
         self._informer.on_change(self._changed)
 
-    async def run(self) -> None:
-        """Raises OSError while the store cannot be opened."""
+    def open(self) -> None:
+        """Open the store and announce it. Raises OSError."""
         self._id, size = self.store.open(self._env.new_uid()[-12:])
         self._announce({STORE: self._id}, {CAPACITY: str(quantity.value(self._config.volume_capacity or size))})
+
+    async def run(self) -> None:
+        """Raises OSError while the store cannot be opened."""
+        if not self._id:
+            self.open()
         async with asyncio.TaskGroup() as group:
             start_restarting(group, 'watch volumes', self._informer.run, self._env)
             start_restarting(group, 'measure volumes', self._measure, self._env)

@@ -31,11 +31,9 @@ class StreamHandlers:
     def __init__(self, workers: Workers) -> None:
         self._workers = workers
 
-    def add_routes(self, router: web.UrlDispatcher) -> None:
-        for method in ('GET', 'POST'):  # WebSockets begin with the one, SPDY with either
-            router.add_route(method, '/exec/{namespace}/{pod}/{container}', self._exec)
-            router.add_route(method, '/portForward/{namespace}/{pod}', self._forward)
-            router.add_route(method, '/attach/{namespace}/{pod}/{container}', self._attach)
+    async def serve(self, request: web.Request) -> web.StreamResponse:
+        verbs = {'exec': self._exec, 'attach': self._attach, 'portForward': self._forward}
+        return await verbs[request.path.split('/')[1]](request)
 
     def _target(self, request: web.Request) -> tuple[PodState, Handle, Record]:
         where = request.match_info

@@ -43,6 +43,7 @@ def bench(*argv: str) -> list[dict[str, object]]:
         'definitions',
         'fairness',
         'cluster',
+        'footprint',
         'proxy',
         'logs',
     ],

@@ -11,7 +11,7 @@ import psutil
 import pytest
 
 from kcore.meta import quantity
-from knode.runtime.shim.container import MARK
+from knode.runtime.shim.contract import MARK
 from tests.e2e.conftest import LocalCluster
 
 pytestmark = pytest.mark.e2e

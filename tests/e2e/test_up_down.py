@@ -19,8 +19,8 @@ from tests.e2e.conftest import LocalCluster
 
 pytestmark = pytest.mark.e2e
 
-AGENT_RSS_BYTES_MAX = 69 * 2**20
-"""An idle agent takes 66 MiB. Forked after the other components' imports, it takes over 10 MiB more."""
+AGENT_RSS_BYTES_MAX = 64 * 2**20
+"""Forked after the imports of the API server and the manager, an agent would take over 10 MiB more."""
 
 
 def listening(host: str, port: int) -> bool:
@@ -61,6 +61,7 @@ def test_a_small_cluster_of_one_store_and_one_node_comes_up(new_cluster: Callabl
     assert len(cluster.get('nodes')['items']) == 1
     agent = psutil.Process(json.loads((cluster.data / 'run' / 'node-1.pid').read_text())['pid'])
     assert agent.memory_info().rss < AGENT_RSS_BYTES_MAX
+    assert agent.children() == []
 
 
 def test_api_processes_share_connections_and_objects_and_outlive_each_other(new_cluster):

@@ -19,7 +19,7 @@ from knode.pods.state import PodState
 from knode.runtime.driver import NS, Capabilities, ContainerSpec, Handle, Record, Sandbox
 from knode.runtime.facts import Facts
 from knode.runtime.process import ProcessDriver
-from knode.runtime.shim.container import MARK
+from knode.runtime.shim.contract import MARK
 
 NOW = 1_800_000_000.0
 

@@ -34,7 +34,7 @@ from knode.machine import short_hash
 from knode.netns.client import PROGRAM as HOLDER
 from knode.runtime import cgroups
 from knode.runtime.remains import end_all
-from knode.runtime.shim.container import MARK
+from knode.runtime.shim.contract import MARK
 from knode.runtime.shim.state import latest
 from knode.volumes.memory import LINK, discard
 from tests.knode.agent_world import CIDR, World, connected, pod

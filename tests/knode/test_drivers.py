@@ -16,7 +16,7 @@ from knode.runtime.facts import Facts
 from knode.runtime.process import ProcessDriver
 from knode.runtime.registry import features, make_drivers
 from knode.runtime.scripts import PREFIX
-from knode.runtime.shim.container import MARK
+from knode.runtime.shim.contract import MARK
 from knode.runtime.simulated import SimulatedDriver
 from tests.knode.conftest import poll_until
 

@@ -23,12 +23,12 @@ import sys
 from typing import Any
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))))
-sys.dont_write_bytecode = True
 
-from knode import userns  # noqa: E402 — the path above has to come first
-from knode.runtime.shim import host, kernel, mounts  # noqa: E402
-from knode.runtime.shim.client import Client, receive  # noqa: E402
-from knode.runtime.shim.core import SOCKET_FILE, Shim  # noqa: E402
+from knode import userns
+from knode.runtime.shim import host, kernel, mounts
+from knode.runtime.shim.client import Client, receive
+from knode.runtime.shim.contract import SOCKET_FILE
+from knode.runtime.shim.core import Shim
 
 REQUEST_BYTES_MAX = 1 << 16
 SHIM_LOG_FILE = 'shim.log'
@@ -36,6 +36,7 @@ SHIM_LOG_FILE = 'shim.log'
 
 
 def main() -> None:
+    sys.dont_write_bytecode = True  # later imports happen in other namespaces
     kept = dict(argument.split('=', 1) for argument in sys.argv[2:])
     host.close_all_but(int(kept.get('user', -1)), int(kept.get('router', -1)))
     if kept:

@@ -9,6 +9,7 @@ import select
 from collections.abc import Mapping, Sequence
 from typing import Any
 
+from knode.runtime.shim.contract import MARK
 from knode.runtime.shim.logs import LineSplitter, LogFile
 from knode.runtime.shim.single_user import UserSwitch
 
@@ -22,8 +23,6 @@ Record = dict[str, Any]
 """id, name, attempt, pid, start_ticks, keeper (0 = none), created_ns, started_ns, finished_ns (0 = not yet),
 exit_code, signal, reason, message, log, stopping, meta (the agent's own facts)."""
 
-MARK = 'KUBELING_CONTAINER'
-"""Environment variable that tells to which container a process belongs, wherever it ends up in the process tree."""
 ATTACH_PIPE_BYTES = 1 << 20
 """The size to which the pipe of an attached client grows for the last output of a container that has ended."""
 F_SETPIPE_SZ = 1031

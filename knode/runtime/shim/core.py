@@ -21,6 +21,7 @@ from knode.runtime.shim.child import NOT_STARTED, StartError
 from knode.runtime.shim.children import Children, Session
 from knode.runtime.shim.client import Client
 from knode.runtime.shim.container import Container, Record
+from knode.runtime.shim.contract import SOCKET_FILE, TERM_GRACE_S
 from knode.runtime.shim.loop import Loop
 from knode.runtime.shim.outputs import Outputs
 from knode.runtime.shim.pids import KILL, kill, kill_group
@@ -29,13 +30,10 @@ from knode.runtime.shim.state import STATE_FILE, State, StateLog, latest
 
 KEEP_ATTEMPTS = 2
 """Records and logs kept per container name: the current attempt and the one before (`logs --previous`)."""
-TERM_GRACE_S = 5.0
-"""What the containers get when the shim itself is asked to end by SIGTERM."""
 
 SAVE_AGAIN_S = 1.0
 """Pause before records that could not be written are tried again: a disk that is full ends no container."""
 
-SOCKET_FILE = 'shim.sock'
 PROTOCOL = 2
 """Of requests and answers. 1: a command beside a container has to bring its surroundings (up to commit 7cb9d41)."""
 

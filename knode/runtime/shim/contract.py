@@ -1,0 +1,7 @@
+"""Constants that the agent shares with its shims. They stand apart so that the agent need not import the shim."""
+
+SOCKET_FILE = 'shim.sock'
+MARK = 'KUBELING_CONTAINER'
+"""Environment variable that tells to which container a process belongs, wherever it ends up in the process tree."""
+TERM_GRACE_S = 5.0
+"""What the containers get when the shim itself is asked to end by SIGTERM."""
