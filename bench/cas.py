@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from typing import Any
 
-from bench.common import VALUE, Figures, Settings, Target, compare, go, latencies, load, now, split
+from bench.common import VALUE, Figures, Settings, Target, compare, go, latencies, load, now, reusing, split
 from bench.drivers import Driver
 
 KEY = b'cas'
@@ -37,6 +37,7 @@ async def worker(target: Target, options: dict[str, Any], pipe: Any) -> tuple[li
     return wins, losses
 
 
+@reusing
 def run(settings: Settings) -> None:
     for contenders in (1, 4) if settings.smoke else (1, 4, 16, 64):
 

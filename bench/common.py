@@ -7,7 +7,7 @@ import contextlib
 import functools
 import importlib.util
 import json
-import multiprocessing
+import multiprocessing.connection
 import os
 import resource
 import socket
@@ -17,7 +17,7 @@ import sys
 import tempfile
 import time
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
@@ -28,7 +28,6 @@ from kcore.env import Env
 from kstore.client import StoreClient
 
 VALUE = b'x' * 256
-TICKS = os.sysconf('SC_CLK_TCK')
 MEMBERS = 3
 
 
@@ -54,13 +53,14 @@ class Settings:
     """Names of benchmark and case to measure; None for all."""
     results: list[Result] = field(default_factory=list)
     """What was measured, in order."""
+    ours: Side = field(default_factory=lambda: Side('kubeling', 'kubeling', kstore))
 
     def wants(self, bench: str, case: str) -> bool:
         return self.cases is None or (bench, case) in self.cases
 
     @property
     def sides(self) -> tuple[Side, ...]:
-        return (Side('kubeling', 'kubeling', kstore), *self.peers)
+        return (self.ours, *self.peers)
 
 
 @dataclass
@@ -216,7 +216,7 @@ def load(worker: Worker, target: Target, shares: Sequence[dict[str, Any]]) -> li
     children = []
     for options in shares:
         ours, theirs = context.Pipe()
-        child = context.Process(target=_entry, args=(worker, target, options, theirs))
+        child = context.Process(target=_entry, args=(worker, target, options, theirs), daemon=True)
         child.start()
         theirs.close()
         children.append((child, ours))
@@ -224,10 +224,14 @@ def load(worker: Worker, target: Target, shares: Sequence[dict[str, Any]]) -> li
         assert pipe.recv() == 'ready'
     for _, pipe in children:
         pipe.send('go')
-    results = [pipe.recv() for _, pipe in children]
+    pipes = [pipe for _, pipe in children]
+    results: dict[Any, Any] = {}
+    while waiting := [pipe for pipe in pipes if pipe not in results]:  # a failed worker must not wait for the others
+        multiprocessing.connection.wait(waiting)
+        results |= {pipe: pipe.recv() for pipe in waiting if pipe.poll()}
     for child, _ in children:
         child.join()
-    return results
+    return [results[pipe] for pipe in pipes]
 
 
 async def go(pipe: Any) -> None:
@@ -264,16 +268,33 @@ def rss_mb(pid: int, *, peak: bool = False) -> float:
 
 
 def cpu_s(pid: int) -> float:
-    """Seconds of CPU that a process has used."""
-    fields = Path(f'/proc/{pid}/stat').read_text().rpartition(')')[2].split()
-    return (int(fields[11]) + int(fields[12])) / TICKS
+    """Seconds of CPU that all threads of a process have used, in nanosecond resolution.
+
+    Source: the clock id that clock_getcpuclockid(3) returns on Linux.
+    """
+    return time.clock_gettime(~pid << 3 | 2)
 
 
 Measure = Callable[[Target], Figures]
 
 
+def reusing(run: Callable[[Settings], None]) -> Callable[[Settings], None]:
+    """Let all cases of `run` share one store of each side. For cases that do not depend on its contents."""
+
+    def with_shared_stores(settings: Settings) -> None:
+        with contextlib.ExitStack() as stack:
+
+            def shared(side: Side) -> Side:
+                started = functools.cache(lambda: stack.enter_context(side.start()))
+                return replace(side, start=lambda: contextlib.nullcontext(started()))
+
+            run(replace(settings, ours=shared(settings.ours), peers=tuple(map(shared, settings.peers))))
+
+    return with_shared_stores
+
+
 def compare(settings: Settings, bench: str, case: str, measure: Measure, main: str = 'ops_per_s') -> None:
-    """Run `measure` on a fresh store of every side in turn, `settings.runs` times; print the medians.
+    """Run `measure` on a store of every side in turn, `settings.runs` times; print the medians.
 
     A figure's peer is the etcd that was better at `main` (the higher the better; `..._ms` and `..._mb`: the lower).
     Every figure also gets `generator_us`: CPU of the load generators for one operation, in microseconds.

@@ -8,22 +8,25 @@ through `bench.grpc`, which does nothing but send and receive. So the generator'
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable
-from typing import Protocol, Self
+from collections.abc import Awaitable, Callable, Sequence
+from typing import Any, Protocol, Self
 
-from bench.grpc import Channel, GrpcError, fields, integer, part
+from bench.grpc import Channel, GrpcError, integer, part
 from kcore.env import Env
 from kcore.protobuf import message
 from kstore.client import StoreClient
 from kstore.errors import Stopped, StoreError
-from kstore.model import WatchBatch
+from kstore.model import Event
 
 Endpoints = list[tuple[str, int]]
+OnEvents = Callable[[Sequence[Any]], None]
 VALUE_BYTES = 256
 
 
 class Driver(Protocol):
-    """One connection to the leader."""
+    """One connection to the leader, or to the only endpoint given."""
+
+    endpoint: tuple[str, int]
 
     async def put(self, key: bytes, value: bytes) -> object: ...
 
@@ -33,11 +36,11 @@ class Driver(Protocol):
     async def cas(self, key: bytes, mod: int, value: bytes) -> tuple[bool, int]:
         """Whether it succeeded; when not, the current mod revision."""
 
-    async def watch(self, key: bytes, on_value: Callable[[bytes], None]) -> None:
-        """Returns once the watch stands; each new value of VALUE_BYTES is given to `on_value`.
+    async def watch(self, key: bytes, on_events: OnEvents) -> None:
+        """Returns once the watch is registered. `on_events` gets the events of each message."""
 
-        All watches of a driver are given the same `on_value`.
-        """
+    def value_of(self, event: Any) -> bytes:
+        """The value of an event, which must have VALUE_BYTES."""
 
     async def lease(self, ttl_s: int) -> Callable[[], Awaitable[object]]:
         """A new lease, and what keeps it alive once."""
@@ -49,7 +52,8 @@ class KstoreDriver:
     """Over `kstore.client`."""
 
     def __init__(self, client: StoreClient) -> None:
-        self._client = client
+        assert client.endpoint is not None
+        self._client, self.endpoint = client, client.endpoint
         self._errors: list[StoreError] = []
         """What ended watches before their time."""
         self.put = client.put
@@ -58,7 +62,7 @@ class KstoreDriver:
     async def open(cls, endpoints: Endpoints) -> Self:
         client = StoreClient(endpoints, Env.real(), deadline_s=30.0)
         await client.start()
-        await client.get(b'ready')
+        await client.get(b'ready', serializable=True)
         return cls(client)
 
     def _ended(self, error: StoreError) -> None:
@@ -73,14 +77,12 @@ class KstoreDriver:
         reply = await self._client.cas(key, mod, value)
         return reply.succeeded, reply.kv.mod_revision if reply.kv else 0
 
-    async def watch(self, key: bytes, on_value: Callable[[bytes], None]) -> None:
+    async def watch(self, key: bytes, on_events: OnEvents) -> None:
         stream = await self._client.watch(key, None, prev_kv=False).__aenter__()
+        stream.follow(lambda batch: on_events(batch.events), self._ended)
 
-        def on_batch(batch: WatchBatch) -> None:
-            for event in batch.events:
-                on_value(event.kv.value)
-
-        stream.follow(on_batch, self._ended)
+    def value_of(self, event: Event) -> bytes:
+        return event.kv.value
 
     async def lease(self, ttl_s: int) -> Callable[[], Awaitable[object]]:
         number = await self._client.lease_grant(ttl_s)
@@ -95,15 +97,17 @@ class KstoreDriver:
 class EtcdDriver:
     """Over `bench.grpc`; watches of one connection share one stream, as clientv3's do."""
 
-    def __init__(self, channel: Channel) -> None:
-        self._channel = channel
+    def __init__(self, channel: Channel, endpoint: tuple[str, int]) -> None:
+        self._channel, self.endpoint = channel, endpoint
         self._watch: Callable[[bytes], None] | None = None
         self._created: list[asyncio.Future[None]] = []
-        self._on_value: Callable[[bytes], None] = lambda _: None
+        self._watchers: list[OnEvents] = []
+        """By watch id, which etcd counts from 0 on each stream."""
 
     @classmethod
     async def open(cls, endpoints: Endpoints) -> Self:
-        return cls(await Channel.open(*await etcd_leader(endpoints)))
+        endpoint = endpoints[0] if len(endpoints) == 1 else await etcd_leader(endpoints)
+        return cls(await Channel.open(*endpoint), endpoint)
 
     async def put(self, key: bytes, value: bytes) -> object:
         return await self._channel.unary('/etcdserverpb.KV/Put', message((1, key), (2, value)))
@@ -121,25 +125,33 @@ class EtcdDriver:
             return True, 0
         return False, integer(part(part(part(reply, 3), 1), 2), 3)
 
-    async def watch(self, key: bytes, on_value: Callable[[bytes], None]) -> None:
+    async def watch(self, key: bytes, on_events: OnEvents) -> None:
         if self._watch is None:
             self._watch = self._channel.stream('/etcdserverpb.Watch/Watch', self._watched)
-        self._on_value = on_value
+        assert len(self._watchers) < 128, 'a watch id is read as one byte'
+        self._watchers.append(on_events)
         created: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self._created.append(created)
         self._watch(message((1, message((1, key)))))
         await created
 
     def _watched(self, reply: bytes) -> None:
-        if len(reply) < VALUE_BYTES:
+        """Cut a WatchResponse (header, watch id unless 0, events) into events without decoding them."""
+        size = len(reply)
+        if size < VALUE_BYTES:
             if integer(reply, 3):
                 self._created.pop(0).set_result(None)
-        elif len(reply) < 2 * VALUE_BYTES:  # one event: its value comes last
-            self._on_value(reply[-VALUE_BYTES:])
-        else:
-            for number, event in fields(reply):
-                if number == 11 and isinstance(event, bytes):
-                    self._on_value(part(part(event, 2), 5))
+            return
+        at, watch, events = 2 + reply[1], 0, []
+        if reply[at] == 2 << 3:
+            watch, at = reply[at + 1], at + 2
+        while at < size:  # a tag, two bytes of length, and an event that ends with its value
+            at += 3 + (reply[at + 1] & 0x7F | reply[at + 2] << 7)
+            events.append(reply[at - VALUE_BYTES : at])
+        self._watchers[watch](events)
+
+    def value_of(self, event: bytes) -> bytes:
+        return event
 
     async def lease(self, ttl_s: int) -> Callable[[], Awaitable[object]]:
         number = integer(await self._channel.unary('/etcdserverpb.Lease/LeaseGrant', message((1, ttl_s))), 2)

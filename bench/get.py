@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from typing import Any
 
-from bench.common import VALUE, Figures, Settings, Target, compare, go, latencies, load, now, split
+from bench.common import VALUE, Figures, Settings, Target, compare, go, latencies, load, now, reusing, split
 from bench.put import CONNECTIONS_MAX, PROCESSES
 
 
@@ -38,6 +38,7 @@ def measure(target: Target, clients: int, seconds: float, serializable: bool) ->
     return [t for result in load(worker, target, options) for t in result]
 
 
+@reusing
 def run(settings: Settings) -> None:
     for serializable in (False, True):
         for clients in (1, 10) if settings.smoke else (1, 100, 1000):

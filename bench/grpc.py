@@ -9,6 +9,7 @@ Source: RFC 9113; gRPC over HTTP/2 (grpc/doc/PROTOCOL-HTTP2.md).
 from __future__ import annotations
 
 import asyncio
+import struct
 from collections.abc import Callable, Iterator
 from typing import cast
 
@@ -17,6 +18,9 @@ END_STREAM, ACK, END_HEADERS = 1, 1, 4
 WINDOW = (1 << 31) - 1
 REFILL_BYTES = 1 << 30
 """Received bytes after which the window is opened again."""
+FRAME_HEAD = struct.Struct('>IBI')
+"""Length and type, flags, stream."""
+MESSAGE_HEAD = struct.Struct('>xI')
 PREFACE = b'PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n'
 
 
@@ -124,11 +128,11 @@ class Channel(asyncio.Protocol):
         buffer = self._buffer + data if self._buffer else data
         at, end = 0, len(buffer)
         while end - at >= 9:
-            stop = at + 9 + int.from_bytes(buffer[at : at + 3], 'big')
+            head, flags, number = FRAME_HEAD.unpack_from(buffer, at)
+            stop = at + 9 + (head >> 8)
             if stop > end:
                 break
-            number = int.from_bytes(buffer[at + 5 : at + 9], 'big')
-            self._take(buffer[at + 3], buffer[at + 4], number, buffer[at + 9 : stop])
+            self._take(head & 0xFF, flags, number, buffer[at + 9 : stop])
             at = stop
         self._buffer = buffer[at:]
 
@@ -153,7 +157,7 @@ class Channel(asyncio.Protocol):
     def _message(self, call: Call, data: bytes) -> None:
         """A message is a flag, a length and its bytes, cut into frames as the server likes."""
         data = call.partial + data if call.partial else data
-        while len(data) >= 5 and len(data) >= (stop := 5 + int.from_bytes(data[1:5], 'big')):
+        while len(data) >= 5 and len(data) >= (stop := 5 + MESSAGE_HEAD.unpack_from(data)[0]):
             call.on_message(data[5:stop])
             data = data[stop:]
         call.partial = data

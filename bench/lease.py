@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from typing import Any
 
-from bench.common import Figures, Settings, Target, compare, go, latencies, load, now, split
+from bench.common import Figures, Settings, Target, compare, go, latencies, load, now, reusing, split
 
 
 async def worker(target: Target, options: dict[str, Any], pipe: Any) -> list[float]:
@@ -27,6 +27,7 @@ async def worker(target: Target, options: dict[str, Any], pipe: Any) -> list[flo
     return times
 
 
+@reusing
 def run(settings: Settings) -> None:
     for clients in (1, 10) if settings.smoke else (1, 100):
 

@@ -16,6 +16,7 @@ from bench.common import (
     latencies,
     load,
     now,
+    reusing,
     rss_mb,
     split,
 )
@@ -56,13 +57,18 @@ def measure(target: Target, clients: int, seconds: float) -> list[float]:
     return [t for result in load(worker, target, options) for t in result]
 
 
-def run(settings: Settings) -> None:
+@reusing
+def rates(settings: Settings) -> None:
     for clients in (1, 10) if settings.smoke else (1, 100, 1000):
 
         def rate(target: Target, clients: int = clients) -> Figures:
             return latencies(settings.seconds, measure(target, clients, settings.seconds))
 
         compare(settings, 'put', f'{clients} clients', rate)
+
+
+def run(settings: Settings) -> None:
+    rates(settings)
     keys = 1_000 if settings.smoke else KEYS
     once = replace(settings, runs=1)  # memory and disk hardly vary
     compare(once, 'put', f'{keys} keys', lambda target: size(target, keys), 'rss_mb')

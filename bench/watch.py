@@ -1,103 +1,245 @@
-"""One key, its writers, many watchers: events delivered a second, and the time from put to delivery.
+"""Watch fan-out: one key, its writers, and many watchers.
 
-A delivery counts when the watcher's own callback has the event; both sides have one, which their client calls while it
-reads. Watchers share CONNECTIONS_MAX connections, as those of one program do; in `own connections` each has one. `16
-writers` shows what the fan-out can carry: with a single writer, the time of a put bounds it.
+| Figure | Meaning |
+|---|---|
+| `events_per_s` | deliveries, divided by the time from the first put to the last delivery |
+| `p50_ms`, `p99_ms` | from the start of a put to a watcher's callback, for an evenly spaced sample of deliveries |
+| `server_us` | CPU of the member that serves the watches, per delivery; it includes that member's part of the puts |
+| `cluster_us`, `generator_us` | the same for all members, and for the writing and watching processes |
+| `generator_percent` | the generators' share of all CPU used; above 50 they bound the rates more than the store does |
+| `sustained_per_s` | the highest rate of deliveries found with p99 below 100 ms |
+
+Each writer waits for its put, so the time of a put bounds the cases with one writer. For `sustained_per_s`, puts start
+on a fixed schedule instead, and latency counts from the scheduled time.
+
+Every watcher has its own callback, which counts the events of each message. A missing or extra event fails the run.
+Watchers share connections, as those of one program do, unless the case says `own connections`. On a shared connection
+etcd sends an event once per watcher and Kubeling once in all; on own connections both send it once per watcher.
 """
 
 from __future__ import annotations
 
 import asyncio
-from typing import Any
+import math
+import multiprocessing
+import struct
+import time
+from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import dataclass, replace
+from functools import partial
+from typing import Any, NamedTuple
 
-from bench.common import Figures, Settings, Target, compare, go, latencies, load, now, split
-from bench.drivers import VALUE_BYTES
+from bench.common import Figures, Settings, Target, compare, cpu_s, go, load, now, percentile, reusing, split
+from bench.drivers import VALUE_BYTES, Driver
 
-CONNECTIONS_MAX = 20
 PROCESSES = 2
 KEY = b'bench-watch'
-END = b'end'.ljust(VALUE_BYTES)
+VALUE = struct.Struct(f'd{VALUE_BYTES - 8}x')
+"""The start of the put, on the machine's monotonic clock."""
+P99_S_MAX = 0.1
+PROBES = 5
+"""Steps of the search for the sustained rate. Each takes half of `--seconds`."""
+DRAIN_S = 60.0
 
 
-async def watcher(target: Target, options: dict[str, Any], pipe: Any) -> list[float]:
-    """Latencies of all deliveries; the value is the time of its put on the machine's monotonic clock."""
-    drivers = await target.drivers(options['connections'])
-    times: list[float] = []
-    done = asyncio.Event()
-    left = options['watchers']
+class Case(NamedTuple):
+    watchers: int
+    connections: int
+    writers: int = 1
+    search: bool = False
+    on_follower: bool = False
 
-    def on_value(value: bytes) -> None:
-        nonlocal left
-        if value == END:
-            left -= 1
-            if not left:
-                done.set()
-        else:
-            times.append(now() - float(value[:20]))
+    @property
+    def name(self) -> str:
+        own = ', own connections' if self.connections == self.watchers > 10 else ''
+        writers = f', {self.writers} writers' if self.writers > 1 else ''
+        return f'{self.watchers} watchers{own}{writers}{", on a follower" if self.on_follower else ""}'
 
-    for i in range(options['watchers']):
-        await drivers[i % len(drivers)].watch(KEY, on_value)
+
+CROWDS = ((100, 10), (100, 100), (1000, 20), (1000, 1000))
+CASES = (
+    Case(1, 1),
+    *(Case(*crowd) for crowd in CROWDS),
+    Case(1, 1, 16),
+    Case(10, 10, 16),
+    *(Case(*crowd, 16, search=True) for crowd in CROWDS),
+    Case(1000, 20, 16, on_follower=True),
+)
+SMOKE = (Case(1, 1), Case(10, 5, 16, search=True))
+
+
+class Tally:
+    """The deliveries to the watchers of one process."""
+
+    def __init__(self, watchers: int, value_of: Callable[[Any], bytes], delivered: Any) -> None:
+        """delivered: a shared counter, from which the writer learns how far the watchers lag."""
+        self._counts = [0] * watchers
+        self._value_of = value_of
+        self._delivered = delivered
+        self._stride = watchers + 1
+        self._skip = 0
+        self._samples: list[float] = []
+
+    def count(self, watcher: int, events: Sequence[Any]) -> None:
+        self._counts[watcher] += len(events)
+        self._skip -= len(events)
+        while self._skip < 0:
+            self._samples.append(now() - VALUE.unpack(self._value_of(events[self._skip]))[0])
+            self._skip += self._stride
+            self._delivered.value += self._stride
+
+    async def drain(self, puts: int) -> list[float]:
+        """Wait until every watcher has exactly `puts` events. Returns the latencies sampled since the last call."""
+        deadline = now() + DRAIN_S
+        while min(self._counts) < puts and now() < deadline:
+            await asyncio.sleep(0.002)
+        if set(self._counts) != {puts}:
+            raise RuntimeError(f'watchers got {min(self._counts)} to {max(self._counts)} events of {puts} puts')
+        samples, self._samples, self._delivered.value = self._samples, [], 0
+        return samples
+
+
+async def watch(target: Target, options: dict[str, Any], pipe: Any) -> None:
+    """Hold watches, and report to the writer whenever it sends its number of puts."""
+    drivers = await replace(target, endpoints=[options['server']]).drivers(options['connections'])
+    tally = Tally(options['watchers'], drivers[0].value_of, options['delivered'])
+    numbers = range(options['watchers'])
+    await asyncio.gather(*(drivers[i % len(drivers)].watch(KEY, partial(tally.count, i)) for i in numbers))
     await go(pipe)
-    await done.wait()
+    while (puts := await receive(options['writer'])) is not None:
+        options['writer'].send((await tally.drain(puts), time.process_time()))
     for driver in drivers:
         await driver.close()
-    return times
 
 
-async def writer(target: Target, options: dict[str, Any], pipe: Any) -> list[float]:
-    times: list[float] = []
-    driver = await target.open()
+async def receive(pipe: Any) -> Any:
+    return await asyncio.to_thread(pipe.recv)
+
+
+@dataclass
+class Writer:
+    """Puts in rounds. A round ends when all its events are delivered."""
+
+    driver: Driver
+    case: Case
+    pids: list[int]
+    """Of the members, the serving one first."""
+    watchers: list[tuple[Any, Any]]
+    """Pipe and counter of each watching process."""
+    puts: int = 0
+
+    async def closed_loop(self, seconds: float) -> None:
+        """Ends early if the watchers lag, so that their backlog too is delivered after about `seconds`."""
+        began, before = now(), self.puts
+
+        async def one() -> None:
+            while (spent := now() - began) < seconds / 5 or spent < seconds * self._share_delivered(before):
+                await self._put(now())
+
+        await asyncio.gather(*(one() for _ in range(self.case.writers)))
+
+    async def open_loop(self, seconds: float, puts_per_s: float) -> None:
+        began = now()
+        async with asyncio.TaskGroup() as group:
+            for number in range(math.ceil(seconds * puts_per_s)):
+                due = began + number / puts_per_s
+                while due > now():
+                    await asyncio.sleep(max(0.001, due - now()))
+                group.create_task(self._put(due))
+
+    async def measure(self, writing: Awaitable[None]) -> dict[str, float]:
+        _, cpu_before = await self._drain()
+        began, before = now(), self.puts
+        await writing
+        samples, cpu_after = await self._drain()
+        seconds, puts = now() - began, self.puts - before
+        events = puts * self.case.watchers
+        generator, *members = ((b - a) / events * 1e6 for a, b in zip(cpu_before, cpu_after, strict=True))
+        return {
+            'events_per_s': events / seconds,
+            'p50_ms': percentile(samples, 0.5) * 1000,
+            'p99_ms': percentile(samples, 0.99) * 1000,
+            'puts_per_s': puts / seconds,
+            'server_us': members[0],
+            'cluster_us': sum(members),
+            'generator_us': generator,
+            'generator_percent': 100 * generator / (generator + sum(members)),
+        }
+
+    async def sustained(self, seconds: float, puts_per_s: float) -> float:
+        """Double or halve the rate until the limit is bracketed, then bisect. 0 if no rate passed."""
+        passed = failed = best = 0.0
+        for _ in range(PROBES):
+            found = await self.measure(self.open_loop(seconds, puts_per_s))
+            if found['p99_ms'] < P99_S_MAX * 1000:
+                passed = puts_per_s
+                best = max(best, min(found['puts_per_s'], puts_per_s) * self.case.watchers)
+            else:
+                failed = puts_per_s
+            puts_per_s = math.sqrt(passed * failed) or 2 * passed or failed / 2
+        return best
+
+    async def _put(self, began: float) -> None:
+        await self.driver.put(KEY, VALUE.pack(began))
+        self.puts += 1
+
+    def _share_delivered(self, before: int) -> float:
+        delivered: int = sum(counter.value for _, counter in self.watchers)
+        return min(1.0, delivered / max(1, (self.puts - before) * self.case.watchers))
+
+    async def _drain(self) -> tuple[list[float], list[float]]:
+        """Sorted latencies; CPU seconds so far of the generators together, then of each member."""
+        for pipe, _ in self.watchers:
+            pipe.send(self.puts)
+        reports = [await receive(pipe) for pipe, _ in self.watchers]
+        generators = time.process_time() + sum(cpu for _, cpu in reports)
+        return sorted(t for samples, _ in reports for t in samples), [generators, *map(cpu_s, self.pids)]
+
+
+async def write(target: Target, options: dict[str, Any], pipe: Any) -> dict[str, float]:
+    writer = Writer(await target.open(), options['case'], options['pids'], options['watchers'])
     await go(pipe)
-    end = now() + options['seconds']
+    try:
+        found = await writer.measure(writer.closed_loop(options['seconds']))
+        if writer.case.search:
+            found['sustained_per_s'] = await writer.sustained(options['seconds'] / 2, 0.7 * found['puts_per_s'])
+        return found
+    finally:
+        for watcher, _ in writer.watchers:
+            watcher.send(None)
+        await writer.driver.close()
 
-    async def one() -> None:
-        while (started := now()) < end:
-            await driver.put(KEY, f'{started:020.9f}'.encode().ljust(VALUE_BYTES, b'x'))
-            times.append(now() - started)
-            if options['rate']:
-                await asyncio.sleep(max(0.0, 1 / options['rate'] - (now() - started)))
 
-    await asyncio.gather(*(one() for _ in range(options['writers'])))
-    await driver.put(KEY, END)
+async def role(target: Target, options: dict[str, Any], pipe: Any) -> Any:
+    return await options['role'](target, options, pipe)
+
+
+async def leader_of(target: Target) -> int:
+    driver = await target.open()
     await driver.close()
-    return times
+    return target.endpoints.index(driver.endpoint)
 
 
-async def role(target: Target, options: dict[str, Any], pipe: Any) -> list[float]:
-    return await (watcher if 'watchers' in options else writer)(target, options, pipe)
+def measure(case: Case, seconds: float, target: Target) -> Figures:
+    server = (asyncio.run(leader_of(target)) + case.on_follower) % len(target.pids)
+    shares: list[dict[str, Any]] = []
+    links = []
+    for watchers, connections in zip(split(case.watchers, PROCESSES), split(case.connections, PROCESSES), strict=True):
+        ours, theirs = multiprocessing.Pipe()
+        delivered = multiprocessing.RawValue('q')
+        links.append((ours, delivered))
+        shares.append({
+            'role': watch, 'server': target.endpoints[server], 'watchers': watchers, 'connections': connections,
+            'writer': theirs, 'delivered': delivered,
+        })  # fmt: skip
+    pids = target.pids[server:] + target.pids[:server]
+    shares.append({'role': write, 'case': case, 'seconds': seconds, 'pids': pids, 'watchers': links})
+    figures = Figures()
+    figures.add(**load(role, target, shares)[-1])
+    return figures
 
 
-def measure(target: Target, case: tuple[int, int, int, float], seconds: float) -> tuple[float, list[float]]:
-    """Puts a second, and every delivery's latency. case: watchers, connections, writers, puts/s (0: flat out)."""
-    watchers, connections, writers, rate = case
-    shares = split(watchers, PROCESSES)
-    per = split(min(watchers, connections), len(shares))
-    options: list[dict[str, Any]] = [{'watchers': w, 'connections': c} for w, c in zip(shares, per, strict=True)]
-    results = load(role, target, [*options, {'seconds': seconds, 'rate': rate, 'writers': writers}])
-    return len(results[-1]) / seconds, [t for result in results[:-1] for t in result]
-
-
+@reusing
 def run(settings: Settings) -> None:
-    cases = [(1, 1, 1, 0.0), (10, 10, 2, 0.0)]
-    if not settings.smoke:
-        cases = [
-            (1, 1, 1, 0.0),
-            (100, 10, 1, 0.0),
-            (100, 10, 16, 0.0),
-            (1000, CONNECTIONS_MAX, 1, 0.0),
-            (1000, CONNECTIONS_MAX, 16, 0.0),
-            (1000, 1000, 1, 0.0),
-            (1000, CONNECTIONS_MAX, 1, 50.0),
-        ]
-    for case in cases:
-        watchers, connections, writers, per_s = case
-
-        def rate(target: Target, case: tuple[int, int, int, float] = case) -> Figures:
-            puts, times = measure(target, case, settings.seconds)
-            figures = latencies(settings.seconds, times, 'events_per_s')
-            figures.add(puts_per_s=puts)
-            return figures
-
-        name = f'{watchers} watchers' + (', own connections' if connections == 1000 else '')
-        name += (f', {writers} writers' if writers > 1 else '') + (f', {per_s:.0f} put/s' if per_s else '')
-        compare(settings, 'watch', name, rate, 'events_per_s')
+    for case in SMOKE if settings.smoke else CASES:
+        compare(settings, 'watch', case.name, partial(measure, case, settings.seconds), 'events_per_s')
