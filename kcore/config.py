@@ -12,7 +12,7 @@ import ipaddress
 import json
 import sys
 from collections.abc import Sequence
-from typing import Annotated, Any, Self, TypeVar
+from typing import Annotated, Any, ClassVar, Self, TypeVar
 
 from pydantic import AfterValidator, Field, ValidationError, ValidationInfo, field_validator
 from pydantic_settings import BaseSettings, SettingsConfigDict
@@ -53,6 +53,9 @@ class Config(BaseSettings):
     model_config = SettingsConfigDict(
         frozen=True, extra='forbid', nested_model_default_partial_update=False, enable_decoding=False
     )
+
+    latency_critical: ClassVar[bool] = False
+    """Whether the component's process asks the kernel for prompt scheduling."""
 
     log_level: Level = Field('info', description='Lowest level that is logged.')
 

@@ -16,6 +16,7 @@ from typing import TypeVar
 from kcore import log
 from kcore.config import Config
 from kcore.env import Env
+from kcore.priority import prefer_latency
 from kcore.tasks import until_signalled
 
 GC_THRESHOLDS = (10_000, 20, 100)
@@ -32,6 +33,8 @@ def main(component: str, run: Run[C], config: C, *, ready: Ready = lambda: None)
     keep_descriptors()
     log.setup(component, level=config.log_level)
     gc.set_threshold(*GC_THRESHOLDS)
+    if config.latency_critical:
+        prefer_latency()
 
     def serving() -> None:
         gc.freeze()  # modules, schemas and the objects read first stay; the collector need not look at them again

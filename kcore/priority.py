@@ -1,0 +1,32 @@
+"""Asks the kernel to run a latency-critical thread soon after it wakes up.
+
+Source: sched_setattr(2) and Linux's Documentation/scheduler/sched-eevdf.rst.
+"""
+
+from __future__ import annotations
+
+import os
+import struct
+import sys
+
+SLICE_NS = 500_000
+_SCHED_SETATTR = {'x86_64': 314, 'aarch64': 274, 'riscv64': 274}
+"""System call numbers: glibc has a wrapper only since 2.41."""
+_SCHED_ATTR = struct.Struct('=IIQiIQQQ')
+"""size, policy, flags, nice, priority, runtime, deadline, period."""
+
+
+def prefer_latency() -> None:
+    """Inherited by new threads. Keeps the policy and nice value that the operator has set.
+
+    A short time slice needs no privilege and gives no larger share of the CPU. Since Linux 6.12 it lets a waking thread
+    preempt threads with longer slices; older kernels ignore it. A refusal, as by a seccomp filter, is harmless.
+    """
+    if sys.platform != 'linux' or os.sched_getscheduler(0) != os.SCHED_OTHER:
+        return
+    number = _SCHED_SETATTR.get(os.uname().machine)
+    if number is not None and sys.maxsize > 1 << 32:
+        import ctypes  # noqa: PLC0415 — most components never get here
+
+        attributes = _SCHED_ATTR.pack(_SCHED_ATTR.size, os.SCHED_OTHER, 0, os.nice(0), 0, SLICE_NS, 0, 0)
+        ctypes.CDLL(None).syscall(number, 0, attributes, 0)
