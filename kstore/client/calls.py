@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import math
-from collections.abc import Sequence
+from collections.abc import Coroutine, Sequence
 from dataclasses import dataclass
 from typing import Any, Self
 
@@ -189,23 +189,24 @@ class Calls:
             return self._connector.unreachable()
         return Timeout(f'no answer within {self.deadline_s:g} s')
 
-    async def _call(self, op: Op, *arguments: Any) -> Any:
-        return await self._run(op, arguments, 0)
+    def _call(self, op: Op, *arguments: Any) -> Coroutine[Any, Any, Any]:
+        return self._run(op, arguments, 0)
 
     async def _write(self, *command: Any) -> Any:
-        async with self._slots:
+        await self._slots.acquire()
+        sequence = 0
+        try:
             if self._session == 0:
                 await self._open_session()
-            self._sequence += 1
-            sequence = self._sequence
+            sequence = self._sequence = self._sequence + 1
             self._unacked[sequence] = None
-            try:
-                return await self._run(Op.WRITE, command, sequence)
-            except (Timeout, SessionExpired):
-                self._session = 0  # what it was sent may still be applied: no later number may be taken for it
-                raise
-            finally:
-                self._unacked.pop(sequence, None)
+            return await self._run(Op.WRITE, command, sequence)
+        except (Timeout, SessionExpired):
+            self._session = 0  # what it was sent may still be applied: no later number may be taken for it
+            raise
+        finally:
+            self._unacked.pop(sequence, None)
+            self._slots.release()
 
     async def _open_session(self) -> None:
         """Make the session known before its first real write, so that an unknown session means a forgotten one."""

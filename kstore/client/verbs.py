@@ -28,6 +28,8 @@ from kstore.model import (
 )
 from kstore.wire import Op
 
+_MOD, _EQUAL, _PUT, _RANGE = map(int, (Target.MOD, Relation.EQUAL, Do.PUT, Do.RANGE))
+
 
 class StoreClient(Calls):
     """A client of one store. All methods raise StoreErrors; safe for concurrent use on one event loop."""
@@ -104,9 +106,9 @@ class StoreClient(Calls):
 
     async def cas(self, key: bytes, expected_mod_revision: int, value: bytes, *, lease: int = 0) -> CasReply:
         """Put if the key is at `expected_mod_revision` (0: does not exist); else `.kv` is the current version."""
-        compare = [[key, None, int(Target.MOD), int(Relation.EQUAL), expected_mod_revision]]
+        compare = [[key, None, _MOD, _EQUAL, expected_mod_revision]]
         revision, succeeded, results = await self._write(
-            Action.TXN, compare, [[int(Do.PUT), key, value, lease]], [[int(Do.RANGE), key]]
+            Action.TXN, compare, [[_PUT, key, value, lease]], [[_RANGE, key]]
         )
         if succeeded:
             return CasReply(results[0][0], True, None)
@@ -114,9 +116,9 @@ class StoreClient(Calls):
 
     async def cad(self, key: bytes, expected_mod_revision: int) -> CasReply:
         """Delete if the key is at `expected_mod_revision`; `.kv` is what was deleted, or the current version."""
-        compare = [[key, None, int(Target.MOD), int(Relation.EQUAL), expected_mod_revision]]
+        compare = [[key, None, _MOD, _EQUAL, expected_mod_revision]]
         revision, succeeded, results = await self._write(
-            Action.TXN, compare, [[int(Do.DELETE), key, None, int(PutFlag.PREV_KV)]], [[int(Do.RANGE), key]]
+            Action.TXN, compare, [[int(Do.DELETE), key, None, int(PutFlag.PREV_KV)]], [[_RANGE, key]]
         )
         kvs = results[0][2] if succeeded else results[0][3]
         return CasReply(results[0][0] if succeeded else revision, succeeded, key_value(kvs[0] if kvs else None))

@@ -56,7 +56,8 @@ class WatchStream:
         self.fed_by = 0
         """Feed on the current connection; 0 while catching up."""
         self.suspended = False
-        self._batches: deque[WatchBatch] = deque()
+        self._batches: deque[tuple[WatchBatch, int]] = deque()
+        """With the bytes of their values."""
         self._events = 0
         self._bytes = 0
         """Held for the reader."""
@@ -114,9 +115,9 @@ class WatchStream:
         return self._take()
 
     def _take(self) -> WatchBatch:
-        batch = self._batches.popleft()
+        batch, size = self._batches.popleft()
         self._events -= len(batch.events)
-        self._bytes -= _size(batch)
+        self._bytes -= size
         if self.suspended and not self._batches:
             self.suspended = False
             self._client.resume(self)
@@ -167,7 +168,7 @@ class WatchStream:
     def progress(self, revision: int) -> None:
         if revision + 1 >= self.next > 0:
             self.next = revision + 1
-            if self._batches and not self._batches[-1].events:
+            if self._batches and not self._batches[-1][0].events:
                 self._batches.pop()
             self._push(WatchBatch(revision, ()))
 
@@ -175,9 +176,10 @@ class WatchStream:
         if self._on_batch is not None:
             self._on_batch(batch)
             return
-        self._batches.append(batch)
+        size = _size(batch)
+        self._batches.append((batch, size))
         self._events += len(batch.events)
-        self._bytes += _size(batch)
+        self._bytes += size
         self._wake()
 
     def _wake(self) -> None:
@@ -240,6 +242,7 @@ class WatchTable:
 
 def events_of(raw: list[list[Any]]) -> tuple[Event, ...]:
     """From the wire's `[type, key-value, previous]`."""
+    new = tuple.__new__  # a third of the time of a NamedTuple's own constructor
     return tuple(
-        [Event(_TYPES[kind], KeyValue(*kv), None if prev is None else KeyValue(*prev)) for kind, kv, prev in raw]
+        [new(Event, (_TYPES[kind], new(KeyValue, kv), prev and new(KeyValue, prev))) for kind, kv, prev in raw]
     )

@@ -66,7 +66,7 @@ class Requests:
             else:
                 connection.answer(number, failure(error))
 
-        if query.flags & RangeFlag.SERIALIZABLE:
+        if query.flags & int(RangeFlag.SERIALIZABLE):
             ready(None)
         else:
             self.barrier.read(ready)

@@ -13,6 +13,7 @@ from __future__ import annotations
 
 import heapq
 from collections.abc import Iterator
+from dataclasses import dataclass
 from itertools import islice
 from struct import Struct
 from typing import NamedTuple
@@ -36,6 +37,7 @@ COMPACT_STEP_RECORDS = 512
 _PLACE = Struct('>QQIQQ')
 _LOG_KEY = Struct('>QI')
 _U64 = Struct('>Q')
+_COUNT_ONLY, _KEYS_ONLY = int(RangeFlag.COUNT_ONLY), int(RangeFlag.KEYS_ONLY)  # `&` on a flag takes a microsecond
 _NOWHERE = bytes(12)
 _HEAD = 13  # of a log record: the log key of the version before (12), then 1 for a put, 0 for a delete
 
@@ -50,7 +52,8 @@ class Place(NamedTuple):
     lease: int
 
 
-class Change(NamedTuple):
+@dataclass(slots=True)
+class Change:
     """One applied write, as watches see it."""
 
     revision: int
@@ -128,6 +131,11 @@ class Store:
         raw = self.engine.get(Table.KEYS, key)
         return None if raw is None else Place._make(_PLACE.unpack(raw))
 
+    def mod_revision(self, key: bytes) -> int:
+        """0 when the key does not exist."""
+        raw = self.engine.get(Table.KEYS, key)
+        return 0 if raw is None else int.from_bytes(raw[8:16], 'big')
+
     def current(self, key: bytes) -> bytes | None:
         """The packed newest version, None when the key does not exist."""
         raw = self.engine.get(Table.KEYS, key)
@@ -156,12 +164,12 @@ class Store:
         if query.end is None and not past and not select.is_special(query):
             return self._one(query)
         found = self._past(query) if past else self._now(query)
-        if query.flags & RangeFlag.COUNT_ONLY and not select.is_special(query):
+        if query.flags & _COUNT_ONLY and not select.is_special(query):
             return RangeResult(self.revision, sum(1 for _ in found), False, [], False)
         if not select.is_special(query):
             return self._listed(query, found, bytes_max, 0 if written else query.revision or self.revision)
         total, kept = select.apply(query, ((log_key, self._record(log_key)[_HEAD:]) for log_key in found))
-        if query.flags & RangeFlag.COUNT_ONLY:
+        if query.flags & _COUNT_ONLY:
             return RangeResult(self.revision, total, False, [], False)
         return self._listed(query, iter(kept), bytes_max, 0)._replace(total=total)
 
@@ -169,7 +177,7 @@ class Store:
         """at: the revision that `found` is true at, by which the number of keys may be known already; 0: it is not."""
         kvs: list[bytes] = []
         size = 0
-        keys_only, limit = query.flags & RangeFlag.KEYS_ONLY, query.limit if query.limit > 0 else 1 << 62
+        keys_only, limit = query.flags & _KEYS_ONLY, query.limit if query.limit > 0 else 1 << 62
         kv = b''
         for log_key in found:
             if len(kvs) >= limit or size >= bytes_max or len(kvs) == RANGE_KEYS_MAX:
@@ -195,10 +203,10 @@ class Store:
         kv = self.current(query.key)
         if kv is None:
             return RangeResult(self.revision, 0, False, [], False)
-        if query.flags & RangeFlag.COUNT_ONLY:
+        if query.flags & _COUNT_ONLY:
             return RangeResult(self.revision, 1, False, [], False)
         return RangeResult(
-            self.revision, 1, False, [select.without_value(kv) if query.flags & RangeFlag.KEYS_ONLY else kv], False
+            self.revision, 1, False, [select.without_value(kv) if query.flags & _KEYS_ONLY else kv], False
         )
 
     def page(self, start: bytes, revision: int, limit: int) -> list[bytes]:

@@ -15,7 +15,7 @@ from kstore.engine.layers import Table
 from kstore.errors import BadRequest, KeyNotFound, LeaseNotFound, TooLarge
 from kstore.model import NO_END, Do, PutFlag, RangeQuery, Relation, Target
 from kstore.mvcc.store import Change, Place, Store, pack_array
-from kstore.wire import pack
+from kstore.wire import pack, unpack
 
 TXN_OPS_MAX = 128
 """Operations of a branch, and compares, of one transaction."""
@@ -24,6 +24,7 @@ KEY_BYTES_MAX = 480
 VALUE_BYTES_MAX = 1536 * 1024
 INT_MAX = (1 << 63) - 1
 _NIL = b'\xc0'
+_SWAP = (Target.MOD, Relation.EQUAL, Do.PUT, Do.RANGE)
 
 
 @dataclass(slots=True)
@@ -129,6 +130,8 @@ def parse_operations(raw: object) -> list[Operation]:
 
 def _check_duplicates(operations: Sequence[Operation]) -> None:
     """A key is put at most once, and not both put and deleted."""
+    if len(operations) < 2:
+        return
     puts = [op.key for op in operations if isinstance(op, Put)]
     known = set(puts)
     if len(known) < len(puts):
@@ -196,8 +199,6 @@ def _holds(store: Store, compare: Compare, key: bytes, place: Place) -> bool:
 
 
 def value_of(store: Store, key: bytes) -> bytes:
-    from kstore.wire import unpack  # noqa: PLC0415 — rare path
-
     kv = store.current(key)
     return b'' if kv is None else unpack(kv)[1]
 
@@ -232,6 +233,22 @@ def run(store: Store, operations: Sequence[Operation], changes: list[Change]) ->
     if len(changes) > first:
         store.revision = revision
     return results
+
+
+def swap(store: Store, compares: Any, success: Any, failure: Any) -> Change | None:
+    """Apply a winning compare-and-swap of one key, which is nearly every write of an API server.
+
+    Returns None and changes nothing for any other transaction. Raises what parsing the transaction would raise.
+    """
+    match compares, success, failure:
+        case [[key, None, target, relation, mod]], [[then, put_key, value, lease]], [[otherwise, read_key]] if (
+            (target, relation, then, otherwise) == _SWAP and key == put_key == read_key and type(mod) is int
+        ):
+            parse_put(check_key(key), value, lease)
+            if store.mod_revision(key) == mod and (not lease or lease in store.leases):
+                store.revision += 1
+                return store.put(key, value, lease, store.revision, 0)
+    return None
 
 
 def _put(store: Store, op: Put, revision: int, changes: list[Change], first: int) -> bytes:

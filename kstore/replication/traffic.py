@@ -56,12 +56,13 @@ class Traffic:
     # -- outgoing ------------------------------------------------------------------------------------------------
 
     def send(self, core: RaftCore, messages: Sequence[Message]) -> None:
-        snapshots = [m for m in messages if m.type == MessageType.SNAPSHOT]
-        if snapshots:
-            for m in snapshots:
+        plain = []
+        for m in messages:
+            if m.type == MessageType.SNAPSHOT:
                 self._send_snapshot(core, m)
-            messages = [m for m in messages if m.type != MessageType.SNAPSHOT]
-        self._transport.send(messages)
+            else:
+                plain.append(m)
+        self._transport.send(plain)
 
     def _send_snapshot(self, core: RaftCore, m: Message) -> None:
         if m.to in self._senders or self._group is None:

@@ -43,6 +43,7 @@ import structlog
 from kcore.env import AppendFile, Disk, is_full
 from kstore.raft.errors import LogCorrupt
 from kstore.raft.messages import NO_ONE, ConfState, Entry, HardState, SnapshotMeta, entries_from_wire
+from kstore.wire import pack
 
 log = structlog.get_logger('kstore.wal')
 
@@ -221,9 +222,9 @@ class Wal:
         if entries:
             self._last = entries[-1].index
             for part in _split(entries):
-                self._pending.append(msgpack.packb((_BATCH, self._hard_state, part)))
+                self._pending.append(pack((_BATCH, self._hard_state, part)))
         elif hard_state is not None:
-            self._pending.append(msgpack.packb((_BATCH, hard_state, ())))
+            self._pending.append(pack((_BATCH, hard_state, ())))
 
     def mark(self, meta: SnapshotMeta, *, replaces: bool) -> None:
         """For the next `take`: the log begins behind `meta` from now on.
@@ -232,7 +233,7 @@ class Wal:
         """
         self._begin = meta
         self._last = meta.index if replaces else max(self._last, meta.index)
-        self._pending.append(msgpack.packb((_MARK, meta, replaces)))
+        self._pending.append(pack((_MARK, meta, replaces)))
 
     def take(self) -> Batch:
         """All that was appended since the last call, for `write`."""

@@ -123,6 +123,9 @@ class StoreFsm:
         return txn.run(self.store, (txn.parse_delete(key, end, flags),), self._changes)[0]
 
     def _txn(self, compares: Any, success: Any, failure: Any) -> bytes:
+        if (change := txn.swap(self.store, compares, success, failure)) is not None:
+            self._changes.append(change)
+            return pack((change.revision, True, ((change.revision, None),)))
         conditions = txn.parse_compares(compares)
         branches = txn.parse_operations(failure), txn.parse_operations(success)
         succeeded = all(txn.holds(self.store, c) for c in conditions)

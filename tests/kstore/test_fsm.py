@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import errno
+import itertools
 from collections.abc import AsyncIterator
 from typing import Any
 
@@ -16,6 +17,7 @@ from kstore.engine.layers import Engine, Table
 from kstore.engine.memory import Image, MemoryBackend
 from kstore.errors import BadRequest, LeaseExists, LeaseNotFound, SessionExpired, Stopped, TooLarge
 from kstore.model import RangeQuery
+from kstore.mvcc import txn
 from kstore.raft.messages import ConfState, Entry, EntryKind, SnapshotMeta
 from kstore.state import session
 from kstore.state.fsm import StoreFsm
@@ -264,3 +266,22 @@ async def test_whatever_is_no_whole_snapshot_is_refused(data: bytes, step: int):
 
     with pytest.raises(ValueError, match='bad snapshot'):
         await Machine().fsm.restore(SnapshotMeta(4, 1, ConfState((1,))), stream())
+
+
+def test_a_swap_has_the_result_and_effect_of_the_general_transaction(monkeypatch: pytest.MonkeyPatch) -> None:
+    def outcomes() -> list[Any]:
+        found = []
+        odd = [None, False, 0, 1, 2, 2.0, 3, 7, -1, b'', b'b', b'k' * 999, 'a', []]
+        for (key, mod), field, value in itertools.product([(b'a', 2), (b'new', 0), (b'', 0)], range(11), odd):
+            fields = [key, None, 2, 0, mod, 1, key, b'v', 0, 3, key]
+            fields[field] = value
+            m = Machine()
+            m.fsm.on_changes = lambda *published: found.append(published)
+            m.do(Action.GRANT, 7, 60)
+            m.do(Action.PUT, b'a', b'old', 7)
+            found.append((m.do(Action.TXN, [fields[:5]], [fields[5:9]], [fields[9:]]), m.state()))
+        return found
+
+    fast = outcomes()
+    monkeypatch.setattr(txn, 'swap', lambda *_: None)
+    assert fast == outcomes()

@@ -251,5 +251,5 @@ class Workload:
 
 def _first(stream: Any) -> int:
     """Where a watch from now on began: events may have arrived with the answer."""
-    waiting = [b.events[0].kv.mod_revision for b in stream._batches if b.events]
+    waiting = [b.events[0].kv.mod_revision for b, _ in stream._batches if b.events]
     return min([stream.next, *waiting])
