@@ -49,12 +49,20 @@ STORE = (
     Goal('get', '100 clients', 'ops_per_s', 1.5),
     Goal('get-serializable', '100 clients', 'ops_per_s', 1.5),
     Goal('watch', '1 watchers', 'events_per_s', 1),
-    Goal('watch', '100 watchers', 'events_per_s', 5),
     Goal('watch', '100 watchers', 'p99_ms', 1),
-    Goal('watch', '100 watchers, 16 writers', 'events_per_s', 5),
-    Goal('watch', '1000 watchers', 'events_per_s', 5),
     Goal('watch', '1000 watchers', 'p99_ms', 1),
-    Goal('watch', '1000 watchers, 16 writers', 'events_per_s', 5),
+    *(
+        Goal('watch', f'{watchers} watchers{connections}{writers}', metric, ratio)
+        for watchers in (100, 1000)
+        for connections in ('', ', own connections')
+        for writers, metric, ratio in (
+            ('', 'events_per_s', 1),  # the time of a put bounds one writer
+            ('', 'server_us', 0.2),
+            (', 16 writers', 'server_us', 0.2),
+            (', 16 writers', 'events_per_s', 5),
+            (', 16 writers', 'sustained_per_s', 5),
+        )
+    ),
     Goal('cas', '16 contenders', 'wins_per_s', 4),
     Goal('lease', '100 clients', 'ops_per_s', 1),
     Goal('failover', FAILOVER, 'median_ms', most=500),

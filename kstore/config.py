@@ -17,6 +17,7 @@ class StoreConfig(Config):
     model_config = SettingsConfigDict(
         env_prefix='KSTORE_', frozen=True, extra='forbid', nested_model_default_partial_update=False
     )
+    latency_critical = True
 
     id: int = Field(1, gt=0, lt=1 << 31, description='ID of this member; a key of --peers.')
     data_dir: Path = Field(description='Directory for the log and the state; created if missing.')
@@ -34,7 +35,9 @@ class StoreConfig(Config):
     tls_ca: Path | None = Field(None, description='CA of the certificates that clients and peers must present.')
     tick_ms: int = Field(25, ge=5, le=1_000, description='Length of one Raft tick.')
     election_ticks: int = Field(12, ge=3, description='Ticks without a message from the leader before an election.')
-    heartbeat_ticks: int = Field(2, ge=1, description='Ticks between heartbeats of the leader.')
+    heartbeat_ticks: int = Field(
+        2, ge=1, description='Ticks between heartbeats. An idle leader waits a third of --election-ticks.'
+    )
     request_timeout_s: float = Field(5.0, gt=0, description='Longest wait for a leader or a commit.')
     flush_ms: int = Field(
         250, ge=10, le=60_000, description='Delay before applied writes are flushed. The log already has them.'

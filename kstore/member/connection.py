@@ -34,39 +34,53 @@ log = structlog.get_logger('kstore.connection')
 
 WRITE_BUFFER_BYTES = 1024 * 1024
 """Unsent bytes at which a connection counts as slow: no more events, no more requests read, until it drains."""
+EVENT_WRITES = 64
+"""Connections that are sent events in one event-loop iteration. Requests and Raft are served in between."""
 HELLO_TIMEOUT_S = 10.0
 """A connection that has sent no hello by then is closed."""
 
 
 class Outbox:
-    """The connections that have output queued. It is written in the next event-loop iteration, or earlier by an
-    explicit `flush`.
-    """
+    """The connections that have output queued. Those with answers are written first, then those with only events."""
 
     def __init__(self) -> None:
         self._loop = asyncio.get_running_loop()
-        self._waiting: list[Connection] = []
+        self._scheduled = False
+        self._answered: dict[Connection, None] = {}
+        self._notified: deque[Connection] = deque()
 
-    def add(self, connection: Connection) -> None:
-        if not self._waiting:
-            self._loop.call_soon(self.flush)
-        self._waiting.append(connection)
+    def add_answer(self, connection: Connection) -> None:
+        self._answered[connection] = None
+        self._schedule()
+
+    def add_events(self, connection: Connection) -> None:
+        self._notified.append(connection)
+        self._schedule()
 
     def flush(self) -> None:
-        waiting, self._waiting = self._waiting, []
-        for connection in waiting:
+        """Write all answers, and the events of the EVENT_WRITES connections that have waited longest."""
+        answered, self._answered = self._answered, {}
+        for connection in answered:
             connection.flush()
+        for _ in range(min(len(self._notified), EVENT_WRITES)):
+            self._notified.popleft().flush()
 
-    def flush_answers(self) -> list[Connection]:
-        """Let answers go before events are made. Returns the connections that watch as well, to be flushed after that:
-        both leave in one write.
-        """
-        waiting, self._waiting = self._waiting, []
-        watching = [connection for connection in waiting if connection.watches]
-        for connection in waiting:
+    def flush_answers(self) -> None:
+        """Write answers before events are encoded. A connection with watches gets both in one write, from `flush`."""
+        for connection in tuple(self._answered):
             if not connection.watches:
                 connection.flush()
-        return watching
+
+    def _schedule(self) -> None:
+        if not self._scheduled:
+            self._scheduled = True
+            self._loop.call_soon(self._run)
+
+    def _run(self) -> None:
+        self._scheduled = False
+        self.flush()
+        if self._notified:
+            self._schedule()
 
 
 class Handler(Protocol):
@@ -105,7 +119,9 @@ class Connection(asyncio.Protocol):
         self._transport: asyncio.Transport | None = None
         self._receive: Callable[[bytes], None] = self._on_hello
         self._timer: asyncio.TimerHandle | None = None
-        self._stuck = self._paused = False
+        self._stuck = False
+        self.writable = False
+        """Whether events may be added; False while the client does not read."""
         self.peer = 0
         """Member id of the other side; 0 for a client."""
         self.name = ''
@@ -116,6 +132,7 @@ class Connection(asyncio.Protocol):
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast(asyncio.Transport, transport)
         self._transport.set_write_buffer_limits(high=0)  # uvloop then writes at once, not after another poll
+        self.writable = True
         self.name = str(transport.get_extra_info('peername'))
         self._timer = self._loop.call_later(HELLO_TIMEOUT_S, self._no_hello)
         self._handler.opened(self)
@@ -137,8 +154,8 @@ class Connection(asyncio.Protocol):
     def resume_writing(self) -> None:
         """The kernel has taken everything."""
         self._stuck = False
-        paused, self._paused = self._paused, False
-        if paused and self._transport is not None and not self._transport.is_closing():
+        if not self.writable and self._transport is not None and not self._transport.is_closing():
+            self.writable = True
             if not self.peer:
                 self._transport.resume_reading()
             if self._deferred:
@@ -148,7 +165,7 @@ class Connection(asyncio.Protocol):
     def connection_lost(self, exc: Exception | None) -> None:
         if isinstance(exc, ssl.SSLError):
             log.warning('connection refused', client=self.name, err=str(exc))
-        self._transport = None
+        self._transport, self.writable = None, False
         self._out.clear()
         self._deferred.clear()
         if self._timer is not None:
@@ -158,17 +175,19 @@ class Connection(asyncio.Protocol):
 
     # -- sending -------------------------------------------------------------------------------------------------
 
-    @property
-    def writable(self) -> bool:
-        """Whether events may be added; False while the client does not read."""
-        return not self._paused and self._transport is not None
-
     def send(self, data: bytes) -> None:
         """Queue a whole frame; up to WRITE_BUFFER_BYTES from one loop iteration leave in one write."""
-        out = self._out
-        if not out:
-            self._handler.outbox.add(self)
-        out.append(data)
+        self._handler.outbox.add_answer(self)
+        self._queue(data)
+
+    def send_events(self, frames: bytes) -> None:
+        """Queue frames that may wait for the answers to other connections. The bytes are shared, not copied."""
+        if not self._out:
+            self._handler.outbox.add_events(self)
+        self._queue(frames)
+
+    def _queue(self, data: bytes) -> None:
+        self._out.append(data)
         self._out_bytes += len(data)
         if self._out_bytes > WRITE_BUFFER_BYTES:
             self.flush()
@@ -203,8 +222,8 @@ class Connection(asyncio.Protocol):
         out, self._out, self._out_bytes = self._out, [], 0
         if self._transport is not None and out:
             self._transport.write(out[0] if len(out) == 1 else b''.join(out))
-            if self._stuck and not self._paused and self._transport.get_write_buffer_size() > WRITE_BUFFER_BYTES:
-                self._paused = True
+            if self._stuck and self.writable and self._transport.get_write_buffer_size() > WRITE_BUFFER_BYTES:
+                self.writable = False
                 if not self.peer:
                     self._transport.pause_reading()
 

@@ -60,7 +60,7 @@ class Member:
         clock = self._clock = env.clock
         self.fsm = StoreFsm(engine)
         self.store = self.fsm.store
-        self.hub = Hub(self.store)
+        self.hub = Hub(self.store, asyncio.get_running_loop().call_later)
         self._hello = Hello(Role.CLIENT, zlib.crc32(config.cluster.encode()), config.id)
         self.leader_known = asyncio.Event()
         """Set once this member has known a leader."""
@@ -106,7 +106,9 @@ class Member:
         self.fsm.on_changes = self._changed
         self.fsm.on_restore = self._restored
         self.fsm.on_member = self._members_changed
+        self.peers.on_up = node.peer_found
         self.peers.on_down = self._peer_down
+        self.node.patient = lambda: not self.hub.watches
         self.node.on_leader_change(self._leader_changed)
 
     async def run(self, tls: ClientTls = None) -> NoReturn:
@@ -219,7 +221,7 @@ class Member:
             'leases': len(self.store.leases),
             'sessions': len(self.fsm.sessions),
             'connections': len(self.connections),
-            'watches': sum(len(c.watches) for c in self.connections),
+            'watches': self.hub.watches,
             'feeds': len(self.hub),
             'db_bytes': backend.size_bytes,
             'db_used_bytes': backend.used_bytes,
@@ -242,14 +244,13 @@ class Member:
         self.node.peer_lost(peer)
 
     def _changed(self, changes: Sequence[Change], revision: int) -> None:
-        watching = self.outbox.flush_answers()  # first: one waits for each of them
+        self.outbox.flush_answers()
         self.hub.publish(changes, revision)
-        for connection in watching:
-            connection.flush()
+        self.outbox.flush()
 
     def _restored(self) -> None:
         self._members_changed()
-        published, self.hub.published = self.hub.published, self.store.revision
+        published = self.hub.restart()
         for connection in self.connections:
             connection.watches.restart(published)
 

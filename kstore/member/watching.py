@@ -8,13 +8,12 @@ resumed.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from typing import Protocol
 
 from kstore.errors import BadRequest, Compacted, Overloaded, StoreError, to_wire
 from kstore.mvcc.store import Store
-from kstore.mvcc.watch import Encoder, Feed, Hub, Scope, feed_head, history_head, progress_frame
+from kstore.mvcc.watch import Hub, Scope, encode_event, encode_frames, feed_head, history_head, progress_frame
 from kstore.wire import Stream, frame, pack
 
 WATCHES_MAX = 10_000
@@ -24,10 +23,11 @@ WATCHES_MAX = 10_000
 class Outlet(Protocol):
     """What the watches need of their connection."""
 
-    @property
-    def writable(self) -> bool: ...
+    writable: bool
 
     def send(self, data: bytes) -> None: ...
+
+    def send_events(self, frames: bytes) -> None: ...
 
     def call_soon_pump(self) -> None:
         """Call `Watches.pump` in a later loop iteration."""
@@ -41,14 +41,26 @@ class Watch:
     """Next revision to send, while catching up."""
 
 
-@dataclass(eq=False, slots=True)
 class Subscription:
     """A feed on this connection."""
 
-    feed: Feed
-    watches: set[int] = field(default_factory=set)
-    behind: int = 0
-    """First revision not sent; 0 while up to date."""
+    __slots__ = ('_outlet', 'behind', 'feed', 'watches')
+
+    def __init__(self, hub: Hub, scope: Scope, outlet: Outlet) -> None:
+        self._outlet = outlet
+        self.watches: set[int] = set()
+        self.behind = 0
+        """First revision not sent; 0 while up to date."""
+        self.feed = hub.join(scope, self)
+
+    def deliver(self, frames: bytes, first: int) -> None:
+        """From the hub: see `kstore.mvcc.watch.Listener`."""
+        if self.behind:
+            return
+        if self._outlet.writable:
+            self._outlet.send_events(frames)
+        else:
+            self.behind = first
 
 
 class Watches:
@@ -61,7 +73,6 @@ class Watches:
         self._catching_up: dict[int, Watch] = {}
         self._fed: dict[int, Subscription] = {}
         self._subscriptions: dict[Scope, Subscription] = {}
-        self._by_feed: dict[int, Subscription] = {}
         self._pumping = False
 
     def __len__(self) -> int:
@@ -86,11 +97,13 @@ class Watches:
         if start < self._store.compacted:
             raise Compacted(f'revision {start} has been compacted', self._store.compacted)
         self._catching_up[watch_id] = Watch(watch_id, scope, start)
+        self._hub.watches += 1
         self._schedule()
         return start
 
     def remove(self, watch_id: int) -> None:
         """End a watch; an unknown one is fine."""
+        self._hub.watches -= watch_id in self._catching_up or watch_id in self._fed
         if self._catching_up.pop(watch_id, None) is None:
             subscription = self._fed.pop(watch_id, None)
             if subscription is not None:
@@ -101,26 +114,18 @@ class Watches:
     def progress(self, watch_id: int) -> None:
         """Send a progress notice if the watch has caught up."""
         subscription = self._fed.get(watch_id)
-        if subscription is not None and not subscription.behind:
+        if subscription is None:
+            return
+        self._hub.settle(subscription.feed.scope)
+        if not subscription.behind:
             self._outlet.send(progress_frame(subscription.feed, self._hub.published))
 
     def close(self) -> None:
+        self._hub.watches -= len(self)
         for subscription in tuple(self._subscriptions.values()):
             self._unsubscribe(subscription)
         self._catching_up.clear()
         self._fed.clear()
-
-    def deliver(self, feed: Feed, frames: Sequence[bytes], first: int) -> None:
-        """From the hub: see `kstore.mvcc.watch.Listener`."""
-        subscription = self._by_feed[feed.id]
-        if subscription.behind:
-            return
-        outlet = self._outlet
-        if outlet.writable:
-            for data in frames:
-                outlet.send(data)
-        else:
-            subscription.behind = first
 
     def restart(self, published: int) -> None:
         """A snapshot replaced the state: all watches continue from history after `published`."""
@@ -162,9 +167,12 @@ class Watches:
                 self.remove(watch_id)
                 self._cancel(watch_id, e)
             return
+        if last >= self._hub.published:
+            self._hub.settle(feed.scope)  # history has covered the pending events
         subscription.behind = 0 if last >= self._hub.published else last + 1
 
     def _pump_watch(self, watch: Watch) -> None:
+        self._hub.settle(watch.scope)
         subscription = self._subscriptions.get(watch.scope)
         if subscription is not None and subscription.behind:
             return  # the subscription first: both must reach the present in the same iteration
@@ -178,8 +186,7 @@ class Watches:
         if watch.position <= self._hub.published:
             return
         if subscription is None:
-            feed = self._hub.join(watch.scope, self)
-            subscription = self._subscriptions[watch.scope] = self._by_feed[feed.id] = Subscription(feed)
+            subscription = self._subscriptions[watch.scope] = Subscription(self._hub, watch.scope, self._outlet)
         del self._catching_up[watch.id]
         subscription.watches.add(watch.id)
         self._fed[watch.id] = subscription
@@ -190,8 +197,8 @@ class Watches:
         """One slice of history; returns its last revision."""
         changes, last = self._hub.history(scope, start)
         if changes:
-            for data in Encoder(self._store).frames(head, scope, changes, last):
-                self._outlet.send(data)
+            events = [encode_event(self._store, change, scope.flags) for change in changes]
+            self._outlet.send(encode_frames(head, events, last))
         return last
 
     def _cancel(self, watch_id: int, error: StoreError) -> None:
@@ -199,6 +206,5 @@ class Watches:
         self._outlet.send(frame(pack([0, int(Stream.CANCELLED), watch_id, code, body])))
 
     def _unsubscribe(self, subscription: Subscription) -> None:
-        self._hub.leave(subscription.feed, self)
+        self._hub.leave(subscription.feed, subscription)
         del self._subscriptions[subscription.feed.scope]
-        del self._by_feed[subscription.feed.id]

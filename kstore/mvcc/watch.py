@@ -5,6 +5,10 @@ same feed once it has caught up with the present: the events of a batch are enco
 delivering them costs a listener one append of shared bytes. Watches in the past read `history` until they reach the
 present.
 
+Each listener costs a system call per frame, however many events the frame holds. After sending, a feed with many
+listeners therefore rests in proportion to their number, and sends the events of that time as one frame. An event
+that finds its feed rested leaves at once.
+
 To find the feeds of a key, the line of keys is cut at every start and end of a feed; each piece knows its feeds, so a
 look-up is one bisection however many feeds there are.
 """
@@ -12,7 +16,7 @@ look-up is one bisection however many feeds there are.
 from __future__ import annotations
 
 from bisect import bisect_right
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple, Protocol
 
@@ -26,7 +30,13 @@ FRAGMENT_BYTES = 1024 * 1024
 HISTORY_RECORDS = 1_000
 HISTORY_BYTES = 4 * 1024 * 1024
 """Log records, and their bytes, read for one watch per event-loop iteration. A revision is never split."""
+REST_PER_LISTENER_S = 0.0002
+REST_S_MIN, REST_S_MAX = 0.001, 0.03
+"""The rest of a feed between two frames. One below the minimum, the resolution of timers, is skipped."""
+PENDING_BYTES_MAX = 256 * 1024
+"""Events at which a resting feed sends early."""
 _NIL = b'\xc0'
+_PREV_KV, _NO_PUT, _NO_DELETE = int(WatchFlag.PREV_KV), int(WatchFlag.NO_PUT), int(WatchFlag.NO_DELETE)
 
 
 class Scope(NamedTuple):
@@ -42,13 +52,13 @@ class Scope(NamedTuple):
         return key >= self.key and (self.end == NO_END or key < self.end)
 
     def wants(self, change: Change) -> bool:
-        return not self.flags & (WatchFlag.NO_PUT if change.is_put else WatchFlag.NO_DELETE)
+        return not self.flags & (_NO_PUT if change.is_put else _NO_DELETE)
 
 
 class Listener(Protocol):
-    """A connection."""
+    """A connection's subscription to a feed."""
 
-    def deliver(self, feed: Feed, frames: Sequence[bytes], first: int) -> None:
+    def deliver(self, frames: bytes, first: int) -> None:
         """Append shared frames whose oldest revision is `first`; must not block, may choose to read history later."""
 
 
@@ -56,53 +66,44 @@ class Listener(Protocol):
 class Feed:
     id: int
     scope: Scope
-    listeners: list[Listener] = field(default_factory=list)
-    pending: list[Change] = field(default_factory=list)
-    """Changes of the batch being published."""
+    listeners: dict[Listener, None] = field(default_factory=dict)
+    pending: list[bytes] = field(default_factory=list)
+    """Packed events that are published but not sent."""
+    pending_bytes: int = 0
+    first: int = 0
+    """Revision of the oldest pending event."""
+    resting: bool = False
     progress: int = 0
     """Newest revision sent to the listeners."""
 
 
-class Encoder:
-    """Packed events of one batch, each at most once with and once without the previous version."""
+def encode_event(store: Store, change: Change, flags: int) -> bytes:
+    """`[type, key-value, previous or nil]`."""
+    previous = (store.previous(change) if flags & _PREV_KV else None) or _NIL
+    return b''.join((b'\x93', change.record[12:], previous))
 
-    def __init__(self, store: Store) -> None:
-        self._store = store
-        self._plain: dict[bytes, bytes] = {}
-        self._full: dict[bytes, bytes] = {}
 
-    def event(self, change: Change, with_prev: bool) -> bytes:
-        """`[type, key-value, previous or nil]`."""
-        known = self._full if with_prev else self._plain
-        record = change.record
-        packed = known.get(record)
-        if packed is None:
-            previous = (self._store.previous(change) if with_prev else None) or _NIL
-            packed = known[record] = b'\x93' + record[12:13] + record[13:] + previous
-        return packed
-
-    def frames(self, head: bytes, scope: Scope, changes: Iterable[Change], revision: int) -> list[bytes]:
-        """Frames `[0, kind, id, revision, more, events]`; `head` is the packed `0, kind, id`."""
-        with_prev = bool(scope.flags & WatchFlag.PREV_KV)
-        frames: list[bytes] = []
-        events: list[bytes] = []
-        size = 0
-        head = b'\x96' + head + pack(revision)
-        for change in changes:
-            packed = self.event(change, with_prev)
-            if size + len(packed) > FRAGMENT_BYTES and events:
-                frames.append(frame(head + b'\xc3' + pack_array(events)))
-                events, size = [], 0
-            events.append(packed)
-            size += len(packed)
-        frames.append(frame(head + b'\xc2' + pack_array(events)))
-        return frames
+def encode_frames(head: bytes, events: Iterable[bytes], revision: int) -> bytes:
+    """Frames `[0, kind, id, revision, more, events]`; `head` is the packed `0, kind, id`."""
+    frames: list[bytes] = []
+    fragment: list[bytes] = []
+    size = 0
+    head = b'\x96' + head + pack(revision)
+    for event in events:
+        if size + len(event) > FRAGMENT_BYTES and fragment:
+            frames.append(frame(head + b'\xc3' + pack_array(fragment)))
+            fragment, size = [], 0
+        fragment.append(event)
+        size += len(event)
+    frames.append(frame(head + b'\xc2' + pack_array(fragment)))
+    return b''.join(frames)
 
 
 class Hub:
     """All feeds of a member."""
 
-    def __init__(self, store: Store) -> None:
+    def __init__(self, store: Store, call_later: Callable[[float, Callable[[Feed], None], Feed], object]) -> None:
+        self._call_later = call_later
         self._store = store
         self._feeds: dict[Scope, Feed] = {}
         self._next_id = 1
@@ -113,6 +114,9 @@ class Hub:
         self.published = store.revision
         """Everything up to this revision has been given to the feeds."""
         self.history_records = HISTORY_RECORDS
+        self.rest_per_listener_s, self.rest_s_max = REST_PER_LISTENER_S, REST_S_MAX
+        self.watches = 0
+        """Open watches of all connections."""
         self.events = 0
         """Events handed to listeners, for metrics."""
 
@@ -120,16 +124,17 @@ class Hub:
         return len(self._feeds)
 
     def join(self, scope: Scope, listener: Listener) -> Feed:
+        """The listener gets everything after `published`, provided that `settle` was called first."""
         feed = self._feeds.get(scope)
         if feed is None:
             feed = self._feeds[scope] = Feed(self._next_id, scope)
             self._next_id += 1
             self._stale = True
-        feed.listeners.append(listener)
+        feed.listeners[listener] = None
         return feed
 
     def leave(self, feed: Feed, listener: Listener) -> None:
-        feed.listeners.remove(listener)
+        del feed.listeners[listener]
         if not feed.listeners:
             del self._feeds[feed.scope]
             self._stale = True
@@ -143,33 +148,66 @@ class Hub:
         return (*exact, *ranges) if exact else ranges
 
     def publish(self, changes: Sequence[Change], revision: int) -> None:
-        """Send each feed its part of `changes` (whole revisions, in order)."""
-        if self._feeds:
-            touched: list[Feed] = []
-            for change in changes:
-                for feed in self.feeds_of(change.key):
-                    if feed.scope.wants(change):
-                        if not feed.pending:
-                            touched.append(feed)
-                        feed.pending.append(change)
-            encoder = Encoder(self._store)
-            for feed in touched:
-                mine, feed.pending = feed.pending, []
-                frames = encoder.frames(feed_head(feed.id), feed.scope, mine, revision)
-                feed.progress = revision
-                self.events += len(mine) * len(feed.listeners)
-                for listener in tuple(feed.listeners):
-                    listener.deliver(feed, frames, mine[0].revision)
+        """Give each feed its part of `changes` (whole revisions, in order)."""
         self.published = revision
+        if not self._feeds:
+            return
+        touched: dict[Feed, None] = {}
+        for change in changes:
+            encoded = [b'', b'']  # without and with the previous version
+            for feed in self.feeds_of(change.key):
+                if feed.scope.wants(change):
+                    form = feed.scope.flags & _PREV_KV
+                    event = encoded[form] = encoded[form] or encode_event(self._store, change, form)
+                    if not feed.pending:
+                        feed.first = change.revision
+                    feed.pending.append(event)
+                    feed.pending_bytes += len(event)
+                    touched[feed] = None
+        for feed in touched:
+            if not feed.resting:
+                self._send_and_rest(feed)
+            elif feed.pending_bytes >= PENDING_BYTES_MAX:
+                self._send(feed)
+
+    def settle(self, scope: Scope) -> None:
+        """Send the pending events of `scope` now, so that its listeners have everything up to `published`."""
+        feed = self._feeds.get(scope)
+        if feed is not None:
+            self._send(feed)
+
+    def restart(self) -> int:
+        """A snapshot replaced the state. Returns the revision up to which the listeners were served."""
+        for feed in tuple(self._feeds.values()):
+            self._send(feed)
+        served, self.published = self.published, self._store.revision
+        return served
+
+    def _send_and_rest(self, feed: Feed) -> None:
+        rest_s = min(len(feed.listeners) * self.rest_per_listener_s, self.rest_s_max)
+        feed.resting = bool(feed.pending) and rest_s >= REST_S_MIN
+        if feed.resting:
+            self._call_later(rest_s, self._send_and_rest, feed)
+        self._send(feed)
+
+    def _send(self, feed: Feed) -> None:
+        if not feed.pending:
+            return
+        events, feed.pending, feed.pending_bytes = feed.pending, [], 0
+        frames = encode_frames(feed_head(feed.id), events, self.published)
+        feed.progress = self.published
+        self.events += len(events) * len(feed.listeners)
+        for listener in tuple(feed.listeners):
+            listener.deliver(frames, feed.first)
 
     def progress(self) -> None:
         """Send the current revision to the feeds that asked for progress and were idle since the last call."""
         for feed in tuple(self._feeds.values()):
-            if feed.scope.flags & WatchFlag.PROGRESS:
+            if feed.scope.flags & WatchFlag.PROGRESS and not feed.pending:
                 if feed.progress < self.published:
                     note = progress_frame(feed, self.published)
                     for listener in tuple(feed.listeners):
-                        listener.deliver(feed, (note,), self.published + 1)
+                        listener.deliver(note, self.published + 1)
                 feed.progress = -1  # at rest: one notice per interval
 
     def history(self, scope: Scope, start: int) -> tuple[list[Change], int]:

@@ -15,6 +15,7 @@ import random
 from collections import deque
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
+from operator import attrgetter
 from typing import NamedTuple
 
 from kstore.raft import confchange, quorum, roles
@@ -24,6 +25,8 @@ from kstore.raft.leader import Leading
 from kstore.raft.log import RaftLog
 from kstore.raft.messages import NO_ONE, ConfState, Entry, EntryKind, HardState, Message, MessageType, SnapshotMeta
 from kstore.raft.roles import Role
+
+_KIND = attrgetter('kind')
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,6 +49,8 @@ class RaftConfig:
     """Proposals beyond this are dropped, so that a leader without a majority does not fill its memory."""
     apply_bytes_max: int = 4 << 20
     """Committed entry data handed out in one Ready."""
+    thrifty: bool = False
+    """Defer messages that no client waits for until `release`, and send fewer heartbeats while idle."""
 
     def __post_init__(self) -> None:
         if self.id == NO_ONE:
@@ -80,7 +85,8 @@ class SoftState(NamedTuple):
     term: int
 
 
-class Ready(NamedTuple):
+@dataclass(slots=True)
+class Ready:
     """Duties, from top to bottom. Source: thesis §3.8, §10.2.1."""
 
     send_now: tuple[Message, ...]
@@ -101,7 +107,8 @@ class Ready(NamedTuple):
     """Set when it changed."""
 
 
-class _Open(NamedTuple):
+@dataclass(slots=True)
+class _Open:
     """A Ready whose write is not confirmed."""
 
     epoch: int
@@ -133,6 +140,8 @@ class RaftCore:
         """Ticks since the leader's last message, or since this candidacy or quorum check began."""
         self.election_timeout = 0
         """Ticks of silence after which this member campaigns; drawn at random on each role change."""
+        self.patient: Callable[[], bool] = lambda: False
+        """Whether this member, as a follower, can do with learning of commits from heartbeats."""
         self._rng = rng
         self._now: list[Message] = []
         self._durable: list[Message] = []
@@ -160,14 +169,10 @@ class RaftCore:
 
     @property
     def slack(self) -> int:
-        """Ticks that may be delivered in one batch: a leader without followers sends no heartbeats."""
-        alone = self.leading is not None and not self.leading.progress
-        return max(1, self.config.election_ticks - self.elapsed) if alone else 1
-
-    @property
-    def settled(self) -> bool:
-        """Whether `ready` has nothing to give until something comes in."""
-        return self._settled
+        """Ticks that may be delivered in one batch, because nothing is due before the last of them."""
+        if self.leading is not None:
+            return self.leading.until_heartbeat if self.leading.progress else 4 * self.config.election_ticks
+        return 1 if self.leader == NO_ONE else max(1, self.config.election_ticks // 2 - self.elapsed)
 
     # --- in ---------------------------------------------------------------------------------------------------------
 
@@ -180,6 +185,11 @@ class RaftCore:
         elif self.elapsed >= self.election_timeout and self.promotable:
             self._settled = False
             roles.campaign(self)
+
+    def release(self, *, patient: bool) -> None:
+        """Send the deferred messages now instead of with the next heartbeat. See `Leading.release`."""
+        if self.leading is not None:
+            self._lead().release(patient=patient)
 
     def step(self, m: Message) -> None:
         """A message arrived. Stale, misaddressed and unknown ones are ignored."""
@@ -245,9 +255,12 @@ class RaftCore:
         if self.leading is None and self.leader != NO_ONE:
             self._settled = False
             self.leader = NO_ONE
-            self.election_timeout = min(
-                self.election_timeout, self.elapsed + self._rng.randint(1, max(2, self.config.election_ticks // 3))
-            )
+            self.hasten()
+
+    def hasten(self) -> None:
+        """Campaign within a few ticks."""
+        soon = self.elapsed + self._rng.randint(1, max(2, self.config.election_ticks // 3))
+        self.election_timeout = min(self.election_timeout, soon)
 
     def report_snapshot(self, peer: int, *, ok: bool) -> None:
         """The stream started for a SNAPSHOT message to `peer` ended."""
@@ -277,10 +290,13 @@ class RaftCore:
             return None
         log = self.log
         committed = log.take_committed(self.config.apply_bytes_max)
+        reconfigured = any(map(_KIND, committed))
         if self.leading is not None:
             # Announce a commit after its clients have their answers. A membership change is the exception: it must be
             # announced before it takes effect, or a removed member would never learn of its removal.
-            self.leading.before_ready(announce=not committed or any(e.kind for e in committed))
+            if reconfigured:
+                self.leading.release()
+            self.leading.before_ready(announce=reconfigured or not committed)
         entries = log.take_unstable()
         terms = self._written_state != (self.term, self.vote)
         shown = self._shown
@@ -333,13 +349,10 @@ class RaftCore:
         for e in committed:
             if e.kind == EntryKind.CONF_CHANGE:
                 self._confs.append((e.index, confchange.apply(self.conf, ConfChange.decode(e.data))))
-                self._conf_switched()
+                if self.leading is not None:
+                    self.leading.conf_changed()
         if self.leading is not None:
             self.leading.applied(committed)
-
-    def _conf_switched(self) -> None:
-        if self.leading is not None:
-            self.leading.conf_changed()
 
     # --- for roles.py and leader.py -----------------------------------------------------------------------------------
 

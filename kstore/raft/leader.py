@@ -4,6 +4,8 @@
 
 Appends are not sent where they become due but once per `Ready`, for every follower at a time: however many proposals
 and answers arrived in between, each follower gets one message (or as many as the inflight limits allow).
+A thrifty leader also defers the messages that no client waits for until `release`: commit notices, and everything for
+standby followers.
 """
 
 from __future__ import annotations
@@ -13,16 +15,20 @@ from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
 from kstore.raft import confchange, quorum
+from kstore.raft.appends import feed
 from kstore.raft.confchange import ConfChange
 from kstore.raft.errors import ConfChangeRefused, ProposalDropped
-from kstore.raft.messages import NO_ONE, Entry, EntryKind, Message, MessageType
+from kstore.raft.messages import NO_ONE, PATIENT, Entry, EntryKind, Message, MessageType
 from kstore.raft.progress import Inflights, Progress, State
+from kstore.raft.standby import choose_standbys
 
 if TYPE_CHECKING:
     from kstore.raft.core import RaftCore
 
 READS_WAITING_MAX = 4096
 """Reads waiting for their round (one stands for a whole batch of a member); more are dropped and asked again."""
+STANDBY_ENTRIES_MAX = 256
+"""Deferred entries at which a standby is fed early, so that it can replace a stalled follower quickly."""
 
 
 class _Read(NamedTuple):
@@ -46,8 +52,10 @@ class Leading:
         """Bytes proposed in this term and not committed."""
         self._conf_index = core.log.last
         """No membership change is proposed before everything up to here is applied: there may be one among it."""
-        self._since_heartbeat = 0
+        self.until_heartbeat = core.config.heartbeat_ticks
         self._heartbeat_due = False
+        self.deferred = False
+        """Messages to a follower that is not patient wait for `release`."""
         self._round = 0
         """Newest read round; a heartbeat carries it, the answer confirms it and all before it."""
         self._round_sent = 0
@@ -69,11 +77,27 @@ class Leading:
                 core.become_follower(core.term, NO_ONE)
                 return True
             self._retire_if_removed()
-        self._since_heartbeat += 1
-        if self._since_heartbeat >= core.config.heartbeat_ticks:
-            self._since_heartbeat = 0
+        self.until_heartbeat -= 1
+        if self.until_heartbeat <= 0 or (election_over and core.config.thrifty):  # renews `Progress.active` at once
+            idle = core.config.thrifty and all(pr.match == core.log.last for pr in self.progress.values())
+            self.until_heartbeat = core.config.election_ticks // 3 if idle else core.config.heartbeat_ticks
             self._heartbeat_due = bool(self.progress)
+            self.release()
         return election_over or self._heartbeat_due
+
+    def release(self, *, patient: bool = True) -> None:
+        """Send the deferred messages with the next Ready. patient: those to patient followers too."""
+        self.deferred = False
+        for pr in self.progress.values():
+            pr.due |= patient or not pr.patient
+
+    @property
+    def awaited(self) -> tuple[int, int] | None:
+        """Identifies the oldest entry, or else read round, that lacks a quorum."""
+        log = self._core.log
+        if log.committed < log.last:
+            return log.committed + 1, 0
+        return (0, self._reads[0].round) if self._reads else None
 
     def _check_quorum(self) -> bool:
         alive = quorum.has_quorum(self._core.conf, lambda i: i == self._core.id or self.progress[i].active)
@@ -122,6 +146,7 @@ class Leading:
             self.progress[i].active = True
         if self.transferee not in core.conf.voters:
             self.transferee = NO_ONE
+        choose_standbys(core.id, core.conf, self.progress)
         self._maybe_commit()  # a smaller quorum may already agree
         self._confirm_reads()
         self._retire_if_removed()
@@ -136,58 +161,27 @@ class Leading:
     # --- replication ------------------------------------------------------------------------------------------------
 
     def before_ready(self, *, announce: bool) -> None:
-        """Send what is due: one heartbeat round at most, then appends.
+        """Send each follower what is due: one heartbeat at most, then appends.
 
         announce: send the commit index even to followers that have no entries to receive.
         """
-        if self._heartbeat_due:
-            self._heartbeat_due = False
-            self._round_sent = self._round
-            for i, pr in self.progress.items():
-                commit = min(pr.match, self._core.log.committed)
-                m = Message(MessageType.HEARTBEAT, i, self._core.id, self.term, commit=commit, seq=self._round)
-                self._core.post(m)
-        for i, pr in self.progress.items():
-            self._feed(i, pr, announce)
-
-    def _feed(self, i: int, pr: Progress, announce: bool) -> None:
-        log = self._core.log
-        if pr.state is State.REPLICATE and pr.next > log.last and pr.sent_commit >= log.committed and not pr.nudge:
-            return  # the usual case
-        while pr.next <= log.last and not pr.paused:
-            if not self._append(i, pr, with_entries=True):
-                return
-        if pr.state is State.REPLICATE:
-            if pr.nudge or (announce and pr.sent_commit < min(log.committed, pr.next - 1)):
-                self._append(i, pr, with_entries=False)
-        elif not pr.paused:
-            self._append(i, pr, with_entries=False)
-
-    def _append(self, i: int, pr: Progress, *, with_entries: bool) -> bool:
-        """Send one append, or start a snapshot when what the follower needs is gone. Returns False for the latter."""
         core, log = self._core, self._core.log
-        previous = pr.next - 1
-        if previous < log.offset or (previous == 0 and not core.founded_with(i)):
-            pr.become_snapshot(log.applied)
-            core.post(Message(MessageType.SNAPSHOT, i, core.id, self.term, index=log.applied))
-            return False
-        entries = log.slice(pr.next, log.last, core.config.append_bytes_max) if with_entries else ()
-        core.post(
-            Message(
-                MessageType.APPEND,
-                i,
-                core.id,
-                self.term,
-                index=previous,
-                log_term=log.term(previous),
-                commit=log.committed,
-                entries=tuple(entries),
-            )
-        )
-        last = previous + len(entries)
-        pr.sent_commit = min(log.committed, last)
-        pr.sent(last, sum([len(e.data) for e in entries]))
-        return True
+        beat, self._heartbeat_due = self._heartbeat_due, False
+        self._round_sent = self._round
+        eager = not core.config.thrifty or self.transferee != NO_ONE
+        for i, pr in self.progress.items():
+            due, pr.due = pr.due, False
+            now = due or eager or not pr.standby or log.last - pr.next >= STANDBY_ENTRIES_MAX
+            if beat or (now and self._reads and pr.sent_round < self._round):
+                pr.sent_round = self._round
+                commit = min(pr.match, self._core.log.committed)
+                core.post(Message(MessageType.HEARTBEAT, i, core.id, self.term, commit=commit, seq=self._round))
+            if due or eager or pr.state is not State.REPLICATE:
+                feed(core, i, pr, announce=announce or (due and not eager))
+            elif now and pr.next <= log.last:
+                feed(core, i, pr, announce=False)
+            if not (pr.patient or pr.paused):
+                self.deferred |= pr.nudge or pr.next <= log.last or pr.sent_commit < log.committed
 
     def stored(self) -> None:
         """Our own disk confirmed more of the log."""
@@ -199,6 +193,8 @@ class Leading:
     def _maybe_commit(self) -> None:
         """§3.6.2: count only entries of our own term; older ones are committed by the way."""
         core, log = self._core, self._core.log
+        if log.committed == log.last:
+            return
         index = min(core.agreed(self._match), log.last)
         if index > log.committed and log.term(index) == self.term:
             first_of_term = not self._has_committed_own
@@ -228,6 +224,8 @@ class Leading:
                 (self._append_refused if m.reject else self._append_accepted)(m, pr)
             elif m.type == MessageType.HEARTBEAT_RESP:
                 self._heartbeat_answered(m, pr)
+            if pr.standby:
+                choose_standbys(self._core.id, self._core.conf, self.progress)
 
     def _append_refused(self, m: Message, pr: Progress) -> None:
         """Skip back a whole term at a time: nothing after what either log has of a term up to that one can agree."""
@@ -252,7 +250,7 @@ class Leading:
 
     def _heartbeat_answered(self, m: Message, pr: Progress) -> None:
         pr.active = True
-        pr.waiting = False
+        pr.waiting, pr.patient = False, m.hint == PATIENT
         if pr.match < self._core.log.last:
             pr.nudge = True
         self._maybe_hand_over(m.frm)  # it may have been lost, or have come before the target could campaign
@@ -280,7 +278,8 @@ class Leading:
             return
         if self._round == self._round_sent:  # answers to a round that left before this read prove nothing about it
             self._round += 1
-        self._heartbeat_due = True
+        if asker in self.progress:
+            self.progress[asker].due = True  # it must apply the commit index before it can read
         self._reads.append(_Read(self._round, self._core.log.committed, asker, context))
         self._confirm_reads()  # the only voter confirms itself
 

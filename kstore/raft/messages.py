@@ -13,6 +13,10 @@ from typing import Any, NamedTuple
 
 NO_ONE = 0
 """The id that no member has; members are numbered from 1."""
+NOTICE = 1
+"""The `hint` of an append that only announces a commit. It needs no answer, but older members send one."""
+PATIENT = 1
+"""The `hint` of a heartbeat's answer from a member without watches. Older members neither send nor read it."""
 
 
 class EntryKind(IntEnum):
@@ -118,7 +122,7 @@ class Message(NamedTuple):
     commit: int = 0
     reject: bool = False
     hint: int = 0
-    """Rejected append: where the follower suggests to look next. Transfer: the wished leader."""
+    """Rejected append: where the follower suggests to look next. Transfer: the wished leader. Also NOTICE, PATIENT."""
     seq: int = 0
     """Heartbeats: number of the newest read round, echoed by the follower."""
     entries: tuple[Entry, ...] = ()

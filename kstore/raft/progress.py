@@ -63,12 +63,16 @@ class Progress:
     __slots__ = (
         'acked_round',
         'active',
+        'due',
         'inflights',
         'match',
         'next',
         'nudge',
+        'patient',
         'sent_commit',
+        'sent_round',
         'snapshot',
+        'standby',
         'state',
         'waiting',
     )
@@ -91,6 +95,14 @@ class Progress:
         """Highest commit index sent to the follower."""
         self.acked_round = 0
         """Newest read round that the follower's heartbeat answers confirm."""
+        self.standby = False
+        """The quorum is complete without this follower, so its entries and read rounds are deferred."""
+        self.patient = False
+        """The follower serves no watches, so deferred messages may wait for the next heartbeat."""
+        self.sent_round = 0
+        """Newest read round sent to the follower."""
+        self.due = False
+        """The next Ready sends everything that was deferred for this follower."""
         self.inflights = inflights
 
     @property

@@ -10,7 +10,7 @@ from collections.abc import Callable, Mapping
 from enum import Enum
 from typing import TYPE_CHECKING
 
-from kstore.raft.messages import NO_ONE, EntryKind, Message, MessageType
+from kstore.raft.messages import NO_ONE, NOTICE, PATIENT, EntryKind, Message, MessageType
 from kstore.raft.quorum import Vote
 
 if TYPE_CHECKING:
@@ -69,6 +69,9 @@ def consider_vote(core: RaftCore, m: Message) -> None:
     if not real:
         term = m.term if granted else core.term
         core.post(Message(MessageType.PRE_VOTE_RESP, m.frm, core.id, term, reject=not granted))
+        leaderless = core.role is Role.FOLLOWER and not core.has_live_leader
+        if core.config.thrifty and free and not granted and leaderless and core.promotable:
+            campaign(core)  # a standby noticed the failure first, but its log is too short to win
         return
     if granted:
         core.elapsed = 0
@@ -136,6 +139,8 @@ def _heard_leader(core: RaftCore, m: Message) -> None:
     """Every message of the term's leader: a candidate gives up, a follower's patience starts over."""
     if core.role is not Role.FOLLOWER:
         core.become_follower(m.term, m.frm)
+    elif core.election_timeout < core.config.election_ticks:  # hastened in vain
+        core.draw_election_timeout()
     core.elapsed = 0
     core.leader = m.frm
 
@@ -150,7 +155,8 @@ def _append(core: RaftCore, m: Message) -> None:
         last = m.index + len(m.entries)
         log.merge(m.entries)
         log.commit_to(max(log.committed, min(m.commit, last)))
-        core.post_durable(Message(MessageType.APPEND_RESP, m.frm, core.id, core.term, index=last))
+        if m.hint != NOTICE:
+            core.post_durable(Message(MessageType.APPEND_RESP, m.frm, core.id, core.term, index=last))
     else:
         hint, hint_term = log.conflict_hint(m.index, m.log_term)
         core.post(
@@ -161,7 +167,7 @@ def _append(core: RaftCore, m: Message) -> None:
 def _heartbeat(core: RaftCore, m: Message) -> None:
     _heard_leader(core, m)
     core.log.commit_to(m.commit)
-    core.post(Message(MessageType.HEARTBEAT_RESP, m.frm, core.id, core.term, seq=m.seq))
+    core.post(Message(MessageType.HEARTBEAT_RESP, m.frm, core.id, core.term, hint=PATIENT * core.patient(), seq=m.seq))
 
 
 def _snapshot(core: RaftCore, m: Message) -> None:

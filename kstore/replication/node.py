@@ -28,6 +28,7 @@ from kstore.replication.ports import Done, Fsm, NodeConfig, NodeStatus, PeerStat
 from kstore.replication.reads import Reads
 from kstore.replication.recovery import recover
 from kstore.replication.snapshot import SnapshotFiles
+from kstore.replication.timers import Timers
 from kstore.replication.trace import Trace, Tracer
 from kstore.replication.traffic import Traffic
 
@@ -47,7 +48,7 @@ class Node:
     ) -> None:
         """Opens no files; `run` does. Raises ValueError for an inconsistent configuration."""
         self.config = config
-        self._raft_config = RaftConfig(config.id, config.election_ticks, config.heartbeat_ticks)
+        self._raft_config = RaftConfig(config.id, config.election_ticks, config.heartbeat_ticks, thrifty=True)
         self._rng = env.rng
         self._fsm = fsm
         self._tracer = tracer
@@ -56,12 +57,16 @@ class Node:
         self._traffic = Traffic(transport, self._snapshots, fsm, self._applier, self._schedule)
         self.writer = LogWriter(config, env, self._applier, self._traffic, self._schedule)
         self._reads = Reads(self._raft_config, env.rng)
+        self.patient: Callable[[], bool] = lambda: False
+        """See `RaftCore.patient`. Set it before `run`."""
         self._core: RaftCore | None = None
+        self._timers: Timers | None = None
         self._loop: asyncio.AbstractEventLoop | None = None
         self._next_iteration: asyncio.Handle | None = None
         self._failure: asyncio.Future[None] | None = None
         self._inbox: list[Message] = []
         self._proposals: list[tuple[bytes, Done, Trace | None]] = []
+        self._first_term = 0
         self._leader_and_term = (NO_ONE, 0)
         self._listeners: list[Callable[[int, int], None]] = []
 
@@ -79,16 +84,20 @@ class Node:
         try:
             stored = await recover(self.config, self.writer.wal, self._snapshots, self._fsm)
             core = self._core = RaftCore(self._raft_config, stored, self._rng)
-            self._applier.term = core.term
+            self._applier.term = self._first_term = core.term
+            core.patient = self.patient
+            self._timers = Timers(core, self.config.tick_s, lambda: self._tick(core), self._iterate)
+            self._timers.arm()
             async with asyncio.TaskGroup() as group:
                 tasks.start_essential(group, 'raft disk', self.writer.run(core, self._batch_written))
-                tasks.start_essential(group, 'raft ticks', self._tick(core))
                 self._traffic.start(core, group)
                 tasks.start(group, 'raft iterations', raise_failure())
         except BaseExceptionGroup as group_error:
             raise next(e for e in tasks.leaves(group_error) if isinstance(e, Exception)) from group_error
         finally:
             self._core = None
+            if self._timers is not None:
+                self._timers.close()
             self.writer.wal.close()
             self._fail_proposals()
             self._reads.fail_all(ReadDropped('this member stops'))
@@ -117,11 +126,12 @@ class Node:
         if self._next_iteration is not None:
             self._next_iteration.cancel()
             self._next_iteration = None
-        core = self._core
-        if core is None or self._failure is None or self._failure.done():
+        core, timers = self._core, self._timers
+        if core is None or timers is None or self._failure is None or self._failure.done():
             return
         try:
             self._applier.apply()  # entries that the previous iteration deferred
+            timers.catch_up()
             self._feed(core)
             self._drain(core)
             self._reads.applied(self._fsm.applied_index)
@@ -129,6 +139,7 @@ class Node:
                 self._schedule()
             if index := cut_point(core.log, self.config, self._fsm):
                 self.writer.cut(core, index)
+            timers.arm()
         except Exception as e:
             log.error('raft iteration failed', err=f'{type(e).__name__}: {e}', exc_info=e)
             self.writer.unsynced.clear()  # a write that may have failed must never be confirmed
@@ -198,9 +209,9 @@ class Node:
             self._schedule()
 
     def received(self) -> None:
-        """End a burst of `receive` calls. A follower iterates at once, because it has no other input to batch."""
+        """End a burst of `receive` calls. Iterates at once, unless proposals wait for others to share a sync."""
         core = self._core
-        if self._next_iteration is not None and core is not None and core.leading is None and core.leader != NO_ONE:
+        if self._next_iteration is not None and core is not None and core.leader != NO_ONE and not self._proposals:
             self._iterate()
 
     def read_index(self, done: Done) -> None:
@@ -225,25 +236,25 @@ class Node:
         self._applier.expect(index, done)
         self._schedule()
 
-    async def _tick(self, core: RaftCore) -> None:
-        while True:
-            ticks = core.slack
-            await asyncio.sleep(ticks * self.config.tick_s)
-            for _ in range(ticks):
-                if not self.writer.disk_full or core.leading is not None:  # a candidate must store its vote
-                    core.tick()
-                self._reads.tick()
-                self.writer.hand_over_if_slow(core)
-                if self._reads.waiting or not core.settled:
-                    self._schedule()
+    def _tick(self, core: RaftCore) -> None:
+        if not self.writer.disk_full or core.leading is not None:  # a candidate must store its vote
+            core.tick()
+        self._reads.tick()
+        self.writer.hand_over_if_slow(core)
 
     # -- leadership ----------------------------------------------------------------------------------------------
 
     def peer_lost(self, peer: int) -> None:
         """A hint that the connection to `peer` broke: if it led, an election may start early."""
-        if self._core is not None and self._core.leader == peer:
+        if self._core is not None and self._timers is not None and self._core.leader == peer:
+            self._timers.catch_up()
             self._core.forget_leader()
             self._schedule()
+
+    def peer_found(self) -> None:
+        """A link came up. Members that start together need not wait a whole timeout for their first election."""
+        if self._core is not None and self._core.leader == NO_ONE and self._core.term == self._first_term:
+            self._core.hasten()
 
     def transfer_leader(self, target: int) -> None:
         """Ask that `target` lead. Raises NotLeader when no leader is known; ProposalDropped for an unfit target."""

@@ -17,7 +17,7 @@ from kcore.env import Env
 from kcore.tasks import start_essential
 from kcore.tls import BadCertificate, ClientTls, lost, trouble
 from kstore.errors import ProtocolError
-from kstore.raft.messages import Message, MessageType
+from kstore.raft.messages import Message
 from kstore.wire import HELLO_BYTES_MAX, FrameReader, Hello, Peer, Role, frame, pack
 
 log = structlog.get_logger('kstore.peers')
@@ -29,10 +29,6 @@ GATHER_BYTES = 4 * 1024 * 1024
 DIAL_TIMEOUT_S = 2.0
 REDIAL_S_MAX = 0.5
 """Longest pause between two attempts to reach a peer."""
-COMMIT_NOTICE_S = 0.002
-"""How long a commit notice waits for an append that can carry it. Sent alone, it costs the follower an iteration and
-the leader a response, just when the client sends its next write."""
-
 
 _RAFT, _FORWARD, _ANSWER = int(Peer.RAFT), int(Peer.FORWARD), int(Peer.ANSWER)
 
@@ -52,8 +48,6 @@ class PeerLink(asyncio.Protocol):
         self._scheduled = False
         self._gathered_bytes = 0
         self.sent_bytes = 0
-        self._timer: asyncio.TimerHandle | None = None
-        """Sends a commit notice that no append has carried."""
         self.ready: asyncio.Future[None] = self._loop.create_future()
         """Done once the peer has sent a valid hello."""
         self.lost: asyncio.Future[None] = self._loop.create_future()
@@ -82,9 +76,6 @@ class PeerLink(asyncio.Protocol):
     def connection_lost(self, exc: Exception | None) -> None:
         self.error = exc if self.ready.done() else lost(self._transport, exc)
         self._transport = None
-        if self._timer is not None:
-            self._timer.cancel()
-            self._timer = None
         for future in (self.ready, self.lost):
             if not future.done():
                 future.set_result(None)
@@ -102,18 +93,9 @@ class PeerLink(asyncio.Protocol):
             self._transport.close()
 
     def post(self, message: Message) -> None:
-        if self.full:
-            return
-        waiting = self._messages
-        if message.entries and waiting and _superseded(waiting[-1], message):
-            waiting.pop()
-        waiting.append(message)
-        if message.entries or message.type == MessageType.APPEND_RESP:
-            return  # `Peers.send` flushes at once
-        if message.type != MessageType.APPEND:
-            self._schedule()
-        elif not self._scheduled and self._timer is None:
-            self._timer = self._loop.call_later(COMMIT_NOTICE_S, self._flush)
+        """Queue a message for the next `flush`."""
+        if not self.full:
+            self._messages.append(message)
 
     def forward(self, item: Any) -> None:
         self._forwards.append(item)
@@ -143,9 +125,6 @@ class PeerLink(asyncio.Protocol):
 
     def flush(self) -> None:
         """Send what has gathered."""
-        if self._timer is not None:
-            self._timer.cancel()
-            self._timer = None
         data, self._gathered_bytes = b'', 0
         if self._messages:
             data = frame(pack((_RAFT, self._messages)))
@@ -173,20 +152,20 @@ class Peers:
         self._sent_bytes: dict[int, int] = {}
         """To each peer, on links that are gone."""
         self._changed = asyncio.Event()
+        self.on_up: Callable[[], None] = lambda: None
         self.on_down: Callable[[int], None] = lambda peer: None
         """Called when the link to a peer breaks."""
 
     def send(self, messages: Sequence[Message]) -> None:
         """See `kstore.replication.node.Transport`."""
         links = self._links
-        urgent: dict[PeerLink, None] = {}
+        used: dict[PeerLink, None] = {}
         for message in messages:
             link = links.get(message.to)
             if link is not None:
                 link.post(message)
-                if message.entries or message.type == MessageType.APPEND_RESP:
-                    urgent[link] = None
-        for link in urgent:  # a client's write waits for these
+                used[link] = None
+        for link in used:
             link.flush()
 
     def up(self, peer: int) -> bool:
@@ -250,6 +229,7 @@ class Peers:
                 if link.up:
                     logged = ''
                     backoff.reset()
+                    self.on_up()
                 elif link.error is not None:
                     logged = _log_failure(peer, link.error, logged)
                 await link.lost
@@ -262,15 +242,6 @@ class Peers:
                     self._sent_bytes[peer] = self._sent_bytes.get(peer, 0) + link.sent_bytes
                     self.on_down(peer)
             await asyncio.sleep(backoff.next())
-
-
-def _superseded(notice: Message, append: Message) -> bool:
-    """Whether `append` makes the empty append `notice` redundant: both follow one entry, and the commit only grows."""
-    return (
-        notice.type == append.type == MessageType.APPEND
-        and not notice.entries
-        and (notice.term, notice.index) == (append.term, append.index)
-    )
 
 
 def _log_failure(peer: int, e: Exception, logged: str) -> str:

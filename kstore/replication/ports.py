@@ -103,9 +103,9 @@ class NodeStatus:
 class NodeConfig:
     """How one member runs. Relations between the numbers are checked by `RaftConfig`.
 
-    The default timings: 25 ms ticks, a heartbeat every 50 ms, and 300 to 500 ms of silence before a follower asks for
-    votes. Five lost heartbeats are noise on a machine whose two cores are shared by everything (stalls of 100 ms are
-    seen there), six are a dead leader; pre-vote and check-quorum keep a follower that was stalled itself from
+    The default timings: 25 ms ticks, a heartbeat every 50 ms (100 ms while all logs are equal), and 300 to 500 ms of
+    silence before a follower asks for votes. That outlasts the stalls of 100 ms that are seen on a machine whose two
+    cores are shared by everything; pre-vote and check-quorum keep a follower that was stalled itself from
     causing an election. The random part only has to exceed a round trip, of which 25 ms are dozens. When the leader's
     process dies its connections break at once, `peer_lost` says so, and an election starts after one to four ticks.
     """

@@ -14,7 +14,7 @@ from kstore.command import Action, Command
 from kstore.config import StoreConfig
 from kstore.engine.layers import Engine
 from kstore.engine.memory import MemoryBackend
-from kstore.member.connection import WRITE_BUFFER_BYTES, Connection
+from kstore.member.connection import EVENT_WRITES, WRITE_BUFFER_BYTES, Connection
 from kstore.member.member import Member
 from kstore.model import NO_END, RangeFlag
 from kstore.mvcc.watch import Scope
@@ -40,8 +40,8 @@ class Pipe(asyncio.Transport):
 
 
 @pytest.fixture
-async def member(env: Env, tmp_path: Path) -> Member:
-    return Member(StoreConfig(data_dir=tmp_path), env, Engine(MemoryBackend()))
+async def member(tmp_path: Path) -> Member:
+    return Member(StoreConfig(data_dir=tmp_path), Env.real(), Engine(MemoryBackend()))
 
 
 def connect(member: Member, name: str, log: list[tuple[str, list[Any]]]) -> Connection:
@@ -128,3 +128,67 @@ async def test_pipelined_requests_are_answered_only_as_fast_as_the_client_reads(
         assert len(data) < 3 * WRITE_BUFFER_BYTES
         values += data.count(b'VALUE')
     assert values == 20
+
+
+def put(member: Member, value: bytes = b'') -> None:
+    member.fsm.apply([Entry(1, member.fsm.applied_index + 1, 0, Command(Action.PUT, [b'/a', value]).encode())])
+    member.fsm.publish()
+
+
+def crowd(member: Member, size: int, log: list[tuple[str, list[Any]]]) -> list[Connection]:
+    connections = [connect(member, str(n), log) for n in range(size)]
+    for connection in connections:
+        connection.watch(1, Scope(b'/a', None, 0), 0)
+        connection.watches.pump()
+    member.outbox.flush()
+    return connections
+
+
+def revisions(log: list[tuple[str, list[Any]]], name: str) -> list[list[int]]:
+    """Of the events in each frame that a connection got."""
+    frames = [f for to, written in log if to == name for f in written if f[:2] == [0, Stream.FEED]]
+    return [[event[1][3] for event in f[5]] for f in frames]
+
+
+@pytest.mark.parametrize(('size', 'frames'), [(2, [[2], [3], [4]]), (10, [[2], [3, 4]])])
+async def test_only_a_feed_with_many_listeners_batches_events(member: Member, size: int, frames: list[list[int]]):
+    log: list[tuple[str, list[Any]]] = []
+    crowd(member, size, log)
+    for _ in range(3):
+        put(member)
+    async with asyncio.timeout(5):
+        while revisions(log, '0')[-1][-1] < 4:
+            await asyncio.sleep(0.001)
+    assert [revisions(log, str(n)) for n in range(size)] == [frames] * size
+
+
+@pytest.mark.parametrize('cause', ['progress', 'snapshot', 'join', 'size'])
+async def test_a_resting_feed_sends_early(member: Member, cause: str):
+    log: list[tuple[str, list[Any]]] = []
+    first = crowd(member, 10, log)[0]
+    put(member)
+    put(member, bytes(300_000 if cause == 'size' else 1))
+    if cause == 'progress':
+        first.watches.progress(1)
+    elif cause == 'snapshot':
+        member.fsm.on_restore()
+    elif cause == 'join':
+        crowd(member, 1, [])
+    member.outbox.flush()
+    assert revisions(log, '0') == [[2], [3]]
+
+
+async def test_an_answer_does_not_wait_for_the_events_of_other_connections(member: Member):
+    log: list[tuple[str, list[Any]]] = []
+    connections = crowd(member, 3 * EVENT_WRITES, log)
+    log.clear()
+    put(member)
+    connections[-1].answer(7, success(pack('done')))
+    for _ in range(3):
+        await asyncio.sleep(0)
+    assert [f[0] for f in log[EVENT_WRITES][1]] == [0, 7]
+    assert len(log) == member.hub.watches == len(connections)
+    connections[0].watches.remove(1)
+    for connection in connections:
+        connection.connection_lost(None)
+    assert member.hub.watches == len(member.hub) == 0

@@ -376,7 +376,7 @@ def test_history_is_read_in_slices_of_bytes_and_whole_revisions(store: Store, mo
     monkeypatch.setattr('kstore.mvcc.watch.HISTORY_BYTES', 2_500)
     for _ in range(5):
         put(store, b'/a', bytes(1_000))
-    found, last = Hub(store).history(Scope(b'/', b'0', 0), 2)
+    found, last = Hub(store, lambda *_: None).history(Scope(b'/', b'0', 0), 2)
     assert ([c.revision for c in found], last) == ([2, 3, 4], 4)
-    found, last = Hub(store).history(Scope(b'/', b'0', 0), last + 1)
+    found, last = Hub(store, lambda *_: None).history(Scope(b'/', b'0', 0), last + 1)
     assert ([c.revision for c in found], last) == ([5, 6], 6)

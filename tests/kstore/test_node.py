@@ -236,7 +236,8 @@ def test_a_snapshot_holds_all_that_its_index_says_also_what_is_committed_in_the_
             if rd is None or not (rd.committed and rd.entries) or peer in leader._traffic._senders:
                 return rd
             wanted = Message(MessageType.SNAPSHOT, peer, core.id, core.term, core.log.applied)
-            return rd._replace(send_now=(*rd.send_now, wanted))
+            rd.send_now += (wanted,)
+            return rd
 
         def looking() -> Any:
             taken.append((fsm.applied_index, core.log.applied))

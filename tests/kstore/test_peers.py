@@ -9,7 +9,7 @@ import pytest
 
 from kcore.env import Env
 from kstore.raft.messages import Entry, Message, MessageType
-from kstore.replication.peers import COMMIT_NOTICE_S, PEER_BUFFER_BYTES_MAX, PeerLink, Peers
+from kstore.replication.peers import PEER_BUFFER_BYTES_MAX, PeerLink, Peers
 from kstore.wire import FrameReader, Hello, Peer, Role, unpack
 
 HELLO = Hello(Role.PEER, 1, 1)
@@ -65,32 +65,6 @@ async def test_entries_leave_at_once(peers: Peers, pipe: Pipe):
     message = append(4, Entry(1, 5, 0, b'x'))
     peers.send([message])
     assert sent(pipe) == [message]
-
-
-async def test_news_of_a_commit_travel_with_the_next_append(peers: Peers, pipe: Pipe):
-    peers.send([append(4)])
-    await asyncio.sleep(0)
-    assert sent(pipe) == []
-    message = append(4, Entry(1, 5, 0, b'x'))
-    peers.send([message])
-    assert sent(pipe) == [message], 'it says the same'
-    await asyncio.sleep(3 * COMMIT_NOTICE_S)
-    assert sent(pipe) == [message]
-
-
-async def test_news_of_a_commit_do_not_wait_for_ever(peers: Peers, pipe: Pipe):
-    peers.send([append(4)])
-    async with asyncio.timeout(5):
-        while not pipe.frames:
-            await asyncio.sleep(0.001)
-    assert sent(pipe) == [append(4)]
-
-
-@pytest.mark.parametrize('other', [append(5, Entry(1, 6, 0, b'x'), index=5), append(4, Entry(2, 5, 0, b'x'), term=2)])
-async def test_news_of_another_place_or_term_are_not_lost(peers: Peers, pipe: Pipe, other: Message):
-    peers.send([append(4)])
-    peers.send([other])
-    assert sent(pipe) == [append(4), other]
 
 
 @pytest.mark.parametrize('verb', ['forward', 'answer'])

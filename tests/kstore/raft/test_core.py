@@ -96,32 +96,31 @@ def test_odd_numbers_in_a_sound_message_never_crash_a_follower(
         c.advance()
 
 
-@pytest.mark.parametrize(('conf', 'busy'), [(ConfState((1,)), 10), (ConfState((1,), (), (2,)), 60)])
-def test_a_leader_without_followers_lets_time_pass(conf: ConfState, busy: int) -> None:
-    c = RaftCore(RaftConfig(1), Stored(HardState(1, 0, 0), SnapshotMeta(0, 0, conf), []), random.Random(1))
-    c.tick()
-    settle(c)
-    assert c.leading is not None
-    seen = 0
-    for _ in range(120):
-        c.tick()
-        seen += not c.settled
-        settle(c)
-    assert seen == busy, 'once an election, and at each heartbeat where there is somebody to hear it'
-
-
-@pytest.mark.parametrize(('conf', 'slack'), [(ConfState((1,)), 9), (ConfState((1,), (), (2,)), 1)])
-def test_only_a_leader_without_followers_may_be_told_the_time_late(conf: ConfState, slack: int) -> None:
+@pytest.mark.parametrize(('conf', 'wake_ups'), [(ConfState((1,)), 2), (ConfState((1,), (), (2,)), 48)])
+def test_a_leader_sleeps_until_its_next_heartbeat(conf: ConfState, wake_ups: int) -> None:
     c = RaftCore(RaftConfig(1), Stored(HardState(1, 0, 0), SnapshotMeta(0, 0, conf), []), random.Random(1))
     assert c.slack == 1, 'it does not lead yet'
     c.tick()
     settle(c)
-    for _ in range(3):
+    slept = 0
+    for _ in range(wake_ups):
+        for _ in range(c.slack):
+            assert c.ready() is None, 'nothing is due before the last tick'
+            c.tick()
+            slept += 1
+        settle(c)
+    assert slept == 96
+
+
+def test_a_false_alarm_about_the_leader_does_not_shorten_later_timeouts() -> None:
+    c = core()
+    heartbeat = Message(MessageType.HEARTBEAT, 1, 2, 1)
+    c.step(heartbeat)
+    c.forget_leader()
+    c.step(heartbeat)
+    for _ in range(c.config.election_ticks - 1):
         c.tick()
-    assert c.slack == slack
-    for _ in range(20):
-        c.tick()
-        assert 1 <= c.slack <= 12
+    assert c.leader == 2
 
 
 def settle(c: RaftCore) -> None:

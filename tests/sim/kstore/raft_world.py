@@ -155,6 +155,7 @@ class Member:
         stored = Stored(d.hard_state, d.snapshot, tuple(d.entries), d.applied)
         config = RaftConfig(self.id, **self.world.limits, **self.world.options)
         self.core = RaftCore(config, stored, self.world.rng)
+        self.core.patient = lambda: self.id % 2 == 1
         self.up = True
         self.checked = self.core.log.committed
         self.applied = [Entry(0, d.applied, 0, b'')]
@@ -456,7 +457,7 @@ class RaftWorld:
 def simulate(seed: int, steps: int = 8000) -> RaftWorld:
     """One seeded run. Raises Violation (or whatever the core raises)."""
     rng = random.Random(seed * 7919 + 1)
-    options = rng.choice([{}, {}, {}, {'pre_vote': False}, {'check_quorum': False}])
+    options = rng.choice([{}, {}, {}, {'pre_vote': False}, {'check_quorum': False}]) | {'thrifty': seed % 3 == 2}
     world = RaftWorld(seed, rng.choice([1, 2, 3, 3, 3, 4, 5]), **options)
     world.run(steps)
     return world

@@ -1,0 +1,43 @@
+"""Builds the leader's appends to one follower, as far as its `Progress` allows."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from kstore.raft.messages import NOTICE, Message, MessageType
+from kstore.raft.progress import Progress, State
+
+if TYPE_CHECKING:
+    from kstore.raft.core import RaftCore
+
+
+def feed(core: RaftCore, follower: int, pr: Progress, *, announce: bool) -> None:
+    """Send the entries that the follower lacks. announce: send a new commit index even without entries."""
+    log = core.log
+    while pr.next <= log.last and not pr.paused:
+        if not _append(core, follower, pr, with_entries=True):
+            return
+    if pr.state is not State.REPLICATE:
+        if not pr.paused:
+            _append(core, follower, pr)
+    elif pr.nudge:
+        _append(core, follower, pr)
+    elif announce and pr.sent_commit < min(log.committed, pr.next - 1):
+        _append(core, follower, pr, hint=NOTICE if core.config.thrifty else 0)
+
+
+def _append(core: RaftCore, follower: int, pr: Progress, *, with_entries: bool = False, hint: int = 0) -> bool:
+    """Send one append, or start a snapshot when what the follower needs is gone. Returns False for the latter."""
+    log = core.log
+    previous = pr.next - 1
+    if previous < log.offset or (previous == 0 and not core.founded_with(follower)):
+        pr.become_snapshot(log.applied)
+        core.post(Message(MessageType.SNAPSHOT, follower, core.id, core.term, index=log.applied))
+        return False
+    entries = tuple(log.slice(pr.next, log.last, core.config.append_bytes_max)) if with_entries else ()
+    position = previous, log.term(previous), log.committed
+    core.post(Message(MessageType.APPEND, follower, core.id, core.term, *position, hint=hint, entries=entries))
+    last = previous + len(entries)
+    pr.sent_commit = min(log.committed, last)
+    pr.sent(last, sum([len(e.data) for e in entries]))
+    return True

@@ -1,0 +1,84 @@
+"""The timers of a node: Raft's ticks, and the release of messages that the leader has deferred.
+
+A member sleeps through the ticks in which nothing can happen (`RaftCore.slack`), and counts them when it next wakes up.
+Each heartbeat moves a follower's timer, so that the timer never fires while the leader lives. A stalled process counts
+only the ticks that it meant to sleep through: a stall of the whole machine therefore causes no election.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextvars
+from collections.abc import Callable
+
+from kstore.raft.core import RaftCore
+
+DEFER_S = 0.002
+"""Longest delay of a message to a follower that serves watches."""
+STALL_S = 0.01
+"""Time without progress after which the leader turns to its standbys."""
+
+
+class Timers:
+    """Call `catch_up` before the core gets input, and `arm` once its output is processed."""
+
+    def __init__(self, core: RaftCore, tick_s: float, tick: Callable[[], None], iterate: Callable[[], None]) -> None:
+        self._core = core
+        self._tick_s = tick_s
+        self._tick = tick
+        self._iterate = iterate
+        self._loop = asyncio.get_running_loop()
+        self._context = contextvars.copy_context()
+        self._counted_at = self._loop.time()
+        """Time of the last tick that was counted."""
+        self._planned = 0
+        """Ticks from then until the timer fires."""
+        self._ticker: asyncio.TimerHandle | None = None
+        self._releaser: asyncio.TimerHandle | None = None
+        self._stall: asyncio.TimerHandle | None = None
+        self._awaited: tuple[int, int] | None = None
+
+    def catch_up(self) -> None:
+        if passed := int((self._loop.time() - self._counted_at) / self._tick_s):
+            self._count(min(passed, self._planned))
+
+    def arm(self) -> None:
+        core = self._core
+        if (slack := core.slack) != self._planned:
+            self._planned = slack
+            if self._ticker is not None:
+                self._ticker.cancel()
+            due = self._counted_at + slack * self._tick_s
+            self._ticker = self._loop.call_at(due, self._ticked, context=self._context)
+        if self._releaser is None and core.leading is not None and core.leading.deferred:
+            self._releaser = self._loop.call_later(DEFER_S, self._release, context=self._context)
+        awaited = None if core.leading is None else core.leading.awaited
+        if awaited != self._awaited:
+            self._awaited = awaited
+            if self._stall is not None:
+                self._stall.cancel()
+            self._stall = self._loop.call_later(STALL_S, self._stalled, context=self._context) if awaited else None
+
+    def close(self) -> None:
+        for timer in (self._ticker, self._releaser, self._stall):
+            if timer is not None:
+                timer.cancel()
+
+    def _count(self, ticks: int) -> None:
+        self._planned -= ticks
+        self._counted_at = self._counted_at + ticks * self._tick_s if self._planned else self._loop.time()
+        for _ in range(ticks):
+            self._tick()
+
+    def _ticked(self) -> None:
+        self._counted_at = self._loop.time() - (self._planned + 1) * self._tick_s  # timers may fire slightly early
+        self._iterate()
+
+    def _release(self) -> None:
+        self._releaser = None
+        self._core.release(patient=False)
+        self._iterate()
+
+    def _stalled(self) -> None:
+        self._core.release(patient=True)
+        self._iterate()
