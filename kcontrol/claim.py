@@ -37,7 +37,7 @@ class Claim:
 
 def plan_claim(owner: Obj, candidates: Iterable[Obj]) -> Claim:
     """Pure. `candidates`: objects of the namespace that `owner` owns or that have no owner."""
-    uid = owner['metadata']['uid']
+    uid, selector = owner['metadata']['uid'], selector_of(owner)
     keep: list[Obj] = []
     adopt: list[Obj] = []
     release: list[Obj] = []
@@ -45,7 +45,7 @@ def plan_claim(owner: Obj, candidates: Iterable[Obj]) -> Claim:
         ref = controller_of(obj)
         if ref is not None and ref.get('uid') != uid:
             continue
-        matches = selects(owner, obj)
+        matches = not selector.empty and selector.matches(labels_of(obj))
         if ref is not None:
             (keep if matches else release).append(obj)
         elif matches and not deleting(owner) and not deleting(obj):

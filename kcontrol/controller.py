@@ -31,6 +31,8 @@ CONTROLLER_INDEX = 'controller'
 NAMESPACE_INDEX = 'namespace'
 DISCOVERY_S = 30.0
 """How long the server's kinds, once asked for, are believed."""
+PACED_FROM = 50
+PACE_MIN_S, PACE_PER_OBJECT_S = 0.2, 0.0001
 Objects = list[Obj]
 
 
@@ -124,6 +126,9 @@ def by_controller(obj: Obj) -> Iterable[str]:
     return (str(ref['uid']) if ref else f'orphan/{namespace_of(obj)}',)
 
 
+_INDEXERS = {CONTROLLER_INDEX: by_controller, NAMESPACE_INDEX: by_namespace}
+
+
 @dataclass(slots=True)
 class Ctx:
     """Everything a reconcile may use. One for each controller and term of leadership."""
@@ -143,12 +148,23 @@ class Ctx:
     state: dict[str, Any] = field(default_factory=dict)
     """A controller's own memory for one term of leadership."""
     templates: Templates = field(default_factory=Templates)
+    not_before: dict[str, float] = field(default_factory=dict)
+    """By key in work: the monotonic second before which it is not reconciled again."""
+
+    def pace(self, key: str, objects: int, *, weight: float = 1.0) -> None:
+        """Declare that this pass handles so many objects, each `weight` times as costly as a ReplicaSet's pod.
+
+        A pass over n objects after each of their n changes would be quadratic. So the passes of a large key keep an
+        interval that grows with n, and the changes meanwhile are merged.
+        """
+        if objects >= PACED_FROM:
+            self.not_before[key] = self.env.clock.monotonic() + max(PACE_MIN_S, objects * weight * PACE_PER_OBJECT_S)
 
     def now(self) -> datetime:
         return self.env.clock.wall()
 
     def informer(self, r: Resource) -> Informer:
-        return self.informers.get(r, indexers={CONTROLLER_INDEX: by_controller, NAMESPACE_INDEX: by_namespace})
+        return self.informers.get(r, indexers=_INDEXERS)
 
     def get(self, r: Resource, key: str) -> Obj | None:
         """From the cache: read-only."""

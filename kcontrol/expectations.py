@@ -43,6 +43,13 @@ class Expectations:
     def __len__(self) -> int:
         return len(self._expected)
 
+    def __contains__(self, owner: str) -> bool:
+        return owner in self._expected
+
+    def forget(self, owner: str) -> None:
+        """The owner was deleted."""
+        del self._expected[owner]
+
     def created(self, owner: str, obj: Obj, now: float) -> None:
         """Note an object as the server returned it."""
         meta = obj['metadata']

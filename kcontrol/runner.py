@@ -139,8 +139,16 @@ class Runner:
                 elif trigger and outcome == 'requeue_after':  # it caused the timer, but any new change replaces it
                     triggers.put_back(key, trigger._replace(weight=0))
             finally:
-                ctx.queue.done(key)
+                _release(ctx, key)
             self.metrics.reconciled(declared.name, outcome, self._env.clock.monotonic() - began)
+
+
+def _release(ctx: Ctx, key: str) -> None:
+    """A paced key stays in work until its interval is over, so the queue merges its changes."""
+    if key in ctx.not_before:
+        asyncio.get_running_loop().call_later(ctx.not_before.pop(key) - ctx.env.clock.monotonic(), ctx.queue.done, key)
+    else:
+        ctx.queue.done(key)
 
 
 async def _optional_synced(declared: Controller | Loop, ctx: Ctx) -> None:
@@ -190,6 +198,8 @@ async def work_once(declared: Controller, ctx: Ctx, key: str) -> str:
         # It would decide from what it has itself changed since, and meet a conflict. The event of its write is coming.
         ctx.queue.add_after(key, BEHIND_S)
         return 'behind'
+    if key in ctx.expectations and ctx.get(declared.primary, key) is None:
+        ctx.expectations.forget(key)
     try:
         result = await _reconcile(declared, ctx, key)
     except Terminal as e:

@@ -9,7 +9,8 @@ from kcontrol.controller import Ctx, Result, Watching, controller, own_key
 from kcontrol.controllers.clusterdns.plan import LABELS, service, subsets
 from kcore.meta.clusterdns import NAMESPACE, SERVICE
 from kcore.meta.gvk import ENDPOINTS, NODES, SERVICES
-from kcore.meta.objects import Obj
+from kcore.meta.objects import Obj, name_of
+from kcore.meta.simulation import is_simulated
 
 KEY = f'{NAMESPACE}/{SERVICE}'
 
@@ -18,18 +19,20 @@ def dns_key(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
     return (KEY,) if KEY in own_key(c, old, new) else ()
 
 
-def any_node(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
-    return (KEY,)
+def name_server(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
+    return () if is_simulated(name_of(new or old or {})) else (KEY,)
 
 
 @controller(
     'clusterdns', primary=SERVICES, concerns=dns_key,
-    watches=[Watching(ENDPOINTS, dns_key), Watching(NODES, any_node)],
+    watches=[Watching(ENDPOINTS, dns_key), Watching(NODES, name_server)],
 )  # fmt: skip
 async def reconcile(c: Ctx, key: str) -> Result | None:
     if not c.config.cluster_dns:
         return None
-    wanted = subsets(c.list(NODES))
+    nodes = c.list(NODES)
+    c.pace(key, len(nodes))
+    wanted = subsets(nodes)
     try:
         if c.get(SERVICES, key) is None and wanted:
             await c.client.create(SERVICES, service(c.config.cluster_dns))

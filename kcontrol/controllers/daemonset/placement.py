@@ -40,10 +40,10 @@ def fits(ds: Obj, node: Obj) -> tuple[bool, bool]:
         return False, False
     if not _selected(spec, node):
         return False, False
+    if not (taints := spec_of(node).get('taints')):
+        return True, True
     tolerated = tolerations(spec)
-    effects = {
-        t.get('effect') for t in spec_of(node).get('taints') or () if not any(tolerates(held, t) for held in tolerated)
-    }
+    effects = {t.get('effect') for t in taints if not any(tolerates(held, t) for held in tolerated)}
     return not effects & {'NoSchedule', 'NoExecute'}, 'NoExecute' not in effects
 
 

@@ -55,6 +55,7 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
     candidates = [*c.owned(PODS, ds), *c.orphans(PODS, namespace_of(ds))]
     pods = await carry_out(c, plan_claim(ds, candidates), ds, DAEMONSETS, PODS)
     nodes, mark = c.list(NODES), hash_of(newest)
+    c.pace(key, len(nodes) + len(candidates))
     step = plan(ds, nodes, pods, mark, c.now())
     due, wait = _paced(c, ds, step.failed)
     failed: Failed | None = None
@@ -76,6 +77,8 @@ def _paced(c: Ctx, ds: Obj, failed: Sequence[Obj]) -> tuple[list[Obj], float | N
     """(failed pods whose pause is over, seconds until the next one's is)."""
     now = c.env.clock.monotonic()
     pauses: dict[tuple[str, str], tuple[Backoff, float]] = c.state.setdefault('pauses', {})
+    for at in [at for at, (_, until) in pauses.items() if now - until > 2 * FAILED_CAP_S]:
+        del pauses[at]
     due: list[Obj] = []
     waits: list[float] = []
     for pod in failed:
@@ -85,8 +88,6 @@ def _paced(c: Ctx, ds: Obj, failed: Sequence[Obj]) -> tuple[list[Obj], float | N
         if now < until:
             waits.append(until - now)
             continue
-        if now - until > 2 * FAILED_CAP_S:
-            backoff.reset()
         pauses[at] = (backoff, now + backoff.next())
         c.event(
             ds,

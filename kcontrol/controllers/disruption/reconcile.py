@@ -77,7 +77,9 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
     budget = c.get(PODDISRUPTIONBUDGETS, key)
     if budget is None:
         return None
-    pods = [p for p in c.in_namespace(PODS, namespace_of(budget)) if covers(budget, p) and not is_pod_finished(p)]
+    candidates = c.in_namespace(PODS, namespace_of(budget))
+    c.pace(key_of(budget), len(candidates))
+    pods = [p for p in candidates if covers(budget, p) and not is_pod_finished(p)]
     try:
         scales = await _scales(c, pods) if needs_scale(budget) else {}
         status = plan_status(budget, pods, count(budget, pods, scales), c.now())

@@ -47,7 +47,9 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
         return None
     if not spec_of(service).get('selector') or service['spec'].get('type') == 'ExternalName':
         return None
-    wanted = plan(service, pods_of(c, service))
+    pods = pods_of(c, service)
+    c.pace(key, len(pods), weight=5)
+    wanted = plan(service, pods)
     if held is None:
         await _create(c, service, wanted)
         return None

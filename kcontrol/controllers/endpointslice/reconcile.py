@@ -45,15 +45,18 @@ def service_of_slice(_: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
 async def reconcile(c: Ctx, key: str) -> Result | None:
     service = c.get(SERVICES, key)
     if service is None or not spec_of(service).get('selector'):
-        _forget(c, key)
+        _tally(c, key, None)
         return None  # slices of a service that is gone fall to the garbage collector
     if service['spec'].get('type') == 'ExternalName':
         return None
     if not c.caught_up(key, ENDPOINTSLICES):
         return Result(CATCH_UP_S)
-    zones = {name_of(n): labels_of(n).get(ZONE, '') for n in c.list(NODES)}
+    pods, nodes = pods_of(c, service), c.informer(NODES).store
+    c.pace(key, len(pods), weight=3)
+    hosts = {spec_of(pod).get('nodeName') or '' for pod in pods}
+    zones = {name: labels_of(nodes.get(name) or {}).get(ZONE, '') for name in hosts}
     there = _slices(c, service)
-    step = plan(service, pods_of(c, service), there, zones)
+    step = plan(service, pods, there, zones)
     try:
         for piece in step.create:
             await c.create(ENDPOINTSLICES, piece, owner=key)
@@ -88,19 +91,18 @@ def _count(c: Ctx, key: str, there: Iterable[Obj], step: Plan) -> None:
     c.figures.observe(ENDPOINTS_ADDED, len(now - before))
     c.figures.observe(ENDPOINTS_REMOVED, len(before - now))
     least = max(1, -(-len(now) // SLICE_MAX))
-    tally: dict[str, tuple[int, int, int]] = c.state.setdefault('tally', {})
-    tally[key] = len(after), least, len(now)
-    _show(c)
+    _tally(c, key, (len(after), least, len(now)))
 
 
-def _forget(c: Ctx, key: str) -> None:
-    if c.state.get('tally', {}).pop(key, None) is not None:
-        _show(c)
-
-
-def _show(c: Ctx) -> None:
+def _tally(c: Ctx, key: str, counts: tuple[int, int, int] | None) -> None:
+    """Replace one Service's share of the totals."""
+    shares, totals = c.state.setdefault('shares', {}), c.state.setdefault('totals', [0, 0, 0])
+    before = shares.pop(key, (0, 0, 0))
+    if counts:
+        shares[key] = counts
     for at, figure in enumerate((SLICES, SLICES_WANTED, ENDPOINTS_WANTED)):
-        c.figures.observe(figure, sum(counts[at] for counts in c.state['tally'].values()))
+        totals[at] += (counts[at] if counts else 0) - before[at]
+        c.figures.observe(figure, totals[at])
 
 
 def _members(slices: Iterable[Obj]) -> set[tuple[str, ...]]:

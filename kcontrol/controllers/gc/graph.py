@@ -64,9 +64,11 @@ class Graph:
     def put(self, node: Node) -> set[str]:
         """Returns uids worth looking at because of the change."""
         old = self.nodes.get(node.uid)
-        if old is not None:
-            self._unlink(old)
         self.nodes[node.uid] = node
+        if old is not None:
+            if old.owners == node.owners and not node.deleting:
+                return set()
+            self._unlink(old)
         for uid in owner_uids(node):
             self._dependents.setdefault(uid, {})[node.uid] = None
         look: set[str] = set()
@@ -90,9 +92,9 @@ class Graph:
     def dependents(self, uid: str) -> list[Node]:
         return [self.nodes[d] for d in self._dependents.get(uid, ()) if d in self.nodes]
 
-    def blockers(self, uid: str) -> list[Node]:
-        """Dependents that a deletion in the foreground waits for."""
-        return [d for d in self.dependents(uid) if _blocks(d, uid)]
+    def is_blocked(self, uid: str) -> bool:
+        """Whether a deletion in the foreground has a dependent to wait for."""
+        return any(_blocks(self.nodes[d], uid) for d in self._dependents.get(uid, ()))
 
     def _unlink(self, node: Node) -> None:
         for uid in owner_uids(node):
@@ -156,23 +158,22 @@ def decide(graph: Graph, node: Node, owners: dict[str, OwnerState]) -> list[Acti
 
 def _wait_in_foreground(graph: Graph, node: Node) -> list[Action]:
     """Gone once nothing blocks it. One of those that wait for each other in a ring lets go of its owners."""
-    if not graph.blockers(node.uid):
+    if not graph.is_blocked(node.uid):
         return [DropFinalizer(FOREGROUND)]
     unblocked = _unblocked(node)
     return [SetOwners(unblocked)] if unblocked != node.owners and _waits_for_itself(graph, node) else []
 
 
 def _waits_for_itself(graph: Graph, node: Node) -> bool:
-    """Whether the way from `node` along those that wait, each for the next, comes back to it."""
+    """Whether the owners that wait for `node`, and theirs in turn, include it. Owners are fewer than dependents."""
     seen, ahead = set[str](), [node]
     while ahead:
-        for blocker in graph.blockers(ahead.pop().uid):
-            if blocker.uid == node.uid:
-                return True
-            if blocker.foreground and blocker.uid not in seen:
-                seen.add(blocker.uid)
-                ahead.append(blocker)
-    return False
+        blocker = ahead.pop()
+        for owner in map(graph.nodes.get, owner_uids(blocker)):
+            if owner is not None and owner.foreground and owner.uid not in seen and _blocks(blocker, owner.uid):
+                seen.add(owner.uid)
+                ahead.append(owner)
+    return node.uid in seen
 
 
 def _go_in_foreground(graph: Graph, node: Node) -> list[Action]:

@@ -53,6 +53,7 @@ async def _sync(c: Ctx, key: str, job: Obj) -> Result | None:
         return Result(CATCH_UP_S)
     candidates = [*c.owned(PODS, job), *c.orphans(PODS, namespace_of(job))]
     pods = await carry_out(c, plan_claim(job, candidates), job, JOBS, PODS, finalizer=FINALIZER)
+    c.pace(key, len(candidates), weight=2)
     step = plan(job, pods, c.now())
     if finished(job) is not None and step.recheck_s is not None and step.recheck_s <= 0:
         return await _expire(c, job)

@@ -24,10 +24,12 @@ from kcore.meta.objects import (
     get_path,
     key_of,
     labels_of,
+    name_of,
     set_condition,
     spec_of,
     status_of,
 )
+from kcore.meta.simulation import is_simulated
 
 KEY = 'all'
 SETTINGS = 'kube-system/load-balancer'
@@ -61,6 +63,8 @@ def _on_service(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
 
 
 def _on_node(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
+    if is_simulated(name_of(new or old or {})):
+        return ()
     before, after = (node and (_address(node), _lowest_port(node)) for node in (old, new))
     return (KEY,) if before != after else ()
 
@@ -92,7 +96,8 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
 
 def _settings(c: Ctx) -> Settings:
     """Raises ValueError."""
-    nodes, loopback = c.list(NODES), Pool(c.config.load_balancer_cidr)
+    nodes, loopback = [n for n in c.list(NODES) if not is_simulated(name_of(n))], Pool(c.config.load_balancer_cidr)
+    c.pace(KEY, len(nodes))
     data = get_path(c.get(CONFIGMAPS, SETTINGS) or {}, 'data') or {}
     if unknown := data.keys() - {'addresses'}:
         raise ValueError(f'its only key is "addresses", not "{min(unknown)}"')

@@ -96,7 +96,8 @@ def _stores_of_node(_: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
 
 
 def _volumes_of_node(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
-    return (name_of(v) for store in _stores_of_node(c, old, new) for v in volumes_in(c, store))
+    stores = {*_stores_of_node(c, old, new)} - {SIMULATED}
+    return (name_of(v) for store in stores for v in volumes_in(c, store))
 
 
 @controller('localvolume', primary=LOCALVOLUMES, watches=[Watching(NODES, _volumes_of_node)])
@@ -106,7 +107,8 @@ async def assign(c: Ctx, key: str) -> Result | None:
     if local is None:
         return None
     spec = local['spec']
-    ready = [name_of(node) for node in nodes_of(c, spec['store']) if condition_is(node, 'Ready')]
+    nodes = nodes_of(c, spec['store']) if spec['store'] != SIMULATED else []
+    ready = [name_of(node) for node in nodes if condition_is(node, 'Ready')]
     if status_of(local).get('phase') == 'Deleted':
         await c.delete(LOCALVOLUMES, local)
     elif spec['store'] == SIMULATED:
@@ -130,6 +132,7 @@ async def assign(c: Ctx, key: str) -> Result | None:
 )
 async def publish(c: Ctx, store: str) -> Result | None:
     """Tell schedulers the room in a store, by one CSIStorageCapacity for each class."""
+    c.pace(store, len(nodes_of(c, store)))
     room = quantity.format(max(capacity(c, store) - sum(taken(c, store).values()), 0), 'BinarySI')
     held = {name_of(x): x for x in c.in_namespace(CSISTORAGECAPACITIES, NAMESPACE) if labels_of(x).get(STORE) == store}
     classes = [name_of(s) for s in c.list(STORAGECLASSES) if s.get('provisioner') == DRIVER]

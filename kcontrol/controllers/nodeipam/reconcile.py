@@ -2,24 +2,31 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+
 from kcontrol.controller import Ctx, Result, controller
 from kcontrol.controllers.nodeipam.plan import allocate, capacity
 from kcontrol.figures import CIDRS_ALLOCATED, CIDRS_MAX, CIDRS_USED
 from kcore.meta.gvk import NODES
 from kcore.meta.objects import Obj, name_of, spec_of
+from kcore.meta.simulation import is_simulated
 
 RETRY_EXHAUSTED_S = 30.0
 
 
+def without_network(_: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
+    return {name_of(node) for node in (old, new) if node is not None and not _cidrs(node)}
+
+
 # One worker: two must not choose the same network.
-@controller('nodeipam', primary=NODES, workers=1)
+@controller('nodeipam', primary=NODES, concerns=without_network, workers=1)
 async def reconcile(c: Ctx, key: str) -> Result | None:
     pending: dict[str, str] = c.state.setdefault('pending', {})
     node = c.get(NODES, key)
     if node is None or _cidrs(node):
         pending.pop(key, None)
         return None
-    nodes = c.list(NODES)
+    nodes = (n for n in c.list(NODES) if not is_simulated(name_of(n)))
     # Networks that were written but that the cache does not show yet are taken too.
     used = [cidr for n in nodes for cidr in _cidrs(n)]
     used += [cidr for name, cidr in pending.items() if name != key]

@@ -13,7 +13,8 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Literal
 
-from kcore.meta.objects import Obj, get_condition, labels_of, spec_of, status_of
+from kcore.meta.objects import Obj, get_condition, labels_of, name_of, spec_of, status_of
+from kcore.meta.simulation import is_simulated
 from kcore.meta.times import format_time, parse_time
 
 NOT_READY = 'node.kubernetes.io/not-ready'
@@ -45,10 +46,14 @@ class Heart:
     beat: tuple[str, str] = ('', '')
     """(Lease renewTime, Ready heartbeat) as last seen."""
     since: float = 0.0
+    lease_s: float = 0.0
+    """A simulated node may be silent for as long as its lease lasts."""
 
     def observe(self, node: Obj, lease: Obj | None, now: float) -> None:
         renewed = str(spec_of(lease or {}).get('renewTime') or '')
         beat = (renewed, str((get_condition(node, 'Ready') or {}).get('lastHeartbeatTime') or ''))
+        if is_simulated(name_of(node)):
+            self.lease_s = spec_of(lease or {}).get('leaseDurationSeconds') or 0.0
         if beat != self.beat:
             self.beat, self.since = beat, now
 
@@ -62,7 +67,7 @@ def silent_before_s(lease: Obj | None, now: datetime, most_s: float) -> float:
 def silent(node: Obj, heart: Heart, now: float, grace_s: float, startup_grace_s: float) -> bool:
     """Whether the node has sent no heartbeat for too long. A node that never posted a status gets longer."""
     posted = get_condition(node, 'Ready') is not None
-    return now - heart.since > (grace_s if posted else startup_grace_s)
+    return now - heart.since > max(grace_s if posted else startup_grace_s, heart.lease_s)
 
 
 def unknown_conditions(node: Obj, now: datetime) -> list[Obj]:
@@ -167,10 +172,9 @@ def zone_state(nodes: Iterable[Obj]) -> Zone:
     return 'Normal'
 
 
-def all_down(nodes: Iterable[Obj]) -> bool:
+def all_down(nodes: Sequence[Obj]) -> bool:
     """No node of any zone is ready: more likely this manager is cut off than that everything died at once."""
-    states = [readiness(node) for node in nodes]
-    return bool(states) and 'True' not in states
+    return bool(nodes) and all(readiness(node) != 'True' for node in nodes)
 
 
 def eviction_rates(nodes: Sequence[Obj]) -> dict[str, float]:

@@ -1,4 +1,7 @@
-"""The node lifecycle controller: one monitor that looks at every node each period, and at once when a node changes."""
+"""The node lifecycle controller: one monitor that runs each period, and when a node changes.
+
+A pass examines the nodes that changed, are not ready or are silent. Healthy nodes cost one comparison each.
+"""
 
 from __future__ import annotations
 
@@ -11,13 +14,14 @@ from typing import NoReturn
 import structlog
 
 from kclient.errors import ApiError, Conflict, NotFound
-from kcontrol.controller import Ctx, loop
+from kcontrol.controller import PACED_FROM, Ctx, loop
 from kcontrol.controllers.nodelifecycle.plan import (
     Heart,
     Limiter,
     all_down,
     eviction_of,
     eviction_rates,
+    lacks_eviction,
     not_ready_pod_status,
     readiness,
     silent,
@@ -29,12 +33,15 @@ from kcontrol.controllers.nodelifecycle.plan import (
 from kcontrol.figures import NODE_EVICTIONS, NODE_HEALTH_S, NODES_HEALTH_S, ZONE_HEALTH, ZONE_SICK, ZONE_SIZE
 from kcore import routine
 from kcore.meta.gvk import LEASES, NODES, PODS
-from kcore.meta.objects import Obj, name_of, namespace_of, spec_of, status_of
+from kcore.meta.objects import Obj, name_of, namespace_of, spec_of, status_of, uid_of
+from kcore.meta.simulation import is_simulated
 
 log = structlog.get_logger('kcontrol.nodelifecycle')
 
 LEASE_NAMESPACE = 'kube-node-lease'
 NODE_INDEX = 'node'
+REST_PER_NODE_S = 0.0002
+"""Between two passes in a large cluster: after any change, a pass counts the nodes of all zones."""
 
 
 def by_node(pod: Obj) -> tuple[str, ...]:
@@ -55,6 +62,10 @@ class Monitor:
     ready: dict[str, str] = field(default_factory=dict)
     """Node uid → its readiness when last looked at."""
     names: dict[str, Obj] = field(default_factory=dict)
+    """Node uid → the version that the last pass saw."""
+    failed: set[str] = field(default_factory=set)
+    """Uids of nodes for which a write of the last pass failed."""
+    rates: dict[str, float] = field(default_factory=dict)
     limiter: Limiter = field(default_factory=Limiter)
     all_down: bool = False
     """At the last look no node was ready."""
@@ -78,6 +89,8 @@ async def run(c: Ctx) -> NoReturn:
     while True:
         changed.clear()
         await look(c, monitor)
+        if len(nodes.store) >= PACED_FROM:
+            await asyncio.sleep(len(nodes.store) * REST_PER_NODE_S)
         pause_s = _pause_s(c, monitor)
         due = c.env.clock.monotonic() + pause_s
         with contextlib.suppress(TimeoutError):
@@ -91,7 +104,7 @@ async def run(c: Ctx) -> NoReturn:
 def _pause_s(c: Ctx, monitor: Monitor) -> float:
     """One period, or until just after the next grace period ends."""
     now, grace_s = c.env.clock.monotonic(), c.config.node_monitor_grace_period_s
-    left = (heart.since + grace_s - now for heart in monitor.hearts.values())
+    left = (heart.since + max(grace_s, heart.lease_s) - now for heart in monitor.hearts.values())
     return min([c.config.node_monitor_period_s, *(seconds + 0.01 for seconds in left if seconds >= 0)])
 
 
@@ -103,18 +116,33 @@ async def look(c: Ctx, monitor: Monitor) -> None:
 
 
 async def _look(c: Ctx, monitor: Monitor, nodes: list[Obj], now: float) -> None:
+    grace_s = c.config.node_monitor_grace_period_s
+    due = [at for at, node in enumerate(nodes) if not _is_settled(monitor, node, now, grace_s)]
+    if not due and len(nodes) == len(monitor.names):
+        return
+    monitor.failed.clear()
     _note_comings_and_goings(c, monitor, nodes)
-    nodes = [await _tried(node, _listen(c, monitor, node, now)) or node for node in nodes]
+    for at in due:
+        nodes[at] = await _tried(monitor, nodes[at], _listen(c, monitor, nodes[at], now)) or nodes[at]
     down = all_down(nodes)
     if monitor.all_down and not down:
         # Heartbeats of the other nodes may not have reached us meanwhile: restart their grace period.
         for heart in monitor.hearts.values():
             heart.since = now
     monitor.all_down = down
-    rates = eviction_rates(nodes)
+    monitor.rates = eviction_rates(nodes) if any(lacks_eviction(nodes[at]) for at in due) else {}
     _count_zones(c, nodes)
-    for node in nodes:
-        await _tried(node, _judge(c, monitor, node, rates, now))
+    for at in due:
+        await _tried(monitor, nodes[at], _judge(c, monitor, nodes[at], now))
+
+
+def _is_settled(monitor: Monitor, node: Obj, now: float, grace_s: float) -> bool:
+    """Whether an earlier pass has handled this very version of a ready node, and its heartbeat is recent."""
+    uid = node['metadata']['uid']
+    if monitor.names.get(uid) is not node or monitor.ready.get(uid) != 'True' or uid in monitor.failed:
+        return False
+    heart = monitor.hearts[uid]
+    return now - heart.since <= max(grace_s, heart.lease_s)
 
 
 def _count_zones(c: Ctx, nodes: list[Obj]) -> None:
@@ -127,21 +155,22 @@ def _count_zones(c: Ctx, nodes: list[Obj]) -> None:
         c.figures.observe(ZONE_HEALTH, 100 * ready.count(True) / len(ready), zone)
 
 
-async def _tried(node: Obj, step: Coroutine[None, None, Obj | None]) -> Obj | None:
+async def _tried(monitor: Monitor, node: Obj, step: Coroutine[None, None, Obj | None]) -> Obj | None:
     """One node's trouble is not another's."""
     try:
         return await step
     except (NotFound, Conflict):
-        return None  # changed or gone meanwhile: the change brings the next pass
+        pass  # changed or gone meanwhile: the change brings the next pass
     except ApiError as e:
         log.warning('node could not be updated', node=name_of(node), err=str(e))
-        return None
+    monitor.failed.add(uid_of(node))
+    return None
 
 
 def _note_comings_and_goings(c: Ctx, monitor: Monitor, nodes: list[Obj]) -> None:
     present = {str(n['metadata']['uid']): n for n in nodes}
     for uid, node in present.items():
-        if uid not in monitor.names:
+        if uid not in monitor.names and not is_simulated(name_of(node)):
             text = f'Node {name_of(node)} event: Registered Node {name_of(node)} in Controller'
             c.event(node, 'Normal', 'RegisteredNode', text)
         monitor.names[uid] = node
@@ -178,7 +207,7 @@ async def _hear(c: Ctx, monitor: Monitor, node: Obj, now: float) -> Obj:
     return await c.client.get(NODES, name_of(node))
 
 
-async def _judge(c: Ctx, monitor: Monitor, node: Obj, rates: dict[str, float], now: float) -> None:
+async def _judge(c: Ctx, monitor: Monitor, node: Obj, now: float) -> None:
     """Events, pods and taints that follow from a node's readiness."""
     uid, ready = str(node['metadata']['uid']), readiness(node)
     turned = monitor.ready.get(uid) != ready
@@ -189,7 +218,7 @@ async def _judge(c: Ctx, monitor: Monitor, node: Obj, rates: dict[str, float], n
     if ready == 'Unknown' or (ready == 'False' and turned):
         await _mark_pods(c, node)
     monitor.ready[uid] = ready
-    eviction = eviction_of(node, monitor.all_down, monitor.limiter, rates, now)
+    eviction = eviction_of(node, monitor.all_down, monitor.limiter, monitor.rates, now)
     taints = wanted_taints(node, eviction, c.now())
     if taints is not None:
         await c.patch(NODES, node, {'spec': {'taints': taints or None}})

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
+from itertools import filterfalse
 
-from kcontrol.controller import Ctx, Result, Watching, controller
+from kcontrol.controller import Ctx, Result, Watching, controller, own_key
 from kcore.meta.gvk import NODES
-from kcore.meta.objects import Obj, annotations_of, deleting, name_of
+from kcore.meta.objects import Obj, annotations_of, deleting
+from kcore.meta.simulation import is_simulated
 
 ANNOTATION = 'node.alpha.kubernetes.io/ttl'
 STEPS = ((0, 100, 0), (90, 500, 15), (450, 1000, 30), (900, 2000, 60), (1800, 2**31, 300))
@@ -27,11 +29,16 @@ def all_nodes(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
     if old is not None and new is not None:
         return ()
     held = int(c.state.get('step', 0))
-    c.state['step'] = step_for(len(c.list(NODES)), held)
-    return [name_of(n) for n in c.list(NODES)] if c.state['step'] != held else ()
+    c.state['step'] = step_for(len(c.informer(NODES).store), held)
+    return filterfalse(is_simulated, c.informer(NODES).store) if c.state['step'] != held else ()
 
 
-@controller('ttl', primary=NODES, watches=[Watching(NODES, all_nodes)])
+def real_node(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
+    """A simulated node caches nothing."""
+    return filterfalse(is_simulated, own_key(c, old, new))
+
+
+@controller('ttl', primary=NODES, concerns=real_node, watches=[Watching(NODES, all_nodes)])
 async def reconcile(c: Ctx, key: str) -> Result | None:
     node = c.get(NODES, key)
     if node is None or deleting(node):

@@ -13,7 +13,8 @@ from collections import Counter
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from datetime import datetime
-from functools import cmp_to_key
+from functools import cmp_to_key, partial
+from typing import NamedTuple
 
 from kcore.meta.objects import (
     Obj,
@@ -64,28 +65,35 @@ def plan_replicas(owner: Obj, pods: Iterable[Obj], siblings: Iterable[Obj], now:
     return Plan(0, tuple(rank_victims(active, siblings, now)[: min(-missing, BURST_MAX)]), recheck)
 
 
+class _Victim(NamedTuple):
+    """What the ranking compares, read from the pod once."""
+
+    pod: Obj
+    rank: tuple[float, ...]
+    ready_since: datetime | None
+    restarts: tuple[int, int]
+    created: datetime | None
+
+
 def rank_victims(pods: Sequence[Obj], siblings: Iterable[Obj], now: datetime) -> list[Obj]:
     """The pods in the order in which they should go."""
     on_node = Counter(_node(p) for p in siblings if is_active(p) and _node(p))
+    victims = [
+        _Victim(p, _rank(p, on_node), _ready_since(p) if is_pod_ready(p) else None, _restarts(p), _created(p))
+        for p in pods
+    ]
+    return [victim.pod for victim in sorted(victims, key=cmp_to_key(partial(_compare, now=now)))]
 
-    def compare(a: Obj, b: Obj) -> int:
-        return _compare(a, b, on_node, now)
 
-    return sorted(pods, key=cmp_to_key(compare))
-
-
-def _compare(a: Obj, b: Obj, on_node: Counter[str], now: datetime) -> int:
+def _compare(a: _Victim, b: _Victim, now: datetime) -> int:
     """Negative when `a` should go first."""
-    for first, second in zip(_rank(a, on_node), _rank(b, on_node), strict=True):
-        if first != second:
-            return -1 if first < second else 1
-    if is_pod_ready(a) and is_pod_ready(b):
-        order = _younger(_ready_since(a), _ready_since(b), a, b, now)
-        if order:
-            return order
-    if _restarts(a) != _restarts(b):
-        return -1 if _restarts(a) > _restarts(b) else 1
-    return _younger(_created(a), _created(b), a, b, now) or _by_uid(a, b)
+    if a.rank != b.rank:
+        return -1 if a.rank < b.rank else 1
+    if order := _younger(a.ready_since, b.ready_since, a.pod, b.pod, now):
+        return order
+    if a.restarts != b.restarts:
+        return -1 if a.restarts > b.restarts else 1
+    return _younger(a.created, b.created, a.pod, b.pod, now) or _by_uid(a.pod, b.pod)
 
 
 def _rank(pod: Obj, on_node: Counter[str]) -> tuple[float, ...]:
@@ -161,10 +169,9 @@ def available_in_s(pod: Obj, min_ready_s: int, now: datetime) -> float | None:
     """Seconds until the pod is available: 0 when it is, None while it is not ready."""
     if not is_pod_ready(pod):
         return None
-    since = _ready_since(pod)
     if min_ready_s == 0:
         return 0.0
-    if since is None:
+    if (since := _ready_since(pod)) is None:
         return None
     return max(0.0, min_ready_s - (now - since).total_seconds())
 
@@ -172,6 +179,8 @@ def available_in_s(pod: Obj, min_ready_s: int, now: datetime) -> float | None:
 def next_available_s(owner: Obj, pods: Iterable[Obj], now: datetime) -> float | None:
     """Seconds until the next of `pods` becomes available; None when none is on its way."""
     min_ready_s = int(spec_of(owner).get('minReadySeconds') or 0)
+    if not min_ready_s:
+        return None
     waits = [w for p in pods if (w := available_in_s(p, min_ready_s, now)) is not None and w > 0]
     return min(waits, default=None)
 

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+
 from kcontrol.adoption import carry_out
 from kcontrol.claim import plan_claim
 from kcontrol.controller import Ctx, Result, controller
@@ -30,6 +32,7 @@ async def reconcile_replicas(c: Ctx, key: str, resource: Resource) -> Result | N
     candidates = [*c.owned(PODS, rs), *c.orphans(PODS, namespace)]
     pods = await carry_out(c, plan_claim(rs, candidates), rs, resource, PODS)
     plan = plan_replicas(rs, pods, _siblings(c, rs, resource), c.now())
+    c.pace(key, len(candidates) + plan.create)
     failed: Failed | None = None
     try:
         if plan.create:
@@ -46,10 +49,8 @@ async def reconcile_replicas(c: Ctx, key: str, resource: Resource) -> Result | N
     return Result(plan.recheck_s) if plan.recheck_s is not None else None
 
 
-def _siblings(c: Ctx, rs: Obj, resource: Resource) -> list[Obj]:
+def _siblings(c: Ctx, rs: Obj, resource: Resource) -> Iterator[Obj]:
     """Pods of all ReplicaSets of the same Deployment: deletions spread over nodes for them together."""
     ref = controller_of(rs)
-    if ref is None:
-        return c.owned(PODS, rs)
-    family = c.informer(resource).store.by_index('controller', str(ref['uid']))
-    return [pod for member in family for pod in c.owned(PODS, member)]
+    for member in c.informer(resource).store.by_index('controller', str(ref['uid'])) if ref else (rs,):
+        yield from c.owned(PODS, member)

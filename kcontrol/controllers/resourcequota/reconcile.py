@@ -46,6 +46,7 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
         resource = await _resource(c, name)
         if resource is not None:
             counted[name] = c.in_namespace(resource, namespace_of(quota))
+    c.pace(key, sum(map(len, counted.values())), weight=2)
     status = {'hard': dict(hard), 'used': used(quota, counted)}
     await c.patch_status(RESOURCEQUOTAS, quota, status)
     return Result(RECOUNT_S)

@@ -47,6 +47,8 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
     view = view_of(owner, current, name_of(newest), pods, c.now())
     await _keep_claims(c, view)
     step = plan(view)
+    if owner['spec'].get('podManagementPolicy') == 'Parallel':  # otherwise each pod needs a pass of its own
+        c.pace(key, len(candidates), weight=2)
     failed: Failed | None = None
     try:
         await delete_pods(c, owner, step.delete, _words(owner))

@@ -1,0 +1,68 @@
+"""Names and addresses of simulated nodes (`knode.fleet`), and the annotations that script simulated containers."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+
+from kcore.meta.objects import Obj, spec_of
+
+PREFIX = 'simulated.kubeling.dev/'
+"""Of the annotations of a script."""
+SIMULATED = 'kubeling.dev/simulated'
+"""Key of the label of all simulated nodes, and of their taint beside real nodes. The value is `true`."""
+REAL_NODES = f'!{SIMULATED}'
+"""A label selector."""
+SIMULATOR = 'kubeling.dev/simulator'
+"""The number of a simulator process: a label of its Nodes and Leases, and a selectable field of their pods."""
+USER = 'kubeling:node-simulator'
+NODES_PER_SIMULATOR = 1_000
+NODES_MAX = 20_000
+
+_NAME = re.compile(r'simulated-([1-9][0-9]{0,4})')
+_NETWORK = '250.'
+"""A part of 240.0.0.0/4, which RFC 1112 reserves. 127.0.0.0/8 has no room for thousands of nodes."""
+
+
+def node_name(number: int) -> str:
+    return f'simulated-{number}'
+
+
+def node_number(name: str) -> int:
+    """From 1; 0 for a node that is not simulated."""
+    found = _NAME.fullmatch(name)
+    return int(found[1]) if found else 0
+
+
+def is_simulated(node: str) -> bool:
+    return node_number(node) > 0
+
+
+def simulator_of(number: int) -> int:
+    """The process that runs a node, from 1. It is also the number of processes for so many nodes."""
+    return -(-number // NODES_PER_SIMULATOR)
+
+
+def nodes_of(simulator: int, total: int) -> range:
+    """The numbers of one process's nodes."""
+    return range((simulator - 1) * NODES_PER_SIMULATOR + 1, min(simulator * NODES_PER_SIMULATOR, total) + 1)
+
+
+def simulator_of_pod(pod: Obj) -> str:
+    """The value of the field SIMULATOR; 0 for a pod that is on no simulated node."""
+    return str(simulator_of(node_number(spec_of(pod).get('nodeName') or '')))
+
+
+def address(number: int, host: int) -> str:
+    """In the /24 of a node. Host 1 is the node itself."""
+    return f'{_NETWORK}{number >> 8}.{number & 255}.{host}'
+
+
+def is_simulated_address(ip: str) -> bool:
+    """No component connects to such an address."""
+    return ip.startswith(_NETWORK)
+
+
+def scripted(annotations: Mapping[str, str], key: str, container: str) -> str:
+    """The text of one setting of a container's script; empty if it is not set."""
+    return annotations.get(f'{PREFIX}{key}.{container}', annotations.get(PREFIX + key, ''))
