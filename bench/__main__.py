@@ -31,6 +31,7 @@ NAMES = (
     'history',
     'pods',
     'controllers',
+    'scale',
     'proxy',
     'ingress',
     'images',

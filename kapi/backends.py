@@ -20,6 +20,7 @@ from kapi.storage.cache import Cache
 from kcore import http
 from kcore.env import Env
 from kcore.meta.objects import Obj, spec_of
+from kcore.meta.simulation import is_simulated_address
 from kcore.trust import foreign_client
 
 CONNECTIONS_MAX = 256
@@ -98,7 +99,7 @@ class Resolver:
             raise EndpointUnknown(f'no service port {port} found for service "{name}"')
         if spec.get('type') == 'ExternalName':
             return str(spec.get('externalName')), port
-        ready = list(self._ready(namespace, name, wanted))
+        ready = [found for found in self._ready(namespace, name, wanted) if not is_simulated_address(found[0])]
         if not ready:
             raise EndpointUnknown(f'no endpoints available for service "{name}"')
         return self._rng.choice(ready)

@@ -12,6 +12,7 @@ from kclient.informer import InformerSet, by_namespace, strip_managed_fields
 from kcore.meta import ingress
 from kcore.meta.gvk import ENDPOINTSLICES, NAMESPACES, NODES, SECRETS, SERVICES, Resource
 from kcore.meta.objects import Obj, key_of
+from kcore.meta.simulation import REAL_NODES
 from kcore.process import Ready
 from kcore.tasks import start_essential, start_restarting
 from kingress.endpoints import Endpoints
@@ -49,14 +50,16 @@ class Controller:
         self._pool = Pool(Endpoints(self._informers.get(ENDPOINTSLICES)).lookup, dial)
         self.server = Server(self._pool, self._env.rng, connections_max)
         self._elector = LeaderElector(client, self._env, NAME, 'kube-system', identity)
-        self._stores = {resource: self._informers.get(resource).store for resource in (*ROUTING, *REFERENCED, NODES)}
+        watched = {resource: self._informers.get(resource) for resource in (*ROUTING, *REFERENCED)}
+        watched[NODES] = self._informers.get(NODES, label_selector=REAL_NODES)
+        self._stores = {resource: informer.store for resource, informer in watched.items()}
         self._stores[ingress.REFERENCEGRANTS].add_indexer(NAMESPACE_INDEX, by_namespace)
         self._unbound: dict[Address, OSError] = {}
         self._plan = self._new_plan()
         self._writer: Writer | None = None
         self._stale = asyncio.Event()
-        for resource in self._stores:
-            self._informers.get(resource).on_change(partial(self._on_change, resource))
+        for resource, informer in watched.items():
+            informer.on_change(partial(self._on_change, resource))
 
     def _on_change(self, resource: Resource, old: Obj | None, new: Obj | None) -> None:
         obj = new or old or {}

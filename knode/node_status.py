@@ -12,6 +12,7 @@ from kcore.meta.times import format_time
 
 VERSION = f'v{KUBERNETES}-kubeling.{__version__}'
 RUNTIME_VERSION = f'process://{__version__}'
+SIMULATED_DISK_BYTES = 100 << 30
 PRESSURES: Mapping[str, tuple[tuple[str, str], tuple[str, str]]] = {
     'MemoryPressure': (
         ('KubeletHasInsufficientMemory', 'kubelet has insufficient memory available'),
@@ -45,6 +46,14 @@ class Machine:
     os_image: str
     operating_system: str
     architecture: str
+
+
+def simulated_machine(name: str, cpu: str, memory: str, pods: int, boots: int = 0) -> Machine:
+    return Machine(
+        hostname=name, cpu=cpu, memory=memory, storage=f'{SIMULATED_DISK_BYTES >> 30}Gi', pods=pods, machine_id=name,
+        boot_id=f'{name}-{boots}', kernel='simulated', os_image='Simulated', operating_system='linux',
+        architecture='amd64',
+    )  # fmt: skip
 
 
 def labels(name: str, machine: Machine, extra: Mapping[str, str]) -> dict[str, str]:

@@ -21,7 +21,7 @@ from knode.images.catalogue import Image, is_program
 from knode.images.environments import SCHEME
 from knode.images.registry.reference import parse
 from knode.images.store import ImageStore
-from knode.node_status import Machine
+from knode.node_status import SIMULATED_DISK_BYTES, simulated_machine
 from knode.platform import Platform
 from knode.pods.checkpoint import Checkpoint, Checkpoints
 from knode.runtime.registry import DEFAULT
@@ -29,7 +29,6 @@ from knode.runtime.scripts import Program, program_of
 from knode.runtime.simulated import SavedPod, SimulatedDriver
 from knode.stats.model import Reading
 
-DISK_BYTES = 100 << 30
 SETTINGS: Mapping[str, Any] = {
     'cpu': '16', 'memory': '64Gi', 'proxy_mode': 'none', 'memory_dir': '', 'log_store_size': '0',
     'image_gc_high_threshold': 100, 'image_sources': ('catalogue',), 'labels': {STORE: SIMULATED},
@@ -68,15 +67,12 @@ class SimulatedMachine:
 
     def platform(self) -> Platform:
         config = self._config
-        machine = Machine(
-            hostname=config.name, cpu=config.cpu, memory=config.memory, storage=f'{DISK_BYTES >> 30}Gi',
-            pods=config.pods, machine_id=config.name, boot_id=f'{config.name}-{self._boots}', kernel='simulated',
-            os_image='Simulated', operating_system='linux', architecture='amd64',
-        )  # fmt: skip
+        machine = simulated_machine(config.name, config.cpu, config.memory, config.pods, self._boots)
         return Platform(
             machine, dict.fromkeys((DEFAULT, self._driver.name), self._driver),
             _Images(self._env, config.data_dir / 'images', self._programs), self._checkpoints, _idle_host,
-            lambda: Level(0 if self.disk_full else DISK_BYTES, DISK_BYTES), config.data_dir / 'root',
+            lambda: Level(0 if self.disk_full else SIMULATED_DISK_BYTES, SIMULATED_DISK_BYTES),
+            config.data_dir / 'root',
         )  # fmt: skip
 
 

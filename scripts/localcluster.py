@@ -13,7 +13,17 @@ import tempfile
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 
+import psutil
+
+from kcore.env import Env
+from kcore.meta.objects import Obj
+from kcore.meta.simulation import PREFIX
+from kctl.local.components import everyone
+from kctl.local.layout import Layout
+from kctl.local.processes import running
+
 ROOT = Path(__file__).resolve().parent.parent
+KCTL = (sys.executable, '-m', 'kctl', 'cluster')
 OFFLINE: Mapping[str, str] = {'KUBELING_IMAGE_SOURCES': 'catalogue'}
 """For the environment of each `kctl` that starts a cluster of ours."""
 
@@ -21,12 +31,42 @@ OFFLINE: Mapping[str, str] = {'KUBELING_IMAGE_SOURCES': 'catalogue'}
 @contextlib.contextmanager
 def cluster(*flags: str, **settings: str) -> Iterator[Path]:
     """Its data directory. flags: of `kctl cluster up`. settings: environment variables that configure components."""
-    with tempfile.TemporaryDirectory(prefix='kubeling-') as directory:
-        data = Path(directory) / 'cluster'
-        kctl, where = [sys.executable, '-m', 'kctl', 'cluster'], ['--data-dir', str(data)]
-        environment = {**os.environ, **OFFLINE, **settings}
+    with directory() as data:
+        up(data, *flags, **settings)
+        yield data
+
+
+@contextlib.contextmanager
+def directory() -> Iterator[Path]:
+    """A temporary data directory. Its cluster is stopped at the end."""
+    with tempfile.TemporaryDirectory(prefix='kubeling-') as parent:
+        data = Path(parent) / 'cluster'
         try:
-            subprocess.run([*kctl, 'up', *where, *flags], check=True, cwd=ROOT, env=environment, stdout=sys.stderr)
             yield data
         finally:
-            subprocess.run([*kctl, 'down', *where], check=True, cwd=ROOT, stdout=subprocess.DEVNULL)
+            subprocess.run([*KCTL, 'down', '--data-dir', str(data)], check=True, cwd=ROOT, stdout=subprocess.DEVNULL)
+
+
+def up(data: Path, *flags: str, **settings: str) -> None:
+    environment = {**os.environ, **OFFLINE, **settings}
+    subprocess.run(
+        [*KCTL, 'up', '--data-dir', str(data), *flags], check=True, cwd=ROOT, env=environment, stdout=sys.stderr
+    )
+
+
+def components(data: Path, env: Env) -> dict[str, psutil.Process]:
+    """The running ones, by name."""
+    layout = Layout.load(data, env)
+    assert layout is not None
+    return {c.name: process for c in everyone(layout) if (process := running(layout, c.name, env))}
+
+
+def workload(name: str, namespace: str = 'default', script: Mapping[str, str] | None = None, **spec: object) -> Obj:
+    """A Deployment, StatefulSet or DaemonSet of small pods for simulated nodes."""
+    container = {'name': 'main', 'image': 'pause', 'resources': {'requests': {'cpu': '100m', 'memory': '64Mi'}}}
+    meta = {'labels': {'app': name}, 'annotations': {PREFIX + key: value for key, value in (script or {}).items()}}
+    template = {'metadata': meta, 'spec': {'containers': [container]}}
+    return {
+        'metadata': {'name': name, 'namespace': namespace},
+        'spec': {'selector': {'matchLabels': {'app': name}}, 'template': template, **spec},
+    }

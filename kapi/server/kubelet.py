@@ -10,12 +10,13 @@ import orjson
 from yarl import URL
 
 from kapi.config import ApiConfig
-from kapi.errors import InternalError
+from kapi.errors import BadRequest, InternalError
 from kapi.usage.figures import Unreachable
 from kcore import http
 from kcore.env import Env
 from kcore.logql.model import AGENT_PATH, SEARCH_S, Search
-from kcore.meta.objects import Obj, status_of
+from kcore.meta.objects import Obj, name_of, status_of
+from kcore.meta.simulation import is_simulated
 from kcore.tls import Identity
 
 KUBELET_PORT = 10250
@@ -86,7 +87,9 @@ class Kubelets:
 
 
 def url_of(node: Obj) -> str:
-    """`https://address:port` of a node's agent. Raises InternalError when the node does not say."""
+    """`https://address:port` of a node's agent. Raises InternalError when the node does not say, BadRequest."""
+    if is_simulated(name := name_of(node)):
+        raise BadRequest(f'node {name} is simulated: its pods have no processes, so no logs, exec, attach or ports')
     status = status_of(node)
     port = (((status.get('daemonEndpoints') or {}).get('kubeletEndpoint')) or {}).get('Port') or KUBELET_PORT
     addresses = {a['type']: a['address'] for a in status.get('addresses') or ()}

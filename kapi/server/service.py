@@ -68,7 +68,7 @@ class ApiServer(Services):
         self.config = config
         self.env = env
         self.metrics = Metrics()
-        self.cache = Cache(storage, env)
+        self.cache = Cache(storage, env, config.watch_history_mib << 20)
         self.history = History(config, env, self.cache)
         self.catalog = Catalog((*kinds.KINDS, *kinds.GOVERNING, *kinds.VIRTUAL))
         self.schemas = Schemas()

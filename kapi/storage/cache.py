@@ -33,7 +33,7 @@ from kapi.storage.base import (
     Versioned,
 )
 from kapi.storage.entries import CacheEvent, Entry
-from kapi.storage.history import History, Total, trim
+from kapi.storage.history import HISTORY_BYTES_MAX, History, Total, trim
 from kapi.storage.resource import ResourceCache
 from kapi.storage.watchers import Filter, Watcher
 from kcore.env import Env
@@ -79,12 +79,12 @@ class Observer:
 class Cache:
     """A `Storage` that answers reads from memory. `run` must be running for it to move."""
 
-    def __init__(self, storage: Storage, env: Env) -> None:
+    def __init__(self, storage: Storage, env: Env, history_bytes: int = HISTORY_BYTES_MAX) -> None:
         self.storage = storage
         self.observers: list[Observer] = []
         self._env = env
         self._resources: dict[str, ResourceCache] = {}
-        self._remembered = Total()
+        self._remembered = Total(history_bytes)
         """What the histories of all resources hold."""
         self.revision = 0
         """The cache reflects the store at this revision."""

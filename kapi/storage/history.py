@@ -15,13 +15,14 @@ from kapi.storage.entries import CacheEvent, within
 HISTORY_EVENTS_MAX = 10_000
 """Changes of one resource; an older start gets 410 and lists."""
 HISTORY_BYTES_MAX = 64 * 1024 * 1024
-"""Stored bytes of all changes of all resources."""
+"""Stored bytes of all changes of all resources, by default."""
 
 
 @dataclass(slots=True)
 class Total:
     """Bytes held by all histories of a cache."""
 
+    limit: int
     size: int = 0
 
 
@@ -74,8 +75,8 @@ class History:
 
 def trim(total: Total, histories: Iterable[History]) -> None:
     """Bring the histories that `total` counts below their common limit."""
-    if total.size <= HISTORY_BYTES_MAX:
+    if total.size <= total.limit:
         return
     held = list(histories)
-    while total.size > HISTORY_BYTES_MAX:
+    while total.size > total.limit:
         max(held, key=lambda h: h.size).forget_oldest()

@@ -13,6 +13,7 @@ from pathlib import Path
 import psutil
 
 from kcore.env import Env
+from kcore.meta import simulation
 from kctl.local import claims, clusters
 from kctl.local.clusters import SUPERVISOR
 from kctl.local.components import Component, Plan
@@ -47,6 +48,7 @@ def shape(
     port_base: int | None,
     machines: int | None = None,
     api_processes: int | None = None,
+    simulated_nodes: int | None = None,
     name: str | None = None,
     storage: str | None = None,
     image_sources: str | None = None,
@@ -73,6 +75,7 @@ def shape(
     for flag, value, low, high in (
         ('--stores', stores, 1, STORES_MAX),
         ('--nodes', nodes, 0, NODES_MAX),
+        ('--simulated-nodes', simulated_nodes, 0, simulation.NODES_MAX),
         ('--api-processes', api_processes, 1, API_PROCESSES_MAX),
         ('--port-base', port_base, 1024, PORT_BASE_MAX),
     ):
@@ -87,6 +90,7 @@ def shape(
             )
     wanted = replace(
         base, stores=stores or base.stores, port_base=port_base or base.port_base, name=name or base.name,
+        simulated_nodes=base.simulated_nodes if simulated_nodes is None else simulated_nodes,
         image_sources=base.image_sources if image_sources is None else parse_sources(image_sources),
         registry_mirrors=base.registry_mirrors if registry_mirrors is None else registry_mirrors,
         insecure_registries=base.insecure_registries if insecure_registries is None else insecure_registries,
@@ -123,7 +127,7 @@ def check_storage(layout: Layout, env: Env, *, new: bool) -> None:
 
 def check_ports(layout: Layout, components: Iterable[Component]) -> None:
     """Raises ClusterError that names the first address in use and who uses it."""
-    for component in components:
+    for component in (c for c in components if c.role != 'simulator'):
         addresses = [layout.address(component.role, component.number)]
         if component.role == 'store':
             addresses.append(layout.store_http(component.number))

@@ -17,6 +17,7 @@ from urllib.parse import urlencode, urlsplit
 from kcore import imports, process
 from kcore.config import Config
 from kcore.env import Env
+from kcore.meta import simulation
 from kcore.tls import Identity
 from kctl.local.images import node_flags
 from kctl.local.layout import DNS_PORT, HEALTHZ_PORT, LOCALHOST, Layout, MachineLayout, Role, join
@@ -27,6 +28,7 @@ ADMIN = Leaf('admin', 'kubernetes-admin', (SYSTEM_MASTERS,))
 MANAGER = Leaf('controller-manager', 'system:kube-controller-manager')
 SCHEDULER = Leaf('scheduler', 'system:kube-scheduler')
 INGRESS = Leaf('ingress', 'kubeling:ingress')
+SIMULATOR = Leaf('simulator', simulation.USER)
 KUBELET_CLIENT = Leaf('kube-apiserver-kubelet-client', 'kube-apiserver-kubelet-client', (SYSTEM_MASTERS,))
 FRONT_PROXY = Leaf('front-proxy-client', 'front-proxy-client')
 TOKEN_KEY = 'sa'  # noqa: S105 — a name
@@ -56,13 +58,14 @@ ENTRIES: dict[Role, Entry] = {
     'api': Entry('kapi', 'kapi.app', 'kapi.config:ApiConfig'),
     'manager': Entry('kcontrol', 'kcontrol.manager', 'kcontrol.config:ControlConfig'),
     'node': Entry('knode', 'knode.agent', 'knode.config:NodeConfig'),
+    'simulator': Entry('knode.fleet', 'knode.fleet.simulator', 'knode.fleet.config:FleetConfig'),
     'coordinator': Entry('kctl.machines', 'kctl.machines.coordinator', 'kctl.machines.coordinator:CoordinatorConfig'),
 }
 SHUTDOWN_GRACE_S = 5.0
 """What pods of a machine get when it is stopped; with the agent's last words less than the supervisor's own grace."""
-START_STAGES: tuple[tuple[Role, ...], ...] = (('store', 'api', 'coordinator'), ('node',), ('manager',))
+START_STAGES: tuple[tuple[Role, ...], ...] = (('store', 'api', 'coordinator'), ('node',), ('manager', 'simulator'))
 """The roles of a stage are imported together, and their forks inherit no later stage."""
-STOP_ORDER: tuple[Role, ...] = ('manager', 'node', 'coordinator', 'api', 'store')
+STOP_ORDER: tuple[Role, ...] = ('manager', 'simulator', 'node', 'coordinator', 'api', 'store')
 """Who acts stops before who is acted upon."""
 
 
@@ -89,6 +92,7 @@ def everyone(layout: Layout) -> list[Component]:
         ('api', layout.apis),
         ('manager', layout.managers),
         ('node', layout.nodes),
+        ('simulator', layout.simulators),
         ('coordinator', int(isinstance(layout, MachineLayout))),
     )
     return [Component(name_of(role, n), role, n, ()) for role, count in shape for n in range(1, count + 1)]
@@ -138,7 +142,8 @@ class Plan:
 
     def _clients(self) -> tuple[Leaf, ...]:
         """Components that are clients of the API."""
-        return MANAGER, SCHEDULER, INGRESS, *(self._node(n) for n in range(1, self._layout.nodes + 1))
+        simulator = (SIMULATOR,) if self._layout.simulators else ()
+        return MANAGER, SCHEDULER, INGRESS, *simulator, *(self._node(n) for n in range(1, self._layout.nodes + 1))
 
     def _leaves(self) -> Iterator[tuple[Authority, Leaf]]:
         for leaf in (ADMIN, *self._clients(), KUBELET_CLIENT):
@@ -217,6 +222,8 @@ class Plan:
                 flags = self._manager_flags(n)
             case 'node':
                 flags = self._node_flags(n)
+            case 'simulator':
+                flags = self._simulator_flags(n)
             case 'coordinator':
                 flags = {'data-dir': str(self._layout.data)}
         return tuple(part for flag, value in flags.items() for part in (f'--{flag}', value) if part)
@@ -310,6 +317,15 @@ class Plan:
             **node_flags(lay.image_sources, lay.registry_mirrors, lay.insecure_registries),
             'image-dir': str(lay.data / 'images'),
             'volume-dir': os.path.abspath(os.environ.get('KNODE_VOLUME_DIR') or lay.data / 'persistent-volumes'),
+        }
+
+    def _simulator_flags(self, n: int) -> dict[str, str]:
+        lay = self._layout
+        return {
+            'kubeconfig': str(lay.pki / f'{SIMULATOR.name}.kubeconfig'),
+            'nodes': str(lay.simulated_nodes),
+            'number': str(n),
+            **({'taint': ''} if lay.nodes else {}),
         }
 
     def _node_pair(self, n: int) -> tuple[Path, Path]:

@@ -33,6 +33,7 @@ from typing import Any, Literal, Self
 import orjson
 
 from kcore.env import Env
+from kcore.meta.simulation import simulator_of
 
 PORT_BASE = 6440
 """API server 1 then listens on 6443, the conventional port."""
@@ -59,7 +60,7 @@ NEW_SOURCES = ('registry', 'catalogue')
 OLD_SOURCES = ('catalogue', 'registry')
 """Of a cluster whose file names none, as commit 7cb9d41 wrote it."""
 
-Role = Literal['store', 'api', 'manager', 'node', 'coordinator']
+Role = Literal['store', 'api', 'manager', 'node', 'coordinator', 'simulator']
 
 
 class ClusterError(Exception):
@@ -87,6 +88,11 @@ class Layout:
     """URL of an external store."""
     shared_api_port: bool = False
     """Whether all API servers listen on the port of the first."""
+    simulated_nodes: int = 0
+
+    @property
+    def simulators(self) -> int:
+        return simulator_of(self.simulated_nodes)
 
     @property
     def context(self) -> str:
@@ -161,6 +167,8 @@ class Layout:
                 return self._port('manager', n)
             case 'node':
                 return self.node_address(n), self.agent_port(KUBELET_PORT)
+            case 'simulator':
+                raise ValueError('a simulator listens nowhere')
 
     def store_http(self, n: int) -> tuple[str, int]:
         """Health and metrics of store member `n`."""

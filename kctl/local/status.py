@@ -16,6 +16,7 @@ from kclient.errors import ClientError
 from kclient.kubeconfig import load
 from kcore.env import Env
 from kcore.meta.gvk import LEASES, NODES
+from kcore.meta.simulation import REAL_NODES, node_name, nodes_of
 from kcore.meta.times import human_duration
 from kctl.local import clusters
 from kctl.local.capabilities import tables
@@ -73,7 +74,7 @@ async def capabilities(layout: Layout, env: Env) -> list[str]:
             asyncio.timeout(ASK_TIMEOUT_S),
             Client(load(layout.kubeconfig, env), env, user_agent='kctl') as client,
         ):
-            return tables((await client.list(NODES)).items)
+            return tables((await client.list(NODES, label_selector=REAL_NODES)).items)
     except (ClientError, TimeoutError):
         return []
 
@@ -88,6 +89,9 @@ async def show(layout: Layout, env: Env) -> None:
     roles: dict[str | None, list[str]] = {store: ['leader']}
     for holder, what in ((manager, 'leads controllers'), (scheduler, 'leads scheduler')):
         roles.setdefault(holder, []).append(what)
+    for n in range(1, layout.simulators + 1):
+        numbers = nodes_of(n, layout.simulated_nodes)
+        roles[name_of('simulator', n)] = [f'{node_name(numbers[0])} to {node_name(numbers[-1])}']
     rows = [(*row(layout, component, env), ', '.join(roles.get(component.name, []))) for component in everyone(layout)]
     print(aligned([(*COLUMNS, 'ROLE'), *rows]))
     await show_etcd(layout, env)
@@ -107,7 +111,7 @@ async def show_etcd(layout: Layout, env: Env) -> None:
 
 
 def row(layout: Layout, component: Component, env: Env) -> tuple[str, str, str, str, str, str]:
-    address = join(layout.address(component.role, component.number))
+    address = '' if component.role == 'simulator' else join(layout.address(component.role, component.number))
     process = running(layout, component.name, env)
     if process is None:
         return component.name, 'down', '', '', '', address

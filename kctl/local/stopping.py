@@ -12,7 +12,14 @@ from kcore.env import Env
 from kctl.local.layout import ClusterError, Layout, Role
 from kctl.local.processes import running, survivors
 
-STOP_GRACE_S: Mapping[Role, float] = {'manager': 10.0, 'node': 20.0, 'api': 10.0, 'store': 10.0, 'coordinator': 5.0}
+STOP_GRACE_S: Mapping[Role, float] = {
+    'manager': 10.0,
+    'node': 20.0,
+    'api': 10.0,
+    'store': 10.0,
+    'coordinator': 5.0,
+    'simulator': 5.0,
+}
 """Between SIGTERM and SIGKILL at an orderly stop."""
 
 

@@ -12,11 +12,13 @@ from kclient.api import Client
 from kclient.kubeconfig import load
 from kcore.env import Env
 from kcore.meta.gvk import NODES
+from kcore.meta.simulation import REAL_NODES, SIMULATED
 from kcore.tasks import start
 from kctl.local.capabilities import tables
 from kctl.local.components import name_of
 from kctl.local.layout import ClusterError, Layout, Role
 from kctl.local.progress import Progress
+from kctl.local.simulated import delete_surplus
 from kctl.local.waiting import START_TIMEOUT_S, Watcher, holds
 
 
@@ -77,33 +79,43 @@ async def up(layout: Layout, reports_fd: int, env: Env, progress: Progress) -> N
     async with asyncio.TaskGroup() as group:
         reading = start(group, 'reports', reports.read())
         await _components(layout, reports, progress)
-        names = {name_of('node', n) for n in range(1, layout.nodes + 1)}
         async with Client(load(layout.kubeconfig, env), env, user_agent='kctl') as client:
-            await Watcher(client, progress).until(
-                f'{layout.nodes} node{"s" * (layout.nodes != 1)} Ready',
-                NODES,
-                lambda nodes: names <= {n['metadata']['name'] for n in nodes if holds(n, 'Ready')},
-                hint=f'see {layout.log("node-1")}',
-            )
-            for table in tables((await client.list(NODES)).items):
-                progress.say(f'\n{table}\n')
+            await delete_surplus(client, layout.simulated_nodes, progress)
+            if layout.nodes:
+                await _real_nodes(layout, client, progress)
         for line in reports.warnings():
             progress.say(line)
         reading.cancel()
 
 
+async def _real_nodes(layout: Layout, client: Client, progress: Progress) -> None:
+    names = {name_of('node', n) for n in range(1, layout.nodes + 1)}
+    await Watcher(client, progress).until(
+        f'{layout.nodes} node{"s" * (layout.nodes != 1)} Ready',
+        NODES,
+        lambda nodes: names <= {n['metadata']['name'] for n in nodes if holds(n, 'Ready')},
+        hint=f'see {layout.log("node-1")}',
+    )
+    for table in tables((await client.list(NODES, label_selector=REAL_NODES)).items):
+        progress.say(f'\n{table}\n')
+    if layout.simulated_nodes:
+        progress.say(f'Only pods that tolerate the taint {SIMULATED} go to the simulated nodes.')
+
+
 async def _components(layout: Layout, reports: Reports, progress: Progress) -> None:
-    majority = layout.stores // 2 + 1
+    majority, simulated = layout.stores // 2 + 1, layout.simulated_nodes
     parts: tuple[tuple[Role, int, int, str], ...] = (
         ('store', layout.stores, majority, f'store: {majority} of {layout.stores} members, one leads'),
         ('api', layout.apis, layout.apis, 'API server at ' + layout.api_urls()[0]),
         # An agent is ready once its Node and pods are as they are now, not as an earlier life left them in the store.
         ('node', layout.nodes, layout.nodes, f'{layout.nodes} node agent{"s" * (layout.nodes != 1)}'),
         ('manager', layout.managers, 1, 'controller manager and scheduler'),
+        ('simulator', layout.simulators, layout.simulators, f'{simulated} simulated node{"s" * (simulated != 1)}'),
     )
-    for role, count, need, what in parts if layout.stores else parts[1:]:
+    for role, count, need, what in (part for part in parts if part[1]):
+        timeout_s = START_TIMEOUT_S * (count if role == 'simulator' else 1)
         names = {name_of(role, n) for n in range(1, count + 1)}
         try:
-            await progress.wait(what, reports.until_ready(names, need), timeout_s=START_TIMEOUT_S)
+            await progress.wait(what, reports.until_ready(names, need), timeout_s=timeout_s)
         except (TimeoutError, ClusterError) as e:
             raise ClusterError(f'{reports.trouble(names)}; see {layout.data / "logs"}.') from e

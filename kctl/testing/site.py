@@ -21,6 +21,7 @@ from kapi.config import ApiConfig
 from kcontrol.config import ControlConfig
 from kcore.config import Config, explain
 from kcore.env import Env, RealClock
+from kcore.meta.simulation import USER as SIMULATOR
 from kcore.net import BACKLOG
 from kctl.local.layout import LOCALHOST, TEST_PORT_BASE, Layout
 from kctl.local.pki import Authority, Leaf
@@ -72,7 +73,7 @@ class Site:
         return hmac.digest(self._secret, user.encode(), 'sha256').hex()
 
     def _token_file(self) -> bytes:
-        groups = {ADMIN: 'system:masters', TESTER: 'system:masters', MANAGER: '', SCHEDULER: ''}
+        groups = {ADMIN: 'system:masters', TESTER: 'system:masters', MANAGER: '', SCHEDULER: '', SIMULATOR: ''}
         groups |= {f'system:node:{name}': 'system:nodes' for name in self._shape.node_names}
         return ''.join(f'{self.token(user)},{user},,{group}\n' for user, group in groups.items()).encode()
 

@@ -33,6 +33,7 @@ for _verb in (cluster_end.list_, cluster_end.down, cluster_end.delete, cluster_r
 @click.option('--stores', type=int, help='Store members (odd; 3 unless the data directory says otherwise).')
 @click.option('--storage', metavar='URL', help='Keep the objects in an existing etcd: etcd://a,b,c.')
 @click.option('--nodes', type=int, help='Node agents (2).')
+@click.option('--simulated-nodes', type=int, help='Nodes whose pods have no processes; thousands fit (0).')
 @click.option('--api-processes', type=int, help='API servers that share the port, to use several cores (1).')
 @click.option('--port-base', type=int, help='First port; the API server listens on PORT_BASE+3 (6440).')
 @image_options

@@ -16,6 +16,7 @@ from kcore.env import Env
 from kcore.meta.gvk import NODES
 from kcore.meta.machines import CARRIER_ANNOTATION, NETWORK_ANNOTATION
 from kcore.meta.objects import Obj, uid_of
+from kcore.meta.simulation import REAL_NODES
 from kcore.tls import Identity
 from knode.addresses import AddressPool
 from knode.config import NodeConfig
@@ -57,7 +58,7 @@ class Mesh(Links):
         self.on_servers: Callable[[], None] = lambda: None
         self._services = services.store
         services.store.add_indexer(ingress.INDEX, ingress.proxy_addresses)
-        self._nodes = Informer(client, NODES, transform=strip_managed_fields)
+        self._nodes = Informer(client, NODES, label_selector=REAL_NODES, transform=strip_managed_fields)
         self._nodes.on_change(self._on_node)
         pods.on_change(partial(self._offer_declared, offers.of_pod))
         slices.on_change(partial(self._offer_declared, partial(offers.of_slice, config.name)))

@@ -111,6 +111,15 @@ class View:
         return [r for records in self.records.values() for r in records if r.running]
 
 
+def deletion_grace_s(pod: Obj) -> float | None:
+    """The grace period of a pod that is being deleted; None for any other."""
+    meta = pod['metadata']
+    if not meta.get('deletionTimestamp'):
+        return None
+    grace = meta.get('deletionGracePeriodSeconds')
+    return max(float(pod['spec'].get('terminationGracePeriodSeconds', 30) if grace is None else grace), MINIMUM_GRACE_S)
+
+
 def containers_of(spec: Obj) -> list[tuple[Obj, Kind]]:
     """Every container with its kind, in the order of starting."""
     found: list[tuple[Obj, Kind]] = [

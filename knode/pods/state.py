@@ -11,7 +11,7 @@ from typing import Any
 from kcore.meta.objects import Obj, is_pod_ready, status_of
 from knode.errors import NetworkError
 from knode.pods.checkpoint import Checkpoint
-from knode.pods.model import MINIMUM_GRACE_S, Verdict, Wait
+from knode.pods.model import MINIMUM_GRACE_S, Verdict, Wait, deletion_grace_s
 from knode.pods.paths import Paths
 from knode.pods.status import TERMINAL
 from knode.runtime.driver import Handle, Record, RuntimeDriver
@@ -72,11 +72,8 @@ class PodState:
     @property
     def grace_s(self) -> float | None:
         """What the containers get to end in; None: the pod does not have to end, or a verdict ends it."""
-        meta = self.pod['metadata']
-        if meta.get('deletionTimestamp'):
-            grace = meta.get('deletionGracePeriodSeconds')
-            seconds = float(self.pod['spec'].get('terminationGracePeriodSeconds', 30) if grace is None else grace)
-            return MINIMUM_GRACE_S if self.removed else max(seconds, MINIMUM_GRACE_S)
+        if (seconds := deletion_grace_s(self.pod)) is not None:
+            return MINIMUM_GRACE_S if self.removed else seconds
         if self.removed:
             return MINIMUM_GRACE_S if self.checkpoint.verdict is None else 0.0
         return None

@@ -52,7 +52,7 @@ class _Reported:
 
 
 class Statuses:
-    def __init__(self, client: Client, env: Env, metrics: KubeletMetrics) -> None:
+    def __init__(self, client: Client, env: Env, metrics: KubeletMetrics | None = None) -> None:
         self._client, self._env, self._metrics = client, env, metrics
         self._queue: WorkQueue[str] = WorkQueue(env, cap_s=10.0)
         self._pending: dict[str, _Pending] = {}
@@ -69,6 +69,13 @@ class Statuses:
         else:
             self._queue.add(uid)
 
+    def resume(self, pod: Obj, status: Mapping[str, Any]) -> None:
+        """`push` for the first status of a pod, without a write if the API has it already."""
+        if _has_status(pod, status):
+            self._reported[pod['metadata']['uid']] = _Reported(_revision(pod), status)
+        else:
+            self.push(pod, status, finished=False)
+
     def finish_unknown(self, pod: Obj) -> None:
         """A pod that has to go and of which nothing is here."""
         self.push(pod, {}, finished=True)
@@ -78,13 +85,16 @@ class Statuses:
         uid = new['metadata']['uid'] if new is not None else ''
         if old is not None and old['metadata']['uid'] != uid:
             self._reported.pop(old['metadata']['uid'], None)
+            self._pending.pop(old['metadata']['uid'], None)
+            self._progress.set()
         reported, pending = self._reported.get(uid), self._pending.get(uid)
-        if new is None or reported is None:
+        if new is None:
             return
         if pending is not None:
             pending.observed = new
         elif (
-            _revision(new) >= reported.revision
+            reported is not None
+            and _revision(new) >= reported.revision
             and not _ended_by_others(new, reported)
             and not _has_status(new, reported.status)
         ):
@@ -121,8 +131,10 @@ class Statuses:
                 now = await self._client.patch(
                     PODS, meta['name'], patch, meta['namespace'], kind='strategic', subresource='status'
                 )
-                self._reported[uid] = _Reported(_revision(now), item.status)
-                self._metrics.status_sent(self._env.clock.monotonic() - item.since)
+                if uid in self._pending:  # else the pod was deleted meanwhile, and no event would remove the entry
+                    self._reported[uid] = _Reported(_revision(now), item.status)
+                if self._metrics is not None:
+                    self._metrics.status_sent(self._env.clock.monotonic() - item.since)
         if item.finished:  # also after a refused status: the pod must not stay Terminating
             with _unless_refused(item.pod):
                 await self._client.delete(PODS, meta['name'], meta['namespace'], grace_period_s=0, uid=uid)

@@ -13,6 +13,7 @@ from dataclasses import dataclass, replace
 
 from kcore.meta.balancer import entries_of, served_port
 from kcore.meta.objects import Obj, annotations_of, is_pod_finished, is_pod_ready, key_of, labels_of, name_of, status_of
+from kcore.meta.simulation import is_simulated_address
 from knode.proxy.ingress import targets as ingress_targets
 from knode.proxy.model import LOOPBACK, NOTHING, Backend, Frontend, Health, Plan, Target
 
@@ -201,7 +202,7 @@ def _endpoints(entry: Obj, slices: Iterable[Obj]) -> Iterator[Endpoint]:
             if (port.get('name') or '', port.get('protocol') or 'TCP') != (name, protocol) or not port.get('port'):
                 continue
             for endpoint in piece.get('endpoints') or ():
-                if endpoint.get('addresses'):
+                if endpoint.get('addresses') and not is_simulated_address(endpoint['addresses'][0]):
                     yield _endpoint(endpoint, port['port'])
 
 

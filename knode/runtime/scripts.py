@@ -14,10 +14,9 @@ from pathlib import Path, PurePosixPath
 from typing import Any
 
 from kcore.meta import quantity
+from kcore.meta.simulation import PREFIX, scripted
 from kcore.meta.times import parse_duration
 from knode.runtime.driver import Mount
-
-PREFIX = 'simulated.kubeling.dev/'
 
 
 def seconds(text: str) -> float:
@@ -60,7 +59,7 @@ def parse(settings: Mapping[str, object]) -> dict[str, Any]:
 
 def of_annotations(annotations: Mapping[str, str], container: str) -> dict[str, Any]:
     """Raises ValueError."""
-    found = {key: annotations.get(f'{PREFIX}{key}.{container}', annotations.get(PREFIX + key)) for key in KEYS}
+    found = {key: scripted(annotations, key, container) for key in KEYS}
     return parse({key: text for key, text in found.items() if text})
 
 
@@ -98,7 +97,24 @@ class Program:
     pull_error: str = ''
 
 
+_NO_PROGRAM = Program()
+
+
+def of_container(annotations: Mapping[str, str], name: str, kind: str, program: Program) -> dict[str, Any]:
+    """An init container without other orders succeeds at once. Raises ValueError."""
+    default = {'run-for': 0.0} if kind == 'init' and program.function is None else {}
+    return {**default, **program.script, **of_annotations(annotations, name)}
+
+
+def for_start(annotations: Mapping[str, str], name: str, kind: str, program: Program = _NO_PROGRAM) -> dict[str, Any]:
+    """An invalid annotation becomes a start error, which the pod's status shows."""
+    try:
+        return of_container(annotations, name, kind, program)
+    except ValueError as e:
+        return {'start-error': f'annotation {PREFIX}{e}'}
+
+
 def program_of(programs: Mapping[str, Program], image: str) -> Program:
     """By the whole reference, or else by its name without tag and digest."""
     folder, slash, last = image.partition('@')[0].rpartition('/')
-    return programs.get(image) or programs.get(folder + slash + last.partition(':')[0]) or Program()
+    return programs.get(image) or programs.get(folder + slash + last.partition(':')[0]) or _NO_PROGRAM

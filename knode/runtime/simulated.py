@@ -18,6 +18,7 @@ import structlog
 
 from kcore import tasks
 from kcore.env import Env
+from kcore.meta.simulation import PREFIX
 from knode.errors import ShimError, ShimGone
 from knode.runtime import reach, scripts
 from knode.runtime.driver import (
@@ -32,7 +33,7 @@ from knode.runtime.driver import (
     Stats,
     Streams,
 )
-from knode.runtime.simulated_container import Attempt, State
+from knode.runtime.simulated_container import Attempt, State, launched
 
 log = structlog.get_logger('knode.simulated')
 
@@ -133,22 +134,17 @@ class SimulatedDriver:
     def _program(self, spec: ContainerSpec) -> scripts.Program:
         return scripts.program_of(self._programs, spec.facts.image)
 
-    def _script(self, pod: _Pod, spec: ContainerSpec) -> dict[str, Any]:
-        """An init container without other orders succeeds at once. Raises ValueError."""
-        program = self._program(spec)
-        default = {'run-for': 0.0} if spec.facts.kind == 'init' and program.function is None else {}
-        return {**default, **program.script, **scripts.of_annotations(pod.sandbox.annotations, spec.name)}
-
     def rescript(self, uid: str, annotations: Mapping[str, str]) -> None:
         """Running containers follow the pod's new annotations."""
         if (pod := self._pods.get(uid)) is None:
             return
         pod.sandbox = replace(pod.sandbox, annotations=annotations)
         for attempt in pod.attempts.values():
+            spec = attempt.state.spec
             try:
-                attempt.rescript(self._script(pod, attempt.state.spec))
+                attempt.rescript(scripts.of_container(annotations, spec.name, spec.facts.kind, self._program(spec)))
             except ValueError as e:
-                log.warning('a changed script was ignored', uid=uid, err=f'{scripts.PREFIX}{e}')
+                log.warning('a changed script was ignored', uid=uid, err=f'{PREFIX}{e}')
 
     def passes(self, uid: str, container_id: str, probe: str) -> bool:
         """The scripted result of a `readinessProbe`, `livenessProbe` or `startupProbe`."""
@@ -158,16 +154,10 @@ class SimulatedDriver:
     async def start(self, handle: Handle, spec: ContainerSpec) -> Record:
         pod = self._pod(handle)
         record = Record(spec.id, spec.name, spec.attempt, created_ns=self._now(), log=spec.log, facts=spec.facts)
-        try:
-            script = self._script(pod, spec)
-        except ValueError as e:
-            script = {'start-error': f'annotation {scripts.PREFIX}{e}'}
+        script = scripts.for_start(pod.sandbox.annotations, spec.name, spec.facts.kind, self._program(spec))
         if delay_s := script.get('start-delay'):
             await asyncio.sleep(delay_s)
-        if problem := script.get('start-error'):
-            record = replace(record, finished_ns=self._now(), exit_code=128, reason='StartError', message=problem)
-        else:
-            record = replace(record, started_ns=self._now(), pid=self._serial)
+        record = launched(record, script, self._now(), self._serial)
         for old in self.observe(handle):
             if old.name == spec.name and old.attempt < spec.attempt - 1:
                 del pod.attempts[old.id]
@@ -188,8 +178,7 @@ class SimulatedDriver:
         self._pod(handle)
 
     async def annotate(self, handle: Handle, container_id: str, changes: Mapping[str, Any]) -> None:
-        state = self._pod(handle).attempts[container_id].state
-        state.record = replace(state.record, facts=replace(state.record.facts, **changes))
+        self._pod(handle).attempts[container_id].annotate(changes)
 
     async def exec(self, handle: Handle, container_id: str, argv: Sequence[str], io: Streams) -> int:
         raise ShimError('simulated containers run no commands')

@@ -7,7 +7,7 @@ import inspect
 import os
 import signal
 import traceback
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from pathlib import Path
@@ -35,6 +35,13 @@ class State:
     """The wall time and the signal that end a stopping container."""
 
 
+def launched(record: Record, script: Mapping[str, Any], now_ns: int, pid: int = 0) -> Record:
+    """The record after its start, which the script may fail."""
+    if problem := script.get('start-error'):
+        return replace(record, finished_ns=now_ns, exit_code=128, reason='StartError', message=problem)
+    return replace(record, started_ns=now_ns, pid=pid)
+
+
 class Attempt:
     def __init__(self, state: State, clock: Clock, changed: Callable[[], None]) -> None:
         self.state, self._clock, self._changed = state, clock, changed
@@ -57,7 +64,7 @@ class Attempt:
         spec, record, loop = self.state.spec, self.state.record, asyncio.get_running_loop()
         if record.started_ns and (text := self.setting('logs')) and not os.path.exists(record.log):
             self._log(text, at_ns=record.started_ns)
-        self._arm()
+        self.arm()
 
         def change(**settings: object) -> None:
             loop.call_soon_threadsafe(self.rescript, None, scripts.parse(settings))
@@ -89,8 +96,11 @@ class Attempt:
         state = self.state
         state.cpu_ns, state.counted_ns = self.stats().cpu_ns, self._now()
         state.script, state.own = state.script if script is None else script, state.own | (own or {})
-        self._arm()
+        self.arm()
         self._report()
+
+    def annotate(self, changes: Mapping[str, Any]) -> None:
+        self.state.record = replace(self.state.record, facts=replace(self.state.record.facts, **changes))
 
     def stop(self, grace_s: float, *, kill: bool = False) -> None:
         """A repeated call can only bring the end forward."""
@@ -101,13 +111,13 @@ class Attempt:
         if state.end is None and not kill:
             self._interrupt()
         state.end = min(state.end or end, end)
-        self._arm()
+        self.arm()
 
     def finish(self, code: int, number: int = 0) -> None:
         if (record := self.state.record).running:
             reason = 'Error' if code else 'Completed'
             self.state.record = replace(record, finished_ns=self._now(), exit_code=code, signal=number, reason=reason)
-            self._arm()
+            self.arm()
             self._interrupt()
             self._report()
 
@@ -120,7 +130,8 @@ class Attempt:
             self._container.stopping.set()
             self.task.cancel()
 
-    def _arm(self) -> None:
+    def arm(self) -> None:
+        """Set the timers of the script."""
         while self._timers:
             self._timers.pop().cancel()
         if not self.state.record.running:

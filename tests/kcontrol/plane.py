@@ -49,8 +49,8 @@ class Plane:
         """Called with (user agent, path) after each of them."""
         self.admin = self.client('admin')
 
-    def client(self, name: str, host: str = '10.0.1.1') -> Client:
-        client = self._world.client(self.host(host).env, self._world.site.token(ADMIN), name)
+    def client(self, name: str, host: str = '10.0.1.1', user: str = ADMIN) -> Client:
+        client = self._world.client(self.host(host).env, self._world.site.token(user), name)
         return self.cluster._cleanup.push_async_exit(client)
 
     async def _handle(self, serve, request: web.BaseRequest) -> web.StreamResponse:

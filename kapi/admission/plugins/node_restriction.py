@@ -12,6 +12,7 @@ from kapi.authz import union
 from kapi.authz.node import node_of
 from kapi.errors import Forbidden
 from kapi.storage.cache import Cache
+from kcore.meta import simulation
 from kcore.meta.gvk import PODS
 from kcore.meta.objects import Obj, get_path, spec_of
 from kcore.meta.podrefs import named_in
@@ -36,7 +37,7 @@ class NodeRestriction(Plugin):
         self._authz = authz
 
     async def validate(self, a: Attributes) -> None:
-        node = node_of(a.user.groups, a.user.name)
+        node = self._simulated_node(a) if a.user.name == simulation.USER else node_of(a.user.groups, a.user.name)
         if not node:
             return
         r = a.kind.resource
@@ -54,6 +55,13 @@ class NodeRestriction(Plugin):
             case ('storage.k8s.io', 'csinodes') if a.name != node:
                 raise self._refusal(a, f'can only access CSINode with the same name as the requesting node "{node}"')
 
+    def _simulated_node(self, a: Attributes) -> str:
+        """The simulator acts as the simulated node that the request is about."""
+        node = spec_of(a.old or {}).get('nodeName', '') if a.kind.resource == PODS else a.name
+        if not simulation.is_simulated(node):
+            raise self._refusal(a, 'the node simulator can only modify simulated nodes, their leases and their pods')
+        return str(node)
+
     def _check_node(self, a: Attributes, node: str) -> None:
         if a.name != node:
             raise self._refusal(a, f'node "{node}" is not allowed to modify node "{a.name}"')
@@ -65,7 +73,7 @@ class NodeRestriction(Plugin):
             raise self._refusal(a, f'is not allowed to modify labels: {", ".join(bad)}')
         if a.operation == 'CREATE':
             return
-        if spec_of(new).get('taints') != spec_of(old).get('taints'):
+        if spec_of(new).get('taints') != spec_of(old).get('taints') and a.user.name != simulation.USER:
             raise self._refusal(a, f'node "{node}" is not allowed to modify taints')
         if spec_of(new).get('configSource') != spec_of(old).get('configSource'):
             raise self._refusal(a, f'node "{node}" is not allowed to update configSource')

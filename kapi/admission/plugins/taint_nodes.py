@@ -1,8 +1,9 @@
-"""TaintNodesByCondition: a new node takes no pods before it was seen ready."""
+"""TaintNodesByCondition: a new node takes no pods before it was seen ready. Simulated nodes start ready."""
 
 from __future__ import annotations
 
 from kapi.admission.chain import Attributes, Operation, Plugin
+from kcore.meta import simulation
 
 NOT_READY = {'key': 'node.kubernetes.io/not-ready', 'effect': 'NoSchedule'}
 
@@ -13,7 +14,7 @@ class TaintNodesByCondition(Plugin):
     about = frozenset({('', 'nodes')})
 
     async def mutate(self, a: Attributes) -> None:
-        if not a.is_for('', 'nodes') or a.obj is None:
+        if not a.is_for('', 'nodes') or a.obj is None or a.user.name == simulation.USER:
             return
         taints = a.obj.setdefault('spec', {}).setdefault('taints', None) or []
         a.obj['spec']['taints'] = taints

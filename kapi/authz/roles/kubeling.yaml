@@ -44,3 +44,11 @@ kubeling:gatewayclass-controller:
   subjects: ['User/system:kube-controller-manager']
   rules:
     - {verbs: [patch], apiGroups: [gateway.networking.k8s.io], resources: [gatewayclasses/status]}
+# The admission plugin NodeRestriction limits these writes to simulated nodes, their leases and their pods.
+kubeling:node-simulator:
+  subjects: ['User/kubeling:node-simulator']
+  rules:
+    - {verbs: [create, get, list, patch, watch], apiGroups: [''], resources: [nodes]}
+    - {verbs: [delete, list, watch], apiGroups: [''], resources: [pods]}
+    - {verbs: [patch], apiGroups: [''], resources: [nodes/status, pods/status]}
+    - {verbs: [create, list, patch], apiGroups: [coordination.k8s.io], resources: [leases]}

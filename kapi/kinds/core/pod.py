@@ -24,7 +24,7 @@ from kapi.kinds.podspec.warnings import warn_name, warn_pod
 from kapi.kinds.printing import boolean
 from kapi.registry.kind import Kind, Status
 from kapi.registry.strategy import Invalid
-from kcore.meta import gvk
+from kcore.meta import gvk, simulation
 from kcore.meta.objects import Obj, is_pod_finished, spec_of, status_of
 
 _GATED = {
@@ -141,6 +141,7 @@ KIND = Kind(
         'status.podIP': 'status.podIP',
         'status.podIPs': 'status.none',  # known, and always empty
         'spec.host': 'spec.nodeName',
+        simulation.SIMULATOR: simulation.simulator_of_pod,
         'status.nominatedNodeName': 'status.nominatedNodeName',
     },
 )

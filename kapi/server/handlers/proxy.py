@@ -29,6 +29,7 @@ from kapi.server.relay import end_to_end, pass_back
 from kapi.server.websockets import offered
 from kcore.http import VERBATIM, failure_text
 from kcore.meta.objects import spec_of, status_of
+from kcore.meta.simulation import is_simulated_address
 from kcore.trust import foreign_client
 
 
@@ -54,6 +55,8 @@ def split(text: str) -> Named:
 
 
 def _host(address: str) -> str:
+    if is_simulated_address(address):
+        raise BadRequest(f'{address} belongs to a pod on a simulated node, which accepts no connections')
     return f'[{address}]' if ':' in address else address
 
 
@@ -87,6 +90,7 @@ async def _service(ctx: Context, kind: Kind, named: Named) -> str:
         for port in subset.get('ports') or ()
         if port.get('name', '') == ports[0].get('name', '')
         for address in subset.get('addresses') or ()
+        if not is_simulated_address(address['ip'])
     ]
     if not found:
         raise Unavailable(f'no endpoints available for service "{named.name}"')

@@ -12,11 +12,13 @@ from kapi.registry.options import list_options
 from kapi.server.context import Context, Reply
 from kapi.server.lists import objects_reply
 from kapi.server.respond import obj_reply
+from kapi.usage import simulated
 from kapi.usage.objects import of_node, of_pods
 from kcore.meta.gvk import Resource
-from kcore.meta.objects import Obj, spec_of
+from kcore.meta.objects import Obj, condition_is, name_of, spec_of
+from kcore.meta.simulation import PREFIX, is_simulated
 
-NODES = '/registry/nodes/'
+NODES, PODS = '/registry/nodes/', '/registry/pods/'
 
 
 async def get(ctx: Context, kind: Kind) -> Reply:
@@ -48,15 +50,26 @@ def _measured(ctx: Context, kind: Kind) -> Kind:
 
 
 async def _node_metrics(ctx: Context, nodes: list[Obj]) -> list[Obj]:
-    summaries = await ctx.server.figures.of(nodes)
+    summaries = await _summaries(ctx, nodes, _scripted_pods(ctx))
     now = ctx.server.env.clock.wall()
     measured = (of_node(n, summaries.get(n['metadata']['name']), now) for n in nodes)
     return [m for m in measured if m is not None]
 
 
 async def _pod_metrics(ctx: Context, pods: list[Obj]) -> list[Obj]:
-    summaries = await ctx.server.figures.of(list(_nodes_of(ctx, pods)))
+    summaries = await _summaries(ctx, list(_nodes_of(ctx, pods)), pods)
     return of_pods(pods, summaries, ctx.server.env.clock.wall())
+
+
+async def _summaries(ctx: Context, nodes: list[Obj], pods: Iterable[Obj]) -> Mapping[str, Obj]:
+    """pods: those whose scripts count on simulated nodes."""
+    real = await ctx.server.figures.of([n for n in nodes if not is_simulated(name_of(n))])
+    names = [name_of(n) for n in nodes if is_simulated(name_of(n)) and not condition_is(n, 'Ready', 'Unknown')]
+    return {**real, **simulated.summaries(names, pods, ctx.server.env.clock.wall())} if names else real
+
+
+def _scripted_pods(ctx: Context) -> Iterable[Obj]:
+    yield from (entry.obj for entry in ctx.server.cache.resource(PODS).select(PODS) if PREFIX.encode() in entry.value)
 
 
 def _nodes_of(ctx: Context, pods: Iterable[Obj]) -> Iterable[Obj]:

@@ -40,6 +40,8 @@ log = structlog.get_logger('kcontrol.nodelifecycle')
 
 LEASE_NAMESPACE = 'kube-node-lease'
 NODE_INDEX = 'node'
+TOGETHER_S = 0.25
+"""Nodes that fall silent within this time are found in one pass, and count together for their zone."""
 REST_PER_NODE_S = 0.0002
 """Between two passes in a large cluster: after any change, a pass counts the nodes of all zones."""
 
@@ -105,7 +107,7 @@ def _pause_s(c: Ctx, monitor: Monitor) -> float:
     """One period, or until just after the next grace period ends."""
     now, grace_s = c.env.clock.monotonic(), c.config.node_monitor_grace_period_s
     left = (heart.since + max(grace_s, heart.lease_s) - now for heart in monitor.hearts.values())
-    return min([c.config.node_monitor_period_s, *(seconds + 0.01 for seconds in left if seconds >= 0)])
+    return min([c.config.node_monitor_period_s, *(seconds + TOGETHER_S for seconds in left if seconds >= 0)])
 
 
 async def look(c: Ctx, monitor: Monitor) -> None:

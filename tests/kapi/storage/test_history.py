@@ -31,8 +31,8 @@ def put(cache: Cache, key: str, rv: int, size: int = 0) -> None:
     cache._absorb(Batch(rv, [Event(key, rv, value(key.rpartition('/')[2], size), None)]))
 
 
-def test_large_objects_shorten_the_history_of_their_own_resource(cache: Cache, monkeypatch: Any) -> None:
-    monkeypatch.setattr('kapi.storage.history.HISTORY_BYTES_MAX', 100 * KIB)
+def test_large_objects_shorten_the_history_of_their_own_resource(cache: Cache) -> None:
+    cache = Cache(cache.storage, Env.real(), history_bytes=100 * KIB)
     for rv in range(1, 51):
         put(cache, f'{PODS}a/{rv}', rv)
     for rv in range(51, 201):

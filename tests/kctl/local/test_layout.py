@@ -141,7 +141,15 @@ def test_what_is_part_of_the_data_may_not_change(tmp_path: Path, flag: str, valu
 
 
 @pytest.mark.parametrize(
-    ('flag', 'value'), [('stores', 0), ('stores', 10), ('nodes', -1), ('api_processes', 0), ('port_base', 80)]
+    ('flag', 'value'),
+    [
+        ('stores', 0),
+        ('stores', 10),
+        ('nodes', -1),
+        ('simulated_nodes', 20_001),
+        ('api_processes', 0),
+        ('port_base', 80),
+    ],
 )
 def test_a_senseless_number_is_refused_by_the_name_of_its_flag(tmp_path: Path, flag: str, value: int) -> None:
     with pytest.raises(ClusterError, match='--' + flag.replace('_', '-')):
@@ -263,6 +271,7 @@ def test_every_version_of_the_cluster_file_opens(tmp_path: Path) -> None:
         {'registry_mirrors': ('a=b',), 'insecure_registries': ('b',)},
         {'storage': '', 'machine': 'm', 'uid': 'u', 'ip': '10.0.0.1', 'tls_sans': (), 'network': '', 'labels': ''},
         {'shared_api_port': True},
+        {'simulated_nodes': 5000},
     ):
         written |= added
         read = asdict(Layout.parse(tmp_path, json.dumps(written).encode()))

@@ -1,0 +1,31 @@
+"""The part of `kctl cluster up` that follows a smaller --simulated-nodes."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+
+from kclient.api import Client
+from kclient.errors import ClientError, NotFound
+from kcore.meta.gvk import NODES
+from kcore.meta.objects import name_of
+from kcore.meta.simulation import SIMULATOR, node_number, simulator_of
+from kctl.local.layout import ClusterError
+from kctl.local.progress import Progress
+
+
+async def delete_surplus(client: Client, wanted: int, progress: Progress) -> None:
+    """The controllers then delete the leases and pods of those nodes. Raises ClusterError."""
+
+    async def delete(name: str) -> None:
+        with contextlib.suppress(NotFound):
+            await client.delete(NODES, name)
+
+    later = f'{SIMULATOR}>{simulator_of(wanted + 1) - 1}'
+    try:
+        nodes = (await client.list(NODES, label_selector=later, metadata_only=True)).items
+        if surplus := [name for name in map(name_of, nodes) if node_number(name) > wanted]:
+            progress.say(f'Deleting {len(surplus)} simulated node{"s" * (len(surplus) != 1)} of an earlier start.')
+            await asyncio.gather(*map(delete, surplus))
+    except ClientError as e:
+        raise ClusterError(f'the simulated nodes beyond {wanted} were not deleted: {e}') from e

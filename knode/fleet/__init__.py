@@ -1,0 +1,1 @@
+"""The node simulator: a thousand nodes without agents in one process. See docs/simulated-clusters.md."""

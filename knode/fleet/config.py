@@ -1,0 +1,44 @@
+"""Settings of a node simulator."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Annotated, Self
+
+from pydantic import AfterValidator, Field, model_validator
+from pydantic_settings import SettingsConfigDict
+
+from kcore.config import Config
+from kcore.meta import quantity
+from kcore.meta.simulation import NODES_MAX, node_name, nodes_of, simulator_of
+
+
+def _amount(text: str) -> str:
+    if quantity.parse(text) <= 0:
+        raise ValueError('must be greater than 0')
+    return quantity.canonical(text)
+
+
+class FleetConfig(Config):
+    """Simulate up to a thousand nodes and their pods."""
+
+    model_config = SettingsConfigDict(env_prefix='KSIMULATOR_', frozen=True, extra='forbid')
+
+    kubeconfig: Path = Field(description='Kubeconfig of the simulator.')
+    nodes: int = Field(ge=1, le=NODES_MAX, description='Simulated nodes of the whole cluster.')
+    number: int = Field(1, ge=1, description='Which thousand of them this process runs.')
+    taint: bool = Field(False, description='Give the nodes the taint kubeling.dev/simulated:NoSchedule.')
+    cpu: Annotated[str, AfterValidator(_amount)] = Field('32', description='CPU capacity of each node.')
+    memory: Annotated[str, AfterValidator(_amount)] = Field('256Gi', description='Memory capacity of each node.')
+    pods: int = Field(110, ge=1, le=250, description='Pod capacity of each node.')
+    zones: int = Field(3, ge=1, description='Number of zones that the nodes are spread over.')
+    lease_duration_s: int = Field(600, ge=40, description='Duration of node leases. They are renewed four times in it.')
+
+    def names(self) -> list[str]:
+        return [node_name(n) for n in nodes_of(self.number, self.nodes)]
+
+    @model_validator(mode='after')
+    def _has_nodes(self) -> Self:
+        if not nodes_of(self.number, self.nodes):
+            raise ValueError(f'--number must be at most {simulator_of(self.nodes)} for {self.nodes} nodes')
+        return self

@@ -1,0 +1,167 @@
+"""One container of a pod on a simulated node.
+
+Its attempts are those of the `simulated` driver. Probes and `sleep` hooks are not run: the time of their result is
+computed, so a container in a steady state has no timer.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Callable, Iterator, Mapping
+from typing import Any
+
+from kcore.env import Env
+from kcore.meta import quantity
+from kcore.meta.objects import Obj, annotations_of, get_path, status_of
+from kcore.meta.times import parse_time
+from knode.pods.model import SIGNAL_GRACE_S, WHERE, Checks, Kind, Start, Stop
+from knode.pods.plan import BACKOFF_BASE_S, BACKOFF_CAP_S
+from knode.runtime import scripts
+from knode.runtime.driver import NS, ContainerSpec, Record
+from knode.runtime.facts import Facts
+from knode.runtime.simulated_container import Attempt, State, launched
+
+SANDBOX = 'simulated'
+_NO_PROCESS = ContainerSpec(id='', name='', attempt=0, argv=(), env={}, cwd='', log='')
+
+
+class Container:
+    def __init__(self, pod: Obj, spec: Obj, kind: Kind, env: Env, changed: Callable[[], None]) -> None:
+        """Continues from the pod's status."""
+        self._spec, self._kind, self._env, self._changed = spec, kind, env, changed
+        self._script = scripts.for_start(annotations_of(pod), spec['name'], kind)
+        self._attempt: Attempt | None = None
+        self._previous: tuple[Record, ...] = ()
+        self._passed_startup = False
+        self._start_at: float | None = None
+        self._signal_at: float | None = None
+        self._failing_since: float | None = None
+        """All three in wall seconds."""
+        for known in status_of(pod).get(f'{WHERE[kind][:-1]}Statuses') or ():
+            if known['name'] == spec['name']:
+                self._resume(known)
+
+    def records(self) -> tuple[Record, ...]:
+        return (*self._previous, self._attempt.state.record) if self._attempt else ()
+
+    def update(self, spec: Obj, annotations: Mapping[str, str]) -> None:
+        """An invalid script leaves the running attempt as it is, and fails the next start."""
+        before, self._spec = self._script, spec
+        self._script = scripts.for_start(annotations, spec['name'], self._kind)
+        if self._script != before and 'start-error' not in self._script and self._attempt:
+            self._attempt.rescript(self._script)
+            self._enforce_memory_limit()
+
+    def close(self) -> None:
+        if self._attempt:
+            self._attempt.finish(0)
+
+    # --- actions
+
+    def start(self, action: Start, now: float) -> bool:
+        """False while the start is delayed."""
+        self._start_at = self._start_at or now + self._script.get('start-delay', 0.0)
+        if now < self._start_at:
+            return False
+        facts = self._facts(self._spec, action.backoff_s)
+        record = Record(self._env.new_uid().replace('-', ''), self._spec['name'], action.attempt, facts=facts)
+        self._begin(launched(record, self._script, int(now * NS)))
+        return True
+
+    def stop(self, action: Stop, since: float, now: float) -> None:
+        """since: when the grace period began. Repeated calls can only bring the end forward."""
+        assert self._attempt is not None
+        if action.replaces:
+            self._note(replaced=True)
+        signal_at = since + min(self._sleep_s('preStop'), action.grace_s)
+        self._signal_at = min(self._signal_at or signal_at, signal_at)
+        if not action.held and now >= self._signal_at:
+            self._attempt.stop(max(since + action.grace_s - now, SIGNAL_GRACE_S))
+
+    def resize(self) -> None:
+        self._note(resources=self._spec.get('resources') or {})
+        self._enforce_memory_limit()
+
+    def _begin(self, record: Record) -> None:
+        self._previous = self.records()[-1:]
+        self._start_at = self._signal_at = self._failing_since = None
+        self._passed_startup = 'startupProbe' not in self._spec
+        self._attempt = Attempt(State(_NO_PROCESS, record, self._script), self._env.clock, self._changed)
+        self._attempt.arm()
+        self._enforce_memory_limit()
+
+    def _enforce_memory_limit(self) -> None:
+        assert self._attempt is not None
+        used, limit = self._attempt.setting('memory'), get_path(self._spec, 'resources.limits.memory')
+        if used and limit and 0 < quantity.value(limit) < used and self._attempt.state.record.running:
+            self._note(reason='OOMKilled')
+            self._attempt.stop(0.0, kill=True)
+
+    def _note(self, **facts: Any) -> None:
+        assert self._attempt is not None
+        self._attempt.annotate(facts)
+
+    def _facts(self, source: Obj, backoff_s: float) -> Facts:
+        """source: the container's spec or status."""
+        image = source.get('image', '')
+        image_id = f'sha256:{hashlib.sha256(image.encode()).hexdigest()}'
+        return Facts(image, image_id, self._kind, SANDBOX, backoff_s, source.get('resources') or {})
+
+    def _resume(self, known: Obj) -> None:
+        """The status shows the last two attempts. The back-off is estimated from the number of restarts."""
+        restarts = known.get('restartCount', 0)
+        facts = self._facts(known, min(BACKOFF_BASE_S * 2 ** min(restarts - 1, 10), BACKOFF_CAP_S) if restarts else 0.0)
+        for path in ('lastState.terminated', 'state.terminated', 'state.running'):
+            if state := get_path(known, path):
+                key = (state.get('containerID') or known.get('containerID', '')).rpartition('/')[2]
+                record = Record(
+                    key, known['name'], restarts, started_ns=_ns(state.get('startedAt')),
+                    finished_ns=_ns(state.get('finishedAt')), exit_code=state.get('exitCode', 0),
+                    reason=state.get('reason', ''), message=state.get('message', ''), facts=facts,
+                )  # fmt: skip
+                self._begin(record)
+        self._passed_startup |= bool(known.get('started'))
+
+    # --- probes and hooks
+
+    def checks(self, now: float) -> Checks:
+        """Of the running attempt."""
+        assert self._attempt is not None
+        live = self._attempt.passes('livenessProbe')
+        self._failing_since = None if live else self._failing_since or now
+        self._passed_startup |= live and now >= self._first_probe_at('startupProbe')
+        ready = self._attempt.passes('readinessProbe') and now >= self._first_probe_at('readinessProbe')
+        fails_at = self._fails_at()
+        failed = 'failed its probe' if fails_at is not None and now >= fails_at else ''
+        return Checks(self._passed_startup and not self.in_post_start(now), ready, failed)
+
+    def in_post_start(self, now: float) -> bool:
+        return now < self._after_start(self._sleep_s('postStart'))
+
+    def times(self) -> Iterator[float | None]:
+        """Wall seconds at which the container may change without a report from its attempt."""
+        yield self._start_at
+        if self._attempt and self._attempt.state.record.running:
+            yield from (self._signal_at, self._fails_at(), self._after_start(self._sleep_s('postStart')))
+            yield from map(self._first_probe_at, ('startupProbe', 'readinessProbe'))
+
+    def _fails_at(self) -> float | None:
+        key = 'livenessProbe' if self._passed_startup else 'startupProbe'
+        if self._failing_since is None or (probe := self._spec.get(key)) is None:
+            return None
+        retries_s = float(probe['periodSeconds'] * (probe['failureThreshold'] - 1))
+        return max(self._failing_since, self._first_probe_at(key)) + retries_s
+
+    def _first_probe_at(self, key: str) -> float:
+        return self._after_start(self._spec.get(key, {}).get('initialDelaySeconds', 0))
+
+    def _after_start(self, delay_s: float) -> float:
+        """Wall seconds; 0 without a delay."""
+        return self.records()[-1].started_ns / NS + delay_s if delay_s else 0.0
+
+    def _sleep_s(self, hook: str) -> float:
+        return float(get_path(self._spec, f'lifecycle.{hook}.sleep.seconds') or 0)
+
+
+def _ns(stamp: str | None) -> int:
+    return int(parse_time(stamp).timestamp()) * NS if stamp else 0

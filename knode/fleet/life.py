@@ -1,0 +1,164 @@
+"""One pod on a simulated node. The agent's pure functions decide and compute the status; timers replace its tasks."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Mapping
+from dataclasses import dataclass, replace
+from typing import Any
+
+from kcore.env import Env
+from kcore.meta.objects import Obj, annotations_of, is_pod_finished, status_of, uid_of
+from kcore.meta.times import format_time, parse_time
+from knode.addresses import AddressPool
+from knode.fleet.container import SANDBOX, Container
+from knode.pods.deadline import EXCEEDED
+from knode.pods.model import (
+    Action,
+    CloseSandbox,
+    OpenSandbox,
+    Resize,
+    Start,
+    Stop,
+    Verdict,
+    View,
+    containers_of,
+    deletion_grace_s,
+)
+from knode.pods.plan import decide
+from knode.pods.status import TERMINAL, Place, status
+from knode.pods.statuses import Statuses
+
+
+@dataclass(frozen=True, slots=True)
+class Site:
+    """What the pods of one node share."""
+
+    env: Env
+    statuses: Statuses
+    host_ip: str
+    addresses: AddressPool
+
+
+class Life:
+    def __init__(self, site: Site, pod: Obj) -> None:
+        """Continues from the pod's status."""
+        self.pod, self._site, known = pod, site, status_of(pod)
+        self._address: str = known.get('podIP', '')
+        self._sandbox = SANDBOX if self._address else ''
+        self._start_time: str = known.get('startTime') or format_time(site.env.clock.wall())
+        self._verdict: Verdict | None = None
+        self._ending_at: float | None = None
+        self._reported: Mapping[str, Any] | None = None
+        self._done = False
+        self._timer: asyncio.Handle | None = None
+        self._containers: dict[str, Container] = {}
+        site.addresses.adopt(uid_of(pod), self._address)
+        self._follow_spec()
+
+    @property
+    def holds_resources(self) -> bool:
+        return not self._ended and (self._verdict is None or bool(self._sandbox))
+
+    @property
+    def _ended(self) -> bool:
+        return self._reported is not None and self._reported['phase'] in TERMINAL
+
+    def refuse(self, verdict: Verdict) -> None:
+        self._verdict = replace(verdict, refused=True)
+
+    def update(self, pod: Obj) -> None:
+        before, self.pod = self.pod, pod
+        if is_pod_finished(pod) and not self._ended:
+            self._verdict = Verdict(pod['status'].get('reason', ''), pod['status'].get('message', ''))
+        elif _inputs(before) == _inputs(pod):
+            return
+        self._follow_spec()
+
+    def close(self) -> None:
+        self._done = True
+        self._wake()
+        while self._containers:
+            self._containers.popitem()[1].close()
+        self._site.addresses.release(uid_of(self.pod))
+        self._site.statuses.observe(self.pod, None)
+
+    def _follow_spec(self) -> None:
+        for spec, kind in containers_of(self.pod['spec']):
+            if container := self._containers.get(spec['name']):
+                container.update(spec, annotations_of(self.pod))
+            else:
+                self._containers[spec['name']] = Container(self.pod, spec, kind, self._site.env, self._wake)
+        self._wake()
+
+    def _wake(self, after_s: float = 0.0) -> None:
+        if self._timer is not None:
+            self._timer.cancel()
+        self._timer = None if self._done else asyncio.get_running_loop().call_later(after_s, self._turn)
+
+    def _turn(self) -> None:
+        """Act until only time can change the pod, then report once."""
+        self._timer, now = None, self._site.env.clock.wall().timestamp()
+        deadline = self._deadline()
+        if deadline is not None and deadline <= now:
+            self._verdict = EXCEEDED
+        while True:
+            view = self._view(now)
+            decision = decide(view)
+            if not sum(self._perform(action, view) for action in decision.actions):
+                break
+        self._report(view, done=decision.done)
+        times = (decision.wake_at, deadline, *(at for c in self._containers.values() for at in c.times()))
+        if self._timer is None and (due := [at for at in times if at is not None and at > now]):
+            self._wake(min(due) - now + 0.001)
+
+    def _deadline(self) -> float | None:
+        limit = self.pod['spec'].get('activeDeadlineSeconds')
+        if limit is None or self._verdict is not None or self._ended:
+            return None
+        return parse_time(self._start_time).timestamp() + float(limit)
+
+    def _view(self, now: float) -> View:
+        records = {name: container.records() for name, container in self._containers.items()}
+        running = {rs[-1].id: self._containers[name] for name, rs in records.items() if rs and rs[-1].running}
+        return View(
+            self.pod, records, now, self._sandbox, deletion_grace_s(self.pod), self._verdict,
+            checks={key: container.checks(now) for key, container in running.items()},
+            hooked=frozenset(key for key, container in running.items() if container.in_post_start(now)),
+        )  # fmt: skip
+
+    def _perform(self, action: Action, view: View) -> bool:
+        """Whether the view is outdated now."""
+        site = self._site
+        match action:
+            case OpenSandbox():
+                on_host = view.spec.get('hostNetwork')
+                self._address = site.host_ip if on_host else site.addresses.take(uid_of(self.pod))
+                self._sandbox = SANDBOX
+            case CloseSandbox():
+                site.addresses.release(uid_of(self.pod))
+                self._sandbox = ''
+            case Start():
+                return self._containers[action.container['name']].start(action, view.now)
+            case Resize():
+                self._containers[action.record.name].resize()
+            case Stop():
+                if self._ending_at is None and (view.grace_s is not None or view.verdict is not None):
+                    self._ending_at = view.now  # the containers of an ending pod share one grace period
+                self._containers[action.record.name].stop(action, self._ending_at or view.now, view.now)
+                return False
+        return True
+
+    def _report(self, view: View, *, done: bool) -> None:
+        now = status(view, Place(self._address, self._site.host_ip, self._start_time, {}, self._reported))
+        if self._reported is None and not done:
+            self._site.statuses.resume(self.pod, now)
+        elif now != self._reported or done:
+            self._site.statuses.push(self.pod, now, finished=done)
+        self._reported, self._done = now, done
+
+
+def _inputs(pod: Obj) -> tuple[object, ...]:
+    """The parts of a pod that its life depends on."""
+    gates = status_of(pod).get('conditions') if pod['spec'].get('readinessGates') else None
+    return pod['spec'], annotations_of(pod), deletion_grace_s(pod), gates

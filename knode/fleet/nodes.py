@@ -1,0 +1,136 @@
+"""Registers the nodes of a simulator, and keeps their status and leases current.
+
+Leases are long, because heartbeats every 10 s would be most of a large cluster's writes. The node controller waits for
+a simulated node as long as its lease lasts. A node that becomes unreachable first shortens its lease, so that its
+failure is detected after the usual grace period. As with an agent, a deleted Node stays deleted until a restart.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from typing import NamedTuple, NoReturn
+
+import structlog
+
+from kclient.api import Client
+from kclient.errors import AlreadyExists, ClientError, NotFound
+from kclient.informer import Informer
+from kclient.queue import WorkQueue
+from kcore.meta.gvk import LEASES, NODES
+from kcore.meta.objects import Obj, name_of, spec_of, uid_of
+from kcore.meta.simulation import SIMULATOR
+from kcore.meta.times import format_micro, parse_time
+from kcore.tasks import start_essential
+from knode.fleet.config import FleetConfig
+from knode.fleet.objects import UNREACHABLE, new_node, settings_patch, state_of, status_patch
+
+log = structlog.get_logger('knode.fleet')
+
+LEASE_NAMESPACE = 'kube-node-lease'
+LAST_LEASE_S = 1
+WORKERS = 8
+
+
+class _Lease(NamedTuple):
+    duration_s: int
+    due: float
+    """Wall seconds of the next renewal."""
+
+
+class Nodes:
+    def __init__(self, config: FleetConfig, client: Client, nodes: Informer) -> None:
+        self._config, self._client, self._nodes, self._env = config, client, nodes, client.env
+        self._queue: WorkQueue[str] = WorkQueue(self._env, base_s=0.2, cap_s=10.0)
+        self._names = frozenset(config.names())
+        self._unregistered = set(self._names)
+        self._leases: dict[str, _Lease] = {}
+
+    async def run(self, registered: Callable[[], None]) -> None:
+        own = f'{SIMULATOR}={self._config.number}'
+        for lease in (await self._client.list(LEASES, LEASE_NAMESPACE, label_selector=own)).items:
+            self._remember(lease)
+        for name in self._config.names():
+            self._queue.add(name)
+        self._nodes.on_change(self._on_node)
+        try:
+            async with asyncio.TaskGroup() as group:
+                for n in range(WORKERS):
+                    start_essential(group, f'node worker {n}', self._work(registered))
+        finally:
+            self._queue.close()
+
+    def _on_node(self, _old: Obj | None, new: Obj | None) -> None:
+        if new is not None and name_of(new) in self._names:
+            self._queue.add(name_of(new))
+
+    async def _work(self, registered: Callable[[], None]) -> NoReturn:
+        while True:
+            name = await self._queue.get()
+            try:
+                if name in self._unregistered:
+                    await self._report(await self._register(name))
+                    self._unregistered.remove(name)
+                    if not self._unregistered:
+                        registered()
+                elif node := self._nodes.store.get(name):
+                    await self._report(node)
+                self._queue.forget(name)
+            except ClientError as e:
+                log.warning('node was not updated', node=name, err=f'{type(e).__name__}: {e}')
+                self._queue.add_rate_limited(name, shared=False)
+            finally:
+                self._queue.done(name)
+
+    async def _register(self, name: str) -> Obj:
+        if (node := self._nodes.store.get(name)) is None:
+            self._leases.pop(name, None)  # it would belong to a deleted Node
+            try:
+                return await self._client.create(NODES, new_node(name, self._config, self._env.clock.wall()))
+            except AlreadyExists:
+                node = await self._client.get(NODES, name)
+        patch = settings_patch(node, self._config)
+        return await self._client.patch(NODES, name, patch) if patch else node
+
+    async def _report(self, node: Obj) -> None:
+        name, now = name_of(node), self._env.clock.wall()
+        lease = self._leases.get(name, _Lease(0, 0.0))
+        if state_of(node) == UNREACHABLE:
+            if lease.duration_s != LAST_LEASE_S:
+                await self._renew(node, LAST_LEASE_S)
+            return
+        patch = status_patch(node, self._config, now)
+        if patch or lease.due <= now.timestamp() or lease.duration_s != self._config.lease_duration_s:
+            await self._renew(node, self._config.lease_duration_s)
+        if patch:
+            await self._client.patch(NODES, name, patch, kind='strategic', subresource='status')
+        self._queue.add_after(name, self._leases[name].due - now.timestamp() + 0.01)
+
+    async def _renew(self, node: Obj, duration_s: int) -> None:
+        name, now = name_of(node), format_micro(self._env.clock.wall())
+        lease = {
+            'metadata': {
+                'name': name,
+                'namespace': LEASE_NAMESPACE,
+                'labels': {SIMULATOR: str(self._config.number)},
+                'ownerReferences': [{'apiVersion': 'v1', 'kind': 'Node', 'name': name, 'uid': uid_of(node)}],
+            },
+            'spec': {'holderIdentity': name, 'leaseDurationSeconds': duration_s, 'renewTime': now},
+        }
+        try:
+            if self._leases.pop(name, None):
+                await self._client.patch(LEASES, name, lease, LEASE_NAMESPACE)
+            else:
+                await self._client.create(LEASES, lease)
+        except NotFound:
+            await self._client.create(LEASES, lease)
+        except AlreadyExists:
+            await self._client.patch(LEASES, name, lease, LEASE_NAMESPACE)
+        self._remember(lease)
+
+    def _remember(self, lease: Obj) -> None:
+        """The jitter spreads the renewals of nodes that were registered together."""
+        spec = spec_of(lease)
+        if (renewed := spec.get('renewTime')) and (duration_s := spec.get('leaseDurationSeconds')):
+            period_s = duration_s / 4 * (0.5 + self._env.rng.random())
+            self._leases[name_of(lease)] = _Lease(duration_s, parse_time(renewed).timestamp() + period_s)

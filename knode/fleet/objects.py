@@ -1,0 +1,76 @@
+"""The Node of a simulated node, from its number, the settings and its annotation. Pure."""
+
+from __future__ import annotations
+
+from datetime import datetime
+
+from kcore.meta import localvolumes
+from kcore.meta.objects import Obj, annotations_of, labels_of, name_of, spec_of, status_of
+from kcore.meta.simulation import PREFIX, SIMULATED, SIMULATOR, address, node_number
+from knode.fleet.config import FleetConfig
+from knode.node_status import PRESSURES, Machine, conditions, labels, node_status, simulated_machine
+
+STATE = f'{PREFIX}state'
+UNREACHABLE = 'Unreachable'
+STATES = ('Ready', 'NotReady', UNREACHABLE, *PRESSURES)
+TAINT = {'key': SIMULATED, 'value': 'true', 'effect': 'NoSchedule'}
+
+
+def state_of(node: Obj) -> str:
+    return annotations_of(node).get(STATE) or 'Ready'
+
+
+def new_node(name: str, config: FleetConfig, now: datetime) -> Obj:
+    """Complete, so that one write registers it and no controller has anything to add."""
+    node: Obj = {'metadata': {'name': name, 'labels': _labels(name, config)}}
+    spec = {'podCIDR': f'{address(node_number(name), 0)}/24', 'taints': [TAINT] if config.taint else []}
+    return node | {'spec': spec, 'status': _status(node, config, now)}
+
+
+def settings_patch(node: Obj, config: FleetConfig) -> Obj | None:
+    """Gives a Node of an earlier start the current labels and taint; None if it has them."""
+    wanted, taints = _labels(name_of(node), config), spec_of(node).get('taints') or []
+    if wanted.items() <= labels_of(node).items() and (TAINT in taints) == config.taint:
+        return None
+    others = [taint for taint in taints if taint['key'] != SIMULATED]
+    return {
+        'metadata': {'labels': wanted, 'resourceVersion': node['metadata']['resourceVersion']},
+        'spec': {'taints': [*others, TAINT] if config.taint else others},
+    }
+
+
+def status_patch(node: Obj, config: FleetConfig, now: datetime) -> Obj | None:
+    """A strategic merge patch, which keeps the resources and conditions of other writers; None if nothing differs."""
+    wanted = _status(node, config, now)
+    return None if _facts(wanted) <= _facts(status_of(node)) else {'status': wanted}
+
+
+def _facts(status: Obj) -> set[tuple[str, ...]]:
+    held = ((c['type'], c['status'], c.get('message', '')) for c in status.get('conditions') or ())
+    return {*held, *(status.get('allocatable') or {}).items(), *(status.get('nodeInfo') or {}).items()}
+
+
+def _machine(name: str, config: FleetConfig) -> Machine:
+    return simulated_machine(name, config.cpu, config.memory, config.pods)
+
+
+def _labels(name: str, config: FleetConfig) -> dict[str, str]:
+    own = {
+        SIMULATED: 'true',
+        SIMULATOR: str(config.number),
+        'topology.kubernetes.io/region': 'simulated',
+        'topology.kubernetes.io/zone': f'zone-{(node_number(name) - 1) % config.zones + 1}',
+        localvolumes.STORE: localvolumes.SIMULATED,
+    }
+    return labels(name, _machine(name, config), own)
+
+
+def _status(node: Obj, config: FleetConfig, now: datetime) -> Obj:
+    name, state = name_of(node), state_of(node)
+    problem = f'the annotation {STATE} is NotReady' if state == 'NotReady' else ''
+    if state not in STATES:
+        problem = f'the annotation {STATE} must be one of {", ".join(STATES)}, not {state[:63]!r}'
+    return node_status(_machine(name, config), address(node_number(name), 1), 0) | {
+        'conditions': conditions({state}, problem, status_of(node).get('conditions') or [], now),
+        'features': {'supplementalGroupsPolicy': True},
+    }

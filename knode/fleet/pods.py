@@ -1,0 +1,87 @@
+"""Gives each pod on a reachable simulated node a `Life`.
+
+An unreachable node forgets its pods. When it returns, they continue from their status, as after a restart.
+"""
+
+from __future__ import annotations
+
+from kclient.informer import Informer
+from kcore.env import Env
+from kcore.meta.objects import Obj, deleting, is_pod_finished, name_of, status_of, uid_of
+from kcore.meta.simulation import address, node_number
+from knode.addresses import AddressPool
+from knode.fleet.life import Life, Site
+from knode.fleet.objects import UNREACHABLE, state_of
+from knode.pods.admission import judge
+from knode.pods.statuses import Statuses
+
+BY_NODE = 'node'
+
+
+class _Node:
+    def __init__(self, obj: Obj, env: Env, statuses: Statuses) -> None:
+        self.obj, number = obj, node_number(name_of(obj))
+        self._site = Site(env, statuses, address(number, 1), AddressPool())
+        self._site.addresses.set_cidr(f'{address(number, 0)}/24')
+        self._lives: dict[str, Life] = {}
+
+    def put(self, pod: Obj) -> None:
+        if life := self._lives.get(uid_of(pod)):
+            life.update(pod)
+            self._site.statuses.observe(None, pod)
+        elif not is_pod_finished(pod):
+            life = Life(self._site, pod)
+            if not _was_admitted(pod):
+                self._admit(life)
+            self._lives[uid_of(pod)] = life
+        elif deleting(pod):
+            self._site.statuses.finish_unknown(pod)
+
+    def _admit(self, life: Life) -> None:
+        """A critical pod that does not fit is refused like any other: only the scheduler preempts."""
+        others = (other.pod for other in self._lives.values() if other.holds_resources)
+        found = judge(life.pod, others, status_of(self.obj).get('allocatable') or {}, self.obj)
+        if verdict := found.verdict or next((shortage.verdict for shortage in found.shortages), None):
+            life.refuse(verdict)
+
+    def remove(self, pod: Obj) -> None:
+        if life := self._lives.pop(uid_of(pod), None):
+            life.close()
+
+    def close(self) -> None:
+        while self._lives:
+            self._lives.popitem()[1].close()
+
+
+def _was_admitted(pod: Obj) -> bool:
+    return 'startTime' in status_of(pod)
+
+
+class Pods:
+    def __init__(self, env: Env, nodes: Informer, pods: Informer, statuses: Statuses) -> None:
+        self._env, self._statuses, self._pods = env, statuses, pods.store
+        self._nodes: dict[str, _Node] = {}
+        pods.store.add_indexer(BY_NODE, lambda pod: (pod['spec']['nodeName'],))
+        pods.on_change(self._on_pod)
+        nodes.on_change(self._on_node)
+
+    def close(self) -> None:
+        while self._nodes:
+            self._nodes.popitem()[1].close()
+
+    def _on_node(self, old: Obj | None, new: Obj | None) -> None:
+        name = name_of(new or old or {})
+        if new is None or state_of(new) == UNREACHABLE:
+            if name in self._nodes:
+                self._nodes.pop(name).close()
+        elif name in self._nodes:
+            self._nodes[name].obj = new
+        else:
+            node = self._nodes[name] = _Node(new, self._env, self._statuses)
+            for pod in sorted(self._pods.by_index(BY_NODE, name), key=_was_admitted, reverse=True):
+                node.put(pod)
+
+    def _on_pod(self, old: Obj | None, new: Obj | None) -> None:
+        pod = new or old or {}
+        if node := self._nodes.get(pod['spec']['nodeName']):
+            (node.put if new else node.remove)(pod)

@@ -1,0 +1,40 @@
+"""One simulator process. Its nodes share one client, one watch of Nodes and one watch of Pods.
+
+It keeps nothing on disk: after a restart it continues from the objects in the API.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+
+from kclient.api import Client
+from kclient.informer import InformerSet, strip_managed_fields
+from kclient.kubeconfig import load
+from kcore.env import Env
+from kcore.meta.gvk import NODES, PODS
+from kcore.meta.simulation import SIMULATOR
+from kcore.process import Ready
+from kcore.tasks import start_essential
+from knode.fleet.config import FleetConfig
+from knode.fleet.nodes import Nodes
+from knode.fleet.pods import Pods
+from knode.pods.statuses import Statuses
+
+
+async def run(config: FleetConfig, env: Env, ready: Ready) -> None:
+    async with Client(load(config.kubeconfig, env), env, user_agent=f'kubeling-simulator/{config.number}') as client:
+        await simulate(config, client, ready)
+
+
+async def simulate(config: FleetConfig, client: Client, ready: Ready) -> None:
+    """Run until cancelled. `ready` means that every node is registered, with its status and lease."""
+    informers, own = InformerSet(client, transform=strip_managed_fields), f'{SIMULATOR}={config.number}'
+    nodes, pods = informers.get(NODES, label_selector=own), informers.get(PODS, field_selector=own)
+    statuses = Statuses(client, client.env)
+    async with asyncio.TaskGroup() as group:
+        informers.start(group)
+        await informers.synced()
+        start_essential(group, 'pod statuses', statuses.run())
+        with contextlib.closing(Pods(client.env, nodes, pods, statuses)):
+            await Nodes(config, client, nodes).run(ready)

@@ -1,0 +1,295 @@
+"""The node simulator with its own rights, against the real API server, controllers and scheduler in virtual time."""
+
+from __future__ import annotations
+
+import asyncio
+import gc
+from collections import Counter
+from pathlib import Path
+
+import pytest
+
+from kapi import errors
+from kapi.server.handlers import proxy
+from kapi.server.kubelet import url_of
+from kclient.errors import Forbidden
+from kcontrol.expectations import _Expected
+from kcontrol.kinds import DAEMONSETS, JOBS, STATEFULSETS
+from kcontrol.scheduler.cycle import run_scheduler
+from kcore import tasks
+from kcore.meta import simulation
+from kcore.meta.gvk import DEPLOYMENTS, ENDPOINTSLICES, LEASES, NODES, PODS, SECRETS, SERVICES, Resource
+from kcore.meta.objects import get_condition, get_path, is_pod_ready, name_of
+from kcore.meta.simulation import PREFIX
+from kctl.local.progress import Progress
+from kctl.local.simulated import delete_surplus
+from knode.fleet.config import FleetConfig
+from knode.fleet.life import Life
+from knode.fleet.simulator import simulate
+from knode.pods.statuses import _Reported
+from knode.proxy.plan import usable_addresses
+from scripts.localcluster import workload
+from tests.kcontrol.plane import Plane, run_virtually
+
+PROBE = {'tcpSocket': {'port': 80}, 'periodSeconds': 2}
+CONTROLLERS = ('serviceaccount', 'nodelifecycle', 'tainteviction', 'deployment', 'replicaset', 'ttl', 'nodeipam')
+
+
+class Fleet:
+    def __init__(self, plane: Plane) -> None:
+        self.plane, self.api, self._task = plane, plane.admin, None
+        self.own = plane.client('simulator', user=simulation.USER)
+
+    async def start(self, nodes: int = 3, **settings) -> None:
+        """Replaces the running simulator."""
+        await tasks.stop(self._task)
+        ready = asyncio.Event()
+        self._task = self.plane.start(
+            simulate(FleetConfig(kubeconfig=Path(), nodes=nodes, **settings), self.own, ready.set)
+        )
+        await asyncio.wait_for(ready.wait(), 30)
+        await asyncio.sleep(1)
+
+    async def run(self, name: str, script=None, container=None, **spec) -> None:
+        pod = workload(name, script=script)['spec']['template']
+        pod['metadata'] |= {'name': name, 'namespace': 'default'}
+        pod['spec']['containers'][0] |= container or {}
+        await self.api.create(PODS, pod | {'spec': {'nodeName': 'simulated-1', **pod['spec'], **spec}})
+
+    async def pods(self) -> dict[str, dict]:
+        return {name_of(pod): pod for pod in (await self.api.list(PODS)).items}
+
+    async def shown(self, after_s: float) -> dict[str, str]:
+        """The columns READY, STATUS and RESTARTS of `kubectl get pods`."""
+        await asyncio.sleep(after_s)
+        table = {'Accept': 'application/json;as=Table;v=v1;g=meta.k8s.io'}
+        rows = (await self.api._json('GET', PODS.path('default'), headers=table))['rows']
+        return {row['cells'][0]: ' '.join(row['cells'][1:4]).partition(' (')[0] for row in rows}
+
+    async def annotate(self, resource: Resource, name: str, key: str, value: str | None) -> None:
+        patch = {'metadata': {'annotations': {PREFIX + key: value}}}
+        await self.api.patch(resource, name, patch, 'default' if resource.namespaced else None)
+
+    async def condition(self, after_s: float, kind: str = 'Ready') -> dict:
+        await asyncio.sleep(after_s)
+        return get_condition(await self.api.get(NODES, 'simulated-1'), kind)
+
+    def writes(self, agent: str = 'simulator') -> list[str]:
+        """Since the last call."""
+        written, self.plane.written = self.plane.written, []
+        return [f'{method} {path.rpartition("/")[2]}' for who, method, path in written if who == agent]
+
+
+def with_fleet(*, everything: bool = False):
+    def decorate(scenario):
+        async def main(plane: Plane) -> None:
+            await plane.controllers(*(() if everything else CONTROLLERS))
+            plane.start(run_scheduler(plane.client('scheduler'), plane.env))
+            await (fleet := Fleet(plane)).start()
+            await scenario(fleet)
+            assert not [refusal for refusal in plane.refused if refusal[1] == 422]
+
+        return lambda: run_virtually(main, addons=everything)
+
+    return decorate
+
+
+@with_fleet()
+async def test_a_node_costs_two_writes_and_a_pod_one_and_they_stay_ready_on_rare_heartbeats(fleet):
+    assert not [path for agent, _, path in fleet.plane.written if agent == 'manager' and 'serviceaccounts' not in path]
+    await fleet.run('p')
+    assert await fleet.shown(1) == {'p': '1/1 Running 0'}
+    assert Counter(fleet.writes()) == {'POST nodes': 3, 'POST leases': 3, 'PATCH status': 1}
+    nodes = (await fleet.api.list(NODES)).items
+    assert len({node['metadata']['labels']['topology.kubernetes.io/zone'] for node in nodes}) == 3
+    await asyncio.sleep(700)
+    assert (await fleet.api.list(NODES)).items == nodes
+    assert 9 <= len(fleet.writes()) <= 27
+
+
+INIT = {'initContainers': [{'name': 'init', 'image': 'i'}]}
+SIDECAR = {'initContainers': [{'name': 'side', 'image': 'i', 'restartPolicy': 'Always'}]}
+POST_START = {'lifecycle': {'postStart': {'sleep': {'seconds': 8}}}}
+NEVER = {'restartPolicy': 'Never'}
+LIVES = {
+    # name: script, container, spec; then its row after 3 s and after 16 s
+    'slow': ({'start-delay': '8'}, {}, {}, '0/1 ContainerCreating 0', '1/1 Running 0'),
+    'warm': ({'ready-after': '8'}, {}, {}, '0/1 Running 0', '1/1 Running 0'),
+    'done': ({'run-for': '8'}, {}, NEVER, '1/1 Running 0', '0/1 Completed 0'),
+    'crash': ({'run-for': '1', 'exit-code': '3'}, {}, {}, '0/1 CrashLoopBackOff 1', '0/1 CrashLoopBackOff 2'),
+    'init': ({'run-for.init': '8'}, {}, INIT, '0/1 Init:0/1 0', '1/1 Running 0'),
+    'quick-init': ({}, {}, INIT, '1/1 Running 0', '1/1 Running 0'),
+    'sidecar': ({'run-for.main': '8'}, {}, SIDECAR | NEVER, '2/2 Running 0', '0/2 Completed 0'),
+    'typo': ({'run-for': 'soon'}, {}, NEVER, '0/1 StartError 0', '0/1 StartError 0'),
+    'dead': ({'live': 'false'}, {'livenessProbe': PROBE | {'periodSeconds': 5}}, {}, '1/1 Running 0', '1/1 Running 1'),
+    'stuck': ({'live': 'false'}, {'startupProbe': PROBE | {'periodSeconds': 4}}, NEVER, '0/1 Running 0', '0/1 Error 0'),
+    'probed': ({}, {'readinessProbe': PROBE | {'initialDelaySeconds': 8}}, {}, '0/1 Running 0', '1/1 Running 0'),
+    'hook': ({}, POST_START, {}, '0/1 ContainerCreating 0', '1/1 Running 0'),
+    'late': ({}, {}, {'activeDeadlineSeconds': 8}, '1/1 Running 0', '0/1 Error 0'),
+    'oom': ({'memory': '2G'}, {'resources': {'limits': {'memory': '1G'}}}, NEVER, *['0/1 OOMKilled 0'] * 2),
+    'huge': ({}, {'resources': {'requests': {'cpu': '33'}}}, {}, *['0/1 OutOfcpu 0'] * 2),
+}  # fmt: skip
+
+
+@with_fleet()
+async def test_pods_follow_their_scripts_across_a_restart_that_writes_nothing(fleet):
+    for name, (script, container, spec, *_) in LIVES.items():
+        await fleet.run(name, script, container, **spec)
+    assert await fleet.shown(3) == {name: life[3] for name, life in LIVES.items()}
+    fleet.writes()
+    await fleet.start()
+    assert fleet.writes() == []
+    assert await fleet.shown(12) == {name: life[4] for name, life in LIVES.items()}
+    await fleet.run('new')
+    await asyncio.sleep(1)
+    addresses = [pod['status']['podIP'] for pod in (await fleet.pods()).values() if pod['status']['phase'] == 'Running']
+    assert len(addresses) == len({*addresses})
+    await fleet.api.delete_collection(PODS, 'default')
+    assert await fleet.shown(1) == {}
+
+
+@with_fleet()
+async def test_a_running_pod_follows_its_gate_its_annotations_its_image_and_its_size(fleet):
+    await fleet.run('p', readinessGates=[{'conditionType': 'a.io/b'}])
+    await asyncio.sleep(1)
+    assert not is_pod_ready((await fleet.pods())['p'])
+    for subresource, patch in {
+        'status': {'status': {'conditions': [{'type': 'a.io/b', 'status': 'True'}]}},
+        None: {'spec': {'containers': [{'name': 'main', 'image': 'other'}]}},
+        'resize': {'spec': {'containers': [{'name': 'main', 'resources': {'requests': {'cpu': '2'}}}]}},
+    }.items():
+        await fleet.api.patch(PODS, 'p', patch, 'default', kind='strategic', subresource=subresource)
+        await asyncio.sleep(1)
+        assert is_pod_ready(pod := (await fleet.pods())['p'])
+    assert pod['status']['containerStatuses'][0]['resources']['requests']['cpu'] == '2'
+    await fleet.annotate(PODS, 'p', 'ready', 'false')
+    assert await fleet.shown(1) == {'p': '0/1 Running 1'}
+
+
+@with_fleet()
+async def test_a_deleted_pod_takes_its_time_up_to_the_grace_period(fleet):
+    await fleet.run('quick')
+    await fleet.run('slow', {'stop-for': '5'}, {'lifecycle': {'preStop': {'sleep': {'seconds': 5}}}})
+    await fleet.run('deaf', {'stop-for': '1h'})
+    await asyncio.sleep(1)
+    await fleet.api.delete_collection(PODS, 'default')
+    assert [[*await fleet.shown(s)] for s in (9, 2, 18, 2)] == [['deaf', 'slow'], ['deaf'], ['deaf'], []]
+
+
+@with_fleet()
+async def test_a_node_fails_and_recovers_by_its_annotation(fleet):
+    await fleet.run('p')
+    await asyncio.sleep(1)
+    for state, usual_s, ready in (('Unreachable', 48, 'Unknown'), ('NotReady', 0, 'False'), ('oops', 0, 'False')):
+        await fleet.annotate(NODES, 'simulated-1', 'state', state)
+        assert not usual_s or (await fleet.condition(usual_s))['status'] == 'True'
+        assert (failed := await fleet.condition(4))['status'] == ready
+        assert not usual_s or not is_pod_ready((await fleet.pods())['p'])
+        await fleet.annotate(NODES, 'simulated-1', 'state', None)
+        assert (await fleet.condition(1))['status'] == 'True'
+        assert is_pod_ready((await fleet.pods())['p'])
+        assert not get_path(await fleet.api.get(NODES, 'simulated-1'), 'spec.taints')
+    assert 'must be one of Ready, NotReady, Unreachable' in failed['message']
+    await fleet.annotate(NODES, 'simulated-1', 'state', 'Unreachable')
+    assert await fleet.shown(400) == {'p': '1/1 Terminating 0'}
+    await fleet.annotate(NODES, 'simulated-1', 'state', 'DiskPressure')
+    assert (await fleet.condition(1, 'DiskPressure'))['status'] == 'True'
+    assert await fleet.pods() == {}
+
+
+@with_fleet()
+async def test_a_restart_applies_other_settings_and_another_count(fleet):
+    await fleet.start(2, taint=True, cpu='4000m')
+    await delete_surplus(fleet.api, 2, Progress(fleet.plane.env))
+    await fleet.run('p', nodeName='')
+    assert await fleet.shown(1) == {'p': '0/1 Pending 0'}
+    assert [node['status']['allocatable']['cpu'] for node in (await fleet.api.list(NODES)).items] == ['4', '4']
+    await fleet.start(2)
+    assert await fleet.shown(12) == {'p': '1/1 Running 0'}
+    await fleet.start(1001, number=2)
+    await fleet.run('far', nodeName='simulated-1001')
+    await fleet.run('near')
+    assert await fleet.shown(1) == {'p': '1/1 Running 0', 'far': '1/1 Running 0', 'near': '0/1 Pending 0'}
+
+
+def alive(*kinds: type) -> int:
+    gc.collect()
+    return sum(type(thing) in kinds for thing in gc.get_objects())
+
+
+@with_fleet(everything=True)
+async def test_all_workloads_run_and_leave_nothing_behind(fleet):
+    before = alive(Life, _Reported, _Expected)
+    claim = {'metadata': {'name': 'd'}, 'spec': {'accessModes': ['ReadWriteOnce']}}
+    claim['spec']['resources'] = {'requests': {'storage': '1Gi'}}
+    job = workload('job', script={'run-for': '1'}, completions=2, manualSelector=True)
+    job['spec']['template']['spec'] |= NEVER
+    made = {
+        DEPLOYMENTS: (workload('web', replicas=2), 'availableReplicas', 2),
+        STATEFULSETS: (workload('db', replicas=2, volumeClaimTemplates=[claim]), 'readyReplicas', 2),
+        DAEMONSETS: (workload('daemon'), 'numberReady', 3),
+        JOBS: (job, 'succeeded', 2),
+    }
+    for resource, (obj, *_) in made.items():
+        await fleet.api.create(resource, obj)
+    await fleet.api.create(SERVICES, workload('web') | {'spec': {'selector': {'app': 'web'}, 'ports': [{'port': 80}]}})
+    await asyncio.sleep(30)
+    slices = (await fleet.api.list(ENDPOINTSLICES, label_selector='kubernetes.io/service-name=web')).items
+    assert [endpoint['conditions']['ready'] for endpoint in slices[0]['endpoints']] == [True, True]
+    assert usable_addresses('', slices) == []
+    for resource, (obj, field, count) in made.items():
+        assert (await fleet.api.get(resource, name_of(obj), 'default'))['status'].get(field) == count
+        await fleet.api.delete(resource, name_of(obj), 'default', propagation='Background')
+    await fleet.api.create(DEPLOYMENTS, workload('brief', replicas=30))
+    while not (await fleet.api.list(PODS, label_selector='app=brief')).items:
+        pass
+    await fleet.api.delete(DEPLOYMENTS, 'brief', 'default')
+    assert await fleet.shown(10) == {}
+    assert alive(Life, _Reported, _Expected) <= before
+
+
+@with_fleet()
+async def test_the_changes_of_a_large_replicaset_are_merged(fleet):
+    await fleet.api.create(DEPLOYMENTS, workload('web', replicas=50))
+    names = await fleet.shown(2)
+    fleet.writes()
+    for name in names:
+        await fleet.annotate(PODS, name, 'ready', 'false')
+        await asyncio.sleep(0.01)
+    await asyncio.sleep(1)
+    assert (await fleet.api.get(DEPLOYMENTS, 'web', 'default'))['status']['unavailableReplicas'] == 50
+    assert len(fleet.writes('manager')) < 15
+
+
+@with_fleet()
+async def test_top_shows_the_scripted_usage(fleet):
+    for name in 'ab':
+        await fleet.run(name, {'cpu': '250m', 'memory': '1Gi'})
+    await asyncio.sleep(1)
+    nodes, pods = [await fleet.api._json('GET', f'/apis/metrics.k8s.io/v1beta1/{kind}') for kind in ('nodes', 'pods')]
+    assert [node['usage']['cpu'] for node in nodes['items']] == ['500m', '0', '0']
+    assert pods['items'][1]['containers'] == [{'name': 'main', 'usage': {'cpu': '250m', 'memory': '1Gi'}}]
+
+
+def test_the_api_server_has_no_address_for_a_simulated_node_or_pod():
+    with pytest.raises(errors.BadRequest, match='node simulated-7 is simulated'):
+        url_of({'metadata': {'name': 'simulated-7'}})
+    with pytest.raises(errors.BadRequest, match='accepts no connections'):
+        proxy._host(simulation.address(7, 2))
+
+
+@with_fleet()
+async def test_the_simulator_has_no_rights_to_anything_real(fleet):
+    await fleet.api.create(NODES, {'metadata': {'name': 'real'}})
+    await fleet.run('p', nodeName='real')
+    for request in (
+        fleet.own.create(NODES, {'metadata': {'name': 'other'}}),
+        fleet.own.patch(NODES, 'real', {'spec': {'unschedulable': True}}),
+        fleet.own.patch(PODS, 'p', {'status': {'message': 'x'}}, 'default', subresource='status'),
+        fleet.own.delete(PODS, 'p', 'default'),
+        fleet.own.create(LEASES, {'metadata': {'name': 'real', 'namespace': 'kube-node-lease'}}),
+        fleet.own.create(LEASES, {'metadata': {'name': 'simulated-1', 'namespace': 'kube-system'}}),
+        fleet.own.list(SECRETS),
+    ):
+        with pytest.raises(Forbidden):
+            await request
