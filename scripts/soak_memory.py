@@ -1,0 +1,32 @@
+"""Whether the memory of a process is flat.
+
+The judged time has no kills, so no restart can hide a leak. It is cut into parts, each represented by its peak, which
+levels out the sawtooth of the Raft log. A leak raises most parts above the one before. A single step, such as a standby
+manager that becomes the leader, does not. So the trend is the median rise, extended over all parts.
+"""
+
+from __future__ import annotations
+
+import statistics
+from collections.abc import Sequence
+from itertools import pairwise
+
+PARTS = 6
+JUDGED_S_MIN = 600.0
+"""In a shorter run the bounded windows are still filling."""
+SHORT_WINDOWS = {'KAPI_EVENT_TTL_S': '60', 'KAPI_WATCH_HISTORY_MIB': '8', 'KSTORE_COMPACT_AGE_S': '60'}
+"""With these settings, Events, watch history and old revisions reach their steady size before the judged time."""
+ALLOWED_MB = {'store': 16, 'api': 16, 'simulator': 8, 'manager': 24}
+"""For fragmentation and small caches. A manager also refills its event recorders, 4,096 entries each, after a kill."""
+
+
+def peaks(samples: Sequence[float]) -> list[float]:
+    """Of PARTS equal parts; fewer if there are fewer samples."""
+    cuts = sorted({len(samples) * n // PARTS for n in range(PARTS + 1)})
+    return [max(samples[start:end]) for start, end in pairwise(cuts)]
+
+
+def trend_mb(samples: Sequence[float]) -> float:
+    """Never more than the rise from the first part to the last."""
+    rises = [later - earlier for earlier, later in pairwise(peaks(samples))]
+    return min(statistics.median(rises) * len(rises), sum(rises)) if rises else 0.0
