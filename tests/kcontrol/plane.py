@@ -53,14 +53,15 @@ class Plane:
         client = self._world.client(self.host(host).env, self._world.site.token(user), name)
         return self.cluster._cleanup.push_async_exit(client)
 
-    async def _handle(self, serve, request: web.BaseRequest) -> web.StreamResponse:
+    async def _handle(self, serve, request: web.BaseRequest) -> web.StreamResponse | bytes:
         answer = await serve(request)
-        if request.method != 'GET' and answer.status < 300:
+        status = int(answer.split(maxsplit=2)[1]) if isinstance(answer, bytes) else answer.status
+        if request.method != 'GET' and status < 300:
             agent = request.headers['User-Agent']
             self.written.append((agent, request.method, request.path))
             self.on_write(agent, request.path)
         elif request.method != 'GET':
-            self.refused.append((request.headers['User-Agent'], answer.status, request.path))
+            self.refused.append((request.headers['User-Agent'], status, request.path))
         return answer
 
     async def controllers(self, *names: str, **changes) -> Runner:
