@@ -202,7 +202,8 @@ def _differences(wanted: Workload, objects: list[Obj]) -> Iterator[str]:
         yield f'{field} is {count}, not {wanted.pods}'
     pods = [obj for obj in objects if obj['kind'] == 'Pod' and (deleting(obj) or not is_pod_finished(obj))]
     good = {p['status']['podIP'] for p in pods if _serves(p) and p['spec']['containers'][0]['image'] == wanted.image}
-    if not len(pods) == len(good) == (expected := 0 if wanted.resource == JOBS else wanted.pods):
+    expected = 0 if wanted.resource == JOBS else wanted.pods
+    if not len(pods) == len(good) == expected:
         yield f'{len(good)} of its {len(pods)} pods are ready and current, and it should have {expected}'
     endpoints = {e['addresses'][0]: e['conditions']['ready'] for obj in objects for e in obj.get('endpoints') or ()}
     if wanted.resource == DEPLOYMENTS and endpoints != dict.fromkeys(good, True):

@@ -44,6 +44,7 @@ def bench(*argv: str) -> list[dict[str, object]]:
         'fairness',
         'cluster',
         'footprint',
+        'scale',
         'proxy',
         'logs',
     ],
