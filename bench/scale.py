@@ -27,7 +27,7 @@ from scripts import localcluster
 
 SIZES = (100, 500, 1_000, 5_000)
 PODS_PER_NODE, REPLICAS = 2, 100
-PROBE_S, POLL_S = 0.05, 0.25
+PROBE_S, POLL_S_PER_POD = 0.05, 0.0001
 TIMEOUT_S = 900.0
 BINDINGS = Resource('rbac.authorization.k8s.io', 'v1', 'rolebindings', 'RoleBinding')
 
@@ -125,7 +125,7 @@ async def _run_pods(client: Client, pods: int) -> None:
         found = (await client.list(DEPLOYMENTS, 'default')).items
         if all(status_of(d).get('readyReplicas') == d['spec']['replicas'] for d in found):
             return
-        await asyncio.sleep(POLL_S)
+        await asyncio.sleep(max(PROBE_S, pods * POLL_S_PER_POD))
 
 
 async def _probe(data: Path, env: Env, latencies: list[float], over: asyncio.Event) -> None:

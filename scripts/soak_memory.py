@@ -1,12 +1,13 @@
 """Whether the memory of a process is flat.
 
-The judged time has no kills, so no restart can hide a leak. It is cut into parts, each represented by its peak, which
-levels out the sawtooth of the Raft log. A leak raises most parts above the one before. A single step, such as a standby
-manager that becomes the leader, does not. So the trend is the median rise, extended over all parts.
+The judged time has no kills, so no restart can hide a leak. It is cut into parts, and each is represented by the peak
+so far, which levels out the sawtooth of the Raft log. A leak raises the peak in most parts. A single step, such as a
+standby manager that becomes the leader, does not. So the trend is the median rise, extended over all parts.
 """
 
 from __future__ import annotations
 
+import math
 import statistics
 from collections.abc import Sequence
 from itertools import pairwise
@@ -21,12 +22,11 @@ ALLOWED_MB = {'store': 16, 'api': 16, 'simulator': 8, 'manager': 24}
 
 
 def peaks(samples: Sequence[float]) -> list[float]:
-    """Of PARTS equal parts; fewer if there are fewer samples."""
-    cuts = sorted({len(samples) * n // PARTS for n in range(PARTS + 1)})
-    return [max(samples[start:end]) for start, end in pairwise(cuts)]
+    """The highest sample up to the end of each part."""
+    return [max(samples[: math.ceil(len(samples) * n / PARTS)]) for n in range(1, PARTS + 1)]
 
 
 def trend_mb(samples: Sequence[float]) -> float:
     """Never more than the rise from the first part to the last."""
     rises = [later - earlier for earlier, later in pairwise(peaks(samples))]
-    return min(statistics.median(rises) * len(rises), sum(rises)) if rises else 0.0
+    return min(statistics.median(rises) * len(rises), sum(rises))

@@ -14,7 +14,7 @@ from tests.knode.fleet.test_simulated_nodes import with_fleet
 
 @pytest.mark.parametrize(
     ('size', 'trend'),
-    [(lambda t: t % 70, 0), (lambda t: 80 * (t > 250), 0), (lambda t: t / 10, 50), (lambda t: t / 10 + t % 50, 50)],
+    [(lambda t: t % 230, 0), (lambda t: 80 * (t > 250), 0), (lambda t: t / 10, 50), (lambda t: t / 10 + t % 50, 50)],
     ids=['sawtooth', 'one step', 'leak', 'leak under a sawtooth'],
 )
 def test_only_steady_growth_counts_as_a_leak(size, trend):
