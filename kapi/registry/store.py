@@ -2,6 +2,7 @@
 
 The order of a write, for every kind: place and stamp metadata → default → mutating admission → default again →
 the kind's `prepare` → metadata rules → the kind's `validate` → validating admission → addresses → the store.
+The second defaulting runs only if a plugin may have made it necessary.
 Updates run that inside the store's optimistic loop, so all of it is repeatable.
 Source: apiserver pkg/registry/generic/registry/store.go, pkg/registry/rest/{create,update,delete}.go.
 """
