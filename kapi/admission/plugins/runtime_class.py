@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from kapi.admission.chain import Attributes, Operation, Plugin
 from kapi.errors import Forbidden
-from kapi.kinds.resources import normalize_resources
 from kapi.storage.cache import Cache
 from kcore.meta.gvk import PODS
 from kcore.meta.objects import Obj
@@ -45,7 +44,6 @@ class RuntimeClass(Plugin):
             raise Forbidden.on(PODS, a.name, why)
         if fixed:
             spec['overhead'] = dict(fixed)
-            normalize_resources(spec['overhead'])
 
     def _schedule(self, a: Attributes, spec: Obj, scheduling: Obj) -> None:
         selector = spec.get('nodeSelector') or {}
