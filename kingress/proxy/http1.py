@@ -69,7 +69,7 @@ class Http1(asyncio.Protocol):
         self._unparsed = 0
         if b'content-length' in special:
             message.length = int(special[b'content-length'])
-        if b'transfer-encoding' in special and special[b'transfer-encoding'].strip().lower() != b'chunked':
+        if b'transfer-encoding' in special and special[b'transfer-encoding'].strip(b' ').lower() != b'chunked':
             raise Malformed('the only supported Transfer-Encoding is chunked')
         if b'connection' in special and special[b'connection'] not in _OPTIONS:
             message.remove({name.strip() for name in special[b'connection'].lower().split(b',')})

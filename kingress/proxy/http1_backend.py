@@ -68,6 +68,8 @@ class Http1Backend(Http1):
         response.status = status = self._parser.get_status_code()
         if status < 200:
             if status != 101:
+                if status < 100 or (status > 103 and (response.length > 0 or b'transfer-encoding' in special)):
+                    raise Malformed(f'status {status} with a body')  # llhttp skips the body only for 100 to 103
                 return
             response.upgrade = special.get(b'upgrade', b'')
             if not response.upgrade or not self._request.upgrade:

@@ -101,6 +101,7 @@ class Stream(ABC):
         connection, h2, out = self.connection, self.connection.h2, self._out
         if self.sent or self.number not in connection.streams:
             return
+        backlog = len(out)
         while out and not connection.full:
             size = min(len(out), h2.local_flow_control_window(self.number), h2.max_outbound_frame_size)
             if size <= 0:
@@ -108,7 +109,7 @@ class Stream(ABC):
             h2.send_data(self.number, bytes(out[:size]))
             del out[:size]
         connection.flush_soon()
-        if self._full != bool(out):
+        if self._full != bool(out) or 0 < len(out) < backlog:  # progress restarts the timeout
             self._full = bool(out)
             self.on_full(self._full)
         if self._last is not None and not out:

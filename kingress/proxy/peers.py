@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from itertools import product
 from typing import Protocol, TypeVar
 
 from kingress.routing.messages import HOP_BY_HOP, Message, Request, Response
@@ -12,8 +13,12 @@ FORWARDING = frozenset(
     b'proxy'.split()
 )
 """A client may not send these to a backend. `Proxy` would become a CGI program's HTTP_PROXY."""
-NOT_FROM_CLIENTS = HOP_BY_HOP | FORWARDING | {name.replace(b'-', b'_') for name in HOP_BY_HOP | FORWARDING}
-NOT_FROM_CLIENTS |= {b'host', b'expect'}
+NOT_FROM_CLIENTS = frozenset(
+    name.replace(b'-', b'%c') % separators
+    for name in HOP_BY_HOP | FORWARDING | {b'host', b'expect'}
+    for separators in product(b'-_', repeat=name.count(b'-'))
+)
+"""In every spelling, since CGI does not tell `-` from `_` (RFC 3875, 4.1.18)."""
 M_contra = TypeVar('M_contra', bound=Message, contravariant=True)
 
 

@@ -231,3 +231,20 @@ def test_websockets_and_requests_in_flight_outlive_their_rule(lab: Lab, raw, tls
             ws.send(text)
             assert ws.recv() == f'a: {text}'
     until(lambda: not lab.controller.server.connections)
+
+
+@pytest.mark.parametrize('head', [b'104 x\r\nContent-Length: 4', b'099 x', b'200 OK\r\nTransfer-Encoding: chunked\t'])
+def test_a_response_with_unclear_framing_is_refused_and_its_connection_closed(lab: Lab, raw, head: bytes):
+    lab.ingress('/ raw')
+    with connect() as client:
+        client.sendall(GET + b'\r\n')
+        read(backend := raw())
+        backend.sendall(b'HTTP/1.1 %b\r\n\r\nbody' % head + DONE)
+        assert read(client).startswith(b'HTTP/1.1 502')
+        assert backend.recv(1) == b''
+
+
+def test_no_spelling_of_a_forwarding_header_reaches_the_backend(lab: Lab):
+    lab.ingress('/ a')
+    seen = fetch('/', dict.fromkeys(('X_Forwarded_For', 'X-Forwarded_For', 'X_Real-IP', 'X_Own'), 'mine')).seen
+    assert [name for name, value in seen.items() if value == 'mine'] == ['x_own']

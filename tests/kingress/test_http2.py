@@ -15,6 +15,7 @@ from h2 import events
 from h2.config import H2Configuration
 from h2.connection import H2Connection
 from h2.errors import ErrorCodes
+from h2.settings import SettingCodes
 
 from tests.kingress.lab import HTTP, HTTPS, INGRESS, PATIENCE_S, Lab, connect
 
@@ -125,3 +126,20 @@ def test_grpc_streams_both_ways_with_trailers_and_errors(lab: Lab, grpc_servers,
             assert next(call) == b'g1' + message
         outbox.put(None)
         assert (list(call), call.code().name, dict(call.trailing_metadata())) == ([], 'OK', {'done': 'yes'})
+
+
+def test_a_client_that_reads_slowly_is_not_timed_out(lab: Lab, raw):
+    lab.ingress('/ raw')
+    with connect() as sock:
+        client = Frames(sock)
+        client.next(events.SettingsAcknowledged)
+        client.h2.update_settings({SettingCodes.INITIAL_WINDOW_SIZE: 1})
+        client.h2.send_headers(1, [*HEAD.items()], end_stream=True)
+        client.flush()
+        backend = raw()
+        backend.recv(1000)
+        backend.sendall(b'HTTP/1.1 200 OK\r\n\r\nslowly')
+        for letter in b'slow':
+            assert getattr(client.next(events.DataReceived | events.StreamReset), 'data', b'') == bytes([letter])
+            lab.tick(30)
+            client.h2.increment_flow_control_window(1, 1)
