@@ -11,7 +11,10 @@ function Value({ kind, object: { metadata, data }, name, writable }) {
   const [shown, setShown] = useState(!secret);
   const text = secret ? fromBase64(data[name]) : data[name];
   if (text === undefined) return html`<${Card} level="h3" title=${name}><p class="muted">Binary data</p><//>`;
-  async function submit({ value }) {
+  async function submit({ value: typed }) {
+    // A textarea turns every line end into LF.
+    const crlf = text.includes('\r\n') && !/(?<!\r)\n/.test(text);
+    const value = crlf ? typed.replace(/\r?\n/g, '\r\n') : typed;
     const change = { [name]: secret ? toBase64(value) : value };
     await patch(kind.path(metadata), { metadata: { resourceVersion: metadata.resourceVersion }, data: change });
     return `Saved ${name}`;

@@ -32,8 +32,9 @@ const same = (a, b) => JSON.stringify(a ?? null, sortKeys) === JSON.stringify(b 
 /** The JSON merge patch (RFC 7386) from one value to another. */
 export function mergePatch(before, after) {
   if (!isObject(before) || !isObject(after)) return after ?? null;
-  const changed = Object.keys({ ...before, ...after }).filter((key) => !same(before[key], after[key]));
-  return Object.fromEntries(changed.map((key) => [key, mergePatch(before[key], after[key])]));
+  const [old, now] = [before, after].map((object) => new Map(Object.entries(object))); // a key may be `constructor`
+  const changed = Object.keys({ ...before, ...after }).filter((key) => !same(old.get(key), now.get(key)));
+  return Object.fromEntries(changed.map((key) => [key, mergePatch(old.get(key), now.get(key))]));
 }
 
 /** The fields that two merge patches set to different values. */

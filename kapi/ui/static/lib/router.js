@@ -9,15 +9,15 @@ function parse() {
 
 export const route = new Cell(parse());
 
-/** True while an editor holds changes that leaving would lose. */
-export const unsaved = new Cell(false);
+/** The editors that hold changes that leaving would lose. */
+export const unsaved = new Set();
 
 addEventListener('hashchange', ({ oldURL }) => {
   if (/^#(token|code)=/.test(location.hash)) location.reload();
-  else if (unsaved.value && !confirm('Discard your changes?')) history.replaceState(null, '', oldURL);
+  else if (unsaved.size && !confirm('Discard your changes?')) history.replaceState(null, '', oldURL);
   else route.set(parse());
 });
-addEventListener('beforeunload', (event) => unsaved.value && event.preventDefault());
+addEventListener('beforeunload', (event) => unsaved.size && event.preventDefault());
 
 export function pageLink(page, params = {}) {
   const query = String(new URLSearchParams(Object.entries(params).filter(([, value]) => value)));

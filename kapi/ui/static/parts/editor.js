@@ -75,6 +75,7 @@ export function Editor({ text, verb, write, onDone, children }) {
   const [draft, setDraft] = useState();
   const [problems, setProblems] = useState([]);
   const dirty = draft !== undefined;
+  own.draft = draft;
 
   function show(found) {
     const { state } = own.view;
@@ -92,12 +93,16 @@ export function Editor({ text, verb, write, onDone, children }) {
     if (!write || own.busy) return;
     own.busy = true;
     const withBase = (object, options) => write(object, { ...options, base: own.base });
-    const found = await submit(draft ?? text, withBase, dryRun).catch(({ message }) => [{ from: 0, to: 0, message }]);
+    const sent = draft ?? text;
+    const found = await submit(sent, withBase, dryRun).catch(({ message }) => [{ from: 0, to: 0, message }]);
     own.busy = false;
     show(found);
     if (found.length) return;
     if (dryRun) return toast('The server accepts this. Nothing was changed.');
-    setDraft(undefined);
+    // Text that was typed during the request is a new edit of the saved text.
+    const newer = own.draft !== undefined && own.draft !== sent;
+    if (newer) own.base = sent;
+    else setDraft(undefined);
     onDone();
   };
   useLayoutEffect(() => {
@@ -106,13 +111,13 @@ export function Editor({ text, verb, write, onDone, children }) {
     return () => own.view.destroy();
   }, []);
   useLayoutEffect(() => {
-    unsaved.set(dirty);
-    if (!dirty) {
+    if (dirty) unsaved.add(own);
+    else {
       own.base = text;
       replaceText(own.view, text);
       show([]);
     }
-    return () => unsaved.set(false);
+    return () => unsaved.delete(own);
   }, [text, dirty]);
   return html`
     <div class="line">

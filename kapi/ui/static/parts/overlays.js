@@ -32,11 +32,13 @@ export function Form({ verb, danger, submit, children }) {
   async function onSubmit(event) {
     event.preventDefault();
     setState({ busy: true });
+    const form = event.target; // the user may close it and open another dialog before the answer arrives
     try {
-      toast(await submit(Object.fromEntries(new FormData(event.target))));
-      closeDialog();
+      toast(await submit(Object.fromEntries(new FormData(form))));
+      if (form.isConnected) closeDialog();
     } catch (error) {
-      setState({ error });
+      if (form.isConnected) setState({ error });
+      else report(error);
     }
   }
   return html`
