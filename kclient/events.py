@@ -185,10 +185,20 @@ class Pace:
 
 
 class EventRecorder:
-    """`event` from anywhere on the loop; `run` in a task sends. Without `run` events wait, up to QUEUE_MAX."""
+    """`event` from anywhere on the loop; `run` in a task sends. Without `run` events wait, up to `queue_max`."""
 
-    def __init__(self, client: Client, env: Env, component: str, host: str = '', *, pace: Pace | None = None) -> None:
+    def __init__(
+        self,
+        client: Client,
+        env: Env,
+        component: str,
+        host: str = '',
+        *,
+        pace: Pace | None = None,
+        queue_max: int = QUEUE_MAX,
+    ) -> None:
         self._client, self._env, self._pace = client, env, pace or Pace()
+        self._queue_max = queue_max
         self._correlator = Correlator(component, host)
         self._queue: deque[Fact] = deque()
         self._objects: deque[deque[Fact]] = deque()
@@ -199,7 +209,7 @@ class EventRecorder:
 
     def event(self, obj: Obj, type_: EventType, reason: str, message: str, *, field_path: str = '') -> None:
         """Record; `obj` needs apiVersion, kind and metadata. Never blocks, never raises."""
-        if len(self._queue) >= QUEUE_MAX:
+        if len(self._queue) >= self._queue_max:
             self.dropped += 1
             return
         involved = reference(obj) | ({'fieldPath': field_path} if field_path else {})

@@ -46,6 +46,7 @@ class ControlConfig(Config):
     )
     controllers: tuple[str, ...] = Field(('*',), description='Controllers to run: * for all, -name to disable one.')
     scheduler: bool = Field(True, description='Run the scheduler too.')
+    scheduler_config: Path | None = Field(None, description='KubeSchedulerConfiguration file with the profiles.')
     ingress_kubeconfig: Path | None = Field(None, description='Kubeconfig of the ingress proxy; without it none runs.')
     ingress_processes: int = Field(1, ge=0, le=64, description='Ingress proxy processes of this manager; 0: none.')
     lease_duration_s: float = Field(

@@ -24,6 +24,8 @@ from kcontrol.ingress import Proxies
 from kcontrol.metrics import Metrics
 from kcontrol.runner import Runner, served_only
 from kcontrol.scheduler.cycle import run_scheduler
+from kcontrol.scheduler.framework import Policy
+from kcontrol.scheduler.plugins import DEFAULT_POLICY
 from kcore.backoff import Backoff
 from kcore.env import Env
 from kcore.process import Ready
@@ -42,7 +44,7 @@ class UnknownController(ValueError):
 async def run(config: ControlConfig, env: Env, ready: Ready) -> None:
     """Serve until cancelled. `ready` means: competing for leadership and answering /healthz.
 
-    Raises ConfigError (kubeconfig), UnknownController.
+    Raises ConfigError (kubeconfig), BadSetting, UnknownController.
     """
     chosen = choose(config, CONTROLLERS)
     client_config = load(config.kubeconfig, env)
@@ -56,7 +58,8 @@ async def run(config: ControlConfig, env: Env, ready: Ready) -> None:
     ):
         if config.http is not None:
             await serve_health(group, config.http, env, manager)
-        start_essential(group, 'controllers', manager.lead_controllers(client, chosen))
+        if chosen:
+            start_essential(group, 'controllers', manager.lead_controllers(client, chosen))
         if config.scheduler:
             start_essential(group, 'scheduler', manager.lead_scheduler(scheduler_client))
         if config.ingress_kubeconfig and config.ingress_processes:
@@ -75,11 +78,21 @@ def choose(config: ControlConfig, known: Sequence[Controller | Loop]) -> list[Co
     return [declared for declared in known if config.wants(declared.name)]
 
 
+def scheduler_policy(config: ControlConfig, env: Env) -> Policy:
+    """Raises BadSetting."""
+    if config.scheduler_config is None:
+        return DEFAULT_POLICY
+    from kcontrol.scheduler.config.file import read_policy  # noqa: PLC0415 — its models take long to build
+
+    return read_policy(config.scheduler_config, env)
+
+
 class Manager:
     """Who leads here, and what runs while leading."""
 
     def __init__(self, config: ControlConfig, env: Env) -> None:
         self._config, self._env = config, env
+        self._policy = scheduler_policy(config, env)
         self.metrics = Metrics()
         self.electors: dict[str, LeaderElector] = {}
         self.runner: Runner | None = None
@@ -107,7 +120,7 @@ class Manager:
         guarded = client.guarded(elector.check)
 
         async def lead() -> None:
-            await run_scheduler(guarded, self._env, metrics=self.metrics)
+            await run_scheduler(guarded, self._env, policy=self._policy, metrics=self.metrics)
 
         await elector.run(self._counted(SCHEDULER_LEASE, lead))
 

@@ -33,7 +33,6 @@ from kcore.meta.objects import (
     name_of,
     namespace_of,
     spec_of,
-    status_of,
 )
 
 ASSUMPTION_S = 30.0
@@ -125,7 +124,9 @@ class Core:
         chosen = pod.at(attempt.table.by_slot[nth(best, self._rng.randrange(best.bit_count()))].name)
         self.queue.remove(pod.uid)
         self.cache.assume(chosen)
-        self._reserve(pod.uid, None)
+        if pod.nominated:
+            self._pending[pod.uid] = pod.with_room_on('')
+            self._reserve(pod.uid, None)
         self._happened(Happening.POD_ADD, chosen)
         return self._bind_volumes(chosen) if VOLUME_BINDING.name in attempt.filters else Bind(chosen)
 
@@ -204,7 +205,7 @@ class Core:
         """What was chosen for the claims does not come true."""
         if pod.uid in self._unsettled:
             self.unbound(pod)
-            self._settled.append(Failure(pod.at(''), f'binding volumes: {why}', pod.nominated))
+            self._settled.append(Failure(pod.at(''), f'binding volumes: {why}'))
             self._wake()
 
     def unbound(self, pod: PodInfo) -> None:
@@ -236,10 +237,8 @@ class Core:
             self._pod_gone(new['metadata'].get('uid', ''))
         else:
             pod = parse_pod(new)
-            known = self._pending.get(pod.uid)
-            if known and pod.nominated == (status_of(known.obj).get('nominatedNodeName') or ''):
-                pod = pod.with_room_on(known.nominated)  # the status may lag behind the last decision
-            self._enqueue(pod)
+            known = self._pending.get(pod.uid)  # its nomination counts, because the status may lag behind
+            self._enqueue(pod.with_room_on(known.nominated) if known else pod)
 
     def _enqueue(self, pod: PodInfo) -> None:
         self._pending[pod.uid] = pod

@@ -70,8 +70,10 @@ OPTIONAL = frozenset(
 )
 """Kinds that a server need not have."""
 
-WRITERS = 16
-"""Bindings and reports under way at once."""
+WRITERS = 64
+"""Bindings and reports under way at once. The store commits concurrent writes together."""
+EVENTS_WAITING_MAX = 20_000
+"""Events have fewer senders, so in a burst they fall behind the bindings. Beyond this many they are dropped."""
 WRITES_WAITING_MAX = 256
 """Decisions not yet written; at the limit deciding pauses until the API has caught up."""
 TURN_S = 0.005
@@ -101,7 +103,9 @@ class Scheduler:
         self._metrics = metrics if metrics is not None else Metrics()
         self._work = asyncio.Event()
         self.core = Core(policy, env.rng, env.clock.monotonic, self._work.set)
-        self._recorders = {name: EventRecorder(client, env, name) for name in policy.profiles}
+        self._recorders = {
+            name: EventRecorder(client, env, name, queue_max=EVENTS_WAITING_MAX) for name in policy.profiles
+        }
         self._writes: asyncio.Queue[Decision] = asyncio.Queue(WRITES_WAITING_MAX)
 
     async def run(self) -> NoReturn:

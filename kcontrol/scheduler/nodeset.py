@@ -11,7 +11,9 @@ from itertools import compress
 from typing import TypeVar
 
 NodeSet = int
-A, B, T = TypeVar('A'), TypeVar('B'), TypeVar('T')
+A = TypeVar('A')
+B = TypeVar('B')
+T = TypeVar('T')
 _DIGITS = bytes.maketrans(b'01', b'\0\1')
 
 

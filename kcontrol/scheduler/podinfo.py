@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from typing import NamedTuple
 
 from kcontrol.scheduler import resources
-from kcontrol.scheduler.resources import CPU, MEMORY, PODS, Amounts
+from kcontrol.scheduler.resources import Amounts
 from kcontrol.scheduler.terms import (
     Labels,
     NodeRules,
@@ -43,12 +43,15 @@ class HostPort(NamedTuple):
 class PodInfo(NamedTuple):
     """Everything that scheduling needs to know of a pod. Identity is `uid`; two versions are two objects."""
 
+    node: str
+    """Where it is bound or assumed; empty while pending."""
+    obj: Obj
+    started: str
+    """status.startTime (RFC 3339, hence ordered as text), or NOT_STARTED."""
     uid: str
     namespace: str
     name: str
     labels: Labels
-    node: str
-    """Where it is bound or assumed; empty while pending."""
     priority: int
     preempts: bool
     """preemptionPolicy is not Never."""
@@ -58,10 +61,7 @@ class PodInfo(NamedTuple):
     deleting: bool
     resizing: bool
     scheduler: str
-    started: str
-    """status.startTime (RFC 3339, hence ordered as text), or NOT_STARTED."""
     requests: Amounts
-    """Positive amounts only, and 1 of `pods`."""
     scoring_cpu: int
     scoring_memory: int
     ports: tuple[HostPort, ...]
@@ -73,7 +73,6 @@ class PodInfo(NamedTuple):
     """Names of the claims, and whether each is made for this pod (an ephemeral volume)."""
     owner: tuple[str, str]
     """Kind and name of the controlling owner; two empty texts without one."""
-    obj: Obj
 
     @property
     def key(self) -> str:
@@ -81,7 +80,7 @@ class PodInfo(NamedTuple):
 
     def at(self, node: str) -> PodInfo:
         """The same pod on `node`."""
-        return self._replace(node=node)
+        return self._make((node, *self[1:]))
 
     def with_room_on(self, node: str) -> PodInfo:
         """The same pod, waiting for room on `node` (empty: on none)."""
@@ -97,7 +96,7 @@ class PodInfo(NamedTuple):
             and not self.resizing
             and not resources.held(obj)
         )
-        return self._replace(obj=obj, started=status_of(obj).get('startTime') or NOT_STARTED) if same else None
+        return self._make((self.node, obj, status_of(obj).get('startTime') or NOT_STARTED, *self[3:])) if same else None
 
 
 def parse_pod(obj: Obj) -> PodInfo:
@@ -105,7 +104,8 @@ def parse_pod(obj: Obj) -> PodInfo:
     meta, spec, status = obj['metadata'], spec_of(obj), status_of(obj)
     namespace, labels = meta.get('namespace', ''), meta.get('labels') or {}
     affinity = spec.get('affinity') or {}
-    requests, scoring = resources.pod_requests(obj)
+    given = resources.held(obj)
+    demand = resources.demand(obj, given)
     return PodInfo(
         uid=meta.get('uid', ''),
         namespace=namespace,
@@ -117,12 +117,12 @@ def parse_pod(obj: Obj) -> PodInfo:
         nominated=status.get('nominatedNodeName') or '',
         gated=bool(spec.get('schedulingGates')),
         deleting='deletionTimestamp' in meta,
-        resizing=bool(resources.held(obj)),
+        resizing=bool(given),
         scheduler=spec.get('schedulerName') or DEFAULT_SCHEDULER,
         started=status.get('startTime') or NOT_STARTED,
-        requests={PODS: 1, **{name: amount for name, amount in sorted(requests.items()) if amount > 0}},
-        scoring_cpu=scoring.get(CPU, 0),
-        scoring_memory=scoring.get(MEMORY, 0),
+        requests=demand.requests,
+        scoring_cpu=demand.scoring_cpu,
+        scoring_memory=demand.scoring_memory,
         ports=tuple(_host_ports(spec)),
         tolerations=parse_tolerations(spec.get('tolerations')),
         node_rules=parse_node_rules(spec.get('nodeSelector'), affinity.get('nodeAffinity')),

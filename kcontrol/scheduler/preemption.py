@@ -133,6 +133,8 @@ def _make_room(attempt: Attempt, node: NodeInfo, budgets: Sequence[Budget]) -> C
 
 def split_by_budget(pods: Sequence[PodInfo], budgets: Sequence[Budget]) -> tuple[list[PodInfo], list[PodInfo]]:
     """(those whose eviction breaks a budget, the others), in the given order."""
+    if not budgets:
+        return [], list(pods)
     left = [b.allowed for b in budgets]
     protected: list[PodInfo] = []
     others: list[PodInfo] = []

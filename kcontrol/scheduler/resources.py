@@ -4,6 +4,10 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterable
+from functools import lru_cache
+from typing import NamedTuple
+
+import orjson
 
 from kcore.meta.objects import Obj, spec_of, status_of
 from kcore.meta.podresources import in_integers, pod_total
@@ -15,31 +19,54 @@ DEFAULT_CPU_MILLI = 100
 """Assumed for scoring when a container asks for no cpu, so that many such pods do not pile up on one node."""
 DEFAULT_MEMORY = 200 * 1024 * 1024
 """The same for memory, in bytes."""
+DEMANDS_MAX = 1_024
+"""Parsed requests that are kept. A cluster has far fewer sizes of pods than pods."""
 
 
-def pod_requests(pod: Obj) -> tuple[Amounts, Amounts]:
-    """The most that the pod uses at any one moment, and the same with the defaults that scoring assumes.
+class Demand(NamedTuple):
+    """The most that a pod uses at any one moment."""
+
+    requests: Amounts
+    """Positive amounts only, and 1 of `pods`."""
+    scoring_cpu: int
+    scoring_memory: int
+
+
+def demand(pod: Obj, given: dict[str, Amounts]) -> Demand:
+    """`given` is `held(pod)`.
 
     Of a pod that is being resized the larger of what it wants and what it has; a wish that its node can never grant
     does not count. Source: component-helpers/resource/helpers.go determineContainerReqs.
     """
-    spec, given = spec_of(pod), held(pod)
-    hopeless = bool(given) and _is_infeasible(pod)
-    explicit = True
+    spec = spec_of(pod)
+    relevant = {'resources': spec.get('resources'), 'overhead': spec.get('overhead')}
+    for kind in ('containers', 'initContainers'):
+        if containers := spec.get(kind):
+            relevant[kind] = [
+                {'resources': c.get('resources'), 'restartPolicy': c.get('restartPolicy'), 'has': given.get(c['name'])}
+                for c in containers
+            ]
+    return _demand(relevant, _is_infeasible(pod)) if given else _shared_demand(orjson.dumps(relevant))
 
+
+@lru_cache(DEMANDS_MAX)
+def _shared_demand(encoded: bytes) -> Demand:
+    return _demand(orjson.loads(encoded), infeasible=False)
+
+
+def _demand(spec: Obj, infeasible: bool) -> Demand:
     def of(container: Obj) -> Amounts:
-        nonlocal explicit
-        asked = in_integers((container.get('resources') or {}).get('requests'))
-        if (has := given.get(container['name'])) is not None:
-            asked = has if hopeless else {k: max(asked.get(k, 0), has.get(k, 0)) for k in asked.keys() | has.keys()}
-        explicit = explicit and CPU in asked and MEMORY in asked
+        asked = in_integers((container['resources'] or {}).get('requests'))
+        if (has := container['has']) is not None:
+            asked = has if infeasible else {k: max(asked.get(k, 0), has.get(k, 0)) for k in asked.keys() | has.keys()}
         return asked
 
     exact = pod_total(spec, 'requests', in_integers, of)
-    if explicit:
-        return exact, exact
-    defaults = {CPU: DEFAULT_CPU_MILLI, MEMORY: DEFAULT_MEMORY}
-    return exact, pod_total(spec, 'requests', in_integers, lambda container: defaults | of(container))
+    scoring = pod_total(
+        spec, 'requests', in_integers, lambda c: {CPU: DEFAULT_CPU_MILLI, MEMORY: DEFAULT_MEMORY} | of(c)
+    )
+    requests = {PODS: 1, **{name: amount for name, amount in sorted(exact.items()) if amount > 0}}
+    return Demand(requests, scoring.get(CPU, 0), scoring.get(MEMORY, 0))
 
 
 def held(pod: Obj) -> dict[str, Amounts]:

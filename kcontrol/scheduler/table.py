@@ -16,7 +16,8 @@ from kcontrol.scheduler.nodeset import Column, NodeSet, members
 from kcontrol.scheduler.resources import CPU, MEMORY, Amounts, evenness
 from kcontrol.scheduler.terms import Taint
 
-K, V = TypeVar('K'), TypeVar('V')
+K = TypeVar('K')
+V = TypeVar('V')
 _NOTHING: Mapping[Any, Any] = {}
 _VACANT = NodeInfo('', {}, False, (), {}, {})
 _PRIORITY = attrgetter('priority')
@@ -106,18 +107,17 @@ class Quantities:
 class Load:
     """The nodes that have the same capacity and the same use of it. Resource scores are computed once per load."""
 
-    __slots__ = (
-        'allocatable', 'cpu', 'evenness', 'free', 'key', 'memory', 'nodes', 'scoring_cpu', 'scoring_memory', 'used',
-        'used_cpu', 'used_memory',
-    )  # fmt: skip
+    __slots__ = ('allocatable', 'evenness', 'free', 'key', 'nodes', 'requested', 'scored', 'used')
 
     def __init__(self, key: Hashable, node: NodeInfo) -> None:
         self.key, self.nodes = key, 0
         self.allocatable, self.used = total, used = node.allocatable, dict(node.used)
         self.free = {name: max(0, amount - used.get(name, 0)) for name, amount in total.items()}
-        self.cpu, self.memory = total.get(CPU, 0), total.get(MEMORY, 0)
-        self.used_cpu, self.used_memory = used.get(CPU, 0), used.get(MEMORY, 0)
-        self.scoring_cpu, self.scoring_memory = node.scoring_cpu, node.scoring_memory
+        cpu, memory = float(total.get(CPU, 0)), float(total.get(MEMORY, 0))
+        self.requested = float(used.get(CPU, 0)), cpu, float(used.get(MEMORY, 0)), memory
+        """Use and capacity of cpu, then of memory. Floats are faster than large integers, and exact up to 64 TiB."""
+        self.scored = float(node.scoring_cpu), cpu, float(node.scoring_memory), memory
+        """The same with default requests for containers that have none."""
         self.evenness = evenness([used.get(name, 0) / total[name] for name in (CPU, MEMORY) if name in total])
 
 
@@ -129,6 +129,9 @@ class NodeTable:
         self.layout = 0
         """Increases when slots or labels change. Sets that were derived from an earlier layout are invalid."""
         self.marked: set[int] = set()
+        """Slots whose node or pods changed."""
+        self._replaced: set[int] = set()
+        """The marked slots whose node changed."""
         self.labels = Index[str, str]()
         self.images = Index[str, int]()
         self.ports = Index[tuple[str, int], tuple[str, ...]]()
@@ -157,7 +160,7 @@ class NodeTable:
         del self.by_name[node.name]
         self._move(self.by_slot[-1], node.slot)
         self.by_slot.pop()
-        self.marked.add(len(self.by_slot))
+        self._mark_replaced(len(self.by_slot))
         self.all >>= 1
         self.layout += 1
 
@@ -181,18 +184,24 @@ class NodeTable:
             for ip, protocol, port in node.ports:
                 ports[protocol, port] = (*ports.get((protocol, port), ()), ip)
             self.ports.put(slot, ports)
-            self.labels.put(slot, node.labels)
-            self.images.put(slot, node.images)
-            self.taints.put(slot, node.taints or None)
-            self.cordoned.put(slot, node.unschedulable)
-            self.allocatable.put(slot, node.allocatable)
+            if slot in self._replaced:
+                self.labels.put(slot, node.labels)
+                self.images.put(slot, node.images)
+                self.taints.put(slot, node.taints or None)
+                self.cordoned.put(slot, node.unschedulable)
+                self.allocatable.put(slot, node.allocatable)
             self.free.put(slot, self._reload(slot, node).free)
             self._lowest_priority.put(slot, min(map(_PRIORITY, node.pods.values()), default=None))
         self.marked.clear()
+        self._replaced.clear()
 
     def _move(self, node: NodeInfo, slot: int) -> None:
         self.by_slot[slot], node.slot = node, slot
+        self._mark_replaced(slot)
+
+    def _mark_replaced(self, slot: int) -> None:
         self.marked.add(slot)
+        self._replaced.add(slot)
 
     def _reload(self, slot: int, node: NodeInfo) -> Load:
         bit = 1 << slot

@@ -8,7 +8,7 @@ then follows each pod that comes or goes. *Matching* tallies count the pods that
 from __future__ import annotations
 
 from collections import OrderedDict
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Mapping
 from typing import NamedTuple
 
 from kcontrol.scheduler.nodeinfo import NodeInfo
@@ -138,7 +138,8 @@ class Tallies:
         tally = self._recent[question] = Tally(self._table)
         needs = [label for selector in question.selectors for label in selector.needs]
         self._matching.put(question, needs, tally)
-        uids: Iterable[str] = min((self._labelled.get(label, ()) for label in needs), key=len) if needs else self._pods
+        having: list[Collection[str]] = [self._labelled.get(label, ()) for label in needs]
+        uids = min(having or [self._pods], key=len)
         for pod in map(self._pods.__getitem__, uids):
             if question.counts(pod, self._namespaces):
                 tally.add(pod.node, 1)
@@ -152,6 +153,6 @@ class Tallies:
         return [pair for pair in found if pair[0].selector.matches(pod.namespace, pod.labels, self._namespaces)]
 
     def namespaces_changed(self) -> None:
-        for question in [q for q in self._recent if any(s.namespace_text for s in q.selectors)]:
+        for question in [q for q in self._recent if any(s.namespace_selector for s in q.selectors)]:
             del self._recent[question]
             self._matching.discard(question)

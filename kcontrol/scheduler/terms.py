@@ -9,8 +9,7 @@ TopologySpreadConstraint.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
-from dataclasses import dataclass, field
+from collections.abc import Iterable, Mapping
 from functools import lru_cache
 from typing import Generic, NamedTuple, TypeVar
 
@@ -21,7 +20,8 @@ from kcore.meta.objects import Obj
 
 Labels = Mapping[str, str]
 Label = tuple[str, str]
-K, V = TypeVar('K'), TypeVar('V')
+K = TypeVar('K')
+V = TypeVar('V')
 REQUIRED = 'requiredDuringSchedulingIgnoredDuringExecution'
 PREFERRED = 'preferredDuringSchedulingIgnoredDuringExecution'
 SELECTORS_MAX = 1_024
@@ -152,24 +152,22 @@ def _requirements(items: Iterable[Obj] | None) -> tuple[Requirement, ...]:
     return tuple(Requirement(r['key'], r['operator'], tuple(r.get('values') or ())) for r in items or ())
 
 
-@dataclass(frozen=True, slots=True)
-class PodSelector:
-    """Which pods: a label selector within namespaces. Equal text, equal selector."""
+class PodSelector(NamedTuple):
+    """Which pods: a label selector within namespaces."""
 
-    text: str
-    """Canonical form of the label selector."""
+    needs: frozenset[Label]
+    """Labels that every selected pod has. Most selectors have no other requirement."""
+    others: selectors.LabelSelector | None
     namespaces: frozenset[str]
-    namespace_text: str
-    """Canonical form of the namespace selector; empty when there is none."""
-    needs: tuple[Label, ...] = field(compare=False, repr=False)
-    """Labels that every selected pod has."""
-    matches_labels: Callable[[Labels], bool] = field(compare=False, repr=False)
-    matches_namespace_labels: Callable[[Labels], bool] | None = field(default=None, compare=False, repr=False)
+    namespace_selector: selectors.LabelSelector | None
+
+    def matches_labels(self, labels: Labels) -> bool:
+        return labels.items() >= self.needs and (self.others is None or self.others.matches(labels))
 
     def matches(self, namespace: str, labels: Labels, namespace_labels: Mapping[str, Labels]) -> bool:
         if namespace not in self.namespaces:
-            by_label = self.matches_namespace_labels
-            if by_label is None or not by_label(namespace_labels.get(namespace, {})):
+            by_label = self.namespace_selector
+            if by_label is None or not by_label.matches(namespace_labels.get(namespace)):
                 return False
         return self.matches_labels(labels)
 
@@ -182,21 +180,19 @@ def pod_selector(selector: Obj | None, namespaces: Iterable[str], namespace_sele
 @lru_cache(SELECTORS_MAX)
 def _pod_selector(encoded: bytes, namespaces: frozenset[str]) -> PodSelector:
     selector, namespace_selector = orjson.loads(encoded)
-    text, parsed = _parsed(selector)
-    needs = tuple((r.key, min(r.values)) for r in parsed.requirements if r.op in ('=', 'in') and len(r.values) == 1)
-    if namespace_selector is None:
-        return PodSelector(text, namespaces, '', needs, parsed.matches)
-    namespace_text, by_namespace = _parsed(namespace_selector)
-    return PodSelector(text, namespaces, namespace_text, needs, parsed.matches, by_namespace.matches)
+    parsed = _parsed(selector)
+    needs = [(r.key, min(r.values)) for r in parsed.requirements if r.op in ('=', 'in') and len(r.values) == 1]
+    others = parsed if parsed.nothing or len(needs) < len(parsed.requirements) else None
+    by_label = None if namespace_selector is None else _parsed(namespace_selector)
+    return PodSelector(frozenset(needs), others, namespaces, by_label)
 
 
-def _parsed(selector: Obj | None) -> tuple[str, selectors.LabelSelector]:
-    """With its canonical text. A broken selector, which validation should have stopped, selects nothing."""
+def _parsed(selector: Obj | None) -> selectors.LabelSelector:
+    """A broken selector, which validation should have stopped, selects nothing."""
     try:
-        parsed = selectors.from_label_selector(selector)
+        return selectors.from_label_selector(selector)
     except selectors.SelectorError:
-        parsed = selectors.NOTHING
-    return ('none' if parsed.nothing else f'all {parsed}'), parsed
+        return selectors.NOTHING
 
 
 class SelectorIndex(Generic[K, V]):
@@ -274,9 +270,9 @@ def _with_label_keys(selector: Obj | None, labels: Labels, term: Obj) -> Obj | N
 class Spread(NamedTuple):
     """One topology spread constraint."""
 
+    selector: PodSelector
     topology_key: str
     max_skew: int
-    selector: PodSelector
     hard: bool
     """DoNotSchedule; otherwise ScheduleAnyway."""
     min_domains: int = 1

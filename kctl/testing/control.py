@@ -15,7 +15,7 @@ from kapi.server.listener import Listener
 from kapi.server.service import ApiServer
 from kapi.storage.cache import Cache
 from kcontrol.controllers import CONTROLLERS
-from kcontrol.manager import choose
+from kcontrol.manager import choose, scheduler_policy
 from kcontrol.runner import Runner
 from kcontrol.scheduler.cycle import run_scheduler
 from kcore import tasks
@@ -118,6 +118,7 @@ class Manager(Machine):
         self.config = world.site.manager_config()
         with as_usage():
             self._chosen = choose(self.config, CONTROLLERS)
+            self._policy = scheduler_policy(self.config, self.env)
 
     async def _serve(self) -> None:
         world, env = self._world, self.env
@@ -129,5 +130,6 @@ class Manager(Machine):
             runner = Runner(client, env, self.config, self._chosen)
             tasks.start(group, 'controllers', runner.run())
             if self.config.scheduler:
-                tasks.start_essential(group, 'scheduler', run_scheduler(scheduler, env, metrics=runner.metrics))
+                scheduling = run_scheduler(scheduler, env, policy=self._policy, metrics=runner.metrics)
+                tasks.start_essential(group, 'scheduler', scheduling)
             self.ready.set()

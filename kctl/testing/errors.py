@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import contextmanager
 
+from kcore.tasks import BadSetting
 from kctl.verbs.lib.errors import CliError
 
 
@@ -20,5 +21,5 @@ class ClusterFailed(Exception):
 def as_usage() -> Iterator[None]:
     try:
         yield
-    except (CliError, ValueError) as e:
+    except (BadSetting, CliError, ValueError) as e:
         raise UsageError(str(e)) from None

@@ -6,9 +6,9 @@ Source of the formulas: pkg/scheduler/framework/plugins/noderesources (v1.36).
 
 from __future__ import annotations
 
-import math
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from itertools import pairwise
+from math import floor
 
 from kcontrol.scheduler.framework import MAX_SCORE, Plugin
 from kcontrol.scheduler.podinfo import PodInfo
@@ -27,13 +27,15 @@ def least_allocated(weights: Weights = CPU_AND_MEMORY) -> LoadScorer:
         return int(_mean([((total - used) * MAX_SCORE // total, w) for used, total, w in _usage(pod, load, weights)]))
 
     def usual(pod: PodInfo, loads: Sequence[Load]) -> list[int]:
-        cpu, memory = pod.scoring_cpu, pod.scoring_memory
-        return [
-            (c * MAX_SCORE // n.cpu + m * MAX_SCORE // n.memory) >> 1
-            if (c := n.cpu - n.scoring_cpu - cpu) > 0 and (m := n.memory - n.scoring_memory - memory) > 0
-            else general(pod, n)
-            for n in loads
-        ]
+        cpu, memory = float(pod.scoring_cpu), float(pod.scoring_memory)
+        scores = []
+        for load in loads:
+            used_cpu, all_cpu, used_memory, all_memory = load.scored
+            if (c := all_cpu - used_cpu - cpu) > 0.0 and (m := all_memory - used_memory - memory) > 0.0:
+                scores.append((floor(c * 100.0 / all_cpu) + floor(m * 100.0 / all_memory)) >> 1)
+            else:
+                scores.append(general(pod, load))
+        return scores
 
     return usual if weights == CPU_AND_MEMORY else _each(general)
 
@@ -75,13 +77,16 @@ def balanced(resources: Sequence[str] = (CPU, MEMORY)) -> Plugin:
             return None
         if resources != (CPU, MEMORY):
             return [general(pod, load) for load in loads]
-        cpu, memory, floor = pod.requests.get(CPU, 0), pod.requests.get(MEMORY, 0), math.floor
-        return [
-            (150 + floor((1.0 - abs(c / n.cpu - m / n.memory) * 0.5) * 100.0) - n.evenness) >> 1
-            if (c := n.used_cpu + cpu) < n.cpu and (m := n.used_memory + memory) < n.memory
-            else general(pod, n)
-            for n in loads
-        ]
+        cpu, memory = float(pod.requests.get(CPU, 0)), float(pod.requests.get(MEMORY, 0))
+        scores = []
+        for load in loads:
+            used_cpu, all_cpu, used_memory, all_memory = load.requested
+            if (c := used_cpu + cpu) < all_cpu and (m := used_memory + memory) < all_memory:
+                after = floor((1.0 - abs(c / all_cpu - m / all_memory) * 0.5) * 100.0)
+                scores.append((150 - load.evenness + after) >> 1)
+            else:
+                scores.append(general(pod, load))
+        return scores
 
     return Plugin('NodeResourcesBalancedAllocation', score_loads=score)
 
@@ -101,9 +106,9 @@ def _usage(pod: PodInfo, load: Load, weights: Weights) -> Iterator[tuple[int, in
     for name, weight in weights.items():
         if _counts(name, pod, load):
             if name == CPU:
-                used = load.scoring_cpu + pod.scoring_cpu
+                used = int(load.scored[0]) + pod.scoring_cpu
             elif name == MEMORY:
-                used = load.scoring_memory + pod.scoring_memory
+                used = int(load.scored[2]) + pod.scoring_memory
             else:
                 used = load.used.get(name, 0) + pod.requests.get(name, 0)
             yield min(used, load.allocatable[name]), load.allocatable[name], weight

@@ -47,8 +47,11 @@ class _Presence:
 
 
 def check_pods(pod: PodInfo, cache: Cache) -> Filter | None:
+    selecting = cache.tallies.selecting(pod)
+    if not (pod.terms or selecting or cache.nominated):
+        return None
     required = [term for term in pod.terms if not term.weight]
-    held = [(term, tally) for term, tally in cache.tallies.selecting(pod) if term.repels and not term.weight]
+    held = [(term, tally) for term, tally in selecting if term.repels and not term.weight]
     if cache.nominated:
         coming = (other for pods in cache.nominated.values() for other in pods.values() if other.terms)
         held += [(term, Tally(cache.table)) for term in {t for other in coming for t in _repelling(other, pod, cache)}]
@@ -110,7 +113,7 @@ _HINTS: dict[Happening, Hint] = {
     Happening.NODE_LABELS: always,
     Happening.NODE_DELETE: lambda pod, node, cache: any(_was_in_the_way(pod, p, cache) for p in node.pods.values()),
     Happening.NAMESPACE: lambda pod, name, _: (
-        name == pod.namespace or any(t.selector.namespace_text for t in pod.terms)
+        name == pod.namespace or any(t.selector.namespace_selector for t in pod.terms)
     ),
 }
 

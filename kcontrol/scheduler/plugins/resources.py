@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from functools import partial
+from functools import lru_cache, partial
 
 from kcontrol.scheduler.cache import Cache
 from kcontrol.scheduler.framework import Filter, Happening, Hint, Plugin, Rejection
@@ -60,6 +60,7 @@ def _shortage(requests: Amounts, node: NodeInfo) -> Rejection | None:
     return found
 
 
+@lru_cache(64)
 def _lack(resource: str, even_if_empty: bool) -> Rejection:
     return Rejection(('Too many pods' if resource == PODS else f'Insufficient {resource}',), even_if_empty)
 

@@ -27,7 +27,7 @@ from kcontrol.scheduler.terms import (
 )
 
 SYSTEM_DEFAULTS = tuple(
-    Spread(key, skew, pod_selector(None, ()), hard=False) for key, skew in ((HOSTNAME, 3), (ZONE, 5))
+    Spread(pod_selector(None, ()), key, skew, hard=False) for key, skew in ((HOSTNAME, 3), (ZONE, 5))
 )
 UNEVEN = Rejection(("node(s) didn't match pod topology spread constraints",))
 NO_LABEL = Rejection(("node(s) didn't match pod topology spread constraints (missing required label)",), helpless=True)
@@ -41,7 +41,7 @@ def plugin(defaults: Sequence[Spread] = SYSTEM_DEFAULTS) -> Plugin:
         if pod.spread or not found:
             return found
         siblings = cache.workloads.siblings(pod)
-        return [rule._replace(selector=siblings) for rule in found] if siblings else []
+        return [Spread(siblings, *rule[1:]) for rule in found] if siblings else []
 
     def check(pod: PodInfo, cache: Cache) -> Filter | None:
         hard = rules(pod, cache, hard=True)

@@ -215,6 +215,19 @@ async def test_preemption_evicts_the_victim_and_then_binds_the_preemptor(api, no
     assert api.messages('Preempted') == ['Preempted by pod uid-vip on node n']
 
 
+async def test_a_failed_eviction_is_tried_again(api, node, pod):
+    async def unavailable_once(*_, **__):
+        del api.delete
+        raise Unavailable(failure(503, '', 'down'))
+
+    api.delete = unavailable_once
+    api.put('nodes', node('n', cpu='1'))
+    api.put('pods', pod('low', cpu='1', nodeName='n'))
+    api.put('pods', pod('vip', cpu='1', priority=9))
+    await api.until(lambda: 'low' not in api.objects['pods'])
+    assert 'delete' not in vars(api)
+
+
 async def test_the_status_of_an_outranked_preemptor_no_longer_names_the_node(api, node, pod):
     api.put('nodes', node('n', cpu='1'))
     api.evicts = False

@@ -1,0 +1,27 @@
+"""Scheduling throughput: upstream's scheduler_perf workloads without the API, and one case through API and store."""
+
+from __future__ import annotations
+
+from functools import partial
+
+from bench.common import Figures, Settings, emit
+from bench.schedule import alone, served
+from bench.schedule.workloads import WORKLOADS
+
+SIZES = (500, 1_000, 5_000)
+
+
+def run(settings: Settings) -> None:
+    cases = {
+        f'{name}, {nodes} nodes': partial(alone.measure, workload, nodes, settings.seconds)
+        for name, workload in WORKLOADS.items()
+        for nodes in ((20,) if settings.smoke else SIZES)
+    }
+    nodes, pods = (10, 30) if settings.smoke else (1_000, 3_000)
+    cases[f'through the API, {nodes} nodes'] = partial(served.measure, nodes, pods)
+    for case, measure in cases.items():
+        if settings.wants('schedule', case):
+            figures = Figures()
+            for _ in range(settings.runs):
+                figures.add(**measure())
+            emit('schedule', case, figures)

@@ -1,0 +1,84 @@
+"""A scheduler process binds waiting pods through an API server (TLS, RBAC, default limits) and three store members.
+
+The rate counts from the first binding to the last. The CPU times also include the `Scheduled` events.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import subprocess
+import sys
+import tempfile
+from pathlib import Path
+
+import orjson
+import uvloop
+
+from bench.api.harness import PODS, Server, connected, create_all, request, serving
+from bench.common import Target, cpu_s, kstore, now
+from bench.schedule.alone import check_placements
+from bench.schedule.workloads import node, pod
+from kcore.env import Env
+from kctl.local.components import MANAGER, SCHEDULER
+from kctl.local.pki import Authority, kubeconfig
+
+PATIENCE_S = 120.0
+EVENTS = '/api/v1/namespaces/default/events'
+
+
+def measure(nodes: int, pods: int) -> dict[str, float]:
+    with kstore() as store, tempfile.TemporaryDirectory(prefix='bench-') as directory:
+        storage = 'kstore://' + ','.join(f'{host}:{port}' for host, port in store.endpoints)
+        with serving(storage, Path(directory), flags=()) as (server, _):
+            return uvloop.run(_measure(store, server, _command(server, Path(directory)), nodes, pods))
+
+
+def _command(server: Server, directory: Path) -> list[str]:
+    authority = Authority(directory / 'pki', Env.real())
+    argv = [sys.executable, '-m', 'kcontrol', '--identity', 'bench', '--controllers', '']
+    for flag, leaf in (('kubeconfig', MANAGER), ('scheduler-kubeconfig', SCHEDULER)):
+        ca, certificate, key = (path.read_bytes() for path in (authority.file, *authority.ensure(leaf)))
+        (directory / flag).write_bytes(
+            kubeconfig([f'https://127.0.0.1:{server.port}'], ca, certificate, key, leaf.user)
+        )
+        argv += [f'--{flag}', str(directory / flag)]
+    return argv
+
+
+async def _measure(store: Target, server: Server, argv: list[str], nodes: int, pods: int) -> dict[str, float]:
+    machines = [node(i, zones=3) for i in range(nodes)]
+    unready = [{'key': 'node.kubernetes.io/not-ready', 'operator': 'Exists'}]  # no controller removes the taint
+    await create_all(server, '/api/v1/nodes', map(orjson.dumps, machines))
+    await create_all(server, PODS, (orjson.dumps(pod(i, tolerations=unready)) for i in range(pods)))
+    async with connected(server, 3) as (one, two, three), asyncio.timeout(PATIENCE_S):
+        bindings = _Watch(await one.stream(request('GET', f'{PODS}?watch=1&fieldSelector=spec.nodeName!%3D')))
+        events = _Watch(await two.stream(request('GET', f'{EVENTS}?watch=1&fieldSelector=reason%3DScheduled')))
+        scheduler = await asyncio.create_subprocess_exec(*argv, stderr=subprocess.DEVNULL)
+        try:
+            roles = {'scheduler': [scheduler.pid], 'api': [server.pid], 'store': store.pids}
+            began, timed = await bindings.reaches(1), pods - 1
+            before = {role: sum(map(cpu_s, pids)) for role, pids in roles.items()}
+            bound, reported = await asyncio.gather(bindings.reaches(pods), events.reaches(pods))
+            cpu = {
+                f'{role}_cpu_us': (sum(map(cpu_s, roles[role])) - then) / timed * 1e6 for role, then in before.items()
+            }
+        finally:
+            assert scheduler.returncode is None, f'the scheduler exited with {scheduler.returncode}'
+            scheduler.kill()
+            await scheduler.wait()
+        check_placements(machines, orjson.loads((await three.call(request('GET', PODS)))[1])['items'])
+    return {'pods_per_s': timed / (bound - began), 'with_events_per_s': timed / (reported - began), **cpu}
+
+
+class _Watch:
+    """Counts the lines of a chunked response."""
+
+    def __init__(self, reader: asyncio.StreamReader) -> None:
+        self._reader, self._seen = reader, 0
+
+    async def reaches(self, count: int) -> float:
+        """The time at which `count` events have arrived."""
+        while self._seen < count:
+            size = int(await self._reader.readline(), 16)
+            self._seen += (await self._reader.readexactly(size + 2)).count(b'\n') - 1
+        return now()

@@ -1,0 +1,1 @@
+"""KubeSchedulerConfiguration files. Imported only when one is given."""
