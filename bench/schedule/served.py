@@ -1,6 +1,7 @@
 """A scheduler process binds waiting pods through an API server (TLS, RBAC, default limits) and three store members.
 
-The rate counts from the first binding to the last. The CPU times also include the `Scheduled` events.
+The rate counts from the first binding to the last. Most `Scheduled` events follow afterwards:
+`with_events_per_s` counts until the last of them, and `events_cpu_us` is that phase's CPU time in all processes.
 """
 
 from __future__ import annotations
@@ -56,18 +57,21 @@ async def _measure(store: Target, server: Server, argv: list[str], nodes: int, p
         scheduler = await asyncio.create_subprocess_exec(*argv, stderr=subprocess.DEVNULL)
         try:
             roles = {'scheduler': [scheduler.pid], 'api': [server.pid], 'store': store.pids}
-            began, timed = await bindings.reaches(1), pods - 1
-            before = {role: sum(map(cpu_s, pids)) for role, pids in roles.items()}
-            bound, reported = await asyncio.gather(bindings.reaches(pods), events.reaches(pods))
-            cpu = {
-                f'{role}_cpu_us': (sum(map(cpu_s, roles[role])) - then) / timed * 1e6 for role, then in before.items()
-            }
+            began, idle = await bindings.reaches(1), _cpu(roles)
+            bound, busy = await bindings.reaches(pods), _cpu(roles)
+            reported, done = await events.reaches(pods), _cpu(roles)
         finally:
             assert scheduler.returncode is None, f'the scheduler exited with {scheduler.returncode}'
             scheduler.kill()
             await scheduler.wait()
         check_placements(machines, orjson.loads((await three.call(request('GET', PODS)))[1])['items'])
-    return {'pods_per_s': timed / (bound - began), 'with_events_per_s': timed / (reported - began), **cpu}
+    seconds = {role: busy[role] - idle[role] for role in roles} | {'events': sum(done.values()) - sum(busy.values())}
+    rates = {'pods_per_s': pods / (bound - began), 'with_events_per_s': pods / (reported - began)}
+    return rates | {f'{role}_cpu_us': spent / pods * 1e6 for role, spent in seconds.items()}
+
+
+def _cpu(roles: dict[str, list[int]]) -> dict[str, float]:
+    return {role: sum(map(cpu_s, pids)) for role, pids in roles.items()}
 
 
 class _Watch:

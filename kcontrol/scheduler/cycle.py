@@ -17,7 +17,7 @@ import structlog
 from kclient.api import Client
 from kclient.causes import caused_by
 from kclient.errors import ApiError, Conflict, Forbidden, NotFound, ServerFailed, Timeout, TooManyRequests, Unavailable
-from kclient.events import EventRecorder
+from kclient.events import EventRecorder, Pace
 from kclient.informer import Informer, strip_managed_fields
 from kcontrol.figures import (
     ALGORITHM_S,
@@ -73,9 +73,11 @@ OPTIONAL = frozenset(
 WRITERS = 64
 """Bindings and reports under way at once. The store commits concurrent writes together."""
 EVENTS_WAITING_MAX = 20_000
-"""Events have fewer senders, so in a burst they fall behind the bindings. Beyond this many they are dropped."""
+"""In a burst, events fall behind the bindings. Beyond this many they are dropped."""
 WRITES_WAITING_MAX = 256
 """Decisions not yet written; at the limit deciding pauses until the API has caught up."""
+QUIET_S = 1.0
+"""After this long without a binding, the waiting events are sent at full speed."""
 TURN_S = 0.005
 """After deciding for this long, the scheduler lets watch events and the controllers of its process run."""
 READ_BACK_CAP_S = 5.0
@@ -97,14 +99,30 @@ async def run_scheduler(
     await Scheduler(client, env, policy, metrics).run()
 
 
+class BindingsFirst(Pace):
+    """An event costs the API server as much as a binding, so events are limited while pods are being bound.
+
+    The limit is that of kube-scheduler's client. Source: pkg/scheduler/apis/config/v1/defaults.go.
+    """
+
+    def __init__(self) -> None:
+        super().__init__(per_s=50, burst=100)
+        self.bound_at = float('-inf')
+
+    def take(self, now: float) -> float:
+        return super().take(now) if now < self.bound_at + QUIET_S else 0.0
+
+
 class Scheduler:
     def __init__(self, client: Client, env: Env, policy: Policy, metrics: Metrics | None = None) -> None:
         self._client, self._env = client, env
         self._metrics = metrics if metrics is not None else Metrics()
         self._work = asyncio.Event()
         self.core = Core(policy, env.rng, env.clock.monotonic, self._work.set)
+        self._pace = BindingsFirst()
         self._recorders = {
-            name: EventRecorder(client, env, name, queue_max=EVENTS_WAITING_MAX) for name in policy.profiles
+            name: EventRecorder(client, env, name, pace=self._pace, queue_max=EVENTS_WAITING_MAX)
+            for name in policy.profiles
         }
         self._writes: asyncio.Queue[Decision] = asyncio.Queue(WRITES_WAITING_MAX)
 
@@ -236,7 +254,8 @@ class Scheduler:
             self._recorders[pod.scheduler].event(pod.obj, 'Warning', 'FailedScheduling', f'binding rejected: {e}')
             return
         self.core.bound(pod)
-        log.info('pod bound', object=pod.key, node=pod.node)
+        self._pace.bound_at = self._env.clock.monotonic()
+        log.debug('pod bound', object=pod.key, node=pod.node)
         self._recorders[pod.scheduler].event(
             pod.obj, 'Normal', 'Scheduled', f'Successfully assigned {pod.key} to {pod.node}'
         )

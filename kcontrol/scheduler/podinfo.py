@@ -80,7 +80,7 @@ class PodInfo(NamedTuple):
 
     def at(self, node: str) -> PodInfo:
         """The same pod on `node`."""
-        return self._make((node, *self[1:]))
+        return PodInfo(node, *self[1:])
 
     def with_room_on(self, node: str) -> PodInfo:
         """The same pod, waiting for room on `node` (empty: on none)."""
@@ -96,7 +96,7 @@ class PodInfo(NamedTuple):
             and not self.resizing
             and not resources.held(obj)
         )
-        return self._make((self.node, obj, status_of(obj).get('startTime') or NOT_STARTED, *self[3:])) if same else None
+        return PodInfo(self.node, obj, status_of(obj).get('startTime') or NOT_STARTED, *self[3:]) if same else None
 
 
 def parse_pod(obj: Obj) -> PodInfo:

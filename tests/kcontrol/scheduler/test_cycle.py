@@ -10,7 +10,7 @@ import pytest
 from kclient.errors import Conflict, Invalid, NotFound, Unavailable, failure
 from kclient.model import ObjectList, WatchEvent
 from kcontrol.metrics import Metrics
-from kcontrol.scheduler.cycle import run_scheduler
+from kcontrol.scheduler.cycle import BindingsFirst, run_scheduler
 from kcontrol.volumes import COMPLETED
 from kcore.env import Env
 from kcore.meta.gvk import PODS
@@ -287,3 +287,11 @@ async def test_a_bound_pod_is_counted_with_its_attempts(node, pod):
     attempts = int(value('scheduler_scheduling_algorithm_duration_seconds_count'))
     assert attempts >= 2
     assert value('scheduler_pod_scheduling_sli_duration_seconds_count', {'attempts': str(attempts)}) == 1
+
+
+def test_events_wait_during_a_burst_of_bindings_and_catch_up_after_it():
+    pace = BindingsFirst()
+    pace.bound_at = 10.0
+    waits = [pace.take(10.0) for _ in range(200)]
+    assert (waits[50], waits[-1]) == (0, pytest.approx(2))
+    assert pace.take(11.0) == 0
