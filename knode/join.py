@@ -29,6 +29,7 @@ from kclient.kubeconfig import ClientConfig
 from kclient.servers import extensions
 from kcore.env import Env
 from kcore.meta.gvk import CONFIGMAPS
+from kcore.meta.users import NODE_USER, NODES_GROUP
 from knode.discovery import Discovery, Invitation, JoinError, authority_of, discover
 
 log = structlog.get_logger('knode.join')
@@ -90,12 +91,12 @@ class Credentials:
             raise JoinError(f'the cluster gives no credentials: {e}') from e
 
     async def _client_certificate(self, config: ClientConfig) -> None:
-        user = f'system:node:{self._name}'
+        user = NODE_USER + self._name
         async with Client(config, self._env, user_agent=f'knode/{self._name}') as client:
             await self._obtain(client, 'client', user, NODE_CLIENT_SIGNER, ())
 
     async def _serving_certificate(self) -> None:
-        user, config = f'system:node:{self._name}', kubeconfig.load(self.kubeconfig, self._env)
+        user, config = NODE_USER + self._name, kubeconfig.load(self.kubeconfig, self._env)
         async with Client(config, self._env, user_agent=f'knode/{self._name}') as client:
             await self._obtain(client, 'serving', user, NODE_SERVING_SIGNER, (self._name, self._address))
 
@@ -103,7 +104,7 @@ class Credentials:
         """Raises ClientError, JoinError."""
         key = certificates.new_key()
         csr = await client.create(
-            REQUESTS, certificates.request(key, user, ('system:nodes',), signer=signer, serves=serves)
+            REQUESTS, certificates.request(key, user, (NODES_GROUP,), signer=signer, serves=serves)
         )
         name = csr['metadata']['name']
         try:

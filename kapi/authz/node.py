@@ -18,11 +18,11 @@ from kcore.meta.localvolumes import LOCALVOLUMES
 from kcore.meta.objects import Obj, spec_of
 from kcore.meta.podrefs import named_in
 from kcore.meta.selectors import SelectorError, parse_field_selector
+from kcore.meta.users import NODE_USER, NODES_GROUP
 
 Ref = tuple[str, str, str, str]
 """(node, resource, namespace, name): a pod of the node refers to it."""
 PODS = '/registry/pods/'
-GROUP, PREFIX = 'system:nodes', 'system:node:'
 LEASE_NAMESPACE = 'kube-node-lease'
 READ = frozenset({'get', 'list', 'watch'})
 WRITE = frozenset({'create', 'update', 'patch', 'delete'})
@@ -53,7 +53,7 @@ GRAPH = frozenset({'secrets', 'configmaps', 'persistentvolumeclaims', 'persisten
 
 def node_of(groups: tuple[str, ...], user: str) -> str:
     """The node whose agent this is, empty for other users."""
-    return user.removeprefix(PREFIX) if GROUP in groups and user.startswith(PREFIX) else ''
+    return user.removeprefix(NODE_USER) if NODES_GROUP in groups and user.startswith(NODE_USER) else ''
 
 
 class NodeGraph:

@@ -9,6 +9,7 @@ from __future__ import annotations
 from kapi.authn.user import MASTERS, User
 from kapi.flow.levels import Refused
 from kapi.requestinfo import RequestInfo
+from kcore.meta.users import NODES_GROUP
 
 _READS = frozenset({'get', 'list', 'watch', 'head'})
 EXEMPT_PATHS = ('/healthz', '/livez', '/readyz')
@@ -20,7 +21,7 @@ def exempt(info: RequestInfo, user: User) -> bool:
     """Whether the request passes however busy the server is."""
     if not info.is_resource:
         return info.path.startswith(EXEMPT_PATHS)
-    system = user.name in SYSTEM_USERS or 'system:nodes' in user.groups
+    system = user.name in SYSTEM_USERS or NODES_GROUP in user.groups
     if system and (info.plural in EXEMPT_RESOURCES or (info.plural, info.subresource) == ('nodes', 'status')):
         return True
     return MASTERS in user.groups and user.name in SYSTEM_USERS

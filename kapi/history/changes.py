@@ -14,6 +14,7 @@ from kapi.storage.encryption import PREFIXES as SEALED
 from kcore.meta.causes import Cause
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, deleting, meta, name_of, namespace_of
+from kcore.meta.users import NODE_USER
 
 
 class Ref(NamedTuple):
@@ -131,8 +132,8 @@ def author_of(record: Record, manager: str = '') -> Obj:
         text = tool
     elif user == 'system:kube-scheduler':
         text = 'scheduler'
-    elif user.startswith('system:node:'):
-        text = f'node agent of {user.removeprefix("system:node:")}'
+    elif user.startswith(NODE_USER):
+        text = f'node agent of {user.removeprefix(NODE_USER)}'
     else:
         text = f'{user} ({tool or manager})' if tool or manager else user
     author = {

@@ -10,10 +10,10 @@ from collections.abc import Iterable, Mapping
 from datetime import datetime, timedelta
 
 from kcore.meta.times import format_time
+from kcore.meta.users import NODE_USER
 
 CONFIGMAP = 'kubeling-revoked'
 SERVER_GROUP = 'kubeling:server:'
-NODE_USER = 'system:node:'
 BACKDATE = timedelta(minutes=5)
 """A requested certificate begins this long before it is issued, because clocks of other machines may be behind."""
 

@@ -18,6 +18,7 @@ from kcore import imports, process
 from kcore.config import Config
 from kcore.env import Env
 from kcore.meta import simulation
+from kcore.meta.users import NODE_USER, NODES_GROUP
 from kcore.tls import Identity
 from kctl.local.images import node_flags
 from kctl.local.layout import DNS_PORT, HEALTHZ_PORT, LOCALHOST, Layout, MachineLayout, Role, join
@@ -341,7 +342,7 @@ class Plan:
 
     def _node(self, n: int) -> Leaf:
         name = self._layout.node_name(n)
-        return Leaf(name_of('node', n), f'system:node:{name}', ('system:nodes',), (name, self._layout.node_address(n)))
+        return Leaf(name_of('node', n), NODE_USER + name, (NODES_GROUP,), (name, self._layout.node_address(n)))
 
     def _admin_urls(self) -> list[str]:
         return self._layout.api_urls()

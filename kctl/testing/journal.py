@@ -10,13 +10,14 @@ from kapi.faults.rule import Request
 from kapi.history.records import NOTES
 from kapi.storage.base import Event
 from kapi.storage.cache import MASTER_LEASES, Observer, resource_prefix
+from kcore.meta.users import NODE_USER
 from kctl.testing.calls import Call
 from kctl.testing.clock import Clock
 
 HEARTBEATS = (MASTER_LEASES, NOTES, '/registry/coordination.k8s.io/leases/kube-node-lease/')
 CHATTER = frozenset({'events', 'leases.coordination.k8s.io'})
 """Resources whose writes are no sign that the cluster is changing."""
-OWN_USERS = ('system:kube-', 'system:node:', 'kubeling:')
+OWN_USERS = ('system:kube-', NODE_USER, 'kubeling:')
 RECENT_CALLS = 100
 
 

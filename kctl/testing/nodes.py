@@ -13,6 +13,7 @@ from dataclasses import dataclass, field
 from kapi.storage.cache import Cache
 from kcore.config import split_address
 from kcore.meta.objects import Obj, key_of, status_of, uid_of
+from kcore.meta.users import NODE_USER
 from kctl.testing.errors import ClusterFailed
 from kctl.testing.machine import Machine
 from kctl.testing.world import World
@@ -66,7 +67,7 @@ class SimulatedNode(Node):
         return member
 
     async def _serve(self) -> None:
-        token = self._world.site.token(f'system:node:{self.name}')
+        token = self._world.site.token(NODE_USER + self.name)
         async with self._world.client(self.env, token, f'knode/{self.name}') as client:
             await Agent(self._config, self.env, client, KubeletMetrics(), platform=self._machine.platform()).serve(
                 self.ready.set

@@ -22,6 +22,7 @@ from kcontrol.config import ControlConfig
 from kcore.config import Config, explain
 from kcore.env import Env, RealClock
 from kcore.meta.simulation import USER as SIMULATOR
+from kcore.meta.users import NODE_USER, NODES_GROUP
 from kcore.net import BACKLOG
 from kctl.local.layout import LOCALHOST, TEST_PORT_BASE, Layout
 from kctl.local.pki import Authority, Leaf
@@ -74,7 +75,7 @@ class Site:
 
     def _token_file(self) -> bytes:
         groups = {ADMIN: 'system:masters', TESTER: 'system:masters', MANAGER: '', SCHEDULER: '', SIMULATOR: ''}
-        groups |= {f'system:node:{name}': 'system:nodes' for name in self._shape.node_names}
+        groups |= {NODE_USER + name: NODES_GROUP for name in self._shape.node_names}
         return ''.join(f'{self.token(user)},{user},,{group}\n' for user, group in groups.items()).encode()
 
     def write_kubeconfig(self, name: str, namespace: str, token: str) -> Path:

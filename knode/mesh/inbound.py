@@ -10,6 +10,7 @@ from functools import partial
 
 import structlog
 
+from kcore.meta.users import NODE_USER, NODES_GROUP
 from knode.access import subject
 from knode.mesh.frames import Kind, Open
 from knode.mesh.link import Link
@@ -23,7 +24,6 @@ from knode.proxy.work import Work
 
 log = structlog.get_logger('knode.mesh')
 
-NODES_GROUP, NODE_PREFIX = 'system:nodes', 'system:node:'
 HANDSHAKE_S = 10.0
 CONNECT_S = 60.0
 """The dialling agent gives up before."""
@@ -32,8 +32,8 @@ CONNECT_S = 60.0
 def node_of(transport: asyncio.BaseTransport) -> str:
     """The node that the client certificate names; empty for other users."""
     user = subject(transport)
-    if user and NODES_GROUP in user.groups and user.name.startswith(NODE_PREFIX):
-        return user.name.removeprefix(NODE_PREFIX)
+    if user and NODES_GROUP in user.groups and user.name.startswith(NODE_USER):
+        return user.name.removeprefix(NODE_USER)
     return ''
 
 

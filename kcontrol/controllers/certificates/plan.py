@@ -13,6 +13,7 @@ from cryptography.x509.oid import NameOID
 
 from kcore.meta.objects import Obj, status_of
 from kcore.meta.times import parse_time
+from kcore.meta.users import NODE_USER, NODES_GROUP
 
 CLIENT = 'kubernetes.io/kube-apiserver-client'
 KUBELET_CLIENT = 'kubernetes.io/kube-apiserver-client-kubelet'
@@ -32,7 +33,6 @@ _SERVING_USAGES = (
 _ALTERNATIVES: dict[type[x509.GeneralName], str] = {
     x509.DNSName: 'DNS', x509.RFC822Name: 'email', x509.IPAddress: 'IP', x509.UniformResourceIdentifier: 'URI',
 }  # fmt: skip
-NODE_PREFIX, NODE_GROUP = 'system:node:', 'system:nodes'
 
 
 class NotSignable(ValueError):
@@ -75,10 +75,10 @@ def check(csr: Obj, request: x509.CertificateSigningRequest) -> None:
             raise NotSignable('subject organization system:masters is not allowed')
         return
     if signer in (KUBELET_CLIENT, KUBELET_SERVING):
-        if groups != [NODE_GROUP]:
-            raise NotSignable(f'subject organization is not {NODE_GROUP}')
-        if not common.startswith(NODE_PREFIX):
-            raise NotSignable(f'subject common name does not begin with {NODE_PREFIX}')
+        if groups != [NODES_GROUP]:
+            raise NotSignable(f'subject organization is not {NODES_GROUP}')
+        if not common.startswith(NODE_USER):
+            raise NotSignable(f'subject common name does not begin with {NODE_USER}')
         _check_alternatives(signer, alternatives(request))
         allowed = _CLIENT_USAGES if signer == KUBELET_CLIENT else _SERVING_USAGES
         if usages not in allowed:
@@ -121,7 +121,7 @@ def serves_only(request: x509.CertificateSigningRequest, taken: Collection[str])
     held = alternatives(request)
     if held is None:
         return False
-    own = names(request)[0].removeprefix(NODE_PREFIX)
+    own = names(request)[0].removeprefix(NODE_USER)
     addresses = {str(a) for a in held.get_values_for_type(x509.IPAddress)}
     named = set(held.get_values_for_type(x509.DNSName))
     return len(held) == len(addresses) + len(named) and named <= {own} and not addresses & set(taken)

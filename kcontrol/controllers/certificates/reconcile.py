@@ -14,6 +14,7 @@ from kcontrol.kinds import CERTIFICATESIGNINGREQUESTS
 from kcore.meta.gvk import ENDPOINTS, NODES, SERVICES, Resource
 from kcore.meta.objects import Obj, status_of
 from kcore.meta.times import format_time
+from kcore.meta.users import NODE_USER
 
 REVIEWS = Resource('authorization.k8s.io', 'v1', 'subjectaccessreviews', 'SubjectAccessReview', namespaced=False)
 APPROVALS = {
@@ -78,7 +79,7 @@ async def _allowed(c: Ctx, csr: Obj, attributes: Obj) -> bool:
 
 async def _of_others(c: Ctx, request: x509.CertificateSigningRequest) -> set[str]:
     """Addresses of other nodes, the API servers and Services."""
-    name = p.names(request)[0].removeprefix(p.NODE_PREFIX)
+    name = p.names(request)[0].removeprefix(NODE_USER)
     nodes = [n for n in (await c.client.list(NODES)).items if n['metadata']['name'] != name]
     taken = {a['address'] for n in nodes for a in status_of(n).get('addresses') or ()}
     taken.add('127.0.0.1')  # clients of a machine's balancer expect the API server there
