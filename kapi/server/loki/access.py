@@ -13,6 +13,17 @@ from kcore.meta.times import parse_time
 NAMESPACES = '/registry/namespaces/'
 
 
+async def require_any(ctx: Context) -> None:
+    """Raises Forbidden if the user may read no logs at all. It needs no query, which is costly to compile."""
+    everywhere = Attributes(ctx.user, 'get', '', 'v1', 'pods', 'log')
+    if await _allowed(ctx, everywhere):
+        return
+    for key in list(ctx.server.cache.resource(NAMESPACES).keys):
+        if await _pods(ctx, everywhere._replace(namespace=key.removeprefix(NAMESPACES))) != []:
+            return
+    raise forbidden(everywhere)
+
+
 async def grants(ctx: Context, queries: Sequence[LogQuery]) -> dict[str, Grant] | None:
     """By namespace; None: everything. Raises Forbidden if the user may read nothing, or nothing of a named namespace.
 

@@ -14,7 +14,7 @@ from aiohttp import web
 from kapi.errors import BadRequest, MethodNotAllowed, UnknownPath
 from kapi.requestinfo import LOG_TAIL
 from kapi.server.context import Context, Reply
-from kapi.server.loki import params
+from kapi.server.loki import access, params
 from kapi.server.loki.nodes import Nodes, as_streams, with_warnings
 from kapi.server.loki.samples import samples
 from kapi.server.loki.tail import Tail
@@ -35,6 +35,7 @@ async def loki(ctx: Context) -> Reply | web.StreamResponse:
     """Raises BadRequest, Forbidden, Unavailable, UnknownPath, MethodNotAllowed."""
     if ctx.raw.method != 'GET':
         raise MethodNotAllowed
+    await access.require_any(ctx)
     try:
         search = params.search_of(ctx.info.query, nanoseconds(ctx.server.env.clock.wall()))
         if ctx.info.path == LOG_TAIL:

@@ -287,3 +287,11 @@ async def test_rules_with_resource_names_cost_time_in_proportion_to_their_number
         return min(times)
 
     assert await cpu_s(200) * 400 > await cpu_s(10_000)  # linear is 50, quadratic 2,500
+
+
+async def test_a_log_query_is_not_compiled_for_a_user_who_may_read_no_logs(world, api):
+    path, broken = '/loki/api/v1/query_range', {'query': '{pod=~"("}'}
+    assert (await api.get(path, params=broken)).status == 400
+    refused = await (await world.user('stranger')).get(path, params=broken)
+    assert refused.status == 403
+    assert 'pods/log' in refused.text
