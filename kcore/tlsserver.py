@@ -169,20 +169,20 @@ class TlsTransport(asyncio.Transport, asyncio.Protocol):
             self._flush()
 
     def close(self) -> None:
-        """Input is discarded until the client closes: unread input would reset the connection and lose the answer."""
+        """Send close_notify, and wait for the client to close.
+
+        Closing TCP first could lose the end of the answer: unread input causes a reset, and a uvloop client that has
+        paused reading drops its buffer at the end of the stream.
+        """
         if self.is_closing():
             return
         self._begin_closing()
-        self._incoming.read()
+        self._incoming.read()  # input is discarded from here on
         with contextlib.suppress(ssl.SSLError):  # it has written close_notify, and wants to read the client's
             self._tls.unwrap()
         self._flush()
-        try:
-            if not self._tcp.is_closing():
-                self._tcp.resume_reading()
-                self._tcp.write_eof()
-        except OSError:
-            self.abort()
+        if not self._tcp.is_closing():
+            self._tcp.resume_reading()
 
     def abort(self) -> None:
         self._closing = True

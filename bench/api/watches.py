@@ -55,7 +55,13 @@ class Watching(asyncio.Protocol):
 @contextlib.asynccontextmanager
 async def _watching(server: Server, paths: Iterable[str]) -> AsyncIterator[list[Watching]]:
     connect = partial(asyncio.get_running_loop().create_connection, host='127.0.0.1', port=server.port, ssl=server.tls)
-    opened = [await connect(partial(Watching, request('GET', path))) for path in paths]
+    room = asyncio.Semaphore(16)
+
+    async def open_one(path: str) -> tuple[asyncio.Transport, Watching]:
+        async with room:
+            return await connect(partial(Watching, request('GET', path)))
+
+    opened = await asyncio.gather(*map(open_one, paths))
     watches = [watch for _, watch in opened]
     try:
         await _delivered(watches, 0)

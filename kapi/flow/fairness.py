@@ -85,6 +85,7 @@ class Fairness:
         self._seats = seats
         self._monotonic = monotonic
         self.turns = LoopBudget(lambda: cache.notified)
+        cache.batches.backlog = self.turns.backlog
         self.stats: dict[tuple[str, str], Stats] = {}
         """By schema and level."""
         self.levels: dict[str, Level] = {}

@@ -27,13 +27,15 @@ from kapi.flow.deadlines import Deadlines
 PLACES, PLACES_BESIDE_WATCHERS = 1, 4
 """Places of a normal turn, and of one that notified many watchers. A place is some tenths of a millisecond."""
 READS_OF_FLOW = 2
-"""Requests of one flow that are read in a turn as they come. A flow that is alone reads PLACES_ALONE."""
+"""Requests of one flow that are read in a turn as they come, more than usually begin in it."""
 READS_HELD = 2
 """Held requests, of all flows together, that are also read in a turn."""
 MANY_WATCHERS = 50
 """Notifying them costs more than four requests of the usual kind."""
 PLACES_ALONE, COMPANY_TURNS = 8, 300
 """Places when all requests of so many turns (about 0.1 s) came from one flow."""
+READS_ALONE = 7
+"""Both limits on reads for such a flow. It is less than its places, so that its requests need no queue."""
 NEWCOMERS = 1
 """How many newcomers may begin in it besides."""
 
@@ -125,6 +127,10 @@ class LoopBudget:
         self.soon()
         return True
 
+    def backlog(self) -> bool:
+        """Whether work waits for a later turn."""
+        return bool(self._line or self.reads.held)
+
     def note_request(self, flow: str) -> None:
         """A request of `flow` has come; '' for an unclassified request or a chunk of a response."""
         if flow != self._flow:
@@ -145,7 +151,7 @@ class LoopBudget:
         """The next turn begins."""
         self._open = False
         places = self._shared_out()
-        self.reads.next(0 if self._company else places)
+        self.reads.next(alone=not self._company)
         self._places, self._newcomers = places, NEWCOMERS
         line = self._line
         while self._places and line:
@@ -211,13 +217,13 @@ class Reads:
         self._turns = turns
         self._reads_of_flow = READS_OF_FLOW
         self._read: dict[str, int] = {}
-        self._held: dict[str, deque[Reader]] = {}
+        self.held: dict[str, deque[Reader]] = {}
         self._round: Round[str] = Round()
 
     def may(self, flow: str) -> bool:
         """Whether one more request of `flow` may be read in this turn; counts it."""
         count = self._read.get(flow, 0)
-        if count >= self._reads_of_flow or flow in self._held:
+        if count >= self._reads_of_flow or flow in self.held:
             return False
         self._read[flow] = count + 1
         self._turns.soon()
@@ -225,25 +231,27 @@ class Reads:
 
     def hold(self, flow: str, reader: Reader) -> None:
         """Let it read when its flow has its turn."""
-        self._held.setdefault(flow, deque()).append(reader)
+        self.held.setdefault(flow, deque()).append(reader)
         self._round.join(flow)
         self._turns.soon()
 
-    def next(self, places_alone: int) -> None:
-        """A turn begins. `places_alone` is 0 if there are several flows."""
-        self._reads_of_flow = places_alone or READS_OF_FLOW
+    def next(self, *, alone: bool) -> None:
+        """A turn begins."""
+        self._reads_of_flow = READS_ALONE if alone else READS_OF_FLOW
         self._read.clear()
-        for _ in range(places_alone or READS_HELD):
-            if not self._round:
+        if not self.held:
+            return
+        for _ in range(READS_ALONE if alone else READS_HELD):
+            if not self.held:
                 return
             flow = self._round.first()
-            held = self._held[flow]
+            held = self.held[flow]
             reader = held.popleft()
             if held:
                 self._round.served(flow)
             else:
-                del self._held[flow]
+                del self.held[flow]
                 self._round.drop(flow)
             reader.read()
-        if self._round:
+        if self.held:
             self._turns.soon()

@@ -8,6 +8,7 @@ from datetime import datetime
 
 from aiohttp import web
 
+from kapi.aggregation.aggregator import Remote
 from kapi.audit.audit import NOT_AUDITED, Decision
 from kapi.authn.user import ANONYMOUS, User
 from kapi.faults.rule import Request
@@ -54,6 +55,8 @@ class Context:
     """The scheduler's, from the cause header."""
     as_of: datetime | None = None
     """The past time that the answer shows."""
+    remote: Remote | None = None
+    """The aggregated API server that serves the path."""
     form: Form = PLAIN
     kind: Kind | None = None
     rules: Rules = WHOLE

@@ -17,10 +17,10 @@ async def dispatch(ctx: Context) -> None:
     info, server = ctx.info, ctx.server
     server.custom.sync()
     past = 'asOf' in info.query and info.subresource != 'proxy'
-    if (remote := server.aggregator.remote_of(info.path)) is not None:
+    if ctx.remote is not None:
         if past and not info.subresource:
             raise BadRequest('the history does not record the objects of aggregated API servers')
-        ctx.reply = await proxy(ctx, remote)
+        ctx.reply = await proxy(ctx, ctx.remote)
         return
     if info.path.startswith(history.PATHS):
         ctx.reply = await history.route(ctx)

@@ -110,10 +110,7 @@ def _width(ctx: Context, most: int) -> int:
 
 def impersonate(ctx: Context) -> Awaitable[None] | None:
     """`kubectl --as`: act as another user, if allowed."""
-    for name, _ in ctx.raw.raw_headers:
-        if name[0] in b'Ii' and name.lower().startswith(b'impersonate-'):
-            return _impersonate(ctx)
-    return None
+    return _impersonate(ctx) if 'impersonate-' in ' '.join(ctx.raw.headers).lower() else None
 
 
 async def _impersonate(ctx: Context) -> None:
@@ -195,10 +192,9 @@ def _selected_name(info: requestinfo.RequestInfo) -> str:
 
 
 def negotiate(ctx: Context) -> None:
-    """In which form to answer. Raises NotAcceptable."""
-    if ctx.server.aggregator.remote_of(ctx.info.path) is not None:
-        return  # another server answers
-    if ctx.info.is_resource and ctx.info.subresource not in requestinfo.LONG_SUBRESOURCES:
+    """Which server answers, and in which form. Raises NotAcceptable."""
+    ctx.remote = ctx.server.aggregator.remote_of(ctx.info.path)
+    if ctx.remote is None and ctx.info.is_resource and ctx.info.subresource not in requestinfo.LONG_SUBRESOURCES:
         ctx.form = negotiation.negotiate(websockets.accept(ctx.raw), watch=ctx.info.verb == 'watch')
 
 

@@ -138,7 +138,7 @@ class ApiServer(Services):
             await self.fairness.turns.refusals.turn()  # no flow control applies, so other requests go first
             return ui.respond(request, info.path)
         audit_id = request.headers.get('Audit-Id') or self.env.new_uid()
-        if (broken := _not_utf8(request)) is not None:
+        if not ''.join(request.headers.values()).isascii() and (broken := _not_utf8(request)):
             return await finish(Context(self, request, info, self.env.new_uid()), broken)
         return await serve(Context(self, request, info, audit_id[:128]))
 

@@ -32,6 +32,7 @@ from kapi.storage.base import (
     StorageUnavailable,
     Versioned,
 )
+from kapi.storage.batching import WriteBatches
 from kapi.storage.entries import CacheEvent, Entry
 from kapi.storage.history import HISTORY_BYTES_MAX, History, Total, trim
 from kapi.storage.resource import ResourceCache
@@ -94,6 +95,7 @@ class Cache:
         """The server stops: watches end as at their time limit."""
         self._waiting: list[tuple[int, int, asyncio.Future[None]]] = []
         self._ticket = 0
+        self.batches = WriteBatches()
         self._barrier = Barrier(self._ask_revision)
         self._base = 0
         """Revision of the last load; every change after it has been seen."""
@@ -167,8 +169,10 @@ class Cache:
 
     def _absorb(self, batch: Batch) -> None:
         events = [e for e in batch.events if e.rv > self.revision]  # a resumed watch may repeat its last revision
-        for event in events:
-            self.notified += self.resource(resource_prefix(event.key)).apply(event)
+        resources = [self.resource(resource_prefix(event.key)) for event in events]
+        self.notified += sum(map(ResourceCache.apply, resources, events))
+        for resource in resources:
+            resource.hub.flush()
         trim(self._remembered, (r.history for r in self._resources.values()))
         self._advance(batch.rv)
         for observer in self.observers:
@@ -226,7 +230,8 @@ class Cache:
         """
         rv = await self._barrier.revision()
         try:
-            await self.reach(rv)
+            if rv > self.revision:
+                await self.reach(rv)
         except FutureRevision:
             raise StorageUnavailable('the watch cache lags behind the store') from None
         return self.revision
@@ -263,9 +268,10 @@ class Cache:
             (c for c in caches if c.prefix.startswith(prefix) or prefix.startswith(c.prefix)), key=lambda c: c.prefix
         )
 
-    # — writing: straight through —
+    # — writing —
 
     async def create(self, key: str, value: bytes, *, ttl_s: int = 0) -> Versioned:
+        await self.batches.join(key)
         return self._wrote(await self.storage.create(key, value, ttl_s=ttl_s))
 
     async def update(self, key: str, change: Change, *, ttl_s: int = 0, origin: Versioned | None = None) -> Versioned:
@@ -274,9 +280,12 @@ class Cache:
             origin = entry.versioned if entry is not None else None
         tried: list[Versioned] = []
 
-        def attempt(current: Versioned) -> Awaitable[bytes]:
+        async def attempt(current: Versioned) -> bytes:
+            value = await change(current)
+            if not tried:
+                await self.batches.join(key)
             tried[:] = [current]
-            return change(current)
+            return value
 
         stored = await self.storage.update(key, attempt, ttl_s=ttl_s, origin=origin)
         return stored if stored.rv == tried[0].rv else self._wrote(stored, tried[0].value)
@@ -285,6 +294,7 @@ class Cache:
         if origin is None:
             entry = self.peek(key)
             origin = entry.versioned if entry is not None else None
+        await self.batches.join(key)
         return self._wrote(await self.storage.delete(key, check=check, origin=origin))
 
     def _wrote(self, stored: Versioned, replaced: bytes | None = None) -> Versioned:

@@ -24,8 +24,8 @@ WATCH_BUFFER_EVENTS_MAX = 10_000
 """Events one watcher may lag behind before it is cut; a few seconds of the busiest resource."""
 WATCH_BUFFER_BYTES_MAX = 64 * 1024 * 1024
 """Stored bytes of the objects in these events."""
-WAKES_MIN, WAKES_SHARE = 16, 32
-"""Of the waiting members of large groups, an event-loop iteration wakes 16, or one in 32 if that is more."""
+WAKES_MIN, WAKES_SHARE = 16, 64
+"""Of the waiting members of large groups, an event-loop iteration wakes 16, or one in 64 if that is more."""
 
 Matches = Callable[[Entry], bool]
 
@@ -65,10 +65,11 @@ class Overflow(Exception):
 class Watcher:
     """One watch: a filter, a bounded buffer and a wake-up."""
 
-    __slots__ = ('_buffer', '_closed', '_size', '_waiter', 'filter', 'on_cut', 'progress', 'taken_bytes')
+    __slots__ = ('_buffer', '_closed', '_loop', '_size', '_waiter', 'filter', 'on_cut', 'progress', 'taken_bytes')
 
     def __init__(self, only: Filter | None) -> None:
         self.filter = only
+        self._loop: asyncio.AbstractEventLoop | None = None
         self.taken_bytes = 0
         """Stored bytes of the objects that the last `take` returned."""
         self._buffer: list[Delivery] = []
@@ -83,18 +84,19 @@ class Watcher:
     def offer(self, event: CacheEvent) -> None:
         """Buffer the event if it concerns this watcher; never waits."""
         for delivery in replay(self.filter.matches if self.filter else None, (event,)):
-            _wake(self.deliver(delivery, (self,)))
+            _wake(self.deliver([delivery], (self,)))
 
     @staticmethod
-    def deliver(delivery: Delivery, watchers: Iterable[Watcher]) -> list[asyncio.Future[None]]:
-        """Buffer it for each watcher. Returns the futures of those that wait, for the caller to wake."""
-        size, waiters = delivery.entry.size, []
+    def deliver(deliveries: list[Delivery], watchers: Iterable[Watcher]) -> list[asyncio.Future[None]]:
+        """Buffer them for each watcher. Returns the futures of those that wait, for the caller to wake."""
+        size, waiters = sum([delivery.entry.size for delivery in deliveries]), []
+        lag_max = WATCH_BUFFER_EVENTS_MAX - len(deliveries)
         for watcher in watchers:
             watcher._size += size
-            if watcher._size > WATCH_BUFFER_BYTES_MAX or len(watcher._buffer) >= WATCH_BUFFER_EVENTS_MAX:
+            if watcher._size > WATCH_BUFFER_BYTES_MAX or len(watcher._buffer) > lag_max:
                 watcher.cut()
             elif watcher._closed is None:
-                watcher._buffer.append(delivery)
+                watcher._buffer += deliveries
                 if watcher._waiter is not None:
                     waiters.append(watcher._waiter)
                     watcher._waiter = None
@@ -121,7 +123,8 @@ class Watcher:
     async def take(self) -> list[Delivery]:
         """All that is buffered; waits while that is nothing, and returns empty after a `wake`. Raises Overflow."""
         if not self._buffer and self._closed is None:
-            self._waiter = asyncio.get_running_loop().create_future()
+            self._loop = self._loop or asyncio.get_running_loop()  # a system call before Python 3.12
+            self._waiter = self._loop.create_future()
             await self._waiter
         if self._closed is not None:
             raise self._closed
@@ -171,6 +174,7 @@ class Hub:
         self._groups: dict[Route, dict[Filter | None, dict[Watcher, None]]] = {}
         self._paths: dict[str, Counter[FieldPath | None]] = {}
         """By scope: the number of watchers that are routed by each field."""
+        self._staged: dict[tuple[Route, Filter | None], list[Delivery]] = {}
         self._due: deque[asyncio.Future[None]] = deque()
 
     def __len__(self) -> int:
@@ -210,14 +214,20 @@ class Hub:
         for only, group in self._groups.get(route, {}).items():
             if kind := event.type if only is None else _transition(only.matches, event):
                 notified += len(group)
-                waiters = Watcher.deliver(Delivery(kind, event), group)
                 if len(group) <= WAKES_MIN:
-                    _wake(waiters)
-                    continue
-                if waiters and not self._due:
-                    asyncio.get_running_loop().call_soon(self._wake_some)
-                self._due += waiters
+                    _wake(Watcher.deliver([Delivery(kind, event)], group))
+                else:
+                    self._staged.setdefault((route, only), []).append(Delivery(kind, event))
         return notified
+
+    def flush(self) -> None:
+        """Call it after publishing a batch, without an await in between. A large group is visited once a batch."""
+        while self._staged:
+            (route, only), deliveries = self._staged.popitem()
+            waiters = Watcher.deliver(deliveries, self._groups[route][only])
+            if waiters and not self._due:
+                asyncio.get_running_loop().call_soon(self._wake_some)
+            self._due += waiters
 
     def _wake_some(self) -> None:
         due = self._due

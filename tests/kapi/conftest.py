@@ -24,7 +24,7 @@ from cryptography.x509.oid import NameOID
 
 from kapi.app import tls_context
 from kapi.config import ApiConfig
-from kapi.server.listener import Listener
+from kapi.server.listener import Door, Listener
 from kapi.server.service import ApiServer
 from kapi.storage.base import Storage, Versioned
 from kapi.storage.urls import open_storage
@@ -160,9 +160,10 @@ async def serving(authority: Authority, storage: Any = None, **settings: Any) ->
     listener = Listener(server.handle, turns=server.fairness.turns)
     runner = web.ServerRunner(listener, access_log=None, shutdown_timeout=0.1)
     await runner.setup()
-    site = web.TCPSite(runner, '127.0.0.1', 0, ssl_context=tls_context(config, env))
-    await site.start()
-    base = f'https://127.0.0.1:{runner.addresses[0][1]}'
+    door = Door(listener, tls_context(config, env), server.fairness.turns)
+    base = f'https://127.0.0.1:{await door.open(env.net, "127.0.0.1", 0)}'
+    accepting = tasks.start_detached('door', door.run())
+    await asyncio.sleep(0)  # from here on, the task closes the socket
     async with contextlib.AsyncExitStack() as stack:
 
         async def user(name: str = '', *groups: str) -> Api:
@@ -177,6 +178,7 @@ async def serving(authority: Authority, storage: Any = None, **settings: Any) ->
             return Api(base, await stack.enter_async_context(aiohttp.ClientSession(connector=connector)))
 
         yield SimpleNamespace(server=server, base=base, user=user, config=config)
+    await tasks.stop(accepting)
     await runner.cleanup()
     await tasks.stop(follower)
     await server.close()

@@ -269,8 +269,10 @@ class _Stream:
                 return
 
     def _chunks(self, taken: list[Delivery]) -> Iterable[bytes]:
-        if self.view.render is not None or self.watcher.taken_bytes > CHUNK_BYTES:
+        if self.view.render is not None:
             return _joined(frame(delivery.type, self.view.body(delivery.entry)) for delivery in taken)
+        if self.watcher.taken_bytes > CHUNK_BYTES:
+            return _joined(b''.join(delivery.parts) for delivery in taken)
         parts: list[bytes] = []
         for delivery in taken:
             parts += delivery.parts

@@ -1,0 +1,155 @@
+"""Work that requests share: the read barrier, batches of writes, routed watches, and pages from the cache."""
+
+from __future__ import annotations
+
+import asyncio
+import random
+from dataclasses import replace
+
+import pytest
+
+from kapi.kinds import KINDS
+from kapi.registry.listing import list_objects
+from kapi.registry.options import ListOptions
+from kapi.registry.selection import select
+from kapi.storage import batching
+from kapi.storage.barrier import Barrier
+from kapi.storage.base import StorageUnavailable
+from kapi.storage.cache import Cache
+from kapi.storage.codec import encode
+from kapi.storage.urls import open_storage
+from kapi.storage.watchers import WAKES_MIN, replay
+from kcore import tasks
+
+POD = next(k for k in KINDS if (k.resource.group, k.resource.plural) == ('', 'pods'))
+PODS = '/registry/pods/'
+SELECTORS = [
+    ListOptions(label_selector=labels, field_selector=fields)
+    for labels in ('', 'app=x')
+    for fields in (
+        '',
+        'spec.nodeName=n1',
+        'spec.nodeName=',
+        'spec.nodeName!=n1',
+        'metadata.name=p1',
+        'metadata.namespace=b',
+    )
+]
+
+
+@pytest.fixture
+async def cache(env):
+    cache = Cache(open_storage('memory://', env), env)
+    await cache.start()
+    running = tasks.start_detached('cache', cache.run())
+    yield cache
+    await tasks.stop(running)
+    await cache.close()
+
+
+async def put(cache: Cache, namespace: str, name: str, node: str = '', app: str = '') -> None:
+    meta, key = {'name': name, 'namespace': namespace, 'labels': {'app': app}}, f'{PODS}{namespace}/{name}'
+    value = encode({'apiVersion': 'v1', 'kind': 'Pod', 'metadata': meta, 'spec': {'nodeName': node}})
+    await (cache.update(key, lambda _: asyncio.sleep(0, value)) if cache.peek(key) else cache.create(key, value))
+    await cache.fresh()
+
+
+async def churn(cache: Cache, rng: random.Random, writes: int) -> None:
+    for _ in range(writes):
+        if (keys := cache.resource(PODS).keys) and rng.random() < 0.2:
+            await cache.delete(rng.choice(keys))
+            await cache.fresh()
+        else:
+            await put(cache, rng.choice('ab'), f'p{rng.randrange(12)}', rng.choice(['', 'n1', 'n2']), rng.choice('xy'))
+
+
+async def test_routed_watchers_get_what_a_test_of_every_event_selects(cache):
+    start = cache.revision
+    scopes = (PODS, f'{PODS}b/', f'{PODS}b/p1')
+    watchers = [(s, cache.subscribe(PODS, s, start, select(POD, o).filter)) for s in scopes for o in SELECTORS * 2]
+    await churn(cache, random.Random(1), 600)
+    resource = cache.resource(PODS)
+    for scope, watcher in watchers:
+        assert watcher.pending
+        assert await watcher.take() == replay(
+            watcher.filter and watcher.filter.matches, resource.history.since(start, scope)
+        )
+        cache.unsubscribe(PODS, scope, watcher)
+    assert (resource.hub._groups, resource.hub._paths) == ({}, {})
+
+
+async def test_a_write_is_not_tested_against_the_watchers_of_other_nodes(cache):
+    tested = []
+    for node in range(50):
+        only = select(POD, ListOptions(field_selector=f'spec.nodeName=n{node}')).filter
+        cache.subscribe(PODS, PODS, cache.revision, replace(only, matches=lambda _, n=node: tested.append(n)))
+    await put(cache, 'a', 'p', 'n7')
+    assert tested == [7]
+    assert cache.peek(f'{PODS}a/p')._obj is None
+
+
+async def test_a_large_group_is_woken_in_slices_and_its_last_members_get_batches(cache):
+    taking = asyncio.gather(*(cache.subscribe(PODS, PODS, cache.revision, None).take() for _ in range(20 * WAKES_MIN)))
+    for name in 'pq':
+        await put(cache, 'a', name)
+        await asyncio.sleep(0)
+    taken = await taking
+    assert (len(taken[0]), len(taken[-1])) == (1, 2)
+
+
+@pytest.mark.parametrize('namespace', ['', 'b'])
+async def test_pages_under_churn_equal_the_stores_list_at_their_version(cache, namespace):
+    rng = random.Random(2)
+    for options in SELECTORS:
+        await churn(cache, rng, 40)
+        page = await list_objects(cache, POD, namespace, replace(options, limit=2))
+        paged = list(page.entries)
+        while page.continue_:
+            await churn(cache, rng, 10)
+            page = await list_objects(cache, POD, namespace, replace(options, limit=2, continue_=page.continue_))
+            paged += page.entries
+        await put(cache, 'c', f'p{cache.revision}')
+        cache.resource(PODS).history.restart(cache.revision)
+        stored = await list_objects(
+            cache, POD, namespace, replace(options, resource_version=str(page.rv), match='Exact')
+        )
+        assert [e.raw for e in paged] == [e.raw for e in stored.entries]
+
+
+async def test_readers_share_a_request_that_began_after_they_came():
+    asked = asyncio.Queue()
+
+    def ask():
+        asked.put_nowait(answer := asyncio.get_running_loop().create_future())
+        return answer
+
+    barrier = Barrier(ask)
+    first, leaving, *later = (asyncio.ensure_future(barrier.revision()) for _ in range(5))
+    (await asked.get()).set_result(1)
+    leaving.cancel()
+    second = await asked.get()
+    last = asyncio.ensure_future(barrier.revision())
+    await asyncio.sleep(0)
+    second.set_result(2)
+    (await asked.get()).set_exception(StorageUnavailable('no quorum'))
+    assert await asyncio.gather(first, *later) == [1, 2, 2, 2]
+    with pytest.raises(StorageUnavailable):
+        await last
+
+
+@pytest.mark.parametrize(
+    ('backlog', 'keys', 'wait_s', 'held'),
+    [(False, 100, 60, 0), (True, 100, 60, batching.WRITES_MAX), (True, 3, 60, 3), (True, 100, 0, 0)],
+    ids=['idle', 'busy', 'same keys', 'out of time'],
+)
+async def test_writes_are_gathered_only_behind_a_backlog_and_within_limits(monkeypatch, backlog, keys, wait_s, held):
+    monkeypatch.setattr(batching, 'WAIT_S_MAX', wait_s)
+    batches, writes, most = batching.WriteBatches(), [], 0
+    batches.backlog = lambda: backlog
+    for number in range(100):
+        writes.append(asyncio.ensure_future(batches.join(str(number % keys))))
+        for _ in range(3):
+            await asyncio.sleep(0)
+        most = max(most, sum(not write.done() for write in writes))
+    await asyncio.gather(*writes)
+    assert most == held
