@@ -21,7 +21,7 @@ from kapi.authz.rbac import Rbac
 from kapi.authz.union import Attributes
 from kapi.flow.fairness import Fairness
 from kapi.requestinfo import parse
-from kapi.storage.base import Versioned
+from kapi.storage.base import Event
 from kapi.storage.cache import Cache
 from kapi.storage.codec import encode
 from kapi.storage.memory import MemoryStorage
@@ -40,7 +40,7 @@ def loaded(env: Env) -> Cache:
         namespace, _, name = rest.rpartition('/')
         meta = {'name': name, 'uid': f'uid-{name}', **({'namespace': namespace} if namespace else {})}
         value = encode({'apiVersion': 'v1', 'kind': 'X', 'metadata': meta, **obj})
-        cache.resource(prefix).load(Versioned(prefix + rest, value, 2))
+        cache.resource(prefix).apply(Event(prefix + rest, 2, value, None))
 
     for i in range(ROLES):
         rule = {'verbs': ['get', 'list'], 'apiGroups': ['', 'apps'], 'resources': ['pods', 'deployments']}

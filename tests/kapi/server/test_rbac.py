@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 from kapi.authn.user import User
 from kapi.authz.rbac import Rbac, Rule, uncovered
 from kapi.authz.union import Attributes
-from kapi.storage.base import Event, Versioned
+from kapi.storage.base import Event
 from kapi.storage.cache import Cache
 from kapi.storage.codec import encode
 from kapi.storage.memory import MemoryStorage
@@ -35,7 +35,7 @@ def make(objects: list[tuple[str, dict[str, object]]]) -> Rbac:
         if 'labels' in obj:
             meta['labels'] = obj['labels']
         full = {'apiVersion': 'v1', 'kind': 'X', 'metadata': meta, **obj}
-        cache.resource('/'.join(key.split('/')[:4]) + '/').load(Versioned(key, encode(full), i + 2))
+        cache.resource('/'.join(key.split('/')[:4]) + '/').apply(Event(key, i + 2, encode(full), None))
     return Rbac(cache)
 
 
