@@ -10,6 +10,8 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 
+from kapi.storage.watchers import wake
+
 WRITES_MAX, WAIT_S_MAX = 32, 0.03
 QUIET_TURNS_MAX = 8
 """A batch is also sent after so many iterations without a new write."""
@@ -45,7 +47,5 @@ class WriteBatches:
     def _release(self) -> None:
         assert self._check is not None
         self._check.cancel()
-        for released in self._waiting.values():
-            if not released.done():
-                released.set_result(None)
+        wake(self._waiting.values())
         self._waiting.clear()

@@ -36,7 +36,7 @@ from kapi.storage.batching import WriteBatches
 from kapi.storage.entries import CacheEvent, Entry
 from kapi.storage.history import HISTORY_BYTES_MAX, History, Total, trim
 from kapi.storage.resource import ResourceCache
-from kapi.storage.watchers import Filter, Watcher
+from kapi.storage.watchers import Filter, Watcher, wake
 from kcore.env import Env
 
 log = structlog.get_logger('kapi.cache')
@@ -203,10 +203,11 @@ class Cache:
         future: asyncio.Future[None] = loop.create_future()
         self._ticket += 1
         heappush(self._waiting, (rv, self._ticket, future))
+        timer: asyncio.TimerHandle
 
         def nudge() -> None:
             nonlocal timer
-            timer = loop.call_later(FUTURE_WAIT_S - NUDGE_S, lambda: future.done() or future.set_result(None))
+            timer = loop.call_later(FUTURE_WAIT_S - NUDGE_S, wake, [future])
             self.storage.nudge()
 
         timer = loop.call_later(NUDGE_S, nudge)

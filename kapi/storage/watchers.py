@@ -84,7 +84,7 @@ class Watcher:
     def offer(self, event: CacheEvent) -> None:
         """Buffer the event if it concerns this watcher; never waits."""
         for delivery in replay(self.filter.matches if self.filter else None, (event,)):
-            _wake(self.deliver([delivery], (self,)))
+            wake(self.deliver([delivery], (self,)))
 
     @staticmethod
     def deliver(deliveries: list[Delivery], watchers: Iterable[Watcher]) -> list[asyncio.Future[None]]:
@@ -133,7 +133,7 @@ class Watcher:
         return taken
 
 
-def _wake(waiters: Iterable[asyncio.Future[None]]) -> None:
+def wake(waiters: Iterable[asyncio.Future[None]]) -> None:
     for waiter in waiters:
         if not waiter.done():
             waiter.set_result(None)
@@ -215,7 +215,7 @@ class Hub:
             if kind := event.type if only is None else _transition(only.matches, event):
                 notified += len(group)
                 if len(group) <= WAKES_MIN:
-                    _wake(Watcher.deliver([Delivery(kind, event)], group))
+                    wake(Watcher.deliver([Delivery(kind, event)], group))
                 else:
                     self._staged.setdefault((route, only), []).append(Delivery(kind, event))
         return notified
@@ -231,7 +231,7 @@ class Hub:
 
     def _wake_some(self) -> None:
         due = self._due
-        _wake([due.popleft() for _ in range(max(min(WAKES_MIN, len(due)), len(due) // WAKES_SHARE))])
+        wake([due.popleft() for _ in range(max(min(WAKES_MIN, len(due)), len(due) // WAKES_SHARE))])
         if due:
             asyncio.get_running_loop().call_soon(self._wake_some)
 
