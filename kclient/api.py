@@ -235,13 +235,15 @@ class Client:
         headers = {'Accept': _PARTIAL} if metadata_only else {}
         call = Call('GET', r.path(namespace), params, headers=headers, deadline_s=REQUEST_DEADLINE_S)
         response = await self._transport.send(call)
+        silence = asyncio.get_running_loop().call_later(lasting + WATCH_SILENCE_S, _give_up, response)
         try:
             if response.status >= 400:
                 raise await _error(response)
-            async for line in _frames(response, lasting + WATCH_SILENCE_S):
+            async for line in _frames(response):
                 frame = orjson.loads(line)
                 yield WatchEvent(frame['type'], frame['object'])
         finally:
+            silence.cancel()
             response.close()
 
     async def request(
@@ -351,14 +353,17 @@ async def _error(response: aiohttp.ClientResponse) -> ApiError:
     return from_status(status, retry_after_s=float(retry_after) if retry_after.isdigit() else None)
 
 
-async def _frames(response: aiohttp.ClientResponse, patience_s: float) -> AsyncGenerator[bytes, None]:
+def _give_up(response: aiohttp.ClientResponse) -> None:
+    if not response.content.is_eof():
+        response.content.set_exception(TimeoutError())
+
+
+async def _frames(response: aiohttp.ClientResponse) -> AsyncGenerator[bytes, None]:
     """Lines of a watch stream. A clean end of the stream ends the iteration."""
     rest = bytearray()
-    give_up = asyncio.get_running_loop().time() + patience_s
     while True:
         try:
-            async with asyncio.timeout_at(give_up):
-                chunk = await response.content.readany()
+            chunk = await response.content.readany()
         except (aiohttp.ClientError, TimeoutError, RuntimeError) as e:
             # RuntimeError is how aiohttp says that our own side closed the connection.
             raise Unavailable(failure(503, 'ServiceUnavailable', f'{response.url.path}: watch broke: {e!r}')) from e

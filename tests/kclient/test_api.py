@@ -63,6 +63,12 @@ async def test_a_watch_ends_cleanly_with_the_server_and_tells_errors_as_events(a
     assert [(e.type, e.object['code']) for e in events] == [('ERROR', 410)]
 
 
+async def test_a_watch_that_outlasts_its_timeout_is_given_up(client, monkeypatch):
+    monkeypatch.setattr('kclient.api.WATCH_SILENCE_S', 0.0)
+    with pytest.raises(Unavailable, match='watch broke: TimeoutError'):
+        await anext(client.watch(CONFIGMAPS, timeout_s=0.01))
+
+
 async def test_retry_after_is_honoured_for_writes_too(api, client):
     api.fail_next.extend([(429, {'Retry-After': '0'}), (503, {'Retry-After': '0'})])
     assert (await client.create(CONFIGMAPS, config('a')))['metadata']['name'] == 'a'
