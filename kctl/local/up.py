@@ -55,11 +55,15 @@ class Reports:
             self._changed.notify_all()
 
     async def until_ready(self, names: set[str], need: int) -> None:
-        """Until `need` of `names` are ready. Raises ClusterError when the supervisor has ended."""
+        """Until `need` of `names` are ready. Raises ClusterError when the supervisor ended or all refuse a flag."""
+
+        def hopeless() -> bool:
+            return self._ended or all(self._trouble.get(name, '').startswith('--') for name in names)
+
         async with self._changed:
-            await self._changed.wait_for(lambda: self._ended or len(names & self._ready) >= need)
-            if self._ended:
-                raise ClusterError('the supervisor ended')
+            await self._changed.wait_for(lambda: hopeless() or len(names & self._ready) >= need)
+            if hopeless():
+                raise ClusterError('the components cannot start')
 
     def warnings(self) -> list[str]:
         """A line for each component that died and has not come back; the cluster works without it."""
