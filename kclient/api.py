@@ -83,6 +83,12 @@ class Client:
         view._deadline_s = deadline_s
         return view
 
+    def with_slots(self, at_once: int) -> Client:
+        """The same connections with a separate limit on concurrent requests."""
+        view = copy.copy(self)
+        view._turns = Turns(at_once, PATIENCE_S)
+        return view
+
     def guarded(self, check: Callable[[], float]) -> Client:
         """The same connections; before every write `check()` runs and may raise (`LeaderElector.check`).
 

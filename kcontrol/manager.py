@@ -23,7 +23,7 @@ from kcontrol.health import serve_health
 from kcontrol.ingress import Proxies
 from kcontrol.metrics import Metrics
 from kcontrol.runner import Runner, served_only
-from kcontrol.scheduler.cycle import run_scheduler
+from kcontrol.scheduler.cycle import WRITERS, run_scheduler
 from kcontrol.scheduler.framework import Policy
 from kcontrol.scheduler.plugins import DEFAULT_POLICY
 from kcore.backoff import Backoff
@@ -117,7 +117,7 @@ class Manager:
 
     async def lead_scheduler(self, client: Client) -> None:
         elector = self._elector(client, SCHEDULER_LEASE)
-        guarded = client.guarded(elector.check)
+        guarded = client.guarded(elector.check).with_slots(WRITERS)  # renewals of the lease do not wait for these
 
         async def lead() -> None:
             await run_scheduler(guarded, self._env, policy=self._policy, metrics=self.metrics)
