@@ -27,6 +27,7 @@ def become(component: Component, warm: Warm, layout: Layout, ready: int, kept: I
     signal.set_wakeup_fd(-1)
     for number in (*STOP_SIGNALS, signal.SIGCHLD, signal.SIGIO):
         signal.signal(number, signal.SIG_DFL)
+    signal.pthread_sigmask(signal.SIG_UNBLOCK, STOP_SIGNALS)
     close_all_but(ready, *kept)
     log = LogFile(layout.log(component.name))
     sys.stdout = sys.stderr = log

@@ -184,6 +184,7 @@ class Supervisor:
     def _start(self, child: Child) -> None:
         child.readiness, ready = os.pipe2(os.O_CLOEXEC)
         parent = os.getpid()
+        signal.pthread_sigmask(signal.SIG_BLOCK, STOP_SIGNALS)  # in the child, our handler would swallow them
         pid = os.fork()
         if pid == 0:
             try:
@@ -194,6 +195,7 @@ class Supervisor:
                 traceback.print_exc()
             finally:  # the child must not unwind into the supervisor's clean-up
                 os._exit(1)
+        signal.pthread_sigmask(signal.SIG_UNBLOCK, STOP_SIGNALS)
         os.close(ready)
         self._selector.register(child.readiness, selectors.EVENT_READ, child)
         child.pid, child.started, child.restart_at = pid, self.env.clock.monotonic(), None
