@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import ctypes
 import os
 import subprocess
 import sys
@@ -15,10 +14,11 @@ from pathlib import Path
 
 import psutil
 
-from bench.common import Figures, Settings, emit, now
+from bench.common import Figures, Settings, cpu_s, emit, now
 from kcore.env import Env
 from kctl.local import clusters
 from kctl.local.layout import Layout
+from scripts.localcluster import OFFLINE
 
 SHAPES = {'3 stores, 2 nodes': ('--stores=3', '--nodes=2'), '1 store, 1 node': ('--stores=1', '--nodes=1')}
 SETTLE_S = 5.0
@@ -29,7 +29,7 @@ IDLE_S = 10.0
 def kctl(verb: str, data: Path, *flags: str) -> float:
     """Seconds from the start of the interpreter to its exit."""
     argv, began = [sys.executable, '-m', 'kctl', 'cluster', verb, f'--data-dir={data}', *flags], now()
-    env = os.environ | {'PYTHONDONTWRITEBYTECODE': ''}
+    env = os.environ | OFFLINE | {'PYTHONDONTWRITEBYTECODE': ''}
     done = subprocess.run(argv, env=env, capture_output=True, text=True, check=False)
     if done.returncode:
         raise RuntimeError(done.stderr)
@@ -52,22 +52,14 @@ def processes(data: Path) -> Iterator[tuple[str, psutil.Process]]:
                 yield 'helper', other
 
 
-def precise_cpu_s(pid: int) -> float:
-    """/proc counts in ticks of 10 ms, which is all that an idle process uses in several seconds."""
-    clock = ctypes.c_int()
-    if error := ctypes.CDLL(None).clock_getcpuclockid(pid, ctypes.byref(clock)):
-        raise OSError(error, os.strerror(error))
-    return time.clock_gettime(clock.value)
-
-
 def idle(data: Path, seconds: float) -> dict[str, float]:
     """Totals, and the share of each role."""
-    found = [(role, process, precise_cpu_s(process.pid)) for role, process in processes(data)]
+    found = [(role, process, cpu_s(process.pid)) for role, process in processes(data)]
     began = now()
     time.sleep(seconds)
     figures: dict[str, float] = defaultdict(float, processes=len(found))
     for role, process, before in found:
-        percent = 100 * (precise_cpu_s(process.pid) - before) / (now() - began)
+        percent = 100 * (cpu_s(process.pid) - before) / (now() - began)
         pss_mb = process.memory_full_info().pss / 2**20
         figures['start_cpu_s'] += before
         for prefix in ('', f'{role}_'):
