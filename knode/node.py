@@ -216,7 +216,8 @@ class NodeKeeper:
         # What others made of the status (a lost node's conditions become Unknown) has to be put right at once.
         agreed = _essence(status_of(node))
         same = essence == self._sent and all(agreed.get(k) == v for k, v in essence.items())
-        if same and now - self._sent_at < self._config.status_period_s:
+        unannounced = self._closing and not self._reported.is_set()  # if it was not Ready, only the message changes
+        if same and not unannounced and now - self._sent_at < self._config.status_period_s:
             return
         try:
             self._node = await self._client.patch(

@@ -69,7 +69,7 @@ def node(env, tmp_path):
     """Runs an agent's status loop until it has reported; returns the events of that life."""
     api = Api()
 
-    async def live(*, ready=True):
+    async def live(*, ready=True, shuts_down=False):
         config = NodeConfig(name='n', kubeconfig='/dev/null', data_dir=tmp_path, listen='127.0.0.1:0')
         pool, said = AddressPool(), []
         if ready:
@@ -80,6 +80,8 @@ def node(env, tmp_path):
         task = start_detached('status', keeper.run_status())
         async with asyncio.timeout(10):
             await keeper.registered.wait()
+            if shuts_down:
+                await keeper.close()
         await stop(task)
         return said
 
@@ -94,6 +96,11 @@ async def test_an_agent_tells_of_its_start_and_of_what_changed_since_it_was_last
     assert first[0] == ('Normal', 'Starting', 'Starting kubelet.')
     assert ('Normal', 'NodeReady', 'Node n status is now: NodeReady') in await node.live()
     assert [reason for _, reason, _ in await node.live()] == ['Starting']
+
+
+async def test_a_node_that_was_never_ready_reports_its_shutdown(node):
+    await node.live(ready=False, shuts_down=True)
+    assert 'node is shutting down' in [c['message'] for c in node.api.node['status']['conditions']]
 
 
 async def test_a_machine_that_was_started_anew_says_so(node):
