@@ -20,6 +20,7 @@ etcd sends an event once per watcher and Kubeling once in all; on own connection
 from __future__ import annotations
 
 import asyncio
+import gc
 import math
 import multiprocessing
 import struct
@@ -105,6 +106,7 @@ async def watch(target: Target, options: dict[str, Any], pipe: Any) -> None:
     tally = Tally(options['watchers'], drivers[0].value_of, options['delivered'])
     numbers = range(options['watchers'])
     await asyncio.gather(*(drivers[i % len(drivers)].watch(KEY, partial(tally.count, i)) for i in numbers))
+    gc.freeze()  # or collections over a thousand connections would show as latency
     await go(pipe)
     while (puts := await receive(options['writer'])) is not None:
         options['writer'].send((await tally.drain(puts), time.process_time()))
@@ -167,7 +169,7 @@ class Writer:
         }
 
     async def sustained(self, seconds: float, puts_per_s: float) -> float:
-        """Double or halve the rate until the limit is bracketed, then bisect. 0 if no rate passed."""
+        """Raise or lower the rate until the limit is bracketed, then bisect. 0 if no rate passed."""
         passed = failed = best = 0.0
         for _ in range(PROBES):
             found = await self.measure(self.open_loop(seconds, puts_per_s))
@@ -176,7 +178,7 @@ class Writer:
                 best = max(best, min(found['puts_per_s'], puts_per_s) * self.case.watchers)
             else:
                 failed = puts_per_s
-            puts_per_s = math.sqrt(passed * failed) or 2 * passed or failed / 2
+            puts_per_s = math.sqrt(passed * failed) or 2 * passed or failed / 3
         return best
 
     async def _put(self, began: float) -> None:
