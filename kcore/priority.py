@@ -1,15 +1,17 @@
 """Asks the kernel to run a latency-critical thread soon after it wakes up.
 
-Source: sched_setattr(2) and Linux's Documentation/scheduler/sched-eevdf.rst.
+Source: sched_setattr(2), sched(7) and Linux's Documentation/scheduler/sched-eevdf.rst.
 """
 
 from __future__ import annotations
 
+import contextlib
 import os
 import struct
 import sys
 
-SLICE_NS = 500_000
+NICE = -10
+SLICE_NS = 100_000
 _SCHED_SETATTR = {'x86_64': 314, 'aarch64': 274, 'riscv64': 274}
 """System call numbers: glibc has a wrapper only since 2.41."""
 _SCHED_ATTR = struct.Struct('=IIQiIQQQ')
@@ -24,9 +26,23 @@ def prefer_latency() -> None:
     """
     if sys.platform != 'linux' or os.sched_getscheduler(0) != os.SCHED_OTHER:
         return
+    if os.nice(0) == 0:
+        _raise_priority()
     number = _SCHED_SETATTR.get(os.uname().machine)
     if number is not None and sys.maxsize > 1 << 32:
         import ctypes  # noqa: PLC0415 — most components never get here
 
         attributes = _SCHED_ATTR.pack(_SCHED_ATTR.size, os.SCHED_OTHER, 0, os.nice(0), 0, SLICE_NS, 0, 0)
         ctypes.CDLL(None).syscall(number, 0, attributes, 0)
+
+
+def _raise_priority() -> None:
+    """Needs CAP_SYS_NICE or RLIMIT_NICE. With autogroups, sessions compete by their own nice values."""
+    with contextlib.suppress(OSError):  # not permitted, or a kernel without autogroups
+        os.nice(NICE)
+        if os.getsid(0) == os.getpid():
+            fd = os.open('/proc/self/autogroup', os.O_WRONLY)
+            try:
+                os.write(fd, b'%d' % NICE)
+            finally:
+                os.close(fd)

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import os
 import re
+import subprocess
+import sys
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
 
-from kcore.priority import SLICE_NS, prefer_latency
+from kcore.priority import NICE, SLICE_NS, prefer_latency
 
 SCHED = Path('/proc/thread-self/sched')
 KERNEL = tuple(map(int, re.findall(r'\d+', os.uname().release)[:2]))
@@ -25,3 +27,15 @@ def test_a_thread_gets_a_short_slice_and_keeps_its_nice_value() -> None:
 
     with ThreadPoolExecutor(1) as pool:
         pool.submit(check).result()
+
+
+@pytest.mark.skipif(os.nice(0) != 0 or not Path('/proc/self/autogroup').exists(), reason='needs nice 0 and autogroups')
+@pytest.mark.parametrize('own_session', [True, False])
+def test_the_priority_rises_where_permitted_but_not_for_a_shared_session(own_session: bool) -> None:
+    def last_number(*argv: str) -> int:
+        return int(subprocess.check_output(argv, start_new_session=own_session).split()[-1])
+
+    permitted = last_number('nice', '-n', str(NICE), 'nice') == NICE
+    before = last_number('cat', '/proc/self/autogroup')
+    script = 'from kcore import priority; priority.prefer_latency(); print(open("/proc/self/autogroup").read())'
+    assert last_number(sys.executable, '-c', script) == (NICE if permitted and own_session else before)
