@@ -74,7 +74,7 @@ MUTANTS = (
            'if self._round == self._round_sent:', 'if self._round == 0:'),
     Mutant('a new leader reads before it committed', 'raft', 0, 'kstore/raft/leader.py',
            'if not self._has_committed_own:\n            self._early', 'if False:\n            self._early'),
-    Mutant('a standby counts as having the entries', 'store', 0, 'kstore/raft/leader.py',
+    Mutant('a standby counts as having the entries', 'store', 3, 'kstore/raft/leader.py',
            'if i == self._core.id else self.progress[i].match', 'if i == self._core.id or self.progress[i].standby else self.progress[i].match'),
     Mutant('a standby never replaces a stalled follower', 'unit tests/sim/kstore/test_standby.py', 0, 'kstore/raft/leader.py',
            '            if pr.standby:\n', '            if False:\n'),
@@ -122,9 +122,9 @@ MUTANTS = (
     Mutant('the previous value is the present one', 'store', 0, 'kstore/mvcc/watch.py',
            'previous = (store.previous(change) if flags & _PREV_KV else None) or _NIL',
            'previous = (store.current(change.key) if flags & _PREV_KV else None) or _NIL'),
-    Mutant('a progress notice overtakes the events of a resting feed', 'store', 1, 'kstore/mvcc/watch.py',
+    Mutant('a progress notice overtakes the events of a resting feed', 'store', 3, 'kstore/mvcc/watch.py',
            'WatchFlag.PROGRESS and not feed.pending:', 'WatchFlag.PROGRESS:'),
-    Mutant('a feed keeps its events after the rest', 'store', 1, 'kstore/mvcc/watch.py',
+    Mutant('a feed keeps its events after the rest', 'store', 11, 'kstore/mvcc/watch.py',
            'call_later(rest_s, self._send_and_rest, feed)', "call_later(rest_s, setattr, feed, 'resting', False)"),
     Mutant('a requested progress notice overtakes events', 'unit tests/kstore/test_connection.py', 0, 'kstore/member/watching.py',
            '        self._hub.settle(subscription.feed.scope)\n', ''),
@@ -171,7 +171,7 @@ def hunt(seeds: int, mutant: Mutant) -> tuple[Mutant, str, str]:
             return mutant, '?', 'the code has changed: plant it anew'
         kind, _, tests = mutant.world.partition(' ')
         if kind == 'unit':
-            argv = [sys.executable, '-m', 'pytest', '-q', '-p', 'no:cacheprovider', tests]
+            argv = [sys.executable, '-m', 'pytest', '-q', '-p', 'no:cacheprovider', '--asyncio-mode=auto', tests]
             done = subprocess.run(argv, cwd=scratch, capture_output=True, text=True, check=False)
             red = [line.rpartition('::')[2] for line in done.stdout.splitlines() if line.startswith('FAILED')]
             return mutant, str(len(red)) if red else 'none', 'test ' + (red[0] if red else '')
