@@ -97,6 +97,7 @@ class Member:
         self._requests = Requests(
             store=self.store, hub=self.hub, router=self.router, barrier=barrier, verifier=self.verifier,
             hasher=hasher, backups=self.backups, usage=self.usage, flusher=self.flusher, status=self.status,
+            following=lambda: node.leader_id not in (0, config.id),
         )  # fmt: skip
 
         self.outbox = Outbox()

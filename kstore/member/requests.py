@@ -37,6 +37,8 @@ class Requests:
     usage: Usage
     flusher: Flusher
     status: Callable[[], dict[str, Any]]
+    following: Callable[[], bool]
+    """Whether another member is known to lead."""
 
     def dispatch(self, connection: Connection, request: list[Any]) -> None:
         """Dispatch `[id, op, ...]`; each operation answers through `connection.answer`."""
@@ -104,8 +106,24 @@ class Requests:
             raise BadRequest('watch must be [id, op, watch id, key, end, revision, flags]')
         watch_id, key, end, start, flags = arguments
         scope = Scope(txn.check_key(key), txn.check_end(end), txn.check_int(flags, 'flags'))
-        first = connection.watch(watch_id, scope, txn.check_int(start, 'revision'))
-        connection.answer(number, success(pack(first)))
+        txn.check_int(start, 'revision')
+        requested = connection.watches.requested
+        requested.add(watch_id)
+
+        def begin(_: StoreError | None) -> None:  # without a leader, the local revision is the best there is
+            try:
+                if watch_id not in requested:
+                    raise BadRequest('the watch was ended before it began')
+                requested.remove(watch_id)
+                result = success(pack(connection.watch(watch_id, scope, start)))
+            except StoreError as e:
+                result = failure(e)
+            connection.answer(number, result)
+
+        if not start and self.following():
+            self.barrier.read(begin)  # a follower lags, and would report earlier writes as new
+        else:
+            begin(None)
 
     def _unwatch(self, connection: Connection, number: int, watch_id: Any) -> None:
         connection.watches.remove(watch_id)

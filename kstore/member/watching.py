@@ -74,6 +74,8 @@ class Watches:
         self._fed: dict[int, Subscription] = {}
         self._subscriptions: dict[Scope, Subscription] = {}
         self._pumping = False
+        self.requested: set[int] = set()
+        """Watches that wait for the read barrier before they are added."""
 
     def __len__(self) -> int:
         return len(self._catching_up) + len(self._fed)
@@ -103,6 +105,7 @@ class Watches:
 
     def remove(self, watch_id: int) -> None:
         """End a watch; an unknown one is fine."""
+        self.requested.discard(watch_id)
         self._hub.watches -= watch_id in self._catching_up or watch_id in self._fed
         if self._catching_up.pop(watch_id, None) is None:
             subscription = self._fed.pop(watch_id, None)
@@ -126,6 +129,7 @@ class Watches:
             self._unsubscribe(subscription)
         self._catching_up.clear()
         self._fed.clear()
+        self.requested.clear()
 
     def restart(self, published: int) -> None:
         """A snapshot replaced the state: all watches continue from history after `published`."""

@@ -85,6 +85,17 @@ def test_reads_and_watches_on_followers_do_not_wait_for_a_heartbeat() -> None:
     play(body)
 
 
+def test_a_watch_on_a_follower_begins_after_all_acknowledged_writes() -> None:
+    async def body(world: StoreWorld, client: StoreClient, needed: Any, standby: Any) -> None:
+        async with StoreClient([(standby.host.name, PORT)], world.world.host('reader').env) as reader:
+            await reader.put(b'/a', b'before')
+            async with reader.watch(b'/a', None) as stream:
+                await client.put(b'/a', b'after')
+                assert (await anext(stream)).events[0].kv.value == b'after'
+
+    play(body)
+
+
 def test_an_idle_follower_wakes_only_for_ten_heartbeats_a_second() -> None:
     async def body(world: StoreWorld, client: StoreClient, needed: Any, standby: Any) -> None:
         iterations: list[object] = []
