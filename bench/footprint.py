@@ -73,10 +73,10 @@ def measure(flags: tuple[str, ...], figures: Figures, settings: Settings) -> Non
     with tempfile.TemporaryDirectory(prefix='bench-') as folder:
         data = Path(folder).resolve()
         try:
-            figures.add(cold_up_s=kctl('up', data, '--image-sources=catalogue', *flags))
+            figures.add(cold_up_s=kctl('up', data, '--with-parent', '--image-sources=catalogue', *flags))
             if not settings.smoke:
                 kctl('down', data)
-                figures.add(warm_up_s=kctl('up', data))
+                figures.add(warm_up_s=kctl('up', data, '--with-parent'))
                 time.sleep(SETTLE_S)
             figures.add(**idle(data, settings.seconds if settings.smoke else max(settings.seconds, IDLE_S)))
         finally:
