@@ -11,6 +11,7 @@ from datetime import datetime
 from functools import cache
 from typing import Any
 
+from kcore.meta import quantity
 from kcore.meta.schema import ANY, Node
 
 Sieve = Callable[[Any], object]
@@ -19,7 +20,6 @@ Sieve = Callable[[Any], object]
 INT_RANGES = {'int32': (-(2**31), 2**31 - 1), 'int64': (-(2**63), 2**63 - 1)}
 _BASE64_LETTERS = b'ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/'
 _TIME = re.compile(r'\d{4}-\d\d-\d\d[Tt](?!24)\d\d:\d\d:\d\d(?:[.,]\d+)?(?:[Zz]|[+-]\d\d:\d\d)', re.ASCII)
-_QUANTITY = re.compile(r'[+-]?(?:\d+(?:\.\d*)?|\.\d+)(?:[numkMGTPE]?|[KMGTPE]i|[eE][+-]?\d+)', re.ASCII)
 _EXACT_TYPES: dict[str, type] = {'string': str, 'boolean': bool}
 
 
@@ -88,6 +88,13 @@ def _is_time(value: Any) -> bool:
         return False
 
 
+def _is_quantity(value: Any) -> bool:
+    try:
+        return type(value) in (str, int, float) and bool(quantity.format_of(value))
+    except quantity.QuantityError:
+        return False
+
+
 def is_base64(value: Any) -> bool:
     if type(value) is not str or len(value) % 4 or not value.isascii():
         return False
@@ -101,7 +108,7 @@ _SCALARS: dict[str, Sieve] = {
     'int-or-string': lambda value: type(value) in (int, str),
     'micro-time': _is_time,
     'number': lambda value: type(value) in (int, float),
-    'quantity': lambda value: _QUANTITY.fullmatch(value) if type(value) is str else type(value) in (int, float),
+    'quantity': _is_quantity,
     'string': lambda value: type(value) is str,
     'time': _is_time,
 }

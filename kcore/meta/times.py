@@ -48,7 +48,10 @@ def parse_time(text: str) -> datetime:
     if not sign:
         return moment
     offset = timedelta(hours=int(hours), minutes=int(minutes))
-    return moment - offset if sign == '+' else moment + offset
+    try:
+        return moment - offset if sign == '+' else moment + offset
+    except OverflowError:  # a valid time, but in UTC it is outside of Python's years 1 to 9999
+        return (datetime.min if sign == '+' else datetime.max).replace(tzinfo=UTC)
 
 
 def parse_duration(text: str) -> timedelta:

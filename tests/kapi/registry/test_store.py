@@ -85,3 +85,18 @@ async def test_a_stored_impossible_date_does_not_block_the_removal_of_a_finalize
     assert (await api.post(PODS, pod)).status == 400
     await world.server.cache.create('/registry/pods/default/a', encode(pod))
     assert (await api.patch(f'{PODS}/a', {'metadata': {'finalizers': None}})).status == 200
+
+
+@pytest.mark.parametrize('amount', ['1' * 101, '\N{ARABIC-INDIC DIGIT THREE}'], ids=['long', 'not ASCII'])
+async def test_a_quantity_that_readers_cannot_parse_is_refused(api, amount):
+    await api.post(PODS, POD)
+    status = {'containerStatuses': [{'name': 'c', 'allocatedResources': {'cpu': amount}}]}
+    refused = await api.patch(f'{PODS}/a/status', {'status': status})
+    assert 'quantities must match' in refused.json.get('message', '')
+
+
+@pytest.mark.parametrize('moment', ['0001-01-01T00:00:00+01:00', '9999-12-31T23:59:59-01:00'])
+async def test_a_time_at_the_end_of_the_calendar_passes_with_and_without_the_sieve(api, moment):
+    await api.post(PODS, POD)
+    for status in ({'startTime': moment}, {'unknown': 1}):
+        assert (await api.patch(f'{PODS}/a/status', {'status': status})).status == 200
