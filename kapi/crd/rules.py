@@ -20,6 +20,7 @@ from kapi.cel.values import NONE, EvalError, Maybe, NoOverload
 from kapi.crd.values import MISSING, correlated, element_key
 from kapi.registry.strategy import Cause, Invalid
 from kapi.schemas.structural import LIST_TYPE, Props
+from kcore.meta.equality import equal
 
 RULES_WORD = 'x-kubernetes-validations'
 TOWARDS_RULES = frozenset({RULES_WORD, 'properties', 'additionalProperties', 'items'})
@@ -129,7 +130,8 @@ class Evaluation:
         """Broken rules, outermost first. `old` is MISSING on create and where elements cannot be correlated."""
         if new is None or self._stopped:
             return
-        if rules := [rule for rule in node.rules if rule.mentions_old or old != new]:  # ratcheting
+        unchanged = bool(node.rules) and equal(old, new)
+        if rules := [rule for rule in node.rules if rule.mentions_old or not unchanged]:  # ratcheting
             given = to_cel(node.props, new)
             before = NONE if old is MISSING or old is None else Maybe(to_cel(node.props, old))
             for rule in rules:

@@ -9,6 +9,7 @@ from kapi.crd.values import MISSING, Values
 from kapi.registry.metadata import STANDARD_FINALIZERS
 from kapi.registry.strategy import Invalid, Strategy
 from kapi.schemas.structural import Structural
+from kcore.meta.equality import equal
 from kcore.meta.objects import Obj, get_path
 
 INT32_MAX = 2**31 - 1
@@ -48,7 +49,7 @@ class CustomStrategy(Strategy):
             meta['generation'] = 1
             return
         ignored = _NOT_COUNTED | {'status'} if self._has_status else _NOT_COUNTED
-        if any(new.get(k) != old.get(k) for k in new.keys() | old.keys() if k not in ignored):
+        if not all(equal(new.get(k), old.get(k)) for k in new.keys() | old.keys() if k not in ignored):
             meta['generation'] = int(old['metadata'].get('generation') or 0) + 1
 
     def validate(self, new: Obj, old: Obj | None) -> Iterator[Invalid]:

@@ -18,6 +18,7 @@ from kapi.registry.strategy import Invalid
 from kapi.schemas import patterns
 from kapi.schemas.formats import FORMATS
 from kapi.schemas.structural import INT_OR_STRING, LIST_KEYS, LIST_TYPE, Props, child, children
+from kcore.meta.equality import equal
 
 MISSING: Any = object()
 """There is no old value, or none that can be told to be the same element."""
@@ -135,7 +136,7 @@ def _type_error(props: Props, value: Any) -> str:
 
 def walk(props: Props, value: Any, old: Any, at: str, *, root: bool = False) -> Iterator[Invalid]:
     """Everything wrong with `value` below `at`."""
-    if old is not MISSING and old == value:
+    if equal(old, value):
         return  # ratcheting: it was accepted once
     if wanted := _type_error(props, value):
         got = type_of(value)
@@ -271,7 +272,7 @@ def correlated(props: Props, old: Any) -> dict[str, Any]:
 
 def repeated(props: Props, value: Any, old: Any, at: str) -> Iterator[Invalid]:
     """Elements that a set or a keyed list has twice."""
-    if old is not MISSING and old == value:
+    if equal(old, value):
         return
     if isinstance(value, dict):
         for key, item in value.items():

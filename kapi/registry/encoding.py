@@ -9,6 +9,7 @@ from kapi.registry.kind import Kind
 from kapi.registry.write import Write
 from kapi.storage.base import VALUE_BYTES_MAX
 from kapi.storage.codec import encode
+from kcore.meta.equality import equal
 from kcore.meta.objects import Obj
 
 
@@ -41,4 +42,4 @@ def unless_same(value: bytes, stored: bytes, new: Obj, old: Obj) -> bytes:
         return value
     if new.get('status') != old.get('status') or new.get('spec') != old.get('spec'):
         return value
-    return stored if orjson.loads(value) == orjson.loads(stored) else value
+    return stored if equal(orjson.loads(value), orjson.loads(stored)) else value

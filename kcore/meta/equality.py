@@ -1,0 +1,20 @@
+"""Equality of decoded JSON. Python's `==` is too weak for it: it takes `true` for 1 and `false` for 0."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import orjson
+
+
+def equal(a: Any, b: Any) -> bool:
+    """The order of keys does not count. 1.0 equals 1, because clients write either for the same number."""
+    return a is b or (a == b and (orjson.dumps(a) == orjson.dumps(b) or _same_booleans(a, b)))
+
+
+def _same_booleans(a: Any, b: Any) -> bool:
+    if isinstance(a, dict):
+        return all(map(_same_booleans, a.values(), map(b.get, a)))
+    if isinstance(a, list):
+        return all(map(_same_booleans, a, b))
+    return isinstance(a, bool) == isinstance(b, bool)

@@ -1,0 +1,38 @@
+"""An update from 1 to true is a change, although Python takes the two for equal."""
+
+from __future__ import annotations
+
+import pytest
+
+RULE = {'x-kubernetes-preserve-unknown-fields': True, 'x-kubernetes-validations': [{'rule': 'type(self) == int'}]}
+
+
+@pytest.mark.parametrize(
+    ('field', 'valid', 'invalid'),
+    [
+        ({'type': 'integer'}, 1, True),
+        ({'type': 'array', 'items': {'type': 'boolean'}}, [False], [0]),
+        (RULE, 1, True),
+    ],
+)
+async def test_ratcheting_does_not_admit_a_value_of_another_type(custom, define, api, *, field, valid, invalid):
+    await custom.declare(define({'type': 'object', 'properties': {'n': field}}))
+    stored = (await custom.create({'n': valid})).json
+    assert (await api.put(f'{custom.path}/x', stored | {'spec': {'n': invalid}})).status == 422
+
+
+async def test_the_generation_counts_another_type_but_not_another_spelling(custom, define, api):
+    await custom.declare(define())
+    stored = (await custom.create({'a': 1.0, 'b': 1})).json
+    for spec, generation in (({'b': 1, 'a': 1}, 1), ({'b': 1, 'a': True}, 2)):
+        stored = (await api.put(f'{custom.path}/x', stored | {'spec': spec})).json
+        assert stored['metadata']['generation'] == generation
+
+
+async def test_an_update_of_the_same_length_is_stored(custom, define, api):
+    root = {'type': 'object', 'x-kubernetes-preserve-unknown-fields': True}
+    await custom.declare(define(root=root, subresources={'status': {}}))
+    await custom.create()
+    for values in ([1, True], [True, 1]):
+        await api.patch(f'{custom.path}/x/status', {'status': {'n': values}})
+    assert (await api.get(f'{custom.path}/x')).json['status']['n'][0] is True
