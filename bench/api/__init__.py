@@ -10,7 +10,7 @@ import itertools
 import os
 import tempfile
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from unittest import mock
 
@@ -29,7 +29,7 @@ from bench.api.harness import (
     request,
     serving,
 )
-from bench.common import Figures, Settings, Side, Target, cpu_s, emit, rss_mb
+from bench.common import Figures, Settings, Side, Target, emit, rss_mb
 
 __all__ = ['PODS', 'Connection', 'Server', 'connected', 'pod', 'request', 'run', 'serving']
 
@@ -82,14 +82,8 @@ async def _measure(server: Server, target: Target, groups: Sequence[Group]) -> l
     """`store_cpu_us` is the time of all members for one request."""
     # Every namespace of a cluster has it; a create that does not find it asks the store once more.
     await create_all(server, ACCOUNTS, [b'{"metadata":{"name":"default"}}'])
-    found, used = [], sum(map(cpu_s, target.pids))
-    for group in groups:
-        async for case, figures in group.measure(server, target.data):
-            before, used = used, sum(map(cpu_s, target.pids))
-            if 'count' in figures.values:
-                figures.add(store_cpu_us=(used - before) / figures.median('count') * 1e6)
-            found.append((f'kstore/{case}', figures))
-    return found
+    server = replace(server, store_pids=target.pids)
+    return [(f'kstore/{case}', found) for g in groups async for case, found in g.measure(server, target.data)]
 
 
 def _url(target: Target) -> str:

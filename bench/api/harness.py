@@ -28,6 +28,7 @@ class Server:
     port: int
     pid: int
     tls: ssl.SSLContext
+    store_pids: Sequence[int] = ()
 
     def cpu_s(self) -> float:
         return cpu_s(self.pid)
@@ -76,10 +77,8 @@ class Connection:
 
 @contextlib.asynccontextmanager
 async def connected(server: Server, count: int) -> AsyncIterator[list[Connection]]:
-    opened = [
-        Connection(*await asyncio.open_connection('127.0.0.1', server.port, ssl=server.tls, limit=1 << 26))
-        for _ in range(count)
-    ]
+    dials = (asyncio.open_connection('127.0.0.1', server.port, ssl=server.tls, limit=1 << 26) for _ in range(count))
+    opened = [Connection(*streams) for streams in await asyncio.gather(*dials)]
     try:
         yield opened
     finally:
@@ -144,10 +143,12 @@ async def load(server: Server, clients: int, requests: Iterator[bytes], seconds:
     async with connected(server, clients) as connections:
         for connection in connections:  # the server's half of the handshake is not measured
             await connection.call(request('GET', '/livez'))
-        cpu, began = server.cpu_s(), now()
+        store_cpu, cpu, began = sum(map(cpu_s, server.store_pids)), server.cpu_s(), now()
         await asyncio.gather(*map(client, connections))
         figures = latencies(now() - began, times)
         figures.add(**cost(server.cpu_s() - cpu, len(times)))
+        if server.store_pids:
+            figures.add(store_cpu_us=(sum(map(cpu_s, server.store_pids)) - store_cpu) / len(times) * 1e6)
     return figures
 
 

@@ -24,8 +24,10 @@ WATCH_BUFFER_EVENTS_MAX = 10_000
 """Events one watcher may lag behind before it is cut; a few seconds of the busiest resource."""
 WATCH_BUFFER_BYTES_MAX = 64 * 1024 * 1024
 """Stored bytes of the objects in these events."""
-WAKES_MIN, WAKES_SHARE = 16, 64
-"""Of the waiting members of large groups, an event-loop iteration wakes 16, or one in 64 if that is more."""
+WAKES_MIN, WAKES_MAX = 16, 128
+"""Members of large groups that one event-loop iteration wakes."""
+BATCH_EVENTS = 64
+"""More than WAKES_MIN are woken when members would otherwise fall behind by more events."""
 
 Matches = Callable[[Entry], bool]
 
@@ -41,7 +43,7 @@ class Filter:
     """All selected objects have this value at `path`, if there is a path."""
 
 
-@dataclass
+@dataclass(eq=False)
 class Delivery:
     """What a change is to a group of watchers."""
 
@@ -176,6 +178,8 @@ class Hub:
         """By scope: the number of watchers that are routed by each field."""
         self._staged: dict[tuple[Route, Filter | None], list[Delivery]] = {}
         self._due: deque[asyncio.Future[None]] = deque()
+        self._owed = 0
+        """Wake-ups that are needed to keep up with the events."""
 
     def __len__(self) -> int:
         return len(self.everyone())
@@ -224,14 +228,18 @@ class Hub:
         """Call it after publishing a batch, without an await in between. A large group is visited once a batch."""
         while self._staged:
             (route, only), deliveries = self._staged.popitem()
-            waiters = Watcher.deliver(deliveries, self._groups[route][only])
+            group = self._groups[route][only]
+            waiters = Watcher.deliver(deliveries, group)
             if waiters and not self._due:
                 asyncio.get_running_loop().call_soon(self._wake_some)
             self._due += waiters
+            self._owed = min(self._owed + len(deliveries) * len(group) // BATCH_EVENTS, len(self._due))
 
     def _wake_some(self) -> None:
         due = self._due
-        wake([due.popleft() for _ in range(max(min(WAKES_MIN, len(due)), len(due) // WAKES_SHARE))])
+        count = min(max(WAKES_MIN, self._owed), WAKES_MAX, len(due))
+        self._owed = max(0, self._owed - count)
+        wake([due.popleft() for _ in range(count)])
         if due:
             asyncio.get_running_loop().call_soon(self._wake_some)
 

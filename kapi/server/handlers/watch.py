@@ -12,6 +12,7 @@ import contextlib
 import math
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
+from functools import lru_cache
 
 import orjson
 from aiohttp import web
@@ -164,6 +165,15 @@ def _joined(frames: Iterator[bytes]) -> Iterator[bytes]:
         yield b''.join(pending)
 
 
+@lru_cache(2)
+def _plain_chunk(*deliveries: Delivery) -> bytes:
+    """Members of a group that are woken together have the same deliveries, and share the text."""
+    parts: list[bytes] = []
+    for delivery in deliveries:
+        parts += delivery.parts
+    return b''.join(parts)
+
+
 class _Stream:
     """The writing half of one watch."""
 
@@ -273,10 +283,7 @@ class _Stream:
             return _joined(frame(delivery.type, self.view.body(delivery.entry)) for delivery in taken)
         if self.watcher.taken_bytes > CHUNK_BYTES:
             return _joined(b''.join(delivery.parts) for delivery in taken)
-        parts: list[bytes] = []
-        for delivery in taken:
-            parts += delivery.parts
-        return (b''.join(parts),)
+        return (_plain_chunk(*taken),)
 
     async def _is_over(self) -> bool:
         """What is due: a bookmark, or the end after a last one."""

@@ -66,16 +66,26 @@ async def churn(cache: Cache, rng: random.Random, writes: int) -> None:
 async def test_routed_watchers_get_what_a_test_of_every_event_selects(cache):
     start = cache.revision
     scopes = (PODS, f'{PODS}b/', f'{PODS}b/p1')
-    watchers = [(s, cache.subscribe(PODS, s, start, select(POD, o).filter)) for s in scopes for o in SELECTORS * 2]
+    watchers = [
+        (s, cache.subscribe(PODS, s, start, select(POD, o).filter))
+        for s in scopes
+        for o in SELECTORS + SELECTORS[:2] * WAKES_MIN
+    ]
     await churn(cache, random.Random(1), 600)
     resource = cache.resource(PODS)
     for scope, watcher in watchers:
         assert watcher.pending
-        assert await watcher.take() == replay(
-            watcher.filter and watcher.filter.matches, resource.history.since(start, scope)
-        )
+        wanted = replay(watcher.filter and watcher.filter.matches, resource.history.since(start, scope))
+        assert [(d.type, d.event) for d in await watcher.take()] == [(d.type, d.event) for d in wanted]
         cache.unsubscribe(PODS, scope, watcher)
     assert (resource.hub._groups, resource.hub._paths) == ({}, {})
+
+
+async def test_a_watch_of_one_name_does_not_replay_longer_names(cache):
+    start = cache.revision
+    await put(cache, 'a', 'web-1')
+    assert not cache.subscribe(PODS, f'{PODS}a/web', start, None).pending
+    assert cache.resource(PODS).candidates(f'{PODS}a/web', None) == []
 
 
 async def test_a_write_is_not_tested_against_the_watchers_of_other_nodes(cache):
