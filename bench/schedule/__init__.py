@@ -17,7 +17,7 @@ def run(settings: Settings) -> None:
         for name, workload in WORKLOADS.items()
         for nodes in ((20,) if settings.smoke else SIZES)
     }
-    nodes, pods = (10, 30) if settings.smoke else (1_000, 3_000)
+    nodes, pods = (10, 30) if settings.smoke else (1_000, 2_000)
     cases[f'through the API, {nodes} nodes'] = partial(served.measure, nodes, pods)
     for case, measure in cases.items():
         if settings.wants('schedule', case):
