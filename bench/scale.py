@@ -25,7 +25,7 @@ from kcore.meta.gvk import CONFIGMAPS, DEPLOYMENTS, NODES, PODS, Resource
 from kcore.meta.objects import condition_is, status_of
 from scripts import localcluster
 
-SIZES = (100, 500, 1_000, 5_000)
+SIZES = (100, 1_000, 5_000)
 PODS_PER_NODE, REPLICAS = 2, 100
 PROBE_S, POLL_S_PER_POD = 0.05, 0.0001
 TIMEOUT_S = 900.0

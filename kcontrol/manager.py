@@ -35,6 +35,8 @@ log = structlog.get_logger('kcontrol.manager')
 
 LEASE_NAMESPACE = 'kube-system'
 MANAGER_LEASE, SCHEDULER_LEASE = 'kube-controller-manager', 'kube-scheduler'
+REQUESTS_AT_ONCE = 64
+"""Of all controllers. Lease renewals have other slots, so they never queue behind a burst of pods."""
 
 
 class UnknownController(ValueError):
@@ -103,7 +105,7 @@ class Manager:
 
     async def lead_controllers(self, client: Client, chosen: Sequence[Controller | Loop]) -> None:
         elector = self._elector(client, MANAGER_LEASE)
-        guarded = client.guarded(elector.check)
+        guarded = client.guarded(elector.check).with_slots(REQUESTS_AT_ONCE)
 
         async def lead() -> None:
             served = await self._served(client, chosen)

@@ -16,7 +16,7 @@ CATCH_UP_S = 5.0
 """Safety net: the event that shows our own write brings us back much earlier."""
 
 
-@controller('replicaset', primary=REPLICASETS, owns=[PODS], workers=5)
+@controller('replicaset', primary=REPLICASETS, owns=[PODS], workers=16)
 async def reconcile(c: Ctx, key: str) -> Result | None:
     return await reconcile_replicas(c, key, REPLICASETS)
 
