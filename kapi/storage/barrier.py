@@ -25,7 +25,8 @@ class Barrier:
     async def revision(self) -> int:
         """At least the store's revision at the time of the call. Raises what `ask` raises."""
         if self._loop is not None:
-            self._waiting.append(answer := self._loop.create_future())
+            answer: asyncio.Future[int] = self._loop.create_future()
+            self._waiting.append(answer)
             return await answer
         self._loop = asyncio.get_running_loop()
         try:
