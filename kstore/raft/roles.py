@@ -69,7 +69,8 @@ def consider_vote(core: RaftCore, m: Message) -> None:
     if not real:
         term = m.term if granted else core.term
         core.post(Message(MessageType.PRE_VOTE_RESP, m.frm, core.id, term, reject=not granted))
-        leaderless = core.role is Role.FOLLOWER and not core.has_live_leader
+        # Without check-quorum, a follower cannot tell whether its leader is alive.
+        leaderless = core.role is Role.FOLLOWER and core.config.check_quorum and not core.has_live_leader
         if core.config.thrifty and free and not granted and leaderless and core.promotable:
             campaign(core)  # a standby noticed the failure first, but its log is too short to win
         return
