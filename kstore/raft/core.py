@@ -167,13 +167,6 @@ class RaftCore:
         """The membership as of `log.applied`."""
         return self._confs[-1][1]
 
-    @property
-    def slack(self) -> int:
-        """Ticks that may be delivered in one batch, because nothing is due before the last of them."""
-        if self.leading is not None:
-            return self.leading.until_heartbeat if self.leading.progress else 4 * self.config.election_ticks
-        return 1 if self.leader == NO_ONE else max(1, self.config.election_ticks // 2 - self.elapsed)
-
     # --- in ---------------------------------------------------------------------------------------------------------
 
     def tick(self) -> None:

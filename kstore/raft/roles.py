@@ -83,6 +83,13 @@ def consider_vote(core: RaftCore, m: Message) -> None:
 # --- candidacy --------------------------------------------------------------------------------------------------------
 
 
+def slack(core: RaftCore) -> int:
+    """Ticks that may be delivered in one batch, because nothing is due before the last of them."""
+    if core.leading is not None:
+        return core.leading.until_heartbeat if core.leading.progress else 4 * core.config.election_ticks
+    return 1 if core.leader == NO_ONE else max(1, core.config.election_ticks // 2 - core.elapsed)
+
+
 def campaign(core: RaftCore, *, transfer: bool = False) -> None:
     """Try to lead: with a pre-vote first if so configured, unless the old leader asked for it."""
     if _has_unapplied_conf_change(core):

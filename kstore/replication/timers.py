@@ -1,6 +1,6 @@
 """The timers of a node: Raft's ticks, and the release of messages that the leader has deferred.
 
-A member sleeps through the ticks in which nothing can happen (`RaftCore.slack`), and counts them when it next wakes up.
+A member sleeps through the ticks in which nothing can happen (`roles.slack`), and counts them when it next wakes up.
 Each heartbeat moves a follower's timer, so that the timer never fires while the leader lives. A stalled process counts
 only the ticks that it meant to sleep through: a stall of the whole machine therefore causes no election.
 """
@@ -11,6 +11,7 @@ import asyncio
 import contextvars
 from collections.abc import Callable
 
+from kstore.raft import roles
 from kstore.raft.core import RaftCore
 
 DEFER_S = 0.002
@@ -44,7 +45,7 @@ class Timers:
 
     def arm(self) -> None:
         core = self._core
-        if (slack := core.slack) != self._planned:
+        if (slack := roles.slack(core)) != self._planned:
             self._planned = slack
             if self._ticker is not None:
                 self._ticker.cancel()

@@ -11,6 +11,7 @@ from hypothesis import strategies as st
 from kstore.raft.core import RaftConfig, RaftCore, Stored
 from kstore.raft.errors import LogCorrupt, NotLeader
 from kstore.raft.messages import ConfState, Entry, HardState, Message, MessageType, SnapshotMeta
+from kstore.raft.roles import slack
 
 CONF = ConfState((1, 2, 3))
 
@@ -99,12 +100,12 @@ def test_odd_numbers_in_a_sound_message_never_crash_a_follower(
 @pytest.mark.parametrize(('conf', 'wake_ups'), [(ConfState((1,)), 2), (ConfState((1,), (), (2,)), 48)])
 def test_a_leader_sleeps_until_its_next_heartbeat(conf: ConfState, wake_ups: int) -> None:
     c = RaftCore(RaftConfig(1), Stored(HardState(1, 0, 0), SnapshotMeta(0, 0, conf), []), random.Random(1))
-    assert c.slack == 1, 'it does not lead yet'
+    assert slack(c) == 1, 'it does not lead yet'
     c.tick()
     settle(c)
     slept = 0
     for _ in range(wake_ups):
-        for _ in range(c.slack):
+        for _ in range(slack(c)):
             assert c.ready() is None, 'nothing is due before the last tick'
             c.tick()
             slept += 1
