@@ -168,12 +168,13 @@ def hand_written(name: str) -> dict:
 async def test_endpoints_without_a_service_stay_and_go_with_one(admin, controllers, until):
     """As programs write them that lead by Endpoints, and manifests that name a database before its Service."""
     await admin.create(ENDPOINTS, hand_written('before'))
-    await controllers('endpoints')
+    runner = await controllers('endpoints')
     await admin.create(ENDPOINTS, hand_written('early'))
     await admin.create(ENDPOINTS, hand_written('served'))
     service = {'apiVersion': 'v1', 'kind': 'Service', 'metadata': {'name': 'served', 'namespace': 'default'},
                'spec': {'ports': [{'port': 5432}]}}  # fmt: skip
     await admin.create(SERVICES, service)
+    await until(lambda: sum('default/served' in informer.store for informer in runner._informers) == 2)
     await admin.delete(SERVICES, 'served', 'default')
 
     async def left() -> bool:

@@ -66,8 +66,12 @@ async def test_three_ways_to_treat_a_job_that_still_runs(admin, clock, controlle
 
     await until(replaced)
     assert started['forbid'] == first['forbid']
-    active = (await admin.get(CRONJOBS, 'allow', 'default'))['status']['active']
-    assert {a['name'] for a in active} == set(started['allow'])
+
+    async def both_active() -> bool:
+        active = (await admin.get(CRONJOBS, 'allow', 'default'))['status']['active']
+        return {a['name'] for a in active} == set(started['allow'])
+
+    await until(both_active)
 
 
 @conformance('[sig-apps] Job should adopt matching orphans and release non-matching pods [Conformance]')
