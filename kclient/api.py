@@ -17,7 +17,7 @@ import orjson
 from kclient.errors import ApiError, Timeout, Unavailable, failure, from_status
 from kclient.kubeconfig import ClientConfig
 from kclient.model import ObjectList, PatchKind, Propagation, WatchEvent
-from kclient.transport import READS, Call, HttpTransport, Observer
+from kclient.transport import READS, WATCHES, Call, HttpTransport, Observer
 from kcore.env import Env
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj
@@ -54,6 +54,7 @@ class Client:
         """observe: hears of every request that was sent, retries included; for metrics."""
         self.env = env
         self._transport = HttpTransport(config, env, user_agent, observe)
+        self._lane = ''
         self._turns = Turns(REQUESTS_AT_ONCE, PATIENCE_S)
         self._check: Callable[[], float] | None = None
         self._deadline_s = REQUEST_DEADLINE_S
@@ -83,10 +84,10 @@ class Client:
         view._deadline_s = deadline_s
         return view
 
-    def with_slots(self, at_once: int) -> Client:
-        """The same connections with a separate limit on concurrent requests."""
+    def lane(self, name: str, at_once: int = REQUESTS_AT_ONCE) -> Client:
+        """A view with its own limit on concurrent requests. It shares connections only with views of the same name."""
         view = copy.copy(self)
-        view._turns = Turns(at_once, PATIENCE_S)
+        view._lane, view._turns = name, Turns(at_once, PATIENCE_S)
         return view
 
     def guarded(self, check: Callable[[], float]) -> Client:
@@ -239,7 +240,7 @@ class Client:
         params |= {'watch': 'true', 'timeoutSeconds': str(max(1, int(lasting)))}
         params |= {'sendInitialEvents': 'true', 'resourceVersionMatch': 'NotOlderThan'} if initial_events else {}
         headers = {'Accept': _PARTIAL} if metadata_only else {}
-        call = Call('GET', r.path(namespace), params, headers=headers, deadline_s=REQUEST_DEADLINE_S)
+        call = Call('GET', r.path(namespace), params, headers=headers, deadline_s=REQUEST_DEADLINE_S, lane=WATCHES)
         response = await self._transport.send(call)
         silence = asyncio.get_running_loop().call_later(lasting + WATCH_SILENCE_S, _give_up, response)
         try:
@@ -270,7 +271,7 @@ class Client:
         data = orjson.dumps(body) if isinstance(body, dict) else body
         all_headers = {'Content-Type': 'application/json'} if isinstance(body, dict) else {}
         return await self._transport.send(
-            Call(method, path, params or {}, data, all_headers | dict(headers or {}), deadline_s)
+            Call(method, path, params or {}, data, all_headers | dict(headers or {}), deadline_s, self._lane)
         )
 
     def _guard(self, method: str, deadline_s: float | None) -> float | None:
@@ -293,7 +294,7 @@ class Client:
         sent = {'Content-Type': 'application/json'} if data is not None else {}
         async with self._turns.turn():
             deadline_s = self._guard(method, self._deadline_s)
-            call = Call(method, path, params or {}, data, sent | dict(headers or {}), deadline_s)
+            call = Call(method, path, params or {}, data, sent | dict(headers or {}), deadline_s, self._lane)
             response = await self._transport.send(call)
             if response.status >= 400:
                 raise await _error(response)

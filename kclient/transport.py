@@ -1,4 +1,4 @@
-"""One HTTP connection pool to several servers of the same cluster.
+"""HTTP connections to several servers of the same cluster.
 
 A request goes to the server that answered last. When a connection cannot be made the next server is tried at once:
 nothing was sent, so every method may move on. When a connection breaks later, only reads move on; a write may have
@@ -29,7 +29,9 @@ from kcore.meta.causes import HEADER as CAUSE
 log = structlog.get_logger('kclient.transport')
 
 CONNECTIONS_MAX = 100
-"""Open connections a client; further requests wait for one."""
+"""Open connections of one lane; further requests wait for one."""
+WATCHES = 'watches'
+"""The lane without a limit: a watch keeps its connection for minutes."""
 IDLE_S = 60.0
 """How long an idle connection is kept: a new one costs as much as several requests. API servers close after 90 s."""
 CONNECT_TIMEOUT_S = 5.0
@@ -56,6 +58,8 @@ class Call:
     headers: Mapping[str, str] = field(default_factory=dict)
     deadline_s: float | None = 30.0
     """For the whole request up to its headers, pauses included; None for ever."""
+    lane: str = ''
+    """Each lane has its own connections."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -94,7 +98,7 @@ class HttpTransport:
         self._headers = {'User-Agent': user_agent, 'Accept': 'application/json'}
         self._tls: ssl.SSLContext | None = None
         self._looked = env.clock.monotonic()
-        self._session: aiohttp.ClientSession | None = None
+        self._sessions: dict[str, aiohttp.ClientSession] = {}
         self._proxy_for = functools.cache(proxy_for)
         self._current = 0
         self._closed = False
@@ -104,13 +108,15 @@ class HttpTransport:
         """The server that the next request goes to."""
         return self.config.servers[self._current]
 
-    def _open(self) -> aiohttp.ClientSession:
+    def _open(self, lane: str) -> aiohttp.ClientSession:
         if self._closed:
             raise Unavailable(failure(503, 'ServiceUnavailable', 'the client is closed'))
-        if self._session is None:  # made late: needs a running loop, and must not be shared over a fork
+        if not self._sessions:
             self._tls = self.config.ssl_context()
-            self._session = http.session(self._env, connections=CONNECTIONS_MAX, idle_s=IDLE_S, headers=self._headers)
-        return self._session
+        if lane not in self._sessions:  # made late: needs a running loop, and must not be shared over a fork
+            limit = 0 if lane == WATCHES else CONNECTIONS_MAX
+            self._sessions[lane] = http.session(self._env, connections=limit, idle_s=IDLE_S, headers=self._headers)
+        return self._sessions[lane]
 
     async def _refresh(self) -> None:
         """Take over new credentials; files that cannot be used for the moment leave the old ones in place."""
@@ -135,9 +141,8 @@ class HttpTransport:
 
     async def close(self) -> None:
         self._closed = True
-        if self._session is not None:
-            session, self._session = self._session, None
-            await session.close()
+        sessions, self._sessions = self._sessions, {}
+        await asyncio.gather(*(session.close() for session in sessions.values()))
 
     async def send(self, call: Call) -> aiohttp.ClientResponse:
         """Headers of the first answer that is final; the caller reads or releases the body.
@@ -192,7 +197,7 @@ class HttpTransport:
             self._observe(Answer(call, host, code, monotonic() - began, attempt))
 
     async def _once(self, call: Call) -> aiohttp.ClientResponse:
-        session = self._open()
+        session = self._open(call.lane)
         await self._refresh()
         headers = CIMultiDict(() if 'Impersonate-User' in call.headers else self.config.acting_as)
         if self.config.token:

@@ -35,8 +35,6 @@ log = structlog.get_logger('kcontrol.manager')
 
 LEASE_NAMESPACE = 'kube-system'
 MANAGER_LEASE, SCHEDULER_LEASE = 'kube-controller-manager', 'kube-scheduler'
-REQUESTS_AT_ONCE = 64
-"""Of all controllers. Lease renewals have other slots, so they never queue behind a burst of pods."""
 
 
 class UnknownController(ValueError):
@@ -105,7 +103,7 @@ class Manager:
 
     async def lead_controllers(self, client: Client, chosen: Sequence[Controller | Loop]) -> None:
         elector = self._elector(client, MANAGER_LEASE)
-        guarded = client.guarded(elector.check).with_slots(REQUESTS_AT_ONCE)
+        guarded = client.guarded(elector.check)
 
         async def lead() -> None:
             served = await self._served(client, chosen)
@@ -119,7 +117,7 @@ class Manager:
 
     async def lead_scheduler(self, client: Client) -> None:
         elector = self._elector(client, SCHEDULER_LEASE)
-        guarded = client.guarded(elector.check).with_slots(WRITERS)  # renewals of the lease do not wait for these
+        guarded = client.guarded(elector.check).lane('scheduler', WRITERS)
 
         async def lead() -> None:
             await run_scheduler(guarded, self._env, policy=self._policy, metrics=self.metrics)

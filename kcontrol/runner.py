@@ -35,6 +35,8 @@ from kcore.tasks import start_essential, start_restarting
 log = structlog.get_logger('kcontrol')
 
 MANAGER = 'kube-controller-manager'
+REQUESTS_AT_ONCE = 64
+"""Of each controller, so that a burst of pods delays neither other controllers nor the renewal of a lease."""
 _VOLUMES = PERSISTENTVOLUMES, PERSISTENTVOLUMECLAIMS
 RECHECK_MIN_S = 0.05
 """A reconcile that asks to be called again at once is called after this: it must not starve the event loop."""
@@ -63,7 +65,14 @@ class Runner:
             recorder = EventRecorder(client, env, component_of(declared.name))
             queue: WorkQueue[str] = WorkQueue(env)
             ctx = Ctx(
-                client, env, self._informers, recorder, config, queue, declared.name, figures=self.metrics.figures
+                client.lane('controllers', REQUESTS_AT_ONCE),
+                env,
+                self._informers,
+                recorder,
+                config,
+                queue,
+                declared.name,
+                figures=self.metrics.figures,
             )
             ctx.templates = templates
             if declared.name == FEDERATION:

@@ -44,7 +44,7 @@ class TooLarge(aiohttp.ClientPayloadError):
 def session(env: Env, *, connections: int = 100, idle_s: float = 15.0, **options: Any) -> aiohttp.ClientSession:
     """A new session, which the caller closes. Only connecting has a deadline. Needs a running loop.
 
-    connections:  open at once; further requests wait.
+    connections:  open at once; further requests wait. 0: no limit.
     idle_s:       how long an unused connection is kept; 0 closes each after one request.
     """
     connector = env.net.connector(connections, idle_s)

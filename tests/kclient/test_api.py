@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import socket
 
 import pytest
@@ -67,6 +68,26 @@ async def test_a_watch_that_outlasts_its_timeout_is_given_up(client, monkeypatch
     monkeypatch.setattr('kclient.api.WATCH_SILENCE_S', 0.0)
     with pytest.raises(Unavailable, match='watch broke: TimeoutError'):
         await anext(client.watch(CONFIGMAPS, timeout_s=0.01))
+
+
+async def test_watches_leave_connections_for_requests(client, monkeypatch):
+    monkeypatch.setattr('kclient.transport.CONNECTIONS_MAX', 2)
+    before = (await client.list(CONFIGMAPS)).resource_version
+    await client.create(CONFIGMAPS, config('a'))
+    async with contextlib.AsyncExitStack() as stack:
+        for _ in range(3):
+            watch = client.watch(CONFIGMAPS, resource_version=before)
+            stack.push_async_callback(watch.aclose)
+            assert (await anext(watch)).type == 'ADDED'
+        assert await client.get(CONFIGMAPS, 'a', 'default')
+
+
+async def test_a_lane_is_served_while_all_other_connections_are_busy(client, monkeypatch):
+    monkeypatch.setattr('kclient.transport.CONNECTIONS_MAX', 1)
+    async with await client.request('GET', CONFIGMAPS.path(None), params={'watch': 'true'}):
+        with pytest.raises(Timeout):
+            await client.within(0.05).list(CONFIGMAPS)
+        assert (await client.lane('urgent').list(CONFIGMAPS)).items == []
 
 
 async def test_retry_after_is_honoured_for_writes_too(api, client):

@@ -54,3 +54,36 @@ def test_who_hangs_for_longer_than_one_is_patient_holds_up_nobody_who_comes_late
         assert turns._free._value == 2, 'what was written off is not given back again'
 
     World(1).run(scenario())
+
+
+def test_a_long_queue_that_moves_keeps_its_limit_and_its_order():
+    async def scenario() -> None:
+        clock, turns, starts = asyncio.get_running_loop().time, Turns(at_once=1, patience_s=1.0), []
+        began = clock()
+
+        async def work(n: int) -> None:
+            await asyncio.sleep(n / 1000)
+            async with turns.turn():
+                starts.append((n, round(clock() - began, 2)))
+                await asyncio.sleep(0.25)
+
+        await asyncio.gather(*map(work, range(20)))
+        assert starts == [(n, n / 4) for n in range(20)]
+
+    World(1).run(scenario())
+
+
+def test_a_queue_that_stalls_is_released_as_a_whole():
+    async def scenario() -> None:
+        clock, turns = asyncio.get_running_loop().time, Turns(at_once=1, patience_s=1.0)
+        began = clock()
+
+        async def work(n: int) -> float:
+            await asyncio.sleep(n / 1000)
+            async with turns.turn():
+                return await asyncio.sleep(60 if n else 0.5, round(clock() - began, 2))
+
+        assert await asyncio.gather(*map(work, range(5))) == [0, 0.5, 1.5, 1.5, 1.5]
+        assert turns._free._value == 1
+
+    World(1).run(scenario())
