@@ -1,4 +1,4 @@
-"""`python -m bench cluster`: what `Cluster()` costs a test, beside published figures of envtest and kind."""
+"""`python -m bench cluster`: what `Cluster()` costs a test."""
 
 from __future__ import annotations
 
@@ -18,11 +18,6 @@ from bench.common import Figures, Settings, emit, rss_mb
 from kcore.meta.gvk import CONFIGMAPS
 from kctl import testing
 
-PUBLISHED = (
-    ('envtest', 7_000, 'github.com/servicebinding/runtime/issues/47, 2021'),
-    ('kind 0.14', 17_099, 'github.com/kubernetes-sigs/kind/issues/2893, 2022'),
-)
-"""Start times in ms that users reported for their own machines."""
 TESTS = """
 import json, time, pytest
 
@@ -103,5 +98,3 @@ def run(settings: Settings) -> None:
     testing.run(many(2 if settings.smoke else 50))
     gc.collect()
     testing.run(copies(10, 1) if settings.smoke else copies(1000, 5))
-    for name, ms, source in PUBLISHED:
-        emit('cluster', f'{name} start, published and not measured here ({source})', Figures({'ms': [ms]}))

@@ -71,7 +71,30 @@ STORE = (
 )
 
 
-CLUSTER: tuple[Goal, ...] = ()
+SCHEDULER_FLOORS = {
+    'basic': 680, 'node affinity': 220, 'pod affinity': 35, 'anti-affinity': 60, 'spread': 480, 'preemption': 570,
+    'unschedulable': 590, 'mixed churn': 265,
+}  # fmt: skip
+"""Pods per second at 5,000 nodes: at least upstream's, which docs/scheduler.md lists."""
+CLUSTER = (
+    Goal('api', 'kstore/create/100', 'per_core_per_s', least=2_500),
+    Goal('api', 'kstore/get*/100', 'per_core_per_s', least=10_000),
+    Goal('api', 'kstore/watch-1000/*', 'per_core_per_s', least=300_000),
+    *(Goal('schedule', f'{name}, 5000 nodes', 'pods_per_s', least=floor) for name, floor in SCHEDULER_FLOORS.items()),
+    Goal('schedule', 'through the API, 1000 nodes', 'pods_per_s', least=500),
+    Goal('scale', '5000-nodes', 'nodes_ready_s', most=60),
+    Goal('scale', '5000-nodes', 'pods_running_s', most=60),
+    Goal('scale', '5000-nodes', 'api_p99_ms', most=1_000),
+    Goal('footprint', '3 stores, 2 nodes', 'idle_cpu_percent', most=0.5),
+    Goal('footprint', '3 stores, 2 nodes', 'pss_mb', most=150),
+    Goal('footprint', '1 store, 1 node', 'pss_mb', most=100),
+    Goal('footprint', '*', 'warm_up_s', most=2),
+    Goal('cluster', 'cluster: pytest to first call', 'ms', most=1_500),
+    Goal('cluster', 'cluster: each further test', 'ms', most=300),
+    Goal('logs', 'ingest', 'mb_per_cpu_s', least=40),
+    Goal('dashboard', '1000 pods', 'first_rows_ms', most=1_000),
+    Goal('dashboard', '* pods', 'frame_cpu_ms', most=16),
+)
 BUSY = (Goal('*', '*', '*_per_s', 1),)
 """Beside busy loops, no rate falls behind the peer's."""
 
