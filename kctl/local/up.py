@@ -46,7 +46,7 @@ class Reports:
                     self._ready.add(name)
                     self._trouble.pop(name, None)
                 elif what == 'died':
-                    self._trouble[name] = ''.join(detail)
+                    self._trouble[name] = ''.join(detail).removeprefix(f'{name}: ')  # as `Config.load` prints it
                 elif what in ('refused', 'ends'):
                     self._refusal = ''.join(detail)
                 self._changed.notify_all()
