@@ -88,7 +88,8 @@ class Kubelets:
 
 def url_of(node: Obj) -> str:
     """`https://address:port` of a node's agent. Raises InternalError when the node does not say, BadRequest."""
-    if is_simulated(name := name_of(node)):
+    if is_simulated(node):
+        name = name_of(node)
         raise BadRequest(f'node {name} is simulated: its pods have no processes, so no logs, exec, attach or ports')
     status = status_of(node)
     port = (((status.get('daemonEndpoints') or {}).get('kubeletEndpoint')) or {}).get('Port') or KUBELET_PORT

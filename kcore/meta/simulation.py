@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 
-from kcore.meta.objects import Obj, spec_of
+from kcore.meta.objects import Obj, name_of, spec_of
 
 PREFIX = 'simulated.kubeling.dev/'
 """Of the annotations of a script."""
@@ -29,13 +29,14 @@ def node_name(number: int) -> str:
 
 
 def node_number(name: str) -> int:
-    """From 1; 0 for a node that is not simulated."""
+    """From 1; 0 for a name of another form."""
     found = _NAME.fullmatch(name)
     return int(found[1]) if found else 0
 
 
-def is_simulated(node: str) -> bool:
-    return node_number(node) > 0
+def is_simulated(node: Obj) -> bool:
+    """A real node may have such a name, and labels can be edited. The pod network of a Node is immutable."""
+    return is_simulated_address(spec_of(node).get('podCIDR') or '') and node_number(name_of(node)) > 0
 
 
 def simulator_of(number: int) -> int:

@@ -19,7 +19,7 @@ from kclient.informer import Informer
 from kclient.queue import WorkQueue
 from kcore.meta.gvk import LEASES, NODES
 from kcore.meta.objects import Obj, name_of, spec_of, uid_of
-from kcore.meta.simulation import SIMULATOR
+from kcore.meta.simulation import SIMULATOR, is_simulated
 from kcore.meta.times import format_micro, parse_time
 from kcore.tasks import start_essential
 from knode.fleet.config import FleetConfig
@@ -89,11 +89,14 @@ class Nodes:
                 return await self._client.create(NODES, new_node(name, self._config, self._env.clock.wall()))
             except AlreadyExists:
                 node = await self._client.get(NODES, name)
-        patch = settings_patch(node, self._config)
+        patch = settings_patch(node, self._config) if is_simulated(node) else None
         return await self._client.patch(NODES, name, patch) if patch else node
 
     async def _report(self, node: Obj) -> None:
         name, now = name_of(node), self._env.clock.wall()
+        if not is_simulated(node):
+            log.warning('node is not simulated, because a real node has its name', node=name)
+            return
         lease = self._leases.get(name, _Lease(0, 0.0))
         if state_of(node) == UNREACHABLE:
             if lease.duration_s != LAST_LEASE_S:

@@ -8,7 +8,7 @@ from __future__ import annotations
 from kclient.informer import Informer
 from kcore.env import Env
 from kcore.meta.objects import Obj, deleting, is_pod_finished, name_of, status_of, uid_of
-from kcore.meta.simulation import address, node_number
+from kcore.meta.simulation import address, is_simulated, node_number
 from knode.addresses import AddressPool
 from knode.fleet.life import Life, Site
 from knode.fleet.objects import UNREACHABLE, state_of
@@ -71,7 +71,7 @@ class Pods:
 
     def _on_node(self, old: Obj | None, new: Obj | None) -> None:
         name = name_of(new or old or {})
-        if new is None or state_of(new) == UNREACHABLE:
+        if new is None or not is_simulated(new) or state_of(new) == UNREACHABLE:
             if name in self._nodes:
                 self._nodes.pop(name).close()
         elif name in self._nodes:

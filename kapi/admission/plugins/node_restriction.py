@@ -13,7 +13,7 @@ from kapi.authz.node import node_of
 from kapi.errors import Forbidden
 from kapi.storage.cache import Cache
 from kcore.meta import simulation
-from kcore.meta.gvk import PODS
+from kcore.meta.gvk import NODES, PODS
 from kcore.meta.objects import Obj, get_path, spec_of
 from kcore.meta.podrefs import named_in
 
@@ -58,7 +58,12 @@ class NodeRestriction(Plugin):
     def _simulated_node(self, a: Attributes) -> str:
         """The simulator acts as the simulated node that the request is about."""
         node = spec_of(a.old or {}).get('nodeName', '') if a.kind.resource == PODS else a.name
-        if not simulation.is_simulated(node):
+        if a.kind.resource == NODES:
+            known = a.old or a.obj
+        else:  # a Node that was just created or deleted is judged by its name
+            entry = self._cache.peek(f'/registry/nodes/{node}')
+            known = entry.glance() if entry is not None else None
+        if not (simulation.is_simulated(known) if known else simulation.node_number(node)):
             raise self._refusal(a, 'the node simulator can only modify simulated nodes, their leases and their pods')
         return str(node)
 

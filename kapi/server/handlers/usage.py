@@ -63,8 +63,8 @@ async def _pod_metrics(ctx: Context, pods: list[Obj]) -> list[Obj]:
 
 async def _summaries(ctx: Context, nodes: list[Obj], pods: Iterable[Obj]) -> Mapping[str, Obj]:
     """pods: those whose scripts count on simulated nodes."""
-    real = await ctx.server.figures.of([n for n in nodes if not is_simulated(name_of(n))])
-    names = [name_of(n) for n in nodes if is_simulated(name_of(n)) and not condition_is(n, 'Ready', 'Unknown')]
+    real = await ctx.server.figures.of([n for n in nodes if not is_simulated(n)])
+    names = [name_of(n) for n in nodes if is_simulated(n) and not condition_is(n, 'Ready', 'Unknown')]
     return {**real, **simulated.summaries(names, pods, ctx.server.env.clock.wall())} if names else real
 
 

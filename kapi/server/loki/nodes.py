@@ -15,7 +15,7 @@ from kapi.usage.figures import Unreachable
 from kcore.logql.model import CUT, NO_ANSWER, Entry, QueryError, Search
 from kcore.logql.pipeline import LogQuery
 from kcore.meta.objects import Obj
-from kcore.meta.simulation import is_simulated
+from kcore.meta.simulation import SIMULATED, is_simulated
 from kcore.tasks import start_detached, stop
 
 NODES = '/registry/nodes/'
@@ -33,8 +33,9 @@ class Nodes:
     def names(self) -> list[str]:
         """Only `node="name"` narrows them. The API server runs no regular expression of a query."""
         named = {query.exact('node') for query in self._queries}
-        known = (key.removeprefix(NODES) for key in self._ctx.server.cache.resource(NODES).keys)
-        return [name for name in known if (name in named or '' in named) and not is_simulated(name)]
+        unlabelled = (e for e in self._ctx.server.cache.resource(NODES).select(NODES) if SIMULATED not in e.labels)
+        known = (entry.key.removeprefix(NODES) for entry in unlabelled if not is_simulated(entry.obj))
+        return [name for name in known if name in named or '' in named]
 
     async def permitted(self, search: Search) -> Search:
         """Raises Forbidden."""

@@ -9,7 +9,7 @@ from kcontrol.controller import Ctx, Result, Watching, controller, own_key
 from kcontrol.controllers.clusterdns.plan import LABELS, service, subsets
 from kcore.meta.clusterdns import NAMESPACE, SERVICE
 from kcore.meta.gvk import ENDPOINTS, NODES, SERVICES
-from kcore.meta.objects import Obj, name_of
+from kcore.meta.objects import Obj
 from kcore.meta.simulation import is_simulated
 
 KEY = f'{NAMESPACE}/{SERVICE}'
@@ -20,7 +20,7 @@ def dns_key(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
 
 
 def name_server(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
-    return () if is_simulated(name_of(new or old or {})) else (KEY,)
+    return () if is_simulated(new or old or {}) else (KEY,)
 
 
 @controller(

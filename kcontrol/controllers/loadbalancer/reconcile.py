@@ -24,7 +24,6 @@ from kcore.meta.objects import (
     get_path,
     key_of,
     labels_of,
-    name_of,
     set_condition,
     spec_of,
     status_of,
@@ -63,7 +62,7 @@ def _on_service(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
 
 
 def _on_node(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
-    if is_simulated(name_of(new or old or {})):
+    if is_simulated(new or old or {}):
         return ()
     before, after = (node and (_address(node), _lowest_port(node)) for node in (old, new))
     return (KEY,) if before != after else ()
@@ -96,7 +95,7 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
 
 def _settings(c: Ctx) -> Settings:
     """Raises ValueError."""
-    nodes, loopback = [n for n in c.list(NODES) if not is_simulated(name_of(n))], Pool(c.config.load_balancer_cidr)
+    nodes, loopback = [n for n in c.list(NODES) if not is_simulated(n)], Pool(c.config.load_balancer_cidr)
     c.pace(KEY, len(nodes))
     data = get_path(c.get(CONFIGMAPS, SETTINGS) or {}, 'data') or {}
     if unknown := data.keys() - {'addresses'}:

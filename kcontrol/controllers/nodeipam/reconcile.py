@@ -26,7 +26,7 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
     if node is None or _cidrs(node):
         pending.pop(key, None)
         return None
-    nodes = (n for n in c.list(NODES) if not is_simulated(name_of(n)))
+    nodes = (n for n in c.list(NODES) if not is_simulated(n))
     # Networks that were written but that the cache does not show yet are taken too.
     used = [cidr for n in nodes for cidr in _cidrs(n)]
     used += [cidr for name, cidr in pending.items() if name != key]

@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Literal
 
-from kcore.meta.objects import Obj, get_condition, labels_of, name_of, spec_of, status_of
+from kcore.meta.objects import Obj, get_condition, labels_of, spec_of, status_of
 from kcore.meta.simulation import is_simulated
 from kcore.meta.times import format_time, parse_time
 
@@ -52,7 +52,7 @@ class Heart:
     def observe(self, node: Obj, lease: Obj | None, now: float) -> None:
         renewed = str(spec_of(lease or {}).get('renewTime') or '')
         beat = (renewed, str((get_condition(node, 'Ready') or {}).get('lastHeartbeatTime') or ''))
-        if is_simulated(name_of(node)):
+        if is_simulated(node):
             self.lease_s = spec_of(lease or {}).get('leaseDurationSeconds') or 0.0
         if beat != self.beat:
             self.beat, self.since = beat, now

@@ -172,7 +172,7 @@ async def _tried(monitor: Monitor, node: Obj, step: Coroutine[None, None, Obj | 
 def _note_comings_and_goings(c: Ctx, monitor: Monitor, nodes: list[Obj]) -> None:
     present = {str(n['metadata']['uid']): n for n in nodes}
     for uid, node in present.items():
-        if uid not in monitor.names and not is_simulated(name_of(node)):
+        if uid not in monitor.names and not is_simulated(node):
             text = f'Node {name_of(node)} event: Registered Node {name_of(node)} in Controller'
             c.event(node, 'Normal', 'RegisteredNode', text)
         monitor.names[uid] = node

@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from itertools import filterfalse
 
 from kcontrol.controller import Ctx, Result, Watching, controller, own_key
 from kcore.meta.gvk import NODES
-from kcore.meta.objects import Obj, annotations_of, deleting
+from kcore.meta.objects import Obj, annotations_of, deleting, name_of
 from kcore.meta.simulation import is_simulated
 
 ANNOTATION = 'node.alpha.kubernetes.io/ttl'
@@ -30,12 +29,12 @@ def all_nodes(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
         return ()
     held = int(c.state.get('step', 0))
     c.state['step'] = step_for(len(c.informer(NODES).store), held)
-    return filterfalse(is_simulated, c.informer(NODES).store) if c.state['step'] != held else ()
+    return [name_of(n) for n in c.list(NODES) if not is_simulated(n)] if c.state['step'] != held else ()
 
 
 def real_node(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
     """A simulated node caches nothing."""
-    return filterfalse(is_simulated, own_key(c, old, new))
+    return () if is_simulated(new or old or {}) else own_key(c, old, new)
 
 
 @controller('ttl', primary=NODES, concerns=real_node, watches=[Watching(NODES, all_nodes)])

@@ -12,7 +12,7 @@ import pytest
 from kapi import errors
 from kapi.server.handlers import proxy
 from kapi.server.kubelet import url_of
-from kclient.errors import Forbidden
+from kclient.errors import Forbidden, Unavailable
 from kcontrol.expectations import _Expected
 from kcontrol.kinds import DAEMONSETS, JOBS, STATEFULSETS
 from kcontrol.scheduler.cycle import run_scheduler
@@ -273,7 +273,7 @@ async def test_top_shows_the_scripted_usage(fleet):
 
 def test_the_api_server_has_no_address_for_a_simulated_node_or_pod():
     with pytest.raises(errors.BadRequest, match='node simulated-7 is simulated'):
-        url_of({'metadata': {'name': 'simulated-7'}})
+        url_of({'metadata': {'name': 'simulated-7'}, 'spec': {'podCIDR': '250.0.7.0/24'}})
     with pytest.raises(errors.BadRequest, match='accepts no connections'):
         proxy._host(simulation.address(7, 2))
 
@@ -293,3 +293,31 @@ async def test_the_simulator_has_no_rights_to_anything_real(fleet):
     ):
         with pytest.raises(Forbidden):
             await request
+
+
+@with_fleet()
+async def test_a_real_node_with_the_name_of_a_simulated_one_stays_real(fleet):
+    name, status = 'simulated-4', {'addresses': [{'type': 'InternalIP', 'address': '127.0.0.9'}]}
+    await fleet.api.create(NODES, {'metadata': {'name': name}, 'status': status})
+    await fleet.run('p', nodeName=name)
+    await fleet.start(5)
+    await fleet.api.create(NODES, {'metadata': {'name': 'real'}})
+    assert await fleet.shown(1) == {'p': '0/1 Pending 0'}
+    node, other = [await fleet.api.get(NODES, each) for each in (name, 'real')]
+    assert url_of(node).startswith('https://127.0.0.9:')
+    assert node['spec']['podCIDR'] != other['spec']['podCIDR']
+    assert node['metadata']['annotations'] == other['metadata']['annotations']
+    for request in (
+        fleet.own.patch(NODES, name, {'metadata': {'labels': {simulation.SIMULATED: 'true'}}}),
+        fleet.own.delete(PODS, 'p', 'default'),
+        fleet.own.create(LEASES, {'metadata': {'name': name, 'namespace': 'kube-node-lease'}}),
+    ):
+        with pytest.raises(Forbidden):
+            await request
+
+
+@with_fleet()
+async def test_a_log_search_asks_only_the_real_nodes(fleet):
+    await fleet.api.create(NODES, {'metadata': {'name': 'simulated-4'}})  # it has no address
+    with pytest.raises(Unavailable, match='node simulated-4'):
+        await fleet.api._json('GET', '/loki/api/v1/query_range', params={'query': '{pod="p"}'})
