@@ -287,11 +287,11 @@ async def test_flows_end_in_silence_and_beyond_the_limit_the_one_silent_longest(
 
     await serve(10)
     monkeypatch.setattr(udp, 'SWEEP_S', 0.01)
-    monkeypatch.setattr(udp, 'IDLE_S', 0.0)
     proxy.work.flows_max = 1
     proxy.set(to(10, frontends=(UDP,)))
     with datagrams() as one, datagrams() as two:
         assert (await ask(one, b'a'))[0] == '10'
+        monkeypatch.setattr(udp, 'IDLE_S', 0.0)
         await settled(lambda: proxy.work.flows == 0)
         monkeypatch.setattr(udp, 'IDLE_S', 100.0)
         assert (await ask(one, b'a'))[0] == '10'
