@@ -78,6 +78,6 @@ class Components:
         for group in a.user.groups:
             rules = rules + GROUPS.get(group, ())
         for rule in rules:
-            if (a.verb in rule.verbs or rule.verbs is ALL) and _covers(rule, a):
+            if (a.verb in rule.verbs or '*' in rule.verbs) and _covers(rule, a):
                 return ALLOW
         return NO_OPINION
