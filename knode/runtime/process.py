@@ -107,8 +107,8 @@ class ProcessDriver:
         if self._cgroups:
             self._cgroups.sweep()
         self._zygote.ids = await self._env.disk.offload(userns.available)
-        failures, network = await asyncio.gather(self._zygote.probe(), self._networked.refusal())
-        failures['network'] = network
+        # One after the other: preparing the network ends the zygote.
+        failures = await self._zygote.probe() | {'network': await self._networked.refusal()}
         self.capabilities = replace(
             self.capabilities, isolates_fs=not failures['mounts'], isolates_pids=not failures['pids'],
             isolates_network=not failures['network'], ids=self._zygote.ids,

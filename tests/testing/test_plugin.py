@@ -109,7 +109,7 @@ def run_pytest(tmp_path):
         argv = [sys.executable, '-m', 'pytest', *shlex.split(words), '-p', 'kctl.pytest_plugin']
         done = subprocess.run(argv, cwd=tmp_path, env=env, capture_output=True, text=True, check=False)
         assert done.returncode == code, done.stdout + done.stderr
-        assert psutil.wait_procs(processes_below(tmp_path), timeout=30)[1] == []
+        assert [left.info['cmdline'] for left in psutil.wait_procs(processes_below(tmp_path), timeout=30)[1]] == []
         assert code < 0 or not list(tmp_path.glob('tmp/kubeling-*'))
         return done.stdout
 
