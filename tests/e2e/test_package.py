@@ -6,7 +6,6 @@ import os
 import shutil
 import subprocess
 import sys
-import tarfile
 import venv
 from collections.abc import Callable, Iterator
 from importlib.metadata import distribution
@@ -61,8 +60,10 @@ def wheel(tmp_path_factory: pytest.TempPathFactory) -> Path:
         shutil.copytree(ROOT / name, folder / 'source' / name, ignore=shutil.ignore_patterns('__pycache__'))
     for name in ('pyproject.toml', 'README.md', 'LICENSE'):
         shutil.copy(ROOT / name, folder / 'source')
-    with tarfile.open(build(folder / 'source', 'sdist', folder / 'sdist')) as archive:
-        archive.extractall(folder / 'unpacked', filter='data')
+    (folder / 'unpacked').mkdir()
+    subprocess.run(
+        ['tar', '-xf', build(folder / 'source', 'sdist', folder / 'sdist'), '-C', folder / 'unpacked'], check=True
+    )
     return build(next((folder / 'unpacked').iterdir()), 'wheel', folder / 'wheel')
 
 
