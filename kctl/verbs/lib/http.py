@@ -84,12 +84,12 @@ class Http:
             try:
                 response = self._send(connection, method, self._url(path, params), body, headers)
                 raw = response.read()
-            except (http.client.HTTPException, ConnectionError, TimeoutError) as e:
+            except (http.client.HTTPException, ConnectionError, TimeoutError, ssl.SSLError) as e:
                 connection.close()
                 self._kept = None
                 if method == 'GET' and attempt == 0:  # anything else may have been done
                     continue
-                raise Unreachable(f'{method} {path}: {e or type(e).__name__}') from None
+                raise Unreachable(f'{method} {path}: {_why(e)}') from None
             if response.status == 429 and response.getheader('Retry-After') and attempt < TRIES_MAX - 1:
                 asked = response.getheader('Retry-After', '1')
                 threading.Event().wait(min(RETRY_AFTER_MAX_S, float(asked) if asked.isdigit() else 1.0))
@@ -125,8 +125,8 @@ class Http:
                 connection.sock.settimeout(None)
             while chunk := response.read1(65_536):
                 yield chunk
-        except (http.client.HTTPException, ConnectionError, TimeoutError) as e:
-            raise Unreachable(f'{method} {path}: {e or type(e).__name__}') from None
+        except (http.client.HTTPException, ConnectionError, TimeoutError, ssl.SSLError) as e:
+            raise Unreachable(f'{method} {path}: {_why(e)}') from None
         finally:
             connection.close()
 
@@ -202,6 +202,13 @@ class Http:
         raw.settimeout(ANSWER_S)
         connection.sock = raw
         return connection
+
+
+def _why(e: Exception) -> str:
+    """With TLS 1.3, a server refuses the client's certificate only after the request was sent."""
+    if isinstance(e, ssl.SSLError):
+        return f'the server closed the connection: tls: {e.reason or e}'
+    return str(e) or type(e).__name__
 
 
 def _readable(kept: socket.socket) -> bool:
