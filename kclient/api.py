@@ -251,6 +251,8 @@ class Client:
                 yield WatchEvent(frame['type'], frame['object'])
         finally:
             silence.cancel()
+            if response.connection is not None and response.connection.transport is not None:
+                response.connection.transport.abort()  # an orderly TLS close could outlast the event loop
             response.close()
 
     async def request(
