@@ -8,11 +8,12 @@ from pathlib import Path
 from typing import Any
 
 from kclient.errors import NotFound
+from kclient.informer import Informer
 from kcontrol.config import ControlConfig
 from kcontrol.controllers import CONTROLLERS
 from kcontrol.kinds import STATEFULSETS
 from kcontrol.manager import MANAGER_LEASE, Manager
-from kcore.meta.gvk import DEPLOYMENTS, LEASES, PODS, Resource
+from kcore.meta.gvk import DEPLOYMENTS, LEASES, PODS, REPLICASETS, Resource
 from kcore.meta.objects import Obj, deleting, is_pod_ready, name_of
 from kcore.meta.times import parse_time
 from tests.kcontrol.plane import Nodes, Plane, run_virtually
@@ -25,6 +26,11 @@ MANAGERS = {'10.0.0.1': 'one', '10.0.0.2': 'two', '10.0.0.3': 'three'}
 LEASE_S = 15.0
 NODE_AWAY_S = 90.0
 """50 s until it is Unknown, and then what pods tolerate."""
+OVERLAP_S = 0.1
+"""A new ReplicaSet may create a pod just before the old one deletes its own: maxSurge bounds their sizes.
+
+Source: NewRSNewReplicas in pkg/controller/deployment/util/deployment_util.go.
+"""
 RUNNING = ('deployment', 'replicaset', 'statefulset', 'gc', 'nodelifecycle', 'tainteviction', 'podgc')
 
 
@@ -46,6 +52,7 @@ class Ledger:
 
     def __init__(self, pods: Any) -> None:
         self._pods, self._owed = pods, 0
+        self._count, self._since = 0, 0.0
         self.suffered = 0
         self.chosen: list[str] = []
         """Names of serving pods that a controller deleted, in order."""
@@ -66,7 +73,11 @@ class Ledger:
                 self._owed, self.suffered = self._owed + 1, self.suffered + 1
         pods = [p for p in self._pods.store.list() if not deleting(p) and p['status'].get('phase') != 'Failed']
         self.lowest = min(self.lowest, sum(map(serves, pods)) + self._owed)
-        self.highest = max(self.highest, len(pods))
+        now = asyncio.get_running_loop().time()
+        if now - self._since > OVERLAP_S:
+            self.highest = max(self.highest, self._count)
+        if len(pods) != self._count:
+            self._count, self._since = len(pods), now
 
 
 class Fire:
@@ -162,12 +173,16 @@ def test_a_deployment_rolls_ten_times_under_fire(tmp_path):
     async def scenario(plane: Plane) -> None:
         fire = Fire(plane, tmp_path)
         ledger = await fire.start(workload(total, 'v0'), DEPLOYMENTS)
+        sets, sizes = Informer(plane.admin, REPLICASETS), []
+        sets.on_change(lambda *_: sizes.append(sum(rs['spec']['replicas'] for rs in sets.store.list())))
+        plane.start(sets.run())
         for number in range(1, ROLLS + 1):
             ledger.begin()
             await fire.roll(DEPLOYMENTS, number)
             assert ledger.lowest >= total - unavailable, 'by choice never fewer'
             assert ledger.highest <= total + surge, 'never above the surge'
             assert ledger.chosen
+        assert max(sizes) == total + surge
         assert ledger.suffered > 2 * ROLLS
         assert len(fire.leaders) >= 2
 
