@@ -32,10 +32,12 @@ def test_a_thread_gets_a_short_slice_and_keeps_its_nice_value() -> None:
 @pytest.mark.skipif(os.nice(0) != 0 or not Path('/proc/self/autogroup').exists(), reason='needs nice 0 and autogroups')
 @pytest.mark.parametrize('own_session', [True, False])
 def test_the_priority_rises_where_permitted_but_not_for_a_shared_session(own_session: bool) -> None:
-    def last_number(*argv: str) -> int:
-        return int(subprocess.check_output(argv, start_new_session=own_session).split()[-1])
+    def last_word(*argv: str) -> list[str]:
+        """Empty for the autogroup of init's session, which has no nice value."""
+        return subprocess.check_output(argv, start_new_session=own_session, text=True).split()[-1:]
 
-    permitted = last_number('nice', '-n', str(NICE), 'nice') == NICE
-    before = last_number('cat', '/proc/self/autogroup')
+    raised = [str(NICE)]
+    permitted = last_word('nice', '-n', str(NICE), 'nice') == raised
+    before = last_word('cat', '/proc/self/autogroup')
     script = 'from kcore import priority; priority.prefer_latency(); print(open("/proc/self/autogroup").read())'
-    assert last_number(sys.executable, '-c', script) == (NICE if permitted and own_session else before)
+    assert last_word(sys.executable, '-c', script) == (raised if permitted and own_session else before)
