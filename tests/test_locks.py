@@ -66,3 +66,8 @@ def test_a_package_that_only_an_extra_asks_for_is_missed() -> None:
 def test_the_change_log_begins_with_the_version_of_the_package() -> None:
     first = next(line for line in (ROOT / 'CHANGELOG.md').read_text().splitlines() if line.startswith('## '))
     assert first == f'## {__version__}'
+
+
+def test_users_get_the_versions_that_were_tested() -> None:
+    users, tested = (locked((ROOT / name).read_text()) for name in ('requirements.lock', 'requirements-dev.lock'))
+    assert users.items() - tested.items() == set()
