@@ -100,7 +100,7 @@ def claim(lease: Obj, identity: str, timing: Timing, now: datetime) -> Obj:
 
 
 class LeaderElector:
-    """Runs `lead` while this identity holds the lease."""
+    """Runs `lead` while this identity holds the lease. Renewals do not wait for the client's other requests."""
 
     def __init__(
         self,
@@ -115,7 +115,8 @@ class LeaderElector:
         self._name, self._namespace, self._identity = name, namespace, identity
         self.timing = timing if timing is not None else Timing()
         # Leaves time to ask another server. Source: client-go, resourcelock.NewFromKubeconfig.
-        self._client, self._env = client.within(max(self.timing.renew_deadline_s / 2, 1.0)), env
+        deadline_s = max(self.timing.renew_deadline_s / 2, 1.0)
+        self._client, self._env = client.lane('election').within(deadline_s), env
         self._observer = Observer(identity, self.timing)
         self._lease: Obj | None = None
         self._valid_until = float('-inf')

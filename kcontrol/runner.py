@@ -36,7 +36,7 @@ log = structlog.get_logger('kcontrol')
 
 MANAGER = 'kube-controller-manager'
 REQUESTS_AT_ONCE = 64
-"""Of each controller, so that a burst of pods delays neither other controllers nor the renewal of a lease."""
+"""Of each controller, so that a burst of pods delays no other controller."""
 _VOLUMES = PERSISTENTVOLUMES, PERSISTENTVOLUMECLAIMS
 RECHECK_MIN_S = 0.05
 """A reconcile that asks to be called again at once is called after this: it must not starve the event loop."""

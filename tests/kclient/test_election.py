@@ -141,6 +141,8 @@ async def test_a_candidate_that_comes_before_its_api_does_not_wait_a_whole_retry
         def within(self, _):
             return self
 
+        lane = within
+
         async def get(self, *_):
             if self.refused < 3:
                 self.refused += 1
@@ -158,3 +160,12 @@ async def test_a_candidate_that_comes_before_its_api_does_not_wait_a_whole_retry
     log: list[str] = []
     running(candidate.run(leading(log, 'a')))
     await until(lambda: log == ['a starts'])
+
+
+async def test_a_lease_is_taken_while_all_connections_of_the_client_are_busy(client, env, running, until, monkeypatch):
+    monkeypatch.setattr('kclient.transport.CONNECTIONS_MAX', 1)
+    async with await client.request('GET', '/api/v1/configmaps', params={'watch': 'true'}):
+        log: list[str] = []
+        running(elector(client, env, 'a').run(leading(log, 'a')))
+        await until(lambda: log)
+        assert log[0] == 'a starts'
