@@ -30,8 +30,10 @@ log = structlog.get_logger('kclient.transport')
 
 CONNECTIONS_MAX = 100
 """Open connections of one lane; further requests wait for one."""
+OPENING_MAX = 4
+"""TLS handshakes of one lane at once. A server does them in order, so a burst would delay every new client."""
 WATCHES = 'watches'
-"""The lane without a limit: a watch keeps its connection for minutes."""
+"""The lane without limits: a watch keeps its connection for minutes."""
 IDLE_S = 60.0
 """How long an idle connection is kept: a new one costs as much as several requests. API servers close after 90 s."""
 CONNECT_TIMEOUT_S = 5.0
@@ -114,8 +116,10 @@ class HttpTransport:
         if not self._sessions:
             self._tls = self.config.ssl_context()
         if lane not in self._sessions:  # made late: needs a running loop, and must not be shared over a fork
-            limit = 0 if lane == WATCHES else CONNECTIONS_MAX
-            self._sessions[lane] = http.session(self._env, connections=limit, idle_s=IDLE_S, headers=self._headers)
+            limit, opening = (0, 0) if lane == WATCHES else (CONNECTIONS_MAX, OPENING_MAX)
+            self._sessions[lane] = http.session(
+                self._env, connections=limit, opening=opening, idle_s=IDLE_S, headers=self._headers
+            )
         return self._sessions[lane]
 
     async def _refresh(self) -> None:

@@ -21,6 +21,7 @@ from kcore import trust
 from kcore.env import Clock, Env
 from kcore.net import Network
 from kcore.tls import trouble
+from kcore.turns import Turns
 
 if TYPE_CHECKING:
     from aiohttp.client import _RequestContextManager as Request
@@ -30,6 +31,8 @@ HEAD_BYTES_MAX = 10 << 20
 """Status line and headers of one answer together."""
 HEADERS_MAX = 10_000
 CONNECT_TIMEOUT_S = 5.0
+OPENING_PATIENCE_S = 0.5
+"""A connection that takes longer to open no longer holds up the next one."""
 VERBATIM: Mapping[str, Any] = {
     'auto_decompress': False,
     'skip_auto_headers': ('Accept', 'Accept-Encoding', 'Content-Type', 'User-Agent'),
@@ -41,15 +44,20 @@ class TooLarge(aiohttp.ClientPayloadError):
     """An answer is over a limit; the text names the number."""
 
 
-def session(env: Env, *, connections: int = 100, idle_s: float = 15.0, **options: Any) -> aiohttp.ClientSession:
+def session(
+    env: Env, *, connections: int = 100, opening: int = 0, idle_s: float = 15.0, **options: Any
+) -> aiohttp.ClientSession:
     """A new session, which the caller closes. Only connecting has a deadline. Needs a running loop.
 
     connections:  open at once; further requests wait. 0: no limit.
+    opening:      connections that are being opened at once. 0: no limit.
     idle_s:       how long an unused connection is kept; 0 closes each after one request.
     """
     connector = env.net.connector(connections, idle_s)
     # aiohttp limits each header but not their sum, and has no public way to choose the protocol.
     connector._factory = partial(_BoundedHead, loop=asyncio.get_running_loop())  # type: ignore[assignment]
+    if opening:
+        _open_by_turns(connector, Turns(opening, OPENING_PATIENCE_S))
     return aiohttp.ClientSession(
         connector=connector,
         timeout=aiohttp.ClientTimeout(total=None, sock_connect=CONNECT_TIMEOUT_S),
@@ -61,6 +69,16 @@ def session(env: Env, *, connections: int = 100, idle_s: float = 15.0, **options
         middlewares=(partial(_verify_as_go, env.clock),),
         **options,
     )
+
+
+def _open_by_turns(connector: aiohttp.BaseConnector, turns: Turns) -> None:
+    create = connector._create_connection
+
+    async def in_turn(req: aiohttp.ClientRequest, traces: Any, timeout: Any) -> ResponseHandler:
+        async with turns.turn():
+            return await create(req, traces, timeout)
+
+    connector._create_connection = in_turn  # type: ignore[method-assign]
 
 
 class NetworkConnector(aiohttp.BaseConnector):

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import itertools
 import socket
 
+import aiohttp
 import pytest
 from aiohttp import web
 
@@ -27,6 +29,7 @@ from kclient.errors import (
     from_status,
 )
 from kclient.kubeconfig import ClientConfig
+from kclient.transport import OPENING_MAX
 from kcore.meta.gvk import CONFIGMAPS, NODES, Resource
 
 
@@ -107,6 +110,21 @@ async def test_a_crowd_of_requests_shares_a_few_connections(api, client):
     await asyncio.gather(*(client.create(CONFIGMAPS, config(f'c{n}')) for n in range(100)))
     assert len(api.all('configmaps')) == 100
     assert len(api.callers) <= REQUESTS_AT_ONCE
+
+
+async def test_a_burst_of_requests_opens_its_connections_a_few_at_a_time(client, monkeypatch):
+    monkeypatch.setattr('kcore.http.OPENING_PATIENCE_S', 60)
+    create, steps = aiohttp.TCPConnector._create_connection, []
+
+    async def counted(*args):
+        steps.append(1)
+        connection = await create(*args)
+        steps.append(-1)
+        return connection
+
+    monkeypatch.setattr(aiohttp.TCPConnector, '_create_connection', counted)
+    await asyncio.gather(*(client.list(CONFIGMAPS) for _ in range(REQUESTS_AT_ONCE)))
+    assert max(itertools.accumulate(steps)) == OPENING_MAX
 
 
 async def test_requests_that_hang_hold_up_no_others(env, monkeypatch):
