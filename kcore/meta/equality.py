@@ -9,7 +9,10 @@ import orjson
 
 def equal(a: Any, b: Any) -> bool:
     """The order of keys does not count. 1.0 equals 1, because clients write either for the same number."""
-    return a is b or (a == b and (orjson.dumps(a) == orjson.dumps(b) or _same_booleans(a, b)))
+    try:
+        return a is b or (a == b and (orjson.dumps(a) == orjson.dumps(b) or _same_booleans(a, b)))
+    except orjson.JSONEncodeError:  # YAML also has huge numbers, and numbers as keys
+        return _same_booleans(a, b)
 
 
 def _same_booleans(a: Any, b: Any) -> bool:

@@ -12,6 +12,7 @@ from typing import Any
 
 import orjson
 
+from kcore.meta.equality import equal
 from kcore.meta.objects import Obj
 from kcore.meta.schema import ANY, Node
 
@@ -64,7 +65,7 @@ def changes(old: Obj, new: Obj, schema: Node) -> tuple[Tree, Tree]:
     for key, value in new.items():
         if key not in old:
             changed['f:' + key] = _describe(value, schema.child(key) or ANY)
-        elif value is not old[key] and value != old[key]:
+        elif value is not old[key] and not equal(value, old[key]):
             element = 'f:' + key
             changed[element], lost = _changes(old[key], value, schema.child(key) or ANY)
             if lost is not None:
@@ -98,7 +99,7 @@ def _item_changes(old: Obj, new: Obj, node: Node) -> tuple[Tree, Tree]:
     for element, item in new.items():
         if element not in old:
             changed[element] = _describe_item(item, node)
-        elif item != old[element]:
+        elif not equal(item, old[element]):
             changed[element], removed[element] = _changes(old[element], item, node)
     return _tree(changed), _tree(removed)
 
@@ -110,7 +111,7 @@ def _keyed(items: list[Any], node: Node) -> Obj:
 
 def _diff_leaves(old: Any, new: Any, node: Node, at: Path) -> tuple[set[Path], set[Path]]:
     before, after = _leaves_at(old, node, at), _leaves_at(new, node, at)
-    return {p for p, v in after.items() if p not in before or before[p] != v}, before.keys() - after.keys()
+    return {p for p, v in after.items() if p not in before or not equal(before[p], v)}, before.keys() - after.keys()
 
 
 def _tree(children: Mapping[str, Tree], *, member: bool = False) -> Tree:

@@ -15,6 +15,7 @@ from typing import Any, cast
 
 import orjson
 
+from kcore.meta.equality import equal
 from kcore.meta.objects import Obj
 from kcore.meta.schema import ANY, Node
 
@@ -107,7 +108,7 @@ def two_way_merge_patch(old: Mapping[str, Any], new: Mapping[str, Any]) -> Obj:
     patch: Obj = {key: None for key in old if new.get(key) is None and old[key] is not None}
     for key, value in new.items():
         before = old.get(key)
-        if value is None or value == before:
+        if value is None or equal(value, before):
             continue
         if isinstance(value, dict) and isinstance(before, dict):
             if inner := two_way_merge_patch(before, value):

@@ -9,7 +9,8 @@ from hypothesis import strategies as st
 
 from kcore.meta import fields, fieldsets
 from kcore.meta.fields import Manager, apply, conflict_message, record_update
-from kcore.meta.schema import Node
+from kcore.meta.fieldsets import changes
+from kcore.meta.schema import ANY, Node
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
 LATER = datetime(2026, 1, 2, tzinfo=UTC)
@@ -375,3 +376,7 @@ def test_trees_unite_and_subtract_as_their_sets_do(ours, theirs):
         assert orjson.dumps(tree) == orjson.dumps(fieldsets.encode(paths) or None)
         assert (tree is left) == (paths == ours)
     assert (fieldsets.decode(left), fieldsets.decode(right)) == (ours, theirs)
+
+
+def test_a_change_from_one_to_true_changes_the_field():
+    assert changes({'a': {'b': 1, 'c': 1}}, {'a': {'b': True, 'c': 1}}, ANY) == ({'f:a': {'f:b': {}}}, None)

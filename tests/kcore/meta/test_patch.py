@@ -159,3 +159,9 @@ def test_a_bottomless_patch_is_refused():
         patch.merge_patch({}, deep)
     while deep:  # unlink from the top: dropping it whole would recurse in the interpreter
         deep = deep['a']
+
+
+def test_a_change_from_one_to_true_is_in_the_patch():
+    found = patch.two_way_merge_patch({'a': {'b': 1, 'c': 1}, 'd': [0]}, {'a': {'b': True, 'c': 1}, 'd': [False]})
+    assert repr(found) == repr({'a': {'b': True}, 'd': [False]})
+    assert patch.two_way_merge_patch({'a': {80: 10**30}}, {'a': {80: 10**30}}) == {}
