@@ -16,7 +16,7 @@ from kingress.proxy.http1 import tunnel
 from kingress.proxy.http1_backend import Http1Backend
 from kingress.proxy.peers import Downstream, Upstream
 from kingress.proxy.pool import Pool
-from kingress.routing.messages import Filter, Header, Malformed, Request, Response, answer
+from kingress.routing.messages import UNKNOWN, Filter, Header, Malformed, Request, Response, answer
 from kingress.routing.paths import normalise
 from kingress.routing.table import Address, Backend, Limits, Rule, Site
 
@@ -229,6 +229,8 @@ class Exchange:
             self._responding = True
             for change in self._request.after:
                 change(response)
+            if response.status == 204:  # RFC 9110, section 8.6
+                response.length = UNKNOWN
             down.begin(response)
             if response.upgrade:
                 tunnel(up, down)

@@ -74,6 +74,8 @@ class Http1Backend(Http1):
             response.upgrade = special.get(b'upgrade', b'')
             if not response.upgrade or not self._request.upgrade:
                 raise Malformed('a switch of protocols that was not requested')
+            if not self._parser.should_upgrade():  # as in Go's httputil.ReverseProxy
+                raise Malformed('a switch of protocols without Connection: upgrade')
         self._response, self._reusable = response, self._parser.should_keep_alive()
         self._until_close = response.length == UNKNOWN and b'transfer-encoding' not in special
         if self._request.method == b'HEAD':  # the parser expects a body, and faulty backends send one

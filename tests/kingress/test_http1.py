@@ -248,3 +248,23 @@ def test_no_spelling_of_a_forwarding_header_reaches_the_backend(lab: Lab):
     lab.ingress('/ a')
     seen = fetch('/', dict.fromkeys(('X_Forwarded_For', 'X-Forwarded_For', 'X_Real-IP', 'X_Own'), 'mine')).seen
     assert [name for name, value in seen.items() if value == 'mine'] == ['x_own']
+
+
+def test_a_switch_of_protocols_without_its_connection_header_is_refused(lab: Lab, raw):
+    lab.ingress('/ raw')
+    with connect() as client:
+        client.sendall(GET + b'Connection: upgrade\r\nUpgrade: x\r\n\r\n')
+        read(backend := raw())
+        backend.sendall(b'HTTP/1.1 101 Switching Protocols\r\nUpgrade: x\r\n\r\nfirst bytes')
+        assert read(client).startswith(b'HTTP/1.1 502')
+
+
+def test_a_response_without_content_gets_no_length(lab: Lab, raw):
+    lab.ingress('/ raw')
+    with connect() as client:
+        client.sendall(GET + b'\r\n')
+        read(backend := raw())
+        backend.sendall(b'HTTP/1.1 204 No Content\r\nContent-Length: 4\r\n\r\n')
+        head = read(client).lower()
+        assert head.startswith(b'http/1.1 204')
+        assert b'content-length' not in head
