@@ -11,7 +11,7 @@ from kcontrol.controller import Ctx
 from kcontrol.kinds import CONTROLLERREVISIONS
 from kcontrol.revisions import data_of, equal_to, new_revision, next_number, obsolete
 from kcore.meta.gvk import Resource
-from kcore.meta.objects import Obj, name_of, namespace_of, status_of
+from kcore.meta.objects import Obj, deleting, name_of, namespace_of, status_of
 
 
 async def sync_revisions(c: Ctx, owner: Obj, resource: Resource) -> tuple[list[Obj], Obj] | None:
@@ -32,6 +32,8 @@ async def sync_revisions(c: Ctx, owner: Obj, resource: Resource) -> tuple[list[O
 
 async def _create(c: Ctx, owner: Obj, resource: Resource, number: int) -> Obj | None:
     wanted = new_revision(owner, resource, number)
+    if deleting(owner):
+        return wanted  # only for the status: the garbage collector would delete it again
     try:
         return await c.client.create(CONTROLLERREVISIONS, wanted)
     except AlreadyExists:

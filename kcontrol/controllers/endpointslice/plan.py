@@ -66,7 +66,10 @@ def _prefers_near(service: Obj) -> bool:
 
 
 def plan(service: Obj, pods: Iterable[Obj], slices: Iterable[Obj], zones: dict[str, str]) -> Plan:
-    """zones: node name → zone. slices: those that this controller manages for `service`."""
+    """zones: node name → zone. slices: those that this controller manages for `service`.
+
+    A Service that is being deleted gets no new slices, as in k8s.io/endpointslice (`finalize`).
+    """
     wanted: dict[tuple[Port, ...], dict[str, Obj]] = {}
     for pod in sorted(pods, key=name_of):
         if not status_of(pod).get('podIP') or is_pod_finished(pod):
@@ -87,7 +90,7 @@ def plan(service: Obj, pods: Iterable[Obj], slices: Iterable[Obj], zones: dict[s
         create += group.create
         update += group.update
         delete += group.delete
-    return Plan(tuple(create), tuple(update), tuple(delete))
+    return Plan(() if deleting(service) else tuple(create), tuple(update), tuple(delete))
 
 
 class _Group:

@@ -10,7 +10,7 @@ from kcontrol.controllers.endpointslice.plan import MANAGED_LABEL, SERVICE_LABEL
 from kcontrol.controllers.endpointslicemirroring.plan import MANAGER, SUBSET_MAX, mirrored, same, skipped, slices
 from kcontrol.figures import MIRROR_CHANGES
 from kcore.meta.gvk import ENDPOINTS, ENDPOINTSLICES, SERVICES
-from kcore.meta.objects import Obj, labels_of, name_of, namespace_of
+from kcore.meta.objects import Obj, deleting, labels_of, name_of, namespace_of
 
 
 def of_slice(_: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
@@ -34,6 +34,8 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
     wanted: list[Obj] = []
     if endpoints is not None and service is not None and mirrored(endpoints, service):
         wanted = slices(endpoints, service)
+        if deleting(endpoints):  # the garbage collector would delete new slices again
+            wanted = [piece for piece in wanted if name_of(piece) in there]
         if over := skipped(endpoints):
             text = f'A max of {SUBSET_MAX} addresses can be mirrored to EndpointSlices per Endpoints subset.'
             c.event(endpoints, 'Warning', 'TooManyAddressesToMirror', f'{text} {over} addresses were skipped')
