@@ -4,23 +4,19 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
 import pytest
-from axe_playwright_python.sync_playwright import Axe
-from playwright.sync_api import Locator, Page, expect
+from playwright.sync_api import expect
 
 from kclient.kubeconfig import ClientConfig
 from kctl.verbs.lib.http import Http
 from tests.e2e.conftest import LocalCluster
+from tests.ui.steps import SHOP, WEB, Visit, act, barriers, button, expected, go, open_tab, retype, see
 
 pytestmark = [pytest.mark.e2e, pytest.mark.timeout(300)]
 
-Visit = Callable[..., Page]
-SHOP = '/api/v1/namespaces/shop'
-WEB = 'deployments.apps?open=deployments.apps/shop/web&tab='
 MARKUP = '<img src=x onerror=alert(1)>'
 VIEWS = {
     'overview': ('overview', 'FailedScheduling'),
@@ -41,55 +37,6 @@ VIEWS = {
     'history': (f'{WEB}history', 'Recorded since'),
 }
 """Name → the address after `#/`, and a text that shows that the view has its data."""
-
-
-def go(page: Page, address: str) -> None:
-    page.get_by_role('banner').wait_for()
-    page.evaluate('address => { location.hash = `#/${address}` }', address)
-
-
-def see(page: Page, text: str | re.Pattern[str]) -> None:
-    expect(page.locator('body')).to_contain_text(text)
-
-
-def button(within: Page | Locator, name: str) -> Locator:
-    return within.get_by_role('button', name=name, exact=True)
-
-
-def open_tab(page: Page, name: str) -> None:
-    page.get_by_label('Views of the object').get_by_role('link', name=name).click()
-
-
-def act(page: Page, verb: str) -> None:
-    button(page, verb).click()
-    button(page.get_by_role('dialog'), verb).click()
-    expect(page.get_by_role('dialog')).to_have_count(0)
-
-
-def retype(page: Page, old: str, new: str) -> None:
-    """Replace the editor's line that contains `old`, after its indentation."""
-    page.locator('.cm-line', has_text=old).click()
-    page.keyboard.press('End')
-    page.keyboard.press('Shift+Home')
-    page.keyboard.insert_text(new)
-
-
-def expected(console: list[str], pattern: str) -> None:
-    """Chromium logs every refused request."""
-    console[:] = [line for line in console if not re.search(pattern, line)]
-
-
-def barriers(page: Page, *, without: str = 'noscript') -> dict[str, str]:
-    """What axe finds outside the given elements, by rule."""
-    if page.evaluate('!window.axe'):
-        page.evaluate(Axe().axe_script)
-    return page.evaluate(
-        """async exclude => {
-            const {violations} = await axe.run({exclude}, {resultTypes: ['violations'], preload: false});
-            return Object.fromEntries(violations.map(({id, nodes}) => [id, nodes[0].html + nodes[0].failureSummary]));
-        }""",
-        without,
-    )
 
 
 @pytest.mark.parametrize(('width', 'theme'), [(1440, 'light'), (390, 'dark')])
@@ -171,109 +118,6 @@ def test_a_developer_repairs_a_crashing_pod(visit: Visit, api: Http, console: li
     other.goto(f'{api.server}/ui/')
     button(other, 'Sign out').click()
     see(page, 'Sign in to Kubeling')
-
-
-def test_an_edit_keeps_other_changes_and_reports_conflicts(visit: Visit, link: str, api: Http) -> None:
-    path, merge = f'{SHOP}/configmaps/settings', {'Content-Type': 'application/merge-patch+json'}
-    page = visit(link)
-    go(page, 'configmaps?open=configmaps/shop/settings&tab=yaml')
-    retype(page, 'CURRENCY', 'CURRENCY: CHF')
-    api.call('PATCH', path, body={'data': {'OPEN': 'no'}}, headers=merge)
-    button(page, 'Save').click()
-    see(page, re.compile('CHF.*OPEN: "no"'))
-    assert api.get(path)['data'] == {'CURRENCY': 'CHF', 'OPEN': 'no', 'SINCE': '2020-01-01'}
-
-    retype(page, 'CURRENCY', 'CURRENCY: USD')
-    api.call('PATCH', path, body={'data': {'CURRENCY': 'JPY'}}, headers=merge)
-    with page.expect_event('dialog') as asked:
-        page.evaluate('setTimeout(() => { location.hash = "#/pods" })')
-    asked.value.dismiss()
-    button(page, 'Save').click()
-    see(page, 'data.CURRENCY: changed on the server')
-    button(page, 'Discard').click()
-    see(page, 'CURRENCY: JPY')
-
-    go(page, 'secrets?open=secrets/shop/database')
-    see(page, '••••')
-    button(page, 'Edit').click()
-    expect(page.get_by_label('Value')).to_have_value('sésame')
-    page.get_by_label('Value').fill('ö')
-    button(page, 'Save').click()
-    see(page, 'Saved password')
-    assert api.get(f'{SHOP}/secrets/database')['data'] == {'password': 'w7Y='}
-
-
-def open_config_map(page: Page, api: Http, data: dict[str, str], view: str) -> str:
-    """Creates one, and returns its path."""
-    body = {'metadata': {'generateName': 'edited-'}, 'data': data}
-    name = api.call('POST', f'{SHOP}/configmaps', body=body)['metadata']['name']
-    go(page, f'{view}&open=configmaps/shop/{name}')
-    return f'{SHOP}/configmaps/{name}'
-
-
-HOLD_PATCHES = """() => {
-    const real = fetch, gate = new Promise(open => { window.release = open });
-    window.fetch = async (url, options) => { if (options.method === 'PATCH') await gate; return real(url, options) };
-}"""
-WARNS_ON_LEAVING = "!dispatchEvent(new Event('beforeunload', {cancelable: true}))"
-
-
-def test_the_editor_loses_no_edit(visit: Visit, link: str, api: Http) -> None:
-    page = visit(link)
-    path = open_config_map(page, api, {'constructor': 'x', 'size': 'small'}, 'configmaps?tab=yaml')
-    retype(page, 'constructor', 'colour: red')
-    page.evaluate(HOLD_PATCHES)
-    button(page, 'Save').click()
-    retype(page, 'size: ', 'size: large')
-    see(page, 'size: large')
-    page.evaluate('release()')
-    see(page, 'Saved ConfigMap')
-    with page.expect_response(lambda response: response.request.method == 'PATCH'):
-        button(page, 'Save').click()
-    assert api.get(path)['data'] == {'colour': 'red', 'size': 'large'}
-
-
-def test_a_second_editor_does_not_hide_unsaved_changes(visit: Visit, link: str, api: Http) -> None:
-    page = visit(link)
-    path = open_config_map(page, api, {'size': 'small'}, 'create?tab=yaml')
-    see(page, 'size: small')
-    page.get_by_role('main').get_by_role('textbox', name='YAML').press('#')
-    see(page, 'Unsaved changes')
-    api.call('PUT', path, body=api.get(path) | {'data': {'size': 'large'}})
-    see(page, 'size: large')
-    assert page.evaluate(WARNS_ON_LEAVING)
-
-
-def test_a_late_answer_leaves_the_next_dialog_open(visit: Visit, link: str, api: Http, console: list[str]) -> None:
-    page = visit(link)
-    path = open_config_map(page, api, {'file': 'a\r\nb'}, 'configmaps?tab=summary')
-    button(page, 'Edit').click()
-    for message in ('Saved file', 'the object has been modified'):  # the second dialog opens before the first write
-        page.evaluate(HOLD_PATCHES)
-        page.get_by_label('Value').fill('a\nc')
-        for name in ('Save', 'Cancel', 'Edit'):
-            button(page, name).click()
-        page.evaluate('release()')
-        see(page, message)
-        assert (page.get_by_role('dialog').count(), api.get(path)['data']) == (1, {'file': 'a\r\nc'})
-    expected(console, 'status of 409')
-
-
-def test_the_editor_names_the_line_of_each_mistake(visit: Visit, link: str, console: list[str]) -> None:
-    page = visit(link)
-    go(page, 'create')
-    for old, new, message in (
-        ('replicas: 2', 'replicas: two', 'Line 6 spec.replicas: expected int32, not string'),
-        ('image: nginx', 'imag: nginx', 'Line 15 spec.template.spec.containers[0].imag: unknown field'),
-        ('containerPort', '- containerPort: 99999', 'Line 17 spec.template.spec.containers[0].ports[0]'),
-        ('name: hello', 'name: a: b', 'Line 4 Nested mappings'),
-        ('kind:', 'kind: Deploy', 'The cluster has no kind Deploy in apps/v1.'),
-    ):
-        retype(page, old, new)
-        button(page, 'Check').click()
-        expect(page.get_by_role('alert')).to_contain_text(message)
-        button(page, 'Discard').click()
-    expected(console, 'status of (400|422)')
 
 
 def test_custom_resources_by_keyboard(visit: Visit, link: str, api: Http) -> None:
