@@ -10,7 +10,6 @@ from __future__ import annotations
 
 import subprocess
 import sys
-import tarfile
 import tempfile
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -145,6 +144,5 @@ def fetched() -> Iterator[tuple[Path | None, Path, str]]:
             if done.returncode:
                 yield None, root, f'pip could not fetch {arguments[-1]}: {done.stderr.strip().splitlines()[-1]}'
                 return
-        with tarfile.open(next(root.glob('kopf-*.tar.gz'))) as archive:
-            archive.extractall(root / 'source', filter='data')
-        yield next((root / 'source').glob('kopf-*/examples')), root / 'libraries', ''
+        subprocess.run(['tar', '-xzf', next(root.glob('kopf-*.tar.gz')), '-C', root], check=True)
+        yield next(root.glob('kopf-*/examples')), root / 'libraries', ''
