@@ -39,6 +39,8 @@ NAMES = (
     'cluster',
     'footprint',
     'machines',
+    'outage',
+    'move',
     'dashboard',
     'logs',
 )

@@ -26,9 +26,9 @@ IDLE_S = 10.0
 """The period of node heartbeats and of most other periodic work."""
 
 
-def kctl(verb: str, data: Path, *flags: str) -> float:
+def kctl(verb: str, *flags: str) -> float:
     """Seconds from the start of the interpreter to its exit."""
-    argv, began = [sys.executable, '-m', 'kctl', 'cluster', verb, f'--data-dir={data}', *flags], now()
+    argv, began = [sys.executable, '-m', 'kctl', 'cluster', verb, *flags], now()
     env = os.environ | OFFLINE | {'PYTHONDONTWRITEBYTECODE': ''}
     done = subprocess.run(argv, env=env, capture_output=True, text=True, check=False)
     if done.returncode:
@@ -72,15 +72,16 @@ def measure(flags: tuple[str, ...], figures: Figures, settings: Settings) -> Non
     """Cold: a new data directory. Warm: the same directory after `down`."""
     with tempfile.TemporaryDirectory(prefix='bench-') as folder:
         data = Path(folder).resolve()
+        place = f'--data-dir={data}'
         try:
-            figures.add(cold_up_s=kctl('up', data, '--with-parent', '--image-sources=catalogue', *flags))
+            figures.add(cold_up_s=kctl('up', place, '--with-parent', '--image-sources=catalogue', *flags))
             if not settings.smoke:
-                kctl('down', data)
-                figures.add(warm_up_s=kctl('up', data, '--with-parent'))
+                kctl('down', place)
+                figures.add(warm_up_s=kctl('up', place, '--with-parent'))
                 time.sleep(SETTLE_S)
             figures.add(**idle(data, settings.seconds if settings.smoke else max(settings.seconds, IDLE_S)))
         finally:
-            figures.add(down_s=kctl('down', data))
+            figures.add(down_s=kctl('down', place))
 
 
 def run(settings: Settings) -> None:
@@ -90,3 +91,7 @@ def run(settings: Settings) -> None:
         for _ in range(settings.runs):
             measure(SHAPES[case], figures, settings)
         emit('footprint', case, figures)
+    if settings.wants('footprint', 'run') and not settings.smoke:
+        for pods in ('process', 'simulated'):
+            times = [kctl('run', f'--pods={pods}', '--', 'true') for _ in range(settings.runs)]
+            emit('footprint', f'run, {pods} pods', Figures({'whole_s': times}))

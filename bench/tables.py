@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import statistics
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Any
@@ -11,7 +12,10 @@ from bench.goals import goals
 Record = dict[str, Any]
 Row = dict[str, Record]
 """The records of one case, by metric."""
-UNITS = {'_per_s': '/s', '_us': ' µs', '_mb': ' MB', '_kb': ' KB', '_kib': ' KiB', '_percent': ' %', '_pct': ' %'}
+WORDS = {
+    'us': 'µs', 'kib': 'KiB', 'mib': 'MiB', 'percent': '%', 'pct': '%',
+    **{word: word.upper() for word in ('kb', 'mb', 'cpu', 'rss', 'pss', 'api')},
+}  # fmt: skip
 
 
 def medians(records: Iterable[Record]) -> list[Record]:
@@ -67,9 +71,7 @@ def _verdicts(row: Row, *, busy: bool) -> Iterator[str]:
 
 
 def _heading(metric: str) -> str:
-    for suffix, unit in UNITS.items():
-        metric = metric.replace(suffix, unit) if metric.endswith(suffix) else metric
-    return metric.replace('_', ' ').replace('cpu', 'CPU').replace('rss', 'RSS').replace('pss', 'PSS')
+    return re.sub(r' per s$', '/s', ' '.join(WORDS.get(word, word) for word in metric.split('_')))
 
 
 def _cell(record: Record) -> str:

@@ -1,7 +1,7 @@
 """Real images beside plain processes, crun and podman: pull, container start, cost per pod, and traffic.
 
 The images are built from Debian's busybox-static, nginx, wrk and python3, and served by a registry on loopback.
-`--case pull|start|pods|traffic` selects parts. The run ends with a table of the targets.
+`--case pull|start|pods|traffic` selects parts.
 """
 
 from __future__ import annotations
@@ -41,4 +41,3 @@ def run(settings: Settings) -> None:
             with cluster(*FLAGS, KNODE_PODS='250') as data:
                 for part in parts:
                     asyncio.run(part.measure(lab, data))
-    print('\n| figure | measured | target | met |\n|---|---|---|---|', *lab.targets, sep='\n', file=sys.stderr)

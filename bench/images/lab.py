@@ -1,4 +1,4 @@
-"""What the parts of the benchmark share: the registry, a scratch directory, clocks and the table of targets."""
+"""What the parts of the benchmark share: the registry, a scratch directory and clocks."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import contextlib
 import resource
 import time
 from collections.abc import AsyncIterator, Callable, Iterable, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from pathlib import Path
 
 import psutil
@@ -28,7 +28,6 @@ class Lab:
     directory: Path
     registry: RegistryServer
     ids: Ids
-    targets: list[str] = field(default_factory=list)
 
     def wants(self, case: str) -> bool:
         return self.settings.wants('images', case)
@@ -58,10 +57,6 @@ class Lab:
         finally:
             await images.close()
             await remove_trees(env, self.ids, [root])
-
-    def target(self, figure: str, value: float, relation: str, limit: float) -> None:
-        met = value <= limit if relation == '≤' else value >= limit
-        self.targets.append(f'| {figure} | {value:,.2f} | {relation} {limit:g} | {"yes" if met else "**no**"} |')
 
 
 def report_starts(case: str, cpu_s: Sequence[float], wall_s: Sequence[float]) -> float:

@@ -70,11 +70,8 @@ async def measure(lab: Lab, data: Path) -> None:
             figures[kind].add(cpu_s=processes_cpu_s(_processes(data)) - cpu)
             figures[kind].add(**{f'{k}_kib_per_pod': (v - before[k]) / count for k, v in _footprint_kib(data).items()})
     ours, plain = figures['image'], figures['process']
+    ours.add(added_cpu_s=ours.median('cpu_s') - plain.median('cpu_s'))
     emit('images', f'{count} pods', ours, ('process pods', plain))
-    lab.target(f'{count} pods, CPU s over process pods', ours.median('cpu_s') - plain.median('cpu_s'), '≤', 1)
-    disk = ours.median('disk_kib_per_pod')
-    lab.target('disk per pod, KiB over a process pod', disk - plain.median('disk_kib_per_pod'), '≤', 64)
-    lab.target('disk per pod, KiB in all', disk, '≤', 64)
 
 
 def _processes(data: Path) -> set[psutil.Process]:

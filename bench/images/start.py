@@ -8,7 +8,7 @@ from pathlib import Path
 
 import psutil
 
-from bench.common import now
+from bench.common import Figures, emit, now
 from bench.images.lab import Lab, processes_cpu_s, report_starts
 from bench.pods import BenchError
 from kcore.env import Env
@@ -38,7 +38,7 @@ async def measure(lab: Lab) -> None:
             await driver.close()
     cpu_ms = {case: report_starts(case, *zip(*pairs, strict=True)) for case, pairs in samples.items()}
     extra = cpu_ms['image container'] - cpu_ms['plain process']
-    lab.target('container start, CPU ms over a plain process', extra, '≤', 10)
+    emit('images', 'start, image container', Figures({'added_cpu_ms': [extra]}))
 
 
 def _process() -> tuple[float, float]:

@@ -91,9 +91,7 @@ def _compare(lab: Lab, mode: str, paths: dict[str, tuple[Run, str, int]]) -> Non
             cpu = {f'{kind}_us': 1e6 * spent[kind] / int(found[1]) for kind in ('user', 'system', 'softirq')}
             figures[name].add(requests_per_s=float(found[2]), errors=errors, **cpu)
     for name, measured in figures.items():
-        emit('images', f'{name}, {mode}', measured)
-    share = figures['pod to pod'].median('requests_per_s') / figures['loopback'].median('requests_per_s')
-    lab.target(f'pod to pod, {mode}, % of loopback', 100 * share, '≥', 70)
+        emit('images', f'{name}, {mode}', measured, None if name == 'loopback' else ('loopback', figures['loopback']))
 
 
 def _on_host(*argv: str) -> str:

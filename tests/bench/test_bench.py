@@ -90,6 +90,11 @@ def test_a_comparison_names_peer_value_and_ratio(name: str):
         assert 'ratio' in figure
 
 
+@pytest.mark.skipif(not etcds(), reason='no etcd on this machine')
+def test_the_move_benchmark_goes_both_ways():
+    assert [figure['metric'] for figure in bench('move') if figure['value']] == ['to_etcd_s', 'back_s']
+
+
 def test_protobuf_fields_come_back_as_they_were_written():
     kv = message((1, b'key'), (3, 300), (5, b'\x00' * 200))
     assert dict(fields(kv)) == {1: b'key', 3: 300, 5: bytes(200)}

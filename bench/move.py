@@ -1,0 +1,43 @@
+"""The time of `kctl store move` for a running cluster, to etcd and back."""
+
+from __future__ import annotations
+
+import asyncio
+import subprocess
+import sys
+from pathlib import Path
+
+from bench.common import Figures, Settings, emit, etcds, now
+from kclient.api import Client
+from kclient.kubeconfig import load
+from kcore.env import Env
+from kcore.meta.gvk import CONFIGMAPS
+from scripts import localcluster
+
+OBJECTS, OBJECT_KB = 5_000, 2
+
+
+def run(settings: Settings) -> None:
+    if not (found := etcds()):
+        print('bench move: skipped: there is no etcd here', file=sys.stderr)
+        return
+    objects, figures = 10 if settings.smoke else OBJECTS, Figures()
+    with found[0].start() as etcd, localcluster.cluster('--nodes=0') as data:
+        asyncio.run(_fill(data, objects))
+        members = ','.join(f'{host}:{port}' for host, port in etcd.endpoints)
+        for n in range(settings.runs):
+            figures.add(to_etcd_s=_move(data, f'etcd://{members}/run-{n}'), back_s=_move(data, 'builtin'))
+    emit('move', f'{objects} objects of {OBJECT_KB} KB', figures)
+
+
+async def _fill(data: Path, objects: int) -> None:
+    env = Env.real()
+    obj = {'metadata': {'generateName': 'c-', 'namespace': 'default'}, 'data': {'k': 'v' * 1000 * OBJECT_KB}}
+    async with Client(load(data / 'kubeconfig', env), env, user_agent='bench') as client:
+        await asyncio.gather(*(client.create(CONFIGMAPS, obj) for _ in range(objects)))
+
+
+def _move(data: Path, to: str) -> float:
+    argv, began = [sys.executable, '-m', 'kctl', 'store', 'move', f'--data-dir={data}', f'--to={to}'], now()
+    subprocess.run(argv, check=True, cwd=localcluster.ROOT, stdout=sys.stderr)
+    return now() - began

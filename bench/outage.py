@@ -1,0 +1,41 @@
+"""The longest pause of a client's writes when one of three servers fails. A lost write fails the run.
+
+Machines are network namespaces. The client runs on an agent and writes through that machine's balancer.
+"""
+
+from __future__ import annotations
+
+import itertools
+import sys
+import tempfile
+from pathlib import Path
+
+from bench.common import Figures, Settings, emit
+from bench.pods import BenchError
+from scripts.chaos_machines import FAULTS, Writer, failed, meanwhile
+from scripts.lab import Lab, unavailable
+from scripts.labcluster import LabCluster
+
+
+def run(settings: Settings) -> None:
+    if unavailable():
+        print(f'bench outage: skipped: {unavailable()}', file=sys.stderr)
+        return
+    cases = {fault: Figures() for fault in FAULTS[: 1 if settings.smoke else None] if settings.wants('outage', fault)}
+    with tempfile.TemporaryDirectory() as folder, Lab(Path(folder)) as lab:
+        cluster = LabCluster(lab)
+        *servers, agent = cluster.form(3, 1)
+        writer = Writer(cluster, agent, servers[0])
+        with meanwhile(writer.run):
+            for _, fault, role in itertools.product(range(settings.runs), cases, ('leader', 'follower')):
+                leader = cluster.leader(servers[0])
+                victim = leader if role == 'leader' else next(server for server in servers if server is not leader)
+                writer.progress()
+                writer.longest_gap_s = 0.0
+                with failed(cluster, victim, fault):
+                    writer.progress()
+                    cases[fault].add(**{f'{role}_s': writer.longest_gap_s})
+        if lost := set().union(*map(writer.lost, servers)):
+            raise BenchError(f'acknowledged writes are lost: {sorted(lost)}')
+    for fault, figures in cases.items():
+        emit('outage', fault, figures)
