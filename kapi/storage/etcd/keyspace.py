@@ -106,21 +106,19 @@ class Keyspace:
         last = max((head.revision for head in (await self._client.range(self._head)).items), default=0)
         if last <= after:
             return None
-        unknown = StorageUnavailable('the reply of etcd was lost; the write may have taken effect')
         try:
-            async with (
-                asyncio.timeout(self._settings.deadline_s),
-                aclosing(self._client.watch(self._head, b'', after + 1)) as watch,
-            ):
-                async for changes in watch:
-                    for head, _ in changes:
-                        if head.value == mark:
-                            return head.revision
-                        if head.revision >= last:
-                            return None
+            async with asyncio.timeout(self._settings.deadline_s):
+                while True:
+                    async with aclosing(self._client.watch(self._head, b'', after + 1)) as watch:
+                        async for changes in watch:
+                            for head, _ in changes:
+                                if head.value == mark:
+                                    return head.revision
+                                if (after := head.revision) >= last:
+                                    return None
+                    await asyncio.sleep(REWATCH_S)
         except (TimeoutError, Compacted) as e:
-            raise unknown from e
-        raise unknown
+            raise StorageUnavailable('the reply of etcd was lost; the write may have taken effect') from e
 
     async def changes(self, after: int) -> AsyncGenerator[list[messages.Change], None]:
         """All later changes, across failures of members. Raises Compacted, Replaced, StorageUnavailable."""

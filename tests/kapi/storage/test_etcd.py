@@ -11,7 +11,7 @@ import pytest
 
 from kapi.storage.base import Compacted, KeyExists, StorageError, StorageFull, StorageUnavailable, ValueTooLarge
 from kapi.storage.cache import Cache
-from kapi.storage.etcd import grpc
+from kapi.storage.etcd import grpc, messages
 from kapi.storage.etcd.keyspace import Replaced, State
 from kapi.storage.etcd.members import EtcdMembers
 from kapi.storage.urls import open_storage
@@ -92,6 +92,24 @@ async def test_a_lost_reply_does_not_change_the_result_of_a_write(etcd, connect,
     changed = await lossy(storage.update(PODS + 'a', increment, origin=made))
     assert await storage.get(PODS + 'a') == changed
     assert (await lossy(storage.delete(PODS + 'a', origin=changed))).value == b'1'
+
+
+async def test_the_search_for_a_lost_reply_outlasts_another_lost_connection(etcd, connect, monkeypatch):
+    storage, only, watch_reply = await connect(etcd.url()), grpc.Call.only, messages.watch_reply
+
+    async def lose_reply(call):
+        monkeypatch.setattr(grpc.Call, 'only', only)
+        await only(call)
+        raise ConnectionResetError
+
+    def lose_watch(_):
+        monkeypatch.setattr(messages, 'watch_reply', watch_reply)
+        raise ConnectionResetError
+
+    monkeypatch.setattr(grpc.Call, 'only', lose_reply)
+    monkeypatch.setattr(messages, 'watch_reply', lose_watch)
+    assert await storage.create(PODS + 'a', b'0') == await storage.get(PODS + 'a')
+    assert messages.watch_reply is watch_reply
 
 
 async def test_large_values_and_many_calls_pass_flow_control(etcd, connect):
