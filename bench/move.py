@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import os
 import subprocess
 import sys
 from pathlib import Path
@@ -39,5 +40,5 @@ async def _fill(data: Path, objects: int) -> None:
 
 def _move(data: Path, to: str) -> float:
     argv, began = [sys.executable, '-m', 'kctl', 'store', 'move', f'--data-dir={data}', f'--to={to}'], now()
-    subprocess.run(argv, check=True, cwd=localcluster.ROOT, stdout=sys.stderr)
+    subprocess.run(argv, check=True, cwd=localcluster.ROOT, env=os.environ | localcluster.OFFLINE, stdout=sys.stderr)
     return now() - began
