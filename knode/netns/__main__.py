@@ -1,6 +1,6 @@
 """The holder's program, run by path with `python -I -S`.
 
-Arguments are `network=NAME ids=IDS`, or `network=NAME user=FD router=FD` with the namespaces that its agent still has.
+Arguments are `network=NAME ids=IDS`, or `Spaces.arguments` with the namespaces that its agent still has.
 Descriptor 0 is the agent's connection. The holder listens at an abstract Unix socket, which only one process can have:
 where there is another holder, this one says so and ends.
 """
@@ -19,7 +19,7 @@ from knode import userns  # noqa: E402 — the path above has to come first
 from knode.netns import wire  # noqa: E402
 from knode.netns.holder import Holder  # noqa: E402
 from knode.netns.router import Router  # noqa: E402
-from knode.netns.spaces import CLONE_NEWNET, CLONE_NEWUSER, NO_USER, Spaces, enter, find, new_network  # noqa: E402
+from knode.netns.spaces import CLONE_NEWNET, CLONE_NEWUSER, NO_USER, Spaces, enter, find, new_network, this_machine  # noqa: E402
 from knode.runtime.shim.host import close_all_but  # noqa: E402
 
 BACKLOG = 64
@@ -43,8 +43,9 @@ def main() -> None:
     except OSError:
         wire.send(agent, {'taken': True})
         return
+    machine = this_machine()  # before this process moves into the router
     try:
-        holder = Holder(given['network'], listener, *_namespaces(given))
+        holder = Holder(given['network'], machine, listener, *_namespaces(given))
     except OSError as e:
         wire.send(agent, {'error': str(e)})
         return

@@ -20,8 +20,9 @@ from knode.netns.spaces import CLONE_NEWNET, NO_USER, Spaces, enter, keepers
 
 
 class Holder:
-    def __init__(self, name: str, listener: socket.socket, spaces: Spaces, router: Router) -> None:
-        self._name, self._listener, self._spaces, self._router = name, listener, spaces, router
+    def __init__(self, name: str, machine: str, listener: socket.socket, spaces: Spaces, router: Router) -> None:
+        self._name, self._machine = name, machine
+        self._listener, self._spaces, self._router = listener, spaces, router
         self._probed = False
         self._agents: set[socket.socket] = set()
         self._keepers: set[int] = set()
@@ -51,7 +52,7 @@ class Holder:
 
     def _look(self) -> bool:
         """Whether processes of pods are there without an agent; their ends wake us."""
-        for pid in keepers(self._name):
+        for pid in keepers(self._name, self._machine):
             with contextlib.suppress(ProcessLookupError):
                 process = os.pidfd_open(pid)
                 self._keepers.add(process)

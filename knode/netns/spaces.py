@@ -1,7 +1,8 @@
 """The namespaces that all pods of a cluster on this machine share, and how they are found again.
 
-A process that keeps them alive says so by its arguments, `network=NAME user=FD router=FD`: the holder, and each zygote
-with the shims that it has forked. So a new holder finds them as long as one pod lives, whatever else was killed.
+A process that keeps them alive says so by its arguments, `network=NAME user=FD router=FD machine=ID`: the holder, and
+each zygote with the shims that it has forked. So a new holder finds them as long as one pod lives, whatever else was
+killed. Shims of earlier builds name no machine.
 """
 
 from __future__ import annotations
@@ -16,7 +17,9 @@ from knode.runtime.shim import host
 CLONE_NEWUSER, CLONE_NEWNET = 0x10000000, 0x40000000
 NO_USER = -1
 _libc = ctypes.CDLL(None, use_errno=True)
-_ARGUMENTS = re.compile(r'\0network=(?P<name>[^\0]+)\0user=(?P<user>-?\d+)\0router=(?P<router>\d+)\0')
+_ARGUMENTS = re.compile(
+    r'\0network=(?P<name>[^\0]+)\0user=(?P<user>-?\d+)\0router=(?P<router>\d+)\0(machine=(?P<machine>\d+)\0)?'
+)
 _UID = re.compile(r'\nUid:\t\d+\t(\d+)\t')
 
 
@@ -31,7 +34,7 @@ class Spaces:
 
     def arguments(self, name: str) -> list[str]:
         """Of a process that keeps both descriptors open under their present numbers."""
-        return [f'network={name}', f'user={self.user}', f'router={self.router}']
+        return [f'network={name}', f'user={self.user}', f'router={self.router}', f'machine={this_machine()}']
 
     @property
     def descriptors(self) -> list[int]:
@@ -47,9 +50,14 @@ class Spaces:
             os.close(fd)
 
 
+def this_machine() -> str:
+    """The caller's network namespace. Clusters in different ones may have the same API address and name."""
+    return str(os.stat('/proc/self/ns/net').st_ino)
+
+
 def find(name: str) -> Spaces | None:
     """The namespaces of a cluster that some process still keeps."""
-    for pid in keepers(name):
+    for pid in keepers(name, this_machine()):
         try:
             matched = _ARGUMENTS.search(host.read_file(f'/proc/{pid}/cmdline').decode())
             assert matched is not None
@@ -60,7 +68,7 @@ def find(name: str) -> Spaces | None:
     return None
 
 
-def keepers(name: str) -> list[int]:
+def keepers(name: str, machine: str) -> list[int]:
     """Processes that keep a cluster's namespaces, without the caller."""
     found = []
     for pid in (int(entry) for entry in os.listdir('/proc') if entry.isdigit()):
@@ -68,7 +76,8 @@ def keepers(name: str) -> list[int]:
             matched = _ARGUMENTS.search(host.read_file(f'/proc/{pid}/cmdline').decode(errors='replace'))
         except OSError:
             continue
-        if matched and matched['name'] == name and pid != os.getpid() and _is_trusted(pid):
+        ours = matched and matched['name'] == name and matched['machine'] in (machine, None)
+        if ours and pid != os.getpid() and _is_trusted(pid):
             found.append(pid)
     return found
 

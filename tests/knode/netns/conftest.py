@@ -16,7 +16,7 @@ import pytest
 from kcore.env import Env
 from knode import userns
 from knode.netns.networks import PodNetworks
-from knode.netns.spaces import keepers
+from knode.netns.spaces import keepers, this_machine
 
 IDS = userns.available()
 INMATE = Path(__file__).parent / 'inmate.py'
@@ -61,7 +61,7 @@ async def name() -> AsyncIterator[str]:
     """Of a cluster that nobody else has. Afterwards no process of it is left."""
     found = f'test-{os.getpid()}-{next(_numbers)}'
     yield found
-    await until(lambda: not keepers(found) and not holders(found))
+    await until(lambda: not keepers(found, this_machine()) and not holders(found))
 
 
 @pytest.fixture

@@ -7,6 +7,8 @@ import errno
 import os
 import signal
 import socket
+import subprocess
+import sys
 
 import pytest
 
@@ -14,6 +16,7 @@ from kcore.env import Env
 from knode.errors import NetworkError
 from knode.netns import wire
 from knode.netns.networks import PodNetworks
+from knode.netns.spaces import keepers, this_machine
 from tests.knode.netns.conftest import IDS, Make, Pod, holders, until
 
 A, B = '127.64.0.2', '127.64.0.3'
@@ -113,6 +116,30 @@ async def test_agents_share_one_holder_that_ends_with_the_last_pod(networks: Pod
     await still_alive(name)
     await b.kill()
     await until(lambda: not holders(name))
+
+
+PRINT_ROUTER = """
+import asyncio, sys
+from tests.knode.netns.conftest import IDS, Env, PodNetworks
+asyncio.run((networks := PodNetworks(Env.real(), sys.argv[1], IDS)).prepare())
+print(networks._spaces().router_id)
+"""
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason='needs a second network namespace of the same user')
+async def test_a_cluster_with_the_same_address_in_another_network_shares_nothing(networks, pod: Make, name: str):
+    await pod(networks, A)
+    ours, argv = holders(name), ['unshare', '--net', sys.executable, '-c', PRINT_ROUTER, name]
+    assert int(await asyncio.to_thread(subprocess.check_output, argv)) != networks._spaces().router_id
+    await until(lambda: holders(name) == ours)
+
+
+async def test_a_pod_of_a_build_that_named_no_machine_is_still_found(networks, pod: Make, name: str, monkeypatch):
+    arguments, descriptors = networks.keeping()
+    monkeypatch.setattr(networks, 'keeping', lambda: (arguments[:3], descriptors))
+    a = await pod(networks, A)
+    await a.do('listen', 'web', '0.0.0.0', 80)
+    assert keepers(name, this_machine()) == [a.process.pid]
 
 
 async def still_alive(name: str) -> None:
