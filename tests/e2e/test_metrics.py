@@ -88,7 +88,11 @@ def first_column(lines: list[str]) -> list[str]:
 
 def test_kctl_shows_the_same(burning: LocalCluster) -> None:
     for what in (('node',), ('pod', '-n', NAMESPACE, '--containers'), ('pod', '-A', '--sum')):
-        ours, theirs = (run('top', *what).stdout.splitlines() for run in (burning.kctl, burning.kubectl))
+        while True:  # pods get their first samples meanwhile
+            runs = burning.kubectl, burning.kctl, burning.kubectl
+            theirs, ours, again = (run('top', *what).stdout.splitlines() for run in runs)
+            if first_column(theirs) == first_column(again):
+                break
         assert ours[0].split() == theirs[0].split()
         assert first_column(ours) == first_column(theirs)
 
