@@ -14,7 +14,7 @@ from collections import OrderedDict, deque
 from collections.abc import Iterable
 from dataclasses import dataclass
 from datetime import datetime
-from typing import Literal, NoReturn
+from typing import Generic, Literal, NoReturn, TypeVar
 
 import structlog
 
@@ -22,7 +22,7 @@ from kclient.api import Client
 from kclient.errors import AlreadyExists, ApiError, ClientError, Forbidden, NotFound
 from kcore.env import Env
 from kcore.meta.gvk import EVENTS
-from kcore.meta.objects import Obj
+from kcore.meta.objects import Obj, uid_of
 from kcore.meta.times import format_time
 from kcore.tasks import start
 
@@ -71,12 +71,34 @@ class _Known:
     first: datetime
 
 
-class _Lru(OrderedDict[tuple[str, ...], object]):
-    def remember(self, key: tuple[str, ...], value: object) -> None:
-        self[key] = value
-        self.move_to_end(key)
-        if len(self) > CACHE_MAX:
-            self.popitem(last=False)
+_Key = tuple[str, ...]
+"""Begins with the uid of the object."""
+V = TypeVar('V')
+
+
+class _Lru(Generic[V]):
+    def __init__(self) -> None:
+        self._values: OrderedDict[_Key, V] = OrderedDict()
+        self._by_uid: dict[str, list[_Key]] = {}
+        self.get = self._values.get
+
+    def remember(self, key: _Key, value: V) -> None:
+        if key not in self._values:
+            self._by_uid.setdefault(key[0], []).append(key)
+        self._values[key] = value
+        self._values.move_to_end(key)
+        if len(self._values) > CACHE_MAX:
+            self.forget(next(iter(self._values)))
+
+    def forget(self, key: _Key) -> None:
+        if self._values.pop(key, None) is not None:
+            self._by_uid[key[0]].remove(key)
+            if not self._by_uid[key[0]]:
+                del self._by_uid[key[0]]
+
+    def forget_object(self, uid: str) -> None:
+        for key in self._by_uid.pop(uid, ()):
+            del self._values[key]
 
 
 class Correlator:
@@ -84,9 +106,9 @@ class Correlator:
 
     def __init__(self, component: str, host: str) -> None:
         self._component, self._host = component, host
-        self._known = _Lru()
-        self._similar = _Lru()
-        self._buckets = _Lru()
+        self._known = _Lru[_Known]()
+        self._similar = _Lru[tuple[float, frozenset[str]]]()
+        self._buckets = _Lru[float]()
 
     def take(self, fact: Fact, now: float, suffix: str) -> tuple[str, Obj, int] | None:
         """(name, Event, count): count 1 is a create, more is a patch of the Event `name`.
@@ -96,7 +118,7 @@ class Correlator:
         message = self._message(fact, now)
         key = self._key(fact, message)
         known = self._known.get(key)
-        if not isinstance(known, _Known):
+        if known is None:
             known = _Known(f'{fact.involved.get("name", "")}.{suffix}', 0, fact.at)
         known.count += 1
         self._known.remember(key, known)
@@ -105,23 +127,26 @@ class Correlator:
 
     def forget(self, fact: Fact, message: str) -> None:
         """The server lost the Event (its TTL passed): start it anew."""
-        self._known.pop(self._key(fact, message), None)
+        self._known.forget(self._key(fact, message))
 
-    def _key(self, fact: Fact, message: str) -> tuple[str, ...]:
+    def forget_object(self, uid: str) -> None:
+        for cache in (self._known, self._similar, self._buckets):
+            cache.forget_object(uid)
+
+    def _key(self, fact: Fact, message: str) -> _Key:
         """What makes two facts one Event: all combined messages of a reason share theirs."""
         same = COMBINED if message.startswith(COMBINED) else message
         field_path = str(fact.involved.get('fieldPath') or '')
         return (*self._object_key(fact), field_path, fact.type, fact.reason, same)
 
-    def _object_key(self, fact: Fact) -> tuple[str, ...]:
+    def _object_key(self, fact: Fact) -> _Key:
         ref = fact.involved
-        return tuple(str(ref.get(k) or '') for k in ('kind', 'namespace', 'name', 'uid', 'apiVersion'))
+        return tuple(str(ref.get(k) or '') for k in ('uid', 'kind', 'namespace', 'name', 'apiVersion'))
 
     def _allowed(self, fact: Fact, now: float) -> bool:
         """Token bucket per object, kept as the time at which it was last empty."""
         key = self._object_key(fact)
-        empty_at = self._buckets.get(key)
-        base = max(empty_at if isinstance(empty_at, float) else float('-inf'), now - BURST / REFILL_PER_S)
+        base = max(self._buckets.get(key, float('-inf')), now - BURST / REFILL_PER_S)
         after = base + 1 / REFILL_PER_S
         if after > now + 1e-6:
             return False
@@ -131,8 +156,7 @@ class Correlator:
     def _message(self, fact: Fact, now: float) -> str:
         text = fact.message[:MESSAGE_MAX]
         key = (*self._object_key(fact), fact.type, fact.reason)
-        entry = self._similar.get(key)
-        last, messages = entry if isinstance(entry, tuple) else (now, frozenset())
+        last, messages = self._similar.get(key) or (now, frozenset())
         if now - last > SIMILAR_WINDOW_S:
             messages = frozenset()
         told = text in messages or len(messages) < SIMILAR_MAX - 1
@@ -215,6 +239,11 @@ class EventRecorder:
         involved = reference(obj) | ({'fieldPath': field_path} if field_path else {})
         self._queue.append(Fact(involved, type_, reason, message, self._env.clock.wall()))
         self._wake.set()
+
+    def forget_deleted(self, old: Obj | None, new: Obj | None) -> None:
+        """An informer's handler. Without it, deleted objects take memory until the caches are full."""
+        if old is not None and new is None:
+            self._correlator.forget_object(uid_of(old))
 
     async def run(self) -> NoReturn:
         """Send what is recorded, in groups, for ever. Cancelled, it first sends what waits, for FLUSH_S at most."""

@@ -274,6 +274,7 @@ def _feed(ctx: Ctx, declared: Controller, triggers: Triggers) -> None:
         ctx.informer(resource).on_change(changed)
 
     follow(declared.primary, declared.concerns)
+    ctx.informer(declared.primary).on_change(ctx.recorder.forget_deleted)
     for resource in declared.owns:
         follow(resource, controller_keys(declared.primary))
     for watching in declared.watches:

@@ -17,8 +17,8 @@ JUDGED_S_MIN = 600.0
 """In a shorter run the bounded windows are still filling."""
 SHORT_WINDOWS = {'KAPI_EVENT_TTL_S': '60', 'KAPI_WATCH_HISTORY_MIB': '8', 'KSTORE_COMPACT_AGE_S': '60'}
 """With these settings, Events, watch history and old revisions reach their steady size before the judged time."""
-ALLOWED_MB = {'store': 16, 'api': 16, 'simulator': 8, 'manager': 24}
-"""For fragmentation and small caches. A manager also refills its event recorders, 4,096 entries each, after a kill."""
+ALLOWED_MB = {'store': 16, 'api': 16, 'simulator': 8, 'manager': 8}
+"""For fragmentation and small caches."""
 
 
 def peaks(samples: Sequence[float]) -> list[float]:

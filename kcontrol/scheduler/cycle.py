@@ -172,6 +172,8 @@ class Scheduler:
             informer = Informer(self._client, resource, transform=strip_managed_fields)
             informer.on_change(handler)
             informers.append(informer)
+        for recorder in self._recorders.values():
+            informers[-1].on_change(recorder.forget_deleted)
         return informers
 
     async def _has(self, resource: Resource) -> bool:

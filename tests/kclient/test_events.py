@@ -181,3 +181,16 @@ def test_ten_quiet_minutes_end_the_combining_of_similar_events():
     still = correlator.take(fact('later'), 1.9 * SIMILAR_WINDOW_S, 'x')
     assert still[1]['message'].startswith('(combined'), 'counted from the last one, not from the first'
     assert correlator.take(fact('fresh'), 3 * SIMILAR_WINDOW_S, 'x')[1]['message'] == 'fresh'
+
+
+def test_a_full_cache_and_a_deletion_end_only_the_counts_that_they_concern(monkeypatch):
+    monkeypatch.setattr('kclient.events.CACHE_MAX', 2)
+    correlator = Correlator('me', '')
+
+    def counts(uids: str) -> list[int]:
+        return [correlator.take(Fact({'uid': uid}, 'Normal', 'Why', 'x', NOW), 0, 'aa')[2] for uid in uids]
+
+    assert counts('abacab') == [1, 1, 2, 1, 3, 1]
+    correlator.forget_object('c')
+    correlator.forget_object('b')
+    assert counts('ab') == [4, 1]

@@ -13,12 +13,13 @@ from kapi import errors
 from kapi.server.handlers import proxy
 from kapi.server.kubelet import url_of
 from kclient.errors import Forbidden, Unavailable
+from kclient.events import _Known
 from kcontrol.expectations import _Expected
 from kcontrol.kinds import DAEMONSETS, JOBS, STATEFULSETS
 from kcontrol.scheduler.cycle import run_scheduler
 from kcore import tasks
 from kcore.meta import simulation
-from kcore.meta.gvk import DEPLOYMENTS, ENDPOINTSLICES, LEASES, NODES, PODS, SECRETS, SERVICES, Resource
+from kcore.meta.gvk import DEPLOYMENTS, ENDPOINTSLICES, EVENTS, LEASES, NODES, PODS, SECRETS, SERVICES, Resource
 from kcore.meta.objects import get_condition, get_path, is_pod_ready, name_of
 from kcore.meta.simulation import PREFIX
 from kctl.local.progress import Progress
@@ -321,3 +322,15 @@ async def test_a_log_search_asks_only_the_real_nodes(fleet):
     await fleet.api.create(NODES, {'metadata': {'name': 'simulated-4'}})  # it has no address
     with pytest.raises(Unavailable, match='node simulated-4'):
         await fleet.api._json('GET', '/loki/api/v1/query_range', params={'query': '{pod="p"}'})
+
+
+@with_fleet(everything=True)
+async def test_event_recorders_forget_deleted_objects(fleet):
+    await asyncio.sleep(10)
+    before = alive(_Known)
+    await fleet.api.create(DEPLOYMENTS, workload('web', replicas=5))
+    await asyncio.sleep(5)
+    assert len((await fleet.api.list(EVENTS)).items) > 10
+    await fleet.api.delete(DEPLOYMENTS, 'web', 'default')
+    assert await fleet.shown(5) == {}
+    assert alive(_Known) <= before
