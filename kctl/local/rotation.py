@@ -15,7 +15,7 @@ from kctl.local.layout import Layout
 from kctl.local.lock import exclusive
 from kctl.verbs.lib.errors import Refused, Unreachable
 from kctl.verbs.lib.session import Flags, Session
-from kctl.verbs.token import PUBLIC, publish
+from kctl.verbs.token import PUBLIC, publish, token_secrets
 
 
 def rotate(layout: Layout, env: Env, *, authorities: bool, forget_old: bool) -> Iterator[str]:
@@ -39,7 +39,7 @@ def _tell_nodes(layout: Layout) -> Iterator[str]:
     session = Session(Flags(kubeconfig=str(layout.kubeconfig)))
     try:
         session.http.get(f'{PUBLIC}/cluster-info')
-        publish(session)
+        publish(session, token_secrets(session))
         yield 'Nodes that joined by a token follow within 10 minutes.'
     except Unreachable:
         yield 'The cluster does not run; after its start, `kctl token create` tells joined nodes of the authority.'

@@ -19,6 +19,7 @@ import click
 from kcore import imports
 from kcore.env import Env
 from kcore.meta.clusterdns import NAMESPACE, SERVICE
+from kcore.meta.jointoken import SIGNATURE, JoinToken, detached_signature
 from kcore.meta.objects import Obj
 from kcore.meta.times import format_time
 from kctl.machines.grants import PUBLIC_INFO
@@ -27,9 +28,11 @@ from kctl.verbs.lib.clusters import one_line_errors
 from kctl.verbs.lib.durations import seconds
 from kctl.verbs.lib.errors import CliError, Refused
 from kctl.verbs.lib.session import Session, Verb, say, warn, with_session
+from kctl.verbs.lib.targets import Target
+from kctl.verbs.lib.watching import states
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Iterable, Sequence
 
 ALPHABET = string.ascii_lowercase + string.digits
 SECRETS = '/api/v1/namespaces/kube-system/secrets'
@@ -38,6 +41,7 @@ TYPE = 'bootstrap.kubernetes.io/token'
 ROSTER_ENTRY = 'kubeling-roster'
 """The entry of cluster-info that only clusters of `kctl server` have; see `kctl.machines.roster`."""
 TTLS = {'agent': '24h', 'server': '2h'}
+SIGNED_WITHIN_S = 30.0
 
 
 @click.group('token')
@@ -72,7 +76,16 @@ def create(session: Session, role: str, ttl: str | None, description: str, *, jo
     token, secret = new_token(lasts_s, description)
     publish(session)
     _post(session, SECRETS, secret)
+    if not _gets_signed(session, JoinToken(token)):
+        warn('Warning: no controller manager has activated the token yet; nodes cannot join until one does.')
     say(join_command(session, token) if join else token)
+
+
+def _gets_signed(session: Session, token: JoinToken) -> bool:
+    """Wait for the bootstrap signer. A node rejects the cluster until cluster-info has the token's signature."""
+    target = Target(session.catalog.find('configmaps'), 'cluster-info', 'kube-public')
+    infos = filter(None, states(session, target, SIGNED_WITHIN_S))
+    return any(SIGNATURE + token.id in info.get('data', ()) for info in infos)
 
 
 def new_token(lasts_s: float, description: str) -> tuple[str, Obj]:
@@ -103,7 +116,7 @@ def join_command(session: Session, token: str) -> str:
 @with_session
 def list_(session: Session) -> None:
     """The tokens that there are; their secret halves are not shown."""
-    found = session.http.get(SECRETS, {'fieldSelector': f'type={TYPE}'}).get('items') or []
+    found = token_secrets(session)
     rows = [tuple(_plain(s, k) or '<none>' for k in ('token-id', 'expiration', 'description')) for s in found]
     say(aligned([('TOKEN', 'EXPIRES', 'DESCRIPTION'), *rows]))
 
@@ -119,13 +132,25 @@ def delete(session: Session, tokens: Sequence[str]) -> None:
         say(f'token {number} deleted')
 
 
-def publish(session: Session) -> None:
-    """Let the cluster describe itself, as it is now. Raises CliError, Refused."""
+def token_secrets(session: Session) -> list[Obj]:
+    return session.http.get(SECRETS, {'fieldSelector': f'type={TYPE}'}).get('items') or []
+
+
+def publish(session: Session, signers: Iterable[Obj] = ()) -> None:
+    """Let the cluster describe itself, as it is now. Raises CliError, Refused.
+
+    signers: Secrets of tokens that sign in the same write, so that they work without a gap.
+    """
     content = description(session.config.servers, session.config.ca_data)
+    data = {'kubeconfig': content}
+    for secret in signers:
+        if _plain(secret, 'usage-bootstrap-signing') == 'true':
+            number = _plain(secret, 'token-id')
+            data[SIGNATURE + number] = detached_signature(content, number, _plain(secret, 'token-secret'))
     meta = {'name': 'cluster-info', 'namespace': 'kube-public'}
-    if not _post(session, PUBLIC, {'kind': 'ConfigMap', 'metadata': meta, 'data': {'kubeconfig': content}}):
+    if not _post(session, PUBLIC, {'kind': 'ConfigMap', 'metadata': meta, 'data': data}):
         merge = {'Content-Type': 'application/merge-patch+json'}
-        session.http.call('PATCH', f'{PUBLIC}/cluster-info', None, {'data': {'kubeconfig': content}}, merge)
+        session.http.call('PATCH', f'{PUBLIC}/cluster-info', None, {'data': data}, merge)
     for resource, obj in PUBLIC_INFO:
         _post(session, resource.path('kube-public'), obj)
 
