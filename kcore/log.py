@@ -36,8 +36,22 @@ with _hidden('rich'):
 Level = Literal['debug', 'info', 'warning', 'error']
 
 
-def setup(component: str, *, level: Level = 'info', json: bool | None = None) -> None:
-    """Log to standard error: readable lines on a terminal, one JSON object a line elsewhere (`json` overrides)."""
+class _StandardError:
+    """structlog's output. A full disk or a closed pipe costs log lines, never the work that wanted to write one."""
+
+    def msg(self, line: str) -> None:
+        with contextlib.suppress(OSError):
+            sys.stderr.write(line + '\n')
+            sys.stderr.flush()
+
+    debug = info = warning = error = critical = exception = msg
+
+
+def setup(component: str, *, level: Level = 'info', json: bool | None = None, final: bool = True) -> None:
+    """Log to standard error: readable lines on a terminal, one JSON object a line elsewhere (`json` overrides).
+
+    final: no other setup follows in this process or its forks, so loggers keep this one, which is faster.
+    """
     plain = not sys.stderr.isatty() if json is None else json
     renderer: structlog.types.Processor = (
         structlog.processors.JSONRenderer() if plain else structlog.dev.ConsoleRenderer()
@@ -51,8 +65,8 @@ def setup(component: str, *, level: Level = 'info', json: bool | None = None) ->
             renderer,
         ],
         wrapper_class=structlog.make_filtering_bound_logger(getattr(logging, level.upper())),
-        logger_factory=structlog.PrintLoggerFactory(sys.stderr),
-        cache_logger_on_first_use=True,
+        logger_factory=lambda *_: _StandardError(),
+        cache_logger_on_first_use=final,
     )
     structlog.contextvars.bind_contextvars(component=component)
     # Libraries that log through the standard module: their warnings matter, their chatter does not.

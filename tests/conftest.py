@@ -4,6 +4,7 @@ a run leaves behind shows no secret."""
 from __future__ import annotations
 
 import pytest
+import structlog
 from hypothesis import HealthCheck, settings
 from xdist.remote import Producer
 from xdist.scheduler import LoadScopeScheduling
@@ -23,6 +24,15 @@ settings.register_profile(
     'kubeling', deadline=None, suppress_health_check=[HealthCheck.too_slow, HealthCheck.function_scoped_fixture]
 )
 settings.load_profile('kubeling')
+
+
+@pytest.fixture(autouse=True)
+def _same_logging():
+    """A command that runs inside a test sets up the logging of the whole process."""
+    before = structlog.get_config()
+    yield
+    structlog.configure(**before)
+    structlog.contextvars.clear_contextvars()
 
 
 class _ByFixtures(LoadScopeScheduling):

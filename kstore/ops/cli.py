@@ -303,7 +303,7 @@ async def _run(args: argparse.Namespace) -> int:
 def main(argv: Sequence[str]) -> int:
     """Returns the exit code."""
     args = _parser().parse_args(['--help', *argv[1:]] if argv[0] == 'help' else argv)
-    log.setup('kstore', level='error')  # failures are printed as one line, below
+    log.setup('kstore', level='error', final=False)  # failures are printed as one line, below
     try:
         args.tls = _tls(args)
         return asyncio.run(_run(args))

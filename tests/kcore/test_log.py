@@ -2,10 +2,15 @@
 
 from __future__ import annotations
 
+import io
+import json
 import subprocess
 import sys
 
 import pytest
+import structlog
+
+from kcore import log
 
 START = """
 import runpy, sys
@@ -22,3 +27,19 @@ except SystemExit:
 def test_no_component_carries_what_draws_tracebacks_on_terminals(package: str) -> None:
     said = subprocess.run([sys.executable, '-c', START, package], check=True, capture_output=True, text=True)
     assert said.stdout.splitlines()[-1] == 'True False'
+
+
+def test_a_line_that_cannot_be_written_does_not_fail_the_caller():
+    program = "from kcore import log; log.setup('x'); log.structlog.get_logger().info('lost'); print('went on')"
+    with open('/dev/full', 'w') as full:
+        said = subprocess.run([sys.executable, '-c', program], stdout=subprocess.PIPE, stderr=full, check=False)
+    assert said.stdout == b'went on\n'
+
+
+def test_a_later_setup_and_a_new_standard_error_reach_a_logger_in_use(monkeypatch):
+    logger = structlog.get_logger()
+    for component in ('supervisor', 'its fork'):
+        monkeypatch.setattr(sys, 'stderr', stream := io.StringIO())
+        log.setup(component, level='warning' if component == 'supervisor' else 'info', final=False)
+        logger.info('started')
+    assert json.loads(stream.getvalue()).items() >= {'event': 'started', 'component': 'its fork'}.items()

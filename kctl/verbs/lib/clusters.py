@@ -50,7 +50,7 @@ def one_line_errors(command: Callable[..., None]) -> Callable[..., None]:
 
     @wraps(command)
     def guarded(*args: Any, **kwargs: Any) -> None:
-        log.setup('kctl', level='warning')
+        log.setup('kctl', level='warning', final=False)
         try:
             command(*args, **kwargs)
         except Exception as e:
