@@ -128,8 +128,10 @@ def kstore(members: int = MEMBERS) -> Iterator[Target]:
 
 
 async def _wait_for_kstore(endpoints: Endpoints) -> None:
-    async with StoreClient(endpoints, Env.real(), deadline_s=20.0) as client:
-        await client.put(b'ready', b'')
+    """Every member must know the leader: one that does not keeps its clients, and begins their watches in the past."""
+    for endpoint in endpoints:
+        async with StoreClient([endpoint], Env.real(), deadline_s=20.0) as client:
+            await client.put(b'ready', b'')
 
 
 @contextlib.contextmanager
