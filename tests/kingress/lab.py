@@ -36,7 +36,7 @@ from kcore.env import Env
 from kcore.meta.balancer import CONDITION, LOWEST_PORT_ANNOTATION
 from kcore.meta.gvk import ENDPOINTSLICES, EVENTS, NAMESPACES, NODES, SECRETS, SERVICES
 from kcore.meta.ingress import INGRESSES
-from kcore.meta.objects import get_condition, key_of
+from kcore.meta.objects import get_condition, key_of, uid_of
 from kcore.serving import serving
 from kingress.controller import Controller
 from kingress.dial import from_host
@@ -218,8 +218,8 @@ class Lab:
 
     def delete(self, resource, key: str) -> None:
         self.call(self.admin.delete(resource, *self._place(resource, key)))
-        gone = key_of(self._made.pop((resource, key)))
-        until(lambda: self.controller._informers.get(resource).store.get(gone) is None)
+        gone, store = self._made.pop((resource, key)), self.controller._informers.get(resource).store
+        until(lambda: uid_of(store.get(key_of(gone)) or {}) != uid_of(gone))  # the controller may take the name
 
     def clear(self) -> None:
         for made in [*self._made]:
