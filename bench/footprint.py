@@ -26,9 +26,9 @@ IDLE_S = 10.0
 """The period of node heartbeats and of most other periodic work."""
 
 
-def kctl(verb: str, *flags: str) -> float:
+def kctl(verb: str, *flags: str, group: str = 'cluster') -> float:
     """Seconds from the start of the interpreter to its exit."""
-    argv, began = [sys.executable, '-m', 'kctl', 'cluster', verb, *flags], now()
+    argv, began = [sys.executable, '-m', 'kctl', group, verb, *flags], now()
     env = os.environ | OFFLINE | {'PYTHONDONTWRITEBYTECODE': ''}
     done = subprocess.run(argv, env=env, capture_output=True, text=True, check=False)
     if done.returncode:

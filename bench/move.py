@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 import asyncio
-import os
-import subprocess
 import sys
 from pathlib import Path
 
-from bench.common import Figures, Settings, emit, etcds, now
+from bench.common import Figures, Settings, emit, etcds
+from bench.footprint import kctl
 from kclient.api import Client
 from kclient.kubeconfig import load
 from kcore.env import Env
@@ -39,6 +38,4 @@ async def _fill(data: Path, objects: int) -> None:
 
 
 def _move(data: Path, to: str) -> float:
-    argv, began = [sys.executable, '-m', 'kctl', 'store', 'move', f'--data-dir={data}', f'--to={to}'], now()
-    subprocess.run(argv, check=True, cwd=localcluster.ROOT, env=os.environ | localcluster.OFFLINE, stdout=sys.stderr)
-    return now() - began
+    return kctl('move', f'--data-dir={data}', f'--to={to}', group='store')
