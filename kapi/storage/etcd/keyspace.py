@@ -107,18 +107,23 @@ class Keyspace:
         if last <= after:
             return None
         try:
-            async with asyncio.timeout(self._settings.deadline_s):
-                while True:
-                    async with aclosing(self._client.watch(self._head, b'', after + 1)) as watch:
-                        async for changes in watch:
-                            for head, _ in changes:
-                                if head.value == mark:
-                                    return head.revision
-                                if (after := head.revision) >= last:
-                                    return None
-                    await asyncio.sleep(REWATCH_S)
+            async with asyncio.timeout(self._settings.deadline_s), aclosing(self._heads(after)) as heads:
+                head = await anext(heads)
+                while head.value != mark and head.revision < last:
+                    head = await anext(heads)
         except (TimeoutError, Compacted) as e:
             raise StorageUnavailable('the reply of etcd was lost; the write may have taken effect') from e
+        return head.revision if head.value == mark else None
+
+    async def _heads(self, after: int) -> AsyncGenerator[messages.KeyValue, None]:
+        """All later versions of the head key, across failures of members."""
+        while True:
+            async with aclosing(self._client.watch(self._head, b'', after + 1)) as watch:
+                async for changes in watch:
+                    for head, _ in changes:
+                        after = head.revision
+                        yield head
+            await asyncio.sleep(REWATCH_S)
 
     async def changes(self, after: int) -> AsyncGenerator[list[messages.Change], None]:
         """All later changes, across failures of members. Raises Compacted, Replaced, StorageUnavailable."""
