@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Callable, Iterable, Iterator, KeysView, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any, NoReturn
 
 import structlog
@@ -16,6 +16,7 @@ import structlog
 from kclient.api import Client
 from kclient.errors import BadRequest, ClientError, Expired, Invalid, NotFound
 from kclient.reflector import Begin, Commit, Delete, List, Lost, Put, Reflector, Refused, StoreOp, Stream, Watch
+from kclient.store import IndexFn, Objects, Store
 from kcore import routine
 from kcore.backoff import Backoff
 from kcore.meta.gvk import Resource
@@ -35,8 +36,6 @@ HEALTHY_S = 1.0
 
 Handler = Callable[[Obj | None, Obj | None], None]
 """(old, new): old is None for a new object, new is None for a deleted one."""
-Objects = list[Obj]
-IndexFn = Callable[[Obj], Iterable[str]]
 Transform = Callable[[Obj], None]
 """Changes an object before it is kept, to make it smaller; it must keep name, namespace, uid and resourceVersion."""
 
@@ -54,74 +53,6 @@ def by_namespace(obj: Obj) -> Iterable[str]:
 def strip_managed_fields(obj: Obj) -> None:
     """A Transform: who set which field is half of most objects, and only the server needs it."""
     obj['metadata'].pop('managedFields', None)
-
-
-class Store:
-    """Objects by key, with indexes. What it hands out is shared: read-only."""
-
-    def __init__(self, indexers: Mapping[str, IndexFn]) -> None:
-        self._objects: dict[str, Obj] = {}
-        self._indexers: dict[str, IndexFn] = dict(indexers)
-        self._indexes: dict[str, dict[str, dict[str, None]]] = {name: {} for name in indexers}
-
-    def get(self, key: str) -> Obj | None:
-        return self._objects.get(key)
-
-    def list(self) -> Objects:
-        return [*self._objects.values()]
-
-    def keys(self) -> KeysView[str]:
-        return self._objects.keys()
-
-    def __len__(self) -> int:
-        return len(self._objects)
-
-    def __iter__(self) -> Iterator[str]:
-        """Keys."""
-        return iter(self._objects)
-
-    def by_index(self, name: str, value: str) -> Objects:
-        """Objects for which indexer `name` yields `value`. Raises KeyError for an unknown index."""
-        return [self._objects[key] for key in self._indexes[name].get(value, ())]
-
-    def add_indexer(self, name: str, fn: IndexFn) -> None:
-        """Idempotent by name; indexes what is already there."""
-        if name in self._indexers:
-            return
-        self._indexers[name], self._indexes[name] = fn, {}
-        for key, obj in self._objects.items():
-            self._enter(name, key, obj)
-
-    def put(self, obj: Obj) -> Obj | None:
-        """Returns what was there before."""
-        key = key_of(obj)
-        old = self._objects.get(key)
-        if old is not None:
-            self._unindex(key, old)
-        self._objects[key] = obj
-        for name in self._indexers:
-            self._enter(name, key, obj)
-        return old
-
-    def remove(self, key: str) -> Obj | None:
-        old = self._objects.pop(key, None)
-        if old is not None:
-            self._unindex(key, old)
-        return old
-
-    def _enter(self, name: str, key: str, obj: Obj) -> None:
-        for value in self._indexers[name](obj):
-            self._indexes[name].setdefault(value, {})[key] = None
-
-    def _unindex(self, key: str, obj: Obj) -> None:
-        for name, fn in self._indexers.items():
-            index = self._indexes[name]
-            for value in fn(obj):
-                keys = index.get(value)
-                if keys is not None:
-                    keys.pop(key, None)
-                    if not keys:
-                        del index[value]
 
 
 class Informer:
@@ -365,5 +296,6 @@ class InformerSet:
 
 
 __all__ = [
-    'Handler', 'Informer', 'InformerSet', 'Store', 'by_namespace', 'by_owner_uid', 'key_of', 'strip_managed_fields',
+    'Handler', 'IndexFn', 'Informer', 'InformerSet', 'Objects', 'Store', 'by_namespace', 'by_owner_uid', 'key_of',
+    'strip_managed_fields',
 ]  # fmt: skip
