@@ -10,6 +10,7 @@ from decimal import Decimal
 
 from kcontrol.scheduler.terms import parse_node_term
 from kcore.meta import quantity
+from kcore.meta.localvolumes import claim_key
 from kcore.meta.objects import (
     Obj,
     annotations_of,
@@ -27,6 +28,7 @@ COMPLETED = 'pv.kubernetes.io/bind-completed'
 BY_CONTROLLER = 'pv.kubernetes.io/bound-by-controller'
 SELECTED_NODE = 'volume.kubernetes.io/selected-node'
 CLASS_ANNOTATION = 'volume.beta.kubernetes.io/storage-class'
+FREE = ''
 DELAYED = 'WaitForFirstConsumer'
 """The binding mode of classes whose claims are bound with the placement of a pod."""
 
@@ -43,6 +45,16 @@ def claims_by_origin(pod: Obj) -> Iterable[tuple[str, bool]]:
             yield str(volume['persistentVolumeClaim'].get('claimName')), False
         elif volume.get('ephemeral'):
             yield f'{name_of(pod)}-{volume.get("name")}', True
+
+
+def by_used_claim(pod: Obj) -> list[str]:
+    """Index function of pods: the keys of their claims."""
+    return [f'{namespace_of(pod)}/{name}' for name, _ in claims_by_origin(pod)]
+
+
+def by_reservation(volume: Obj) -> Iterable[str]:
+    """Index function of volumes: the key of their claim, or FREE."""
+    return (claim_key(volume),)
 
 
 def class_of(obj: Obj) -> str:

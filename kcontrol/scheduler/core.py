@@ -6,11 +6,13 @@ until the API's answer is certain. So room is never given twice and a pod is nev
 
 from __future__ import annotations
 
+import heapq
 import random
 from collections import deque
 from collections.abc import Callable, Iterator
 from typing import NamedTuple
 
+from kclient.store import Store
 from kcontrol.scheduler.attempt import Attempt
 from kcontrol.scheduler.cache import Cache
 from kcontrol.scheduler.framework import Happening, Hint, Policy, always
@@ -98,6 +100,8 @@ class Core:
         self._budgets: dict[str, Budget] = {}
         self._unsettled: dict[str, tuple[PodInfo, float]] = {}
         """Placed pods whose claims are being bound, and until when; infinity while that is being asked for."""
+        self._deadlines: list[tuple[float, str]] = []
+        """A heap of those times with their uids. It may hold outdated entries."""
         self._settled: deque[Bind | Failure] = deque()
 
     def next(self) -> Decision | None:
@@ -105,12 +109,20 @@ class Core:
         now = self._now()
         while (expiry := self.cache.next_expiry()) and expiry[1] <= now:
             self.unbound(self.cache.pods[expiry[0]])
-        for pod in [pod for pod, until in self._unsettled.values() if until <= now]:
-            self.volumes_refused(pod, 'context deadline exceeded')
+        while (deadline := self._next_deadline()) and deadline[1] <= now:
+            self.volumes_refused(deadline[0], 'context deadline exceeded')
         if self._settled:
             return self._settled.popleft()
         popped = self.queue.pop()
         return None if popped is None else self._decide(popped)
+
+    def _next_deadline(self) -> tuple[PodInfo, float] | None:
+        while self._deadlines:
+            until, uid = self._deadlines[0]
+            if (waiting := self._unsettled.get(uid)) and waiting[1] == until:
+                return waiting
+            heapq.heappop(self._deadlines)
+        return None
 
     def attempt(self, pod: PodInfo) -> Attempt:
         return Attempt(pod, self._profiles[pod.scheduler], self.cache)
@@ -159,7 +171,7 @@ class Core:
         assert not isinstance(choice, str), f'{pod.key} was placed on {pod.node}, where {choice}'
         if not choice:
             return Bind(pod)
-        volumes.choose(pod.uid, choice)
+        volumes.choose(pod, choice)
         self._unsettled[pod.uid] = pod, float('inf')
         return BindVolumes(pod, choice)
 
@@ -186,9 +198,9 @@ class Core:
         """Seconds until `next` may have work by the passing of time alone; None: only an event brings work."""
         if self._settled:
             return 0.0
-        expiry = self.cache.next_expiry()
-        due = [t for t in (self.queue.next_due(), expiry[1] if expiry else None) if t is not None]
-        due += [until for _, until in self._unsettled.values() if until != float('inf')]
+        due = [found[1] for found in (self.cache.next_expiry(), self._next_deadline()) if found]
+        if (queued := self.queue.next_due()) is not None:
+            due.append(queued)
         return max(0.0, min(due) - self._now()) if due else None
 
     def bound(self, pod: PodInfo) -> None:
@@ -198,8 +210,10 @@ class Core:
     def volumes_written(self, pod: PodInfo) -> None:
         """The API has accepted what was chosen for the claims; their binder has to act on it."""
         if pod.uid in self._unsettled:
-            self._unsettled[pod.uid] = pod, self._now() + self._profiles[pod.scheduler].volumes_s
-            self._look_at_volumes()
+            until = self._now() + self._profiles[pod.scheduler].volumes_s
+            self._unsettled[pod.uid] = pod, until
+            heapq.heappush(self._deadlines, (until, pod.uid))
+            self._bind_if_settled(pod.uid)
 
     def volumes_refused(self, pod: PodInfo, why: str) -> None:
         """What was chosen for the claims does not come true."""
@@ -295,37 +309,33 @@ class Core:
             self._happened(Happening.WORKLOAD, namespace_of(obj))
 
     def claim_changed(self, old: Obj | None, new: Obj | None) -> None:
-        self._store(self.cache.volumes.claims, old, new)
+        _store(self.cache.volumes.claims, old, new)
         self._happened(Happening.CLAIM, key_of(new or old or {}))
-        if old is None or new is None or not annotations_of(old).get(SELECTED_NODE):
+        if new is None:
             return
-        if not annotations_of(new).get(SELECTED_NODE) and not is_bound(new):  # so provisioners give a node back
-            for uid in self.cache.volumes.waiting_for(new):
+        # A provisioner gives a node back by removing this annotation.
+        returned = annotations_of(old or {}).get(SELECTED_NODE) and not annotations_of(new).get(SELECTED_NODE)
+        for uid, choice in self.cache.volumes.choices_with(new).items():
+            if is_bound(new):
+                self._bind_if_settled(uid)
+            elif returned and choice.provisions(new):
                 self.volumes_refused(self._unsettled[uid][0], f'provisioning failed for PVC "{name_of(new)}"')
 
     def storage_changed(self, kind: str, old: Obj | None, new: Obj | None) -> None:
         """`kind` names a collection of `Volumes` other than the claims."""
-        self._store(getattr(self.cache.volumes, kind), old, new)
+        _store(getattr(self.cache.volumes, kind), old, new)
         self._happened(Happening.STORAGE)
 
-    def _store(self, known: dict[str, Obj], old: Obj | None, new: Obj | None) -> None:
-        if new is not None:
-            known[key_of(new)] = new
-        elif old is not None:
-            known.pop(key_of(old), None)
-        self._look_at_volumes()
-
-    def _look_at_volumes(self) -> None:
-        """The pods whose claims are all bound by now are next."""
-        for pod, until in [*self._unsettled.values()]:
-            if until != float('inf') and self.cache.volumes.bound(pod):
-                self._forget_volumes(pod.uid)
-                self._settled.append(Bind(pod))
-                self._wake()
+    def _bind_if_settled(self, uid: str) -> None:
+        pod, until = self._unsettled[uid]
+        if until != float('inf') and self.cache.volumes.bound(pod):
+            self._forget_volumes(uid)
+            self._settled.append(Bind(pod))
+            self._wake()
 
     def _forget_volumes(self, uid: str) -> None:
-        if self._unsettled.pop(uid, None) is not None:
-            self.cache.volumes.forget(uid)
+        if waiting := self._unsettled.pop(uid, None):
+            self.cache.volumes.forget(waiting[0])
             self._happened(Happening.STORAGE)
 
     def budget_changed(self, old: Obj | None, new: Obj | None) -> None:
@@ -337,6 +347,13 @@ class Core:
     def _happened(self, what: Happening, subject: object = None) -> None:
         if self.queue.happened(what, subject):
             self._wake()
+
+
+def _store(known: Store, old: Obj | None, new: Obj | None) -> None:
+    if new is not None:
+        known.put(new)
+    elif old is not None:
+        known.remove(key_of(old))
 
 
 def _node_changes(old: NodeInfo | None, new: NodeInfo) -> Iterator[Happening]:

@@ -165,16 +165,15 @@ class Scheduler:
             (PERSISTENTVOLUMECLAIMS, core.claim_changed),
             (PODS, core.pod_changed),
         ]
-        informers: list[Informer] = []
+        informers: dict[Resource, Informer] = {}
         for resource, handler in wanted:
             if resource in OPTIONAL and not await self._has(resource):
                 continue
-            informer = Informer(self._client, resource, transform=strip_managed_fields)
-            informer.on_change(handler)
-            informers.append(informer)
+            informers[resource] = Informer(self._client, resource, transform=strip_managed_fields)
+            informers[resource].on_change(handler)
         for recorder in self._recorders.values():
-            informers[-1].on_change(recorder.forget_deleted)
-        return informers
+            informers[PODS].on_change(recorder.forget_deleted)
+        return [*informers.values()]
 
     async def _has(self, resource: Resource) -> bool:
         """Asks until the server answers."""

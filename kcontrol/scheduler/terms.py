@@ -195,6 +195,10 @@ def _parsed(selector: Obj | None) -> selectors.LabelSelector:
         return selectors.NOTHING
 
 
+IN_NAMESPACE = ''
+"""No label has this key. It lets a SelectorIndex treat the namespace as one more label."""
+
+
 class SelectorIndex(Generic[K, V]):
     """Entries that select pods. Each is filed under one label that it needs, so a pod is tested against few."""
 

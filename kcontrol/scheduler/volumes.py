@@ -7,19 +7,23 @@ Source: pkg/scheduler/framework/plugins/volumebinding/binder.go, volume_binding.
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 
+from kclient.store import Store
 from kcontrol.scheduler.nodeinfo import NodeInfo
 from kcontrol.scheduler.podinfo import PodInfo
 from kcontrol.scheduler.terms import Labels
 from kcontrol.volumes import (
     COMPLETED,
     DELAYED,
+    FREE,
     SELECTED_NODE,
     admits,
     allows,
     asked_of,
+    by_reservation,
     class_of,
     matches,
     reserved_for,
@@ -48,6 +52,9 @@ class Choice:
 
     def __bool__(self) -> bool:
         return bool(self.bind or self.provision)
+
+    def provisions(self, claim: Obj) -> bool:
+        return uid_of(claim) in map(uid_of, self.provision)
 
 
 @dataclass(frozen=True, slots=True)
@@ -111,20 +118,17 @@ def _reaches(room: Obj, labels: Labels) -> bool:
     return topology is not None and from_label_selector(topology).matches(labels)
 
 
-@dataclass(slots=True)
 class Volumes:
     """What the informers show, and what was chosen for pods that are not bound yet."""
 
-    claims: dict[str, Obj] = field(default_factory=dict)
-    """By namespace/name; all others by name."""
-    volumes: dict[str, Obj] = field(default_factory=dict)
-    classes: dict[str, Obj] = field(default_factory=dict)
-    drivers: dict[str, Obj] = field(default_factory=dict)
-    capacities: dict[str, Obj] = field(default_factory=dict)
-    csi_nodes: dict[str, Obj] = field(default_factory=dict)
-    attachments: dict[str, Obj] = field(default_factory=dict)
-    _chosen: dict[str, Choice] = field(default_factory=dict)
-    """By the uid of the pod."""
+    def __init__(self) -> None:
+        self.claims, self.classes, self.drivers, self.capacities, self.csi_nodes = (Store({}) for _ in range(5))
+        self.volumes = Store({'claim': by_reservation})
+        self.attachments = Store({'node': lambda attachment: (attachment['spec']['nodeName'],)})
+        self._chosen: dict[str, dict[str, Choice]] = {}
+        """By the key of each claim of the pod, and by the pod's uid."""
+        self._taken: Counter[str] = Counter()
+        """The names of the volumes in those choices."""
 
     def obstacle(self, pod: PodInfo) -> str:
         """Why no node whatever will do; empty when that depends on the node."""
@@ -152,21 +156,30 @@ class Volumes:
         waiting = sorted((claim for claim in claims if not is_bound(claim)), key=asked_of)
         return Needs(bound, tuple(map(self._delayed, waiting)))
 
-    def choose(self, uid: str, choice: Choice) -> None:
-        self._chosen[uid] = choice
+    def choose(self, pod: PodInfo, choice: Choice) -> None:
+        for key in _claim_keys(pod):
+            self._chosen.setdefault(key, {})[pod.uid] = choice
+        self._taken.update(name_of(volume) for volume, _ in choice.bind)
 
-    def forget(self, uid: str) -> None:
-        self._chosen.pop(uid, None)
+    def forget(self, pod: PodInfo) -> None:
+        """Undo `choose`."""
+        for key in _claim_keys(pod):
+            choice = self._chosen[key].pop(pod.uid)
+            if not self._chosen[key]:
+                del self._chosen[key]
+        for name in (name_of(volume) for volume, _ in choice.bind):
+            self._taken[name] -= 1
+            if not self._taken[name]:
+                del self._taken[name]
+
+    def choices_with(self, claim: Obj) -> dict[str, Choice]:
+        """Those of the pods that use the claim, by uid."""
+        return dict(self._chosen.get(key_of(claim), {}))
 
     def bound(self, pod: PodInfo) -> bool:
         """Whether all of its claims are."""
         claims = list(self.claims_of(pod))
         return len(claims) == len(pod.claims) and all(map(is_bound, claims))
-
-    def waiting_for(self, claim: Obj) -> list[str]:
-        """Uids of the pods for which a volume is to be made for this claim."""
-        uid = uid_of(claim)
-        return [pod for pod, choice in self._chosen.items() if any(uid_of(one) == uid for one in choice.provision)]
 
     def claims_of(self, pod: PodInfo) -> Iterable[Obj]:
         found = (self.claims.get(f'{pod.namespace}/{name}') for name, _ in pod.claims)
@@ -174,7 +187,7 @@ class Volumes:
 
     def volume_of(self, claim: Obj) -> Obj:
         """Empty if it has none."""
-        return self.volumes.get(claim['spec'].get('volumeName'), {})
+        return self.volumes.get(claim['spec'].get('volumeName')) or {}
 
     def _is_delayed(self, claim: Obj) -> bool:
         """One that names its volume is its binder's, whatever its class."""
@@ -182,30 +195,33 @@ class Volumes:
         return storage.get('volumeBindingMode') == DELAYED and not get_path(claim, 'spec.volumeName')
 
     def _delayed(self, claim: Obj) -> Delayed:
-        storage = self.classes[class_of(claim)]
+        storage = self.classes.get(class_of(claim)) or {}
         node, candidates = annotations_of(claim).get(SELECTED_NODE) or '', self._candidates(claim)
-        for choice in self._chosen.values():
+        for choice in self.choices_with(claim).values():
             for volume, other in choice.bind:
                 if uid_of(other) == uid_of(claim):
                     candidates = [volume]
-            if any(uid_of(other) == uid_of(claim) for other in choice.provision):
+            if choice.provisions(claim):
                 node = choice.node
         return Delayed(claim, node, candidates, storage, self._rooms(claim, storage))
 
     def _candidates(self, claim: Obj) -> list[Obj]:
-        reserved = reserved_for(claim, self.volumes.values())
+        reserved = reserved_for(claim, self.volumes.by_index('claim', key_of(claim)))
         if reserved is not None:
             return [reserved]
-        taken = {name_of(volume) for choice in self._chosen.values() for volume, _ in choice.bind}
-        return matches(claim, (v for name, v in self.volumes.items() if name not in taken))
+        return matches(claim, (v for v in self.volumes.by_index('claim', FREE) if name_of(v) not in self._taken))
 
     def _rooms(self, claim: Obj, storage: Obj) -> list[Obj] | None:
         driver = self.drivers.get(str(storage.get('provisioner')))
         asked = asked_of(claim)
         if driver is None or not get_path(driver, 'spec.storageCapacity') or not asked:
             return None
-        rooms = (c for c in self.capacities.values() if c.get('storageClassName') == name_of(storage))
+        rooms = (c for c in self.capacities.list() if c.get('storageClassName') == name_of(storage))
         return [c for c in rooms if quantity.parse(c.get('maximumVolumeSize') or c.get('capacity') or '-1') >= asked]
+
+
+def _claim_keys(pod: PodInfo) -> set[str]:
+    return {f'{pod.namespace}/{name}' for name, _ in pod.claims}
 
 
 def is_bound(claim: Obj) -> bool:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 
 from kcontrol.scheduler.podinfo import PodInfo
-from kcontrol.scheduler.terms import Labels, PodSelector, SelectorIndex, pod_selector
+from kcontrol.scheduler.terms import IN_NAMESPACE, Labels, PodSelector, SelectorIndex, pod_selector
 from kcore.meta.objects import Obj
 
 
@@ -22,7 +22,7 @@ class Workloads:
         if kind == 'Service':
             self._services.discard((namespace, name))
             if selector:
-                self._services.put((namespace, name), selector.items(), selector)
+                self._services.put((namespace, name), [*selector.items(), (IN_NAMESPACE, namespace)], selector)
         elif selector:
             plain = kind == 'ReplicationController'
             self._owners[kind, namespace, name] = pod_selector(
@@ -34,7 +34,7 @@ class Workloads:
     def siblings(self, pod: PodInfo) -> PodSelector | None:
         """The pods that the services and the controller of `pod` select together; None when nothing selects it."""
         found = self._owners.get((pod.owner[0], pod.namespace, pod.owner[1]))
-        for (namespace, _), selector in self._services.candidates(pod.labels):
+        for (namespace, _), selector in self._services.candidates({**pod.labels, IN_NAMESPACE: pod.namespace}):
             if namespace == pod.namespace and selector.items() <= pod.labels.items():
                 found = found or pod_selector({}, (namespace,))
                 found = found._replace(needs=found.needs.union(selector.items()))

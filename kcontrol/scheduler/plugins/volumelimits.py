@@ -24,17 +24,13 @@ def check_limits(pod: PodInfo, cache: Cache) -> Filter | None:
     known = cache.volumes
     if not pod.claims or not known.csi_nodes or not (wanted := set(_of_pods([pod], known))):
         return None
-    attached: dict[str, set[Handle]] = {}
-    for attachment in known.attachments.values():
-        volume = known.volumes.get(get_path(attachment, 'spec.source.persistentVolumeName'), {})
-        attached.setdefault(attachment['spec']['nodeName'], set()).update(_of_volume(volume))
 
     def check(node: NodeInfo) -> Rejection | None:
-        drivers = get_path(known.csi_nodes.get(node.name, {}), 'spec.drivers') or ()
+        drivers = get_path(known.csi_nodes.get(node.name) or {}, 'spec.drivers') or ()
         limits = {d['name']: count for d in drivers if (count := get_path(d, 'allocatable.count')) is not None}
         if not limits:
             return None
-        used = {*_of_pods(node.pods.values(), known), *attached.get(node.name, ())}
+        used = {*_of_pods(node.pods.values(), known), *_attached(node, known)}
         growing = {driver for driver, _ in wanted - used} & limits.keys()
         return REJECTED if any(sum(d == name for d, _ in used | wanted) > limits[name] for name in growing) else None
 
@@ -44,6 +40,11 @@ def check_limits(pod: PodInfo, cache: Cache) -> Filter | None:
 def _of_volume(volume: Obj) -> Iterator[Handle]:
     if csi := get_path(volume, 'spec.csi'):
         yield csi['driver'], csi['volumeHandle']
+
+
+def _attached(node: NodeInfo, known: Volumes) -> Iterator[Handle]:
+    for attachment in known.attachments.by_index('node', node.name):
+        yield from _of_volume(known.volumes.get(get_path(attachment, 'spec.source.persistentVolumeName')) or {})
 
 
 def _of_pods(pods: Iterable[PodInfo], known: Volumes) -> Iterator[Handle]:
