@@ -60,6 +60,11 @@ def own_key(_: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
     return (key_of(obj),) if obj is not None else ()
 
 
+def no_keys(_c: Ctx, _old: Obj | None, _new: Obj | None) -> Iterable[str]:
+    """For a resource that is only read."""
+    return ()
+
+
 @dataclass(frozen=True, slots=True)
 class Watching:
     """Another resource whose changes concern the controller."""
@@ -175,6 +180,11 @@ class Ctx:
 
     def in_namespace(self, r: Resource, namespace: str) -> Objects:
         return self.informer(r).store.by_index(NAMESPACE_INDEX, namespace)
+
+    def indexed(self, r: Resource, by: IndexFn, value: str) -> Objects:
+        """Objects for which `by` yields `value`. `by` is a function of a module; its first use builds the index."""
+        name = f'{by.__module__}.{by.__qualname__}'
+        return self.informers.get(r, indexers={name: by}).store.by_index(name, value)
 
     def owned(self, r: Resource, owner: Obj) -> Objects:
         """Objects whose controller is `owner`."""

@@ -23,6 +23,9 @@ PORT_NAME_MAX = 15
 ANNOTATIONS_MAX_BYTES = 256 * 1024
 _REMEMBERED_MAX = 2_048
 
+NAME_LABEL = 'kubernetes.io/metadata.name'
+"""The label of every namespace that holds its name."""
+
 EMPTY = 'must be non-empty'
 PORT_RANGE = 'must be between 1 and 65535, inclusive'
 

@@ -13,6 +13,7 @@ from dataclasses import dataclass, replace
 
 import orjson
 
+from kcore.meta.names import NAME_LABEL
 from kcore.meta.objects import Obj, labels_of, namespace_of, spec_of
 from kcore.meta.selectors import EVERYTHING, LabelSelector, from_label_selector, from_labels
 
@@ -44,7 +45,7 @@ class Group:
         if peer.get('ipBlock'):
             return Group()
         selector = peer.get('namespaceSelector')
-        own = from_labels({'kubernetes.io/metadata.name': namespace})
+        own = from_labels({NAME_LABEL: namespace})
         pods = from_label_selector(peer.get('podSelector') or {})
         return Group(own if selector is None else from_label_selector(selector), pods)
 

@@ -89,6 +89,11 @@ class LabelSelector:
         """Whether it matches everything."""
         return not self.requirements and not self.nothing
 
+    @property
+    def needs(self) -> list[tuple[str, str]]:
+        """Labels that every matching object has."""
+        return [(r.key, min(r.values)) for r in self.requirements if r.op in ('=', '==', 'in') and len(r.values) == 1]
+
     def __str__(self) -> str:
         return ','.join(str(r) for r in self.requirements)
 

@@ -11,7 +11,6 @@ from kcore.meta import gvk, names
 from kcore.meta.objects import Obj, deleting, spec_of
 
 FINALIZER = 'kubernetes'
-NAME_LABEL = 'kubernetes.io/metadata.name'
 
 
 class NamespaceStrategy(PlainStrategy):
@@ -23,7 +22,7 @@ class NamespaceStrategy(PlainStrategy):
     def default(self, obj: Obj) -> None:
         name = obj['metadata'].get('name')
         if name:
-            obj['metadata'].setdefault('labels', {})[NAME_LABEL] = name
+            obj['metadata'].setdefault('labels', {})[names.NAME_LABEL] = name
 
     def prepare(self, new: Obj, old: Obj | None) -> None:
         if old is None:

@@ -62,7 +62,7 @@ class Step:
 def plan(
     node: str, goal: Mapping[str, Obj], everywhere: Sequence[Obj], volume: Lookup, mounted: Collection[str] = ()
 ) -> Step:
-    """goal: as `wanted` tells it of the node's pods. everywhere: the attachments of all nodes.
+    """goal: as `wanted` tells it of the node's pods. everywhere: the attachments of this node and of those volumes.
 
     mounted: names of the volumes that the node still uses.
     """

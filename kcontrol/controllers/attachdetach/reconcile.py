@@ -6,7 +6,7 @@ import contextlib
 from collections.abc import Iterable
 
 from kclient.errors import AlreadyExists, NotFound
-from kcontrol.controller import Ctx, Result, Watching, controller
+from kcontrol.controller import Ctx, Result, Watching, controller, no_keys
 from kcontrol.controllers.attachdetach.plan import (
     Lookup,
     attached,
@@ -18,10 +18,12 @@ from kcontrol.controllers.attachdetach.plan import (
     volume_of,
     wanted,
 )
-from kcontrol.controllers.nodelifecycle.reconcile import NODE_INDEX, by_node
+from kcontrol.controllers.nodelifecycle.reconcile import by_node
 from kcontrol.kinds import CSIDRIVERS, VOLUMEATTACHMENTS
+from kcontrol.volumes import by_used_claim
 from kcore.meta.gvk import NODES, PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES, PODS
-from kcore.meta.objects import Obj, condition_is, get_path, name_of, spec_of, status_of
+from kcore.meta.localvolumes import claim_key
+from kcore.meta.objects import Obj, condition_is, get_path, key_of, name_of, spec_of, status_of
 
 RETRY_S = 15.0
 """A volume attached to another node is retried after this, even without an event."""
@@ -45,15 +47,29 @@ def nodes_of_attachment(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[st
     own, held = str(get_path(one, 'spec.nodeName')), c.get(PERSISTENTVOLUMES, volume_of(one))
     if new is not None or held is None:
         return (own,)
-    pods = c.in_namespace(PODS, str(get_path(held, 'spec.claimRef.namespace') or ''))
-    return {own, *(node for pod in users_of(held, pods) for node in node_of_pod(c, None, pod))}
+    return {own, *(node for pod in _users(c, held) for node in node_of_pod(c, None, pod))}
+
+
+def _users(c: Ctx, volume: Obj) -> list[Obj]:
+    return users_of(volume, c.indexed(PODS, by_used_claim, claim_key(volume)))
+
+
+def _by_volume(attachment: Obj) -> Iterable[str]:
+    return (volume_of(attachment),)
+
+
+def nodes_of_volume(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
+    """The cache may show a new volume later than its bound claim."""
+    if new is None or (old is not None and claim_key(old) == claim_key(new)):
+        return ()
+    return {node for pod in _users(c, new) for node in node_of_pod(c, None, pod)}
 
 
 def nodes_of_claims(c: Ctx, _old: Obj | None, new: Obj | None) -> Iterable[str]:
     """Every node with a pod that uses a claim which changed."""
     if new is None:
         return ()
-    pods = c.in_namespace(PODS, str(new['metadata'].get('namespace') or ''))
+    pods = c.indexed(PODS, by_used_claim, key_of(new))
     return {node for pod in pods for node in node_of_pod(c, None, pod)}
 
 
@@ -64,22 +80,22 @@ def nodes_of_claims(c: Ctx, _old: Obj | None, new: Obj | None) -> Iterable[str]:
         Watching(PODS, node_of_pod),
         Watching(VOLUMEATTACHMENTS, nodes_of_attachment),
         Watching(PERSISTENTVOLUMECLAIMS, nodes_of_claims),
-        Watching(PERSISTENTVOLUMES, lambda _c, _old, _new: ()),
-        Watching(CSIDRIVERS, lambda _c, _old, _new: ()),
+        Watching(PERSISTENTVOLUMES, nodes_of_volume),
+        Watching(CSIDRIVERS, no_keys),
     ],
 )
 async def reconcile(c: Ctx, key: str) -> Result | None:
-    pods = c.informers.get(PODS, indexers={NODE_INDEX: by_node}).store.by_index(NODE_INDEX, key)
+    pods = c.indexed(PODS, by_node, key)
     drivers = {name_of(d): d for d in c.list(CSIDRIVERS)}
 
     def volume(name: str) -> Obj | None:
         return c.get(PERSISTENTVOLUMES, name)
 
-    everywhere = c.list(VOLUMEATTACHMENTS)
-    there = [a for a in everywhere if get_path(a, 'spec.nodeName') == key]
+    there = c.indexed(VOLUMEATTACHMENTS, by_node, key)
     node = c.get(NODES, key)
     goal = wanted(pods, lambda k: c.get(PERSISTENTVOLUMECLAIMS, k), volume, drivers)
-    step = plan(key, goal, everywhere, volume, mounted(node))
+    rivals = [one for ours in goal.values() for one in c.indexed(VOLUMEATTACHMENTS, _by_volume, volume_of(ours))]
+    step = plan(key, goal, there + rivals, volume, mounted(node))
     detach = [*step.detach, *_given_up(c, node, step.mounted)]
     for one in step.wait:
         _tell_multi_attach(c, volume(volume_of(one)), pods)
@@ -150,8 +166,7 @@ def _tell_multi_attach(c: Ctx, held: Obj | None, pods: Iterable[Obj]) -> None:
         return
     mine = users_of(held, pods)
     own = {name_of(p) for p in mine}
-    others = [p for p in users_of(held, c.in_namespace(PODS, str(get_path(held, 'spec.claimRef.namespace'))))
-              if name_of(p) not in own and get_path(p, 'spec.nodeName')]  # fmt: skip
+    others = [p for p in _users(c, held) if name_of(p) not in own and get_path(p, 'spec.nodeName')]
     why = "is already exclusively attached to one node and can't be attached to another"
     if others:
         why = f'is already used by pod(s) {", ".join(sorted(map(name_of, others)))}'

@@ -16,6 +16,7 @@ from kcontrol.controllers.disruption.plan import (
     unmanaged,
 )
 from kcontrol.kinds import PODDISRUPTIONBUDGETS, REPLICATIONCONTROLLERS, STATEFULSETS
+from kcontrol.selecting import selected, selecting
 from kcore.meta.gvk import DEPLOYMENTS, PODS, REPLICASETS, Resource
 from kcore.meta.objects import (
     Obj,
@@ -24,12 +25,11 @@ from kcore.meta.objects import (
     get_path,
     is_pod_finished,
     key_of,
-    labels_of,
     name_of,
     namespace_of,
     spec_of,
 )
-from kcore.meta.selectors import from_label_selector
+from kcore.meta.selectors import LabelSelector, from_label_selector
 from kcore.meta.times import format_time
 
 _KNOWN = (REPLICASETS, REPLICATIONCONTROLLERS, STATEFULSETS, DEPLOYMENTS)
@@ -43,28 +43,24 @@ class CannotCount(Exception):
 
 def budgets_of(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
     """Budgets that cover the pod, before or after."""
-    found: dict[str, None] = {}
-    for pod in (old, new):
-        for budget in c.in_namespace(PODDISRUPTIONBUDGETS, namespace_of(pod)) if pod is not None else ():
-            if covers(budget, pod or {}):
-                found[key_of(budget)] = None
-    return found
+    return selecting(c, PODDISRUPTIONBUDGETS, _selector_of, old, new)
 
 
 def budgets_of_owner(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
-    """All budgets of the namespace, when an owner changed its size."""
+    """The budgets of its pods, when an owner changed its size."""
     obj = new if new is not None else old
     if obj is None or (old is not None and new is not None and _size(old) == _size(new)):
         return ()
-    return (key_of(b) for b in c.in_namespace(PODDISRUPTIONBUDGETS, namespace_of(obj)))
+    pods = (pod for owner in (obj, *c.owned(REPLICASETS, obj)) for pod in c.owned(PODS, owner))
+    return dict.fromkeys(selecting(c, PODDISRUPTIONBUDGETS, _selector_of, *pods))
 
 
 def _size(obj: Obj) -> object:
     return get_path(obj, 'spec.replicas')
 
 
-def covers(budget: Obj, pod: Obj) -> bool:
-    return from_label_selector(spec_of(budget).get('selector')).matches(labels_of(pod))
+def _selector_of(budget: Obj) -> LabelSelector:
+    return from_label_selector(spec_of(budget).get('selector'))
 
 
 @controller(
@@ -77,9 +73,9 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
     budget = c.get(PODDISRUPTIONBUDGETS, key)
     if budget is None:
         return None
-    candidates = c.in_namespace(PODS, namespace_of(budget))
+    candidates = selected(c, PODS, namespace_of(budget), _selector_of(budget))
     c.pace(key_of(budget), len(candidates))
-    pods = [p for p in candidates if covers(budget, p) and not is_pod_finished(p)]
+    pods = [p for p in candidates if not is_pod_finished(p)]
     try:
         scales = await _scales(c, pods) if needs_scale(budget) else {}
         status = plan_status(budget, pods, count(budget, pods, scales), c.now())

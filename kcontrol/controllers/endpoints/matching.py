@@ -1,55 +1,29 @@
-"""Which pods a Service selects, and which Services select a pod: by indexes, not by a walk over the namespace."""
+"""Which pods a Service selects, and which Services select a pod."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable
 
 from kcontrol.controller import Ctx
+from kcontrol.selecting import selected, selecting
 from kcore.meta.gvk import PODS, SERVICES
-from kcore.meta.objects import Obj, key_of, labels_of, namespace_of, spec_of, status_of
-
-LABEL_INDEX, SELECTOR_INDEX = 'label', 'selector'
-
-
-def by_label(pod: Obj) -> Iterable[str]:
-    """Index function: each label of the pod, within its namespace."""
-    return [_term(pod, item) for item in labels_of(pod).items()]
+from kcore.meta.objects import Obj, namespace_of, spec_of, status_of
+from kcore.meta.selectors import LabelSelector, from_labels
 
 
-def by_selector(service: Obj) -> Iterable[str]:
-    """Index function: one label that all selected pods have."""
-    selector = selector_of(service)
-    return [_term(service, min(selector.items()))] if selector else ()
-
-
-def _term(obj: Obj, item: tuple[str, str]) -> str:
-    return f'{namespace_of(obj)}/{item[0]}={item[1]}'
-
-
-def selector_of(service: Obj) -> dict[str, str]:
-    return spec_of(service).get('selector') or {}
+def _selector_of(service: Obj) -> LabelSelector:
+    return from_labels(spec_of(service).get('selector'))
 
 
 def pods_of(c: Ctx, service: Obj) -> list[Obj]:
-    """The pods that a Service with a selector has."""
-    store = c.informers.get(PODS, indexers={LABEL_INDEX: by_label}).store
-    wanted = selector_of(service).items()
-    nearest = min((store.by_index(LABEL_INDEX, _term(service, item)) for item in wanted), key=len)
-    return [p for p in nearest if wanted <= labels_of(p).items()]
+    return selected(c, PODS, namespace_of(service), _selector_of(service))
 
 
 def services_of_pod(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
     """Services that select the pod, by its labels before or after."""
     if old is not None and new is not None and not _matters(old, new):
         return ()
-    store = c.informers.get(SERVICES, indexers={SELECTOR_INDEX: by_selector}).store
-    found: dict[str, None] = {}
-    for pod in (old, new):
-        labels = labels_of(pod) if pod is not None else {}
-        for term in by_label(pod) if pod is not None else ():
-            services = store.by_index(SELECTOR_INDEX, term)
-            found |= {key_of(s): None for s in services if selector_of(s).items() <= labels.items()}
-    return found
+    return selecting(c, SERVICES, _selector_of, old, new)
 
 
 def _matters(old: Obj, new: Obj) -> bool:

@@ -6,7 +6,7 @@ import contextlib
 from collections.abc import Iterable
 
 from kclient.errors import ApiError, Conflict, NotFound
-from kcontrol.controller import Ctx, Result, Watching, controller
+from kcontrol.controller import Ctx, Result, Watching, controller, no_keys
 from kcontrol.controllers.endpoints.matching import pods_of, services_of_pod
 from kcontrol.controllers.endpointslice.plan import MANAGED_LABEL, MANAGER, SERVICE_LABEL, SLICE_MAX, Plan, plan
 from kcontrol.figures import (
@@ -38,7 +38,7 @@ def service_of_slice(_: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
     watches=[
         Watching(PODS, services_of_pod),
         Watching(ENDPOINTSLICES, service_of_slice),
-        Watching(NODES, lambda _c, _old, _new: ()),
+        Watching(NODES, no_keys),
     ],
     workers=5,
 )

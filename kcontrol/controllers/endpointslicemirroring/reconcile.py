@@ -9,8 +9,10 @@ from kcontrol.controller import Ctx, Result, Watching, controller, own_key
 from kcontrol.controllers.endpointslice.plan import MANAGED_LABEL, SERVICE_LABEL
 from kcontrol.controllers.endpointslicemirroring.plan import MANAGER, SUBSET_MAX, mirrored, same, skipped, slices
 from kcontrol.figures import MIRROR_CHANGES
+from kcontrol.selecting import selected
 from kcore.meta.gvk import ENDPOINTS, ENDPOINTSLICES, SERVICES
 from kcore.meta.objects import Obj, deleting, labels_of, name_of, namespace_of
+from kcore.meta.selectors import from_labels
 
 
 def of_slice(_: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
@@ -29,8 +31,8 @@ def of_slice(_: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
 async def reconcile(c: Ctx, key: str) -> Result | None:
     endpoints, service = c.get(ENDPOINTS, key), c.get(SERVICES, key)
     namespace = key.partition('/')[0]
-    mine = {SERVICE_LABEL: key.partition('/')[2], MANAGED_LABEL: MANAGER}.items()
-    there = {name_of(s): s for s in c.in_namespace(ENDPOINTSLICES, namespace) if mine <= labels_of(s).items()}
+    mine = from_labels({SERVICE_LABEL: key.partition('/')[2], MANAGED_LABEL: MANAGER})
+    there = {name_of(s): s for s in selected(c, ENDPOINTSLICES, namespace, mine)}
     wanted: list[Obj] = []
     if endpoints is not None and service is not None and mirrored(endpoints, service):
         wanted = slices(endpoints, service)

@@ -3,16 +3,17 @@
 from __future__ import annotations
 
 from kclient.errors import ApiError
-from kcontrol.controller import Ctx, Result, Watching, controller
+from kcontrol.controller import Ctx, Result, Watching, controller, no_keys
 from kcontrol.controllers.horizontalpodautoscaler.limits import Past
 from kcontrol.controllers.horizontalpodautoscaler.metrics import Target, answer
 from kcontrol.controllers.horizontalpodautoscaler.plan import Plan, after_refusal, after_rescale, no_scale, plan
 from kcontrol.controllers.horizontalpodautoscaler.replicas import TOLERANCE, Tolerances
 from kcontrol.figures import HPA_PASS_S, HPA_PASSES
 from kcontrol.kinds import HORIZONTALPODAUTOSCALERS
+from kcontrol.selecting import selected
 from kcore.meta import quantity
 from kcore.meta.gvk import PODS, Resource
-from kcore.meta.objects import Obj, key_of, labels_of, namespace_of, spec_of, status_of
+from kcore.meta.objects import Obj, key_of, namespace_of, spec_of, status_of
 from kcore.meta.selectors import parse_label_selector
 
 SETTLE_S = 90.0
@@ -26,7 +27,7 @@ DEFAULT_METRIC: Obj = {
 @controller(
     'horizontalpodautoscaler',
     primary=HORIZONTALPODAUTOSCALERS,
-    watches=[Watching(PODS, lambda _c, _old, _new: ())],
+    watches=[Watching(PODS, no_keys)],
     workers=5,
 )
 async def reconcile(c: Ctx, key: str) -> Result | None:
@@ -82,8 +83,7 @@ def _count(c: Ctx, began: float, action: str, error: str) -> None:
 
 def _target(c: Ctx, hpa: Obj, scale: Obj) -> Target:
     text = str(status_of(scale).get('selector') or '')
-    selector = parse_label_selector(text)
-    mine = [p for p in c.in_namespace(PODS, namespace_of(hpa)) if text and selector.matches(labels_of(p))]
+    mine = selected(c, PODS, namespace_of(hpa), parse_label_selector(text)) if text else []
     replicas = int(spec_of(scale).get('replicas') or 0)
     return Target(namespace_of(hpa), replicas, int(status_of(scale).get('replicas') or 0), text, mine)
 

@@ -12,7 +12,7 @@ import math
 from collections.abc import Iterable
 
 from kclient.errors import AlreadyExists, NotFound
-from kcontrol.controller import Ctx, Result, Watching, controller, own_key
+from kcontrol.controller import Ctx, Result, Watching, controller, no_keys, own_key
 from kcontrol.controllers.localstorage import placement
 from kcontrol.controllers.localstorage.snapshots import SNAPSHOTS, TORN
 from kcontrol.controllers.localstorage.stores import (
@@ -21,14 +21,24 @@ from kcontrol.controllers.localstorage.stores import (
     discard,
     hand_over,
     is_ready,
-    no_keys,
     order,
     set_finalizer,
 )
 from kcontrol.controllers.volumebinder.plan import PROVISIONED_BY, PROVISIONER, needs_growth
 from kcontrol.kinds import STORAGECLASSES
 from kcontrol.scheduler.nodeinfo import HOSTNAME
-from kcontrol.volumes import DELAYED, SELECTED_NODE, asked_of, claim_ref, claims_of, class_of, matches, size_of
+from kcontrol.volumes import (
+    DELAYED,
+    FREE,
+    SELECTED_NODE,
+    asked_of,
+    by_reservation,
+    by_used_claim,
+    claim_ref,
+    class_of,
+    matches,
+    size_of,
+)
 from kcore.meta.gvk import NODES, PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES, PODS
 from kcore.meta.localvolumes import (
     DRIVER,
@@ -48,7 +58,6 @@ from kcore.meta.objects import (
     key_of,
     labels_of,
     name_of,
-    namespace_of,
     status_of,
     uid_of,
 )
@@ -87,7 +96,7 @@ async def reconcile(c: Ctx, name: str) -> Result | None:
         placement.promised(c).pop(name, None)
     if volume is not None:
         return await _keep(c, volume, local) if store_of(volume) else None
-    claims = c.informers.get(PERSISTENTVOLUMECLAIMS, indexers={'new name': _new_name}).store.by_index('new name', name)
+    claims = c.indexed(PERSISTENTVOLUMECLAIMS, _new_name, name)
     if claims and not deleting(claims[0]) and not claims[0]['spec'].get('volumeName'):
         return await _provision(c, name, claims[0], local)
     if local is not None and local['spec'].get('new') and not local['spec'].get('snapshot'):
@@ -102,7 +111,7 @@ async def _provision(c: Ctx, name: str, claim: Obj, local: Obj | None) -> Result
     storage = c.get(STORAGECLASSES, class_of(claim))
     if storage is None or storage.get('provisioner') != DRIVER:
         return None
-    if PROVISIONER not in annotations_of(claim) and matches(claim, c.list(PERSISTENTVOLUMES)):
+    if PROVISIONER not in annotations_of(claim) and matches(claim, c.indexed(PERSISTENTVOLUMES, by_reservation, FREE)):
         return None  # it can bind to an existing volume
     try:
         if local is None:
@@ -129,8 +138,8 @@ async def _order(c: Ctx, name: str, claim: Obj, storage: Obj) -> None:
     try:
         node = placement.choose_node(c, name, size, storage, selected=selected, store=store)
     except Refusal:
-        placed = (pod for pod in c.in_namespace(PODS, namespace_of(claim)) if pod['spec'].get('nodeName'))
-        if selected and not any(name_of(claim) in claims_of(pod) for pod in placed):  # the scheduler chooses again
+        placed = any(pod['spec'].get('nodeName') for pod in c.indexed(PODS, by_used_claim, key_of(claim)))
+        if selected and not placed:  # the scheduler chooses again
             await c.patch(PERSISTENTVOLUMECLAIMS, claim, {'metadata': {'annotations': {SELECTED_NODE: None}}})
         raise
     # The binder sets that annotation when no existing volume fits.

@@ -8,9 +8,9 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from kcontrol.controller import Ctx, Result, Watching, controller
-from kcontrol.controllers.localstorage.stores import RETRY, Refusal, is_ready, no_keys, nodes_of, order
-from kcontrol.volumes import BY_CONTROLLER, admits, claims_of
+from kcontrol.controller import Ctx, Result, Watching, controller, no_keys
+from kcontrol.controllers.localstorage.stores import RETRY, Refusal, is_ready, nodes_of, order
+from kcontrol.volumes import BY_CONTROLLER, admits, by_used_claim
 from kcore.meta.gvk import NODES, PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES, PODS
 from kcore.meta.localvolumes import LOCALVOLUMES, STORE, claim_key, directory_of, store_of_node
 from kcore.meta.objects import (
@@ -19,8 +19,6 @@ from kcore.meta.objects import (
     get_path,
     labels_of,
     name_of,
-    namespace_of,
-    split_key,
     status_of,
     uid_of,
 )
@@ -32,7 +30,7 @@ USED_IN = 'storage.kubeling.dev/used-in'
 def _volumes_of_pod(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
     if new is None or get_path(old or {}, 'spec.nodeName'):
         return ()
-    claims = (c.get(PERSISTENTVOLUMECLAIMS, f'{namespace_of(new)}/{name}') for name in claims_of(new))
+    claims = (c.get(PERSISTENTVOLUMECLAIMS, key) for key in by_used_claim(new))
     return filter(None, (get_path(claim or {}, 'spec.volumeName') for claim in claims))
 
 
@@ -54,7 +52,7 @@ async def reconcile(c: Ctx, name: str) -> Result | None:
     uid = get_path(volume, 'spec.claimRef.uid')
     applies = uid and get_path(volume, 'spec.persistentVolumeReclaimPolicy') == 'Recycle' and directory_of(volume)
     prefix = f'recycle-{uid_of(volume)}-{uid}-'
-    for local in c.informers.get(LOCALVOLUMES, indexers={'recycled': _recycled}).store.by_index('recycled', name):
+    for local in c.indexed(LOCALVOLUMES, _recycled, name):
         if not applies or not name_of(local).startswith(prefix):
             await c.delete(LOCALVOLUMES, local)
     if not applies:
@@ -74,8 +72,7 @@ async def reconcile(c: Ctx, name: str) -> Result | None:
 
 
 async def _note_use(c: Ctx, volume: Obj, known: set[str]) -> None:
-    namespace, claim = split_key(claim_key(volume))
-    nodes = (pod['spec'].get('nodeName', '') for pod in c.in_namespace(PODS, namespace) if claim in claims_of(pod))
+    nodes = (pod['spec'].get('nodeName', '') for pod in c.indexed(PODS, by_used_claim, claim_key(volume)))
     if more := {store_of_node(c.get(NODES, node) or {}) for node in nodes} - known - {''}:
         await c.patch(
             PERSISTENTVOLUMES, volume, {'metadata': {'annotations': {USED_IN: ' '.join(sorted(known | more))}}}

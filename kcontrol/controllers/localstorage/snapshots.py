@@ -11,14 +11,13 @@ from collections.abc import Iterable
 from datetime import UTC, datetime
 
 from kclient.errors import AlreadyExists, NotFound
-from kcontrol.controller import Ctx, Result, Watching, controller
+from kcontrol.controller import Ctx, Result, Watching, controller, no_keys
 from kcontrol.controllers.localstorage.stores import (
     RETRY,
     Refusal,
     discard,
     hand_over,
     is_ready,
-    no_keys,
     order,
     set_finalizer,
 )
@@ -190,9 +189,12 @@ async def _release(c: Ctx, snapshot: Obj) -> Result | None:
     return None
 
 
+def _by_handle(content: Obj) -> Iterable[str]:
+    return (_handle(content),)
+
+
 def _contents_of(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
-    contents = c.informers.get(CONTENTS, indexers={'handle': lambda x: (_handle(x),)}).store
-    return map(name_of, contents.by_index('handle', name_of(new or old or {})))
+    return map(name_of, c.indexed(CONTENTS, _by_handle, name_of(new or old or {})))
 
 
 @controller(

@@ -9,10 +9,12 @@ from collections.abc import Iterable
 from kclient.errors import AlreadyExists, NotFound
 from kcontrol.controller import Ctx, Result, Watching, controller
 from kcontrol.kinds import CSISTORAGECAPACITIES, STORAGECLASSES
+from kcontrol.selecting import selected
 from kcore.meta import quantity
 from kcore.meta.gvk import NODES, Resource
 from kcore.meta.localvolumes import CAPACITY, DRIVER, LOCALVOLUMES, SIMULATED, STORE, store_of_node
 from kcore.meta.objects import Obj, annotations_of, condition_is, labels_of, name_of, status_of
+from kcore.meta.selectors import from_labels
 
 RETRY = Result(5.0, settle_s=5.0)
 SIMULATED_BYTES = 1 << 60
@@ -23,12 +25,24 @@ class Refusal(Exception):
     """An operation is not possible now. The text is for the user."""
 
 
+def _node_by_store(node: Obj) -> Iterable[str]:
+    return (store_of_node(node),)
+
+
+def _by_store(local: Obj) -> Iterable[str]:
+    return (local['spec']['store'],)
+
+
+def _by_awaited_source(local: Obj) -> Iterable[str]:
+    return () if status_of(local).get('phase') else (local['spec'].get('source', ''),)
+
+
 def nodes_of(c: Ctx, store: str) -> list[Obj]:
-    return c.informers.get(NODES, indexers={STORE: lambda n: (store_of_node(n),)}).store.by_index(STORE, store)
+    return c.indexed(NODES, _node_by_store, store)
 
 
 def volumes_in(c: Ctx, store: str) -> list[Obj]:
-    return c.informers.get(LOCALVOLUMES, indexers={STORE: lambda v: (v['spec']['store'],)}).store.by_index(STORE, store)
+    return c.indexed(LOCALVOLUMES, _by_store, store)
 
 
 def is_ready(local: Obj) -> bool:
@@ -69,7 +83,7 @@ async def discard(c: Ctx, local: Obj) -> bool:
     """Have the data deleted once no copy needs them. True if the store has no node to wait for."""
     name, store = name_of(local), local['spec']['store']
     if not local['spec'].get('deleted'):
-        if any(v['spec'].get('source') == name and not status_of(v).get('phase') for v in volumes_in(c, store)):
+        if c.indexed(LOCALVOLUMES, _by_awaited_source, name):
             return False
         await c.patch(LOCALVOLUMES, local, {'spec': {'deleted': True}}, conditional=False)
     return not nodes_of(c, store)
@@ -81,11 +95,6 @@ async def set_finalizer(c: Ctx, r: Resource, obj: Obj, finalizer: str, *, presen
         return obj
     wanted = [*held, finalizer] if present else [f for f in held if f != finalizer]
     return await c.patch(r, obj, {'metadata': {'finalizers': wanted or None}})
-
-
-def no_keys(_c: Ctx, _old: Obj | None, _new: Obj | None) -> Iterable[str]:
-    """For a resource that is only read."""
-    return ()
 
 
 def _stores_of_node(_: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
@@ -132,9 +141,9 @@ async def assign(c: Ctx, key: str) -> Result | None:
 )
 async def publish(c: Ctx, store: str) -> Result | None:
     """Tell schedulers the room in a store, by one CSIStorageCapacity for each class."""
-    c.pace(store, len(nodes_of(c, store)))
+    c.pace(store, len(nodes_of(c, store)) + len(volumes_in(c, store)))
     room = quantity.format(max(capacity(c, store) - sum(taken(c, store).values()), 0), 'BinarySI')
-    held = {name_of(x): x for x in c.in_namespace(CSISTORAGECAPACITIES, NAMESPACE) if labels_of(x).get(STORE) == store}
+    held = {name_of(x): x for x in selected(c, CSISTORAGECAPACITIES, NAMESPACE, from_labels({STORE: store}))}
     classes = [name_of(s) for s in c.list(STORAGECLASSES) if s.get('provisioner') == DRIVER]
     for storage in classes if nodes_of(c, store) else ():
         name = 'local-' + hashlib.sha256(f'{store}/{storage}'.encode()).hexdigest()[:16]

@@ -43,6 +43,7 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
     wrong = problems(remaining, failed, found.failed)
     status = {**status_of(ns), 'phase': 'Terminating', 'conditions': plan_conditions(ns, wrong, c.now())}
     if wrong:
+        c.pace(key, sum(map(len, remaining.values())), weight=10)
         await c.patch_status(NAMESPACES, ns, status, conditional=False)
         return Result(RECHECK_S)
     await _finalize(c, key, ns['metadata']['uid'])

@@ -8,40 +8,71 @@ from collections.abc import Iterable
 from kclient.errors import AlreadyExists
 from kcontrol.controller import Ctx, Result, Watching, controller
 from kcontrol.controllers.networkpolicy.plan import address_of, built_in, slices
+from kcontrol.scheduler.terms import IN_NAMESPACE, SelectorIndex
+from kcontrol.selecting import selected, selecting
 from kcore.meta.gvk import ENDPOINTSLICES, NAMESPACES, NETWORKPOLICIES, PODS
-from kcore.meta.objects import Obj, annotations_of, condition_is, key_of, labels_of, name_of, namespace_of
-from kcore.meta.peers import LABEL, NAMESPACE, NOT_ENFORCED, OWN_NETWORK, Group, group_of, groups_of, selector_of
+from kcore.meta.names import NAME_LABEL
+from kcore.meta.objects import Obj, annotations_of, condition_is, labels_of, name_of, namespace_of
+from kcore.meta.peers import (
+    LABEL,
+    NAMESPACE,
+    NOT_ENFORCED,
+    OWN_NETWORK,
+    Group,
+    group_of,
+    groups_of,
+    selector_of,
+)
 
 ANNOTATION = 'kubeling.dev/not-enforced'
 """`kubectl describe` prints a policy's annotations, but not its events."""
 PODS_NAMED = 5
 
 
-def _groups(c: Ctx) -> dict[str, Group]:
-    groups: dict[str, Group] = c.state.setdefault('groups', {})
+class _Groups:
+    """The groups of all policies by name, indexed by the labels that they need."""
+
+    def __init__(self) -> None:
+        self.by_namespace, self.by_pod = SelectorIndex[str, Group](), SelectorIndex[str, Group]()
+
+    def add(self, name: str, group: Group) -> None:
+        self.discard(name)
+        self.by_namespace.put(name, group.namespaces.needs, group)
+        home = [(IN_NAMESPACE, value) for key, value in group.namespaces.needs if key == NAME_LABEL]
+        self.by_pod.put(name, group.pods.needs + home, group)
+
+    def discard(self, name: str) -> None:
+        self.by_namespace.discard(name)
+        self.by_pod.discard(name)
+
+
+def _groups(c: Ctx) -> _Groups:
+    groups: _Groups = c.state.get('groups') or c.state.setdefault('groups', _Groups())
     return groups
 
 
 def _on_policy(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
     found = {group.name: group for policy in (old, new) if policy for group in groups_of(policy)}
-    _groups(c).update(found)
+    for name, group in found.items():
+        _groups(c).add(name, group)
     return found
 
 
 def _on_pod(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
-    if not _groups(c) or (old and new and (address_of(old), labels_of(old)) == (address_of(new), labels_of(new))):
-        return ()
-    namespace = c.get(NAMESPACES, namespace_of(new or old or {})) or {}
-    labels = [labels_of(pod) for pod in (old, new) if pod and address_of(pod)]
-    return [
-        name for name, group in _groups(c).items()
-        if group.namespaces.matches(labels_of(namespace)) and any(map(group.pods.matches, labels))
-    ]  # fmt: skip
+    if old and new and (address_of(old), labels_of(old)) == (address_of(new), labels_of(new)):
+        return
+    for pod in filter(address_of, filter(None, (old, new))):
+        namespace, labels = namespace_of(pod), labels_of(pod)
+        for name, group in _groups(c).by_pod.candidates({**labels, IN_NAMESPACE: namespace}):
+            if group.pods.matches(labels) and group.namespaces.matches(labels_of(c.get(NAMESPACES, namespace) or {})):
+                yield name
 
 
 def _on_namespace(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
-    labels = [labels_of(namespace) for namespace in (old, new) if namespace]
-    return [name for name, group in _groups(c).items() if any(map(group.namespaces.matches, labels))]
+    if old and new and labels_of(old) == labels_of(new):
+        return
+    for labels in map(labels_of, filter(None, (old, new))):
+        yield from (name for name, g in _groups(c).by_namespace.candidates(labels) if g.namespaces.matches(labels))
 
 
 def _on_slice(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
@@ -58,10 +89,12 @@ def _on_slice(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
 async def publish(c: Ctx, key: str) -> Result | None:
     """key: the name of a group."""
     if not c.informer(NETWORKPOLICIES).store.by_index(LABEL, key):
-        _groups(c).pop(key, None)
-    group = _groups(c).get(key)
+        _groups(c).discard(key)
+    group = _groups(c).by_pod.get(key)
+    pods = [*_candidates(c, group)] if group else []
+    c.pace(key, len(pods))
     held = {name_of(piece): piece for piece in c.informer(ENDPOINTSLICES).store.by_index(LABEL, key)}
-    for wanted in slices(group, _candidates(c, group)) if group else ():
+    for wanted in slices(group, pods) if group else ():
         piece = held.pop(name_of(wanted), None)
         if piece is None:
             with contextlib.suppress(AlreadyExists):  # the cache will show it, which brings the key back
@@ -74,11 +107,10 @@ async def publish(c: Ctx, key: str) -> Result | None:
 
 
 def _candidates(c: Ctx, group: Group) -> Iterable[Obj]:
-    for namespace in c.list(NAMESPACES):
-        if group.namespaces.matches(labels_of(namespace)):
-            yield from c.in_namespace(PODS, name_of(namespace))
-            if name_of(namespace) == NAMESPACE:
-                yield from built_in(c.config.cluster_dns)
+    for namespace in map(name_of, selected(c, NAMESPACES, '', group.namespaces)):
+        yield from selected(c, PODS, namespace, group.pods)
+        if namespace == NAMESPACE:
+            yield from built_in(c.config.cluster_dns)
 
 
 def _shares_network(pod: Obj | None) -> bool:
@@ -86,8 +118,7 @@ def _shares_network(pod: Obj | None) -> bool:
 
 
 def _on_sharing_pod(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
-    pod = next(filter(_shares_network, (old, new)), None)
-    return map(key_of, c.in_namespace(NETWORKPOLICIES, namespace_of(pod))) if pod else ()
+    return selecting(c, NETWORKPOLICIES, selector_of, *filter(_shares_network, (old, new)))
 
 
 @controller('networkpolicy', primary=NETWORKPOLICIES, watches=[Watching(PODS, _on_sharing_pod)])
@@ -95,8 +126,9 @@ async def report(c: Ctx, key: str) -> Result | None:
     policy = c.get(NETWORKPOLICIES, key)
     if policy is None:
         return None
-    selector, pods = selector_of(policy), c.in_namespace(PODS, namespace_of(policy))
-    names = sorted(name_of(pod) for pod in pods if _shares_network(pod) and selector.matches(labels_of(pod)))
+    pods = selected(c, PODS, namespace_of(policy), selector_of(policy))
+    c.pace(key, len(pods))
+    names = sorted(map(name_of, filter(_shares_network, pods)))
     more = f' and {len(names) - PODS_NAMED} more' if len(names) > PODS_NAMED else ''
     text = f"for pods on the machine's network: {', '.join(names[:PODS_NAMED])}{more}" if names else None
     if annotations_of(policy).get(ANNOTATION) != text:

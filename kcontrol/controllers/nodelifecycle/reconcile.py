@@ -39,7 +39,6 @@ from kcore.meta.simulation import is_simulated
 log = structlog.get_logger('kcontrol.nodelifecycle')
 
 LEASE_NAMESPACE = 'kube-node-lease'
-NODE_INDEX = 'node'
 TOGETHER_S = 0.25
 """Nodes that fall silent within this time are found in one pass, and count together for their zone."""
 REST_PER_NODE_S = 0.0002
@@ -78,7 +77,6 @@ async def run(c: Ctx) -> NoReturn:
     nodes, changed = c.informer(NODES), asyncio.Event()
     for resource in NEEDS:
         await c.informer(resource).synced()
-    c.informers.get(PODS, indexers={NODE_INDEX: by_node})
     nodes.on_change(lambda _old, _new: changed.set())
     monitor = Monitor()
 
@@ -230,7 +228,7 @@ async def _judge(c: Ctx, monitor: Monitor, node: Obj, now: float) -> None:
 
 async def _mark_pods(c: Ctx, node: Obj) -> None:
     """Mark the pods of an unready node as unready, since its agent cannot."""
-    for pod in c.informer(PODS).store.by_index(NODE_INDEX, name_of(node)):
+    for pod in c.indexed(PODS, by_node, name_of(node)):
         status = not_ready_pod_status(pod, c.now())
         if status is None:
             continue

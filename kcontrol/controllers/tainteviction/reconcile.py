@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from kclient.errors import NotFound
 from kclient.retry import change
 from kcontrol.controller import Ctx, Result, Watching, controller
-from kcontrol.controllers.nodelifecycle.reconcile import NODE_INDEX, by_node
+from kcontrol.controllers.nodelifecycle.reconcile import by_node
 from kcontrol.controllers.tainteviction.plan import Seen, dated, evict_in_s, first_seen, no_execute
 from kcontrol.figures import EVICTED_PODS, EVICTION_LATENESS_S
 from kcore.meta.gvk import NODES, PODS
@@ -28,8 +28,7 @@ def pods_of_node(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
     seen[name_of(new)] = first_seen(taints, seen.get(name_of(new), {}), c.now())
     if old is not None and no_execute(old) == taints:
         return ()
-    pods = c.informers.get(PODS, indexers={NODE_INDEX: by_node})
-    return (key_of(pod) for pod in pods.store.by_index(NODE_INDEX, name_of(new)))
+    return map(key_of, c.indexed(PODS, by_node, name_of(new)))
 
 
 def _wait_s(c: Ctx, pod: Obj) -> float | None:

@@ -26,11 +26,11 @@ def secrets_of(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
     account = new if new is not None else old
     if account is None or (old is not None and new is not None):
         return ()
-    return (
-        key_of(s)
-        for s in c.in_namespace(SECRETS, namespace_of(account))
-        if s.get('type') == TYPE and annotations_of(s).get(ACCOUNT) == name_of(account)
-    )
+    return map(key_of, c.indexed(SECRETS, _by_account, key_of(account)))
+
+
+def _by_account(secret: Obj) -> Iterable[str]:
+    return (f'{namespace_of(secret)}/{annotations_of(secret).get(ACCOUNT, "")}',) if secret.get('type') == TYPE else ()
 
 
 @controller('serviceaccount-token', primary=SECRETS, watches=[Watching(SERVICEACCOUNTS, secrets_of)])

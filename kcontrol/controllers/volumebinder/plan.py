@@ -72,7 +72,7 @@ def plan_claim(
     waiting: Sequence[str] = (),
     node: Obj | None = None,
 ) -> ClaimPlan:
-    """volumes: all, by name. storage: the claim's StorageClass, if it exists.
+    """volumes: those that it could get, by name. storage: the claim's StorageClass, if it exists.
 
     waiting: unplaced pods that use it. node: where one that uses it was placed.
     """

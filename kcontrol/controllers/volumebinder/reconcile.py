@@ -5,14 +5,23 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from kclient.errors import ApiError, NotFound
-from kcontrol.controller import Ctx, Result, Watching, controller
+from kcontrol.controller import Ctx, Result, Watching, controller, no_keys
 from kcontrol.controllers.volumebinder import plan as p
 from kcontrol.figures import LATE_CLASS_ERRORS, LATE_CLASSES
 from kcontrol.kinds import STORAGECLASSES
-from kcontrol.volumes import BY_CONTROLLER, COMPLETED, SELECTED_NODE, claims_of, class_of, reservation
+from kcontrol.volumes import (
+    BY_CONTROLLER,
+    COMPLETED,
+    FREE,
+    SELECTED_NODE,
+    by_reservation,
+    by_used_claim,
+    class_of,
+    reservation,
+)
 from kcore.meta.gvk import NODES, PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES, PODS
 from kcore.meta.localvolumes import claim_key
-from kcore.meta.objects import Obj, annotations_of, get_path, is_pod_finished, key_of, name_of, namespace_of, status_of
+from kcore.meta.objects import Obj, annotations_of, get_path, is_pod_finished, key_of, name_of, status_of
 from kcore.meta.times import format_time
 
 RETRY_S = 15.0
@@ -23,7 +32,11 @@ def claims_for_volume(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]
     """The claim that a volume is reserved for; all pending claims if it is not reserved."""
     if key := claim_key(new or old or {}):
         return (key,)
-    return (key_of(x) for x in c.list(PERSISTENTVOLUMECLAIMS) if get_path(x, 'status.phase') != 'Bound')
+    return map(key_of, c.indexed(PERSISTENTVOLUMECLAIMS, _unbound, ''))
+
+
+def _unbound(claim: Obj) -> Iterable[str]:
+    return () if status_of(claim).get('phase') == 'Bound' else ('',)
 
 
 def claims_of_class(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
@@ -37,15 +50,14 @@ def claims_of_pod(_: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
     """The claims of a pod that waits for a node, or has just been given one."""
     if new is None or (old is not None and get_path(old, 'spec.nodeName')):
         return ()
-    return (f'{namespace_of(new)}/{name}' for name in claims_of(new))
+    return by_used_claim(new)
 
 
 def volume_of_claim(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
     claim = new if new is not None else old
     name = get_path(claim, 'spec.volumeName') if claim is not None else None
     if new is None and old is not None:  # also volumes that were reserved for it and never bound
-        volumes = c.informers.get(PERSISTENTVOLUMES, indexers={'claim': lambda v: (claim_key(v),)}).store
-        return map(name_of, volumes.by_index('claim', key_of(old)))
+        return map(name_of, c.indexed(PERSISTENTVOLUMES, by_reservation, key_of(old)))
     return (str(name),) if name else ()
 
 
@@ -56,7 +68,7 @@ def volume_of_claim(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
         Watching(PERSISTENTVOLUMES, claims_for_volume),
         Watching(STORAGECLASSES, claims_of_class),
         Watching(PODS, claims_of_pod),
-        Watching(NODES, lambda _c, _old, _new: ()),
+        Watching(NODES, no_keys),
     ],
 )
 async def bind_claims(c: Ctx, key: str) -> Result | None:
@@ -65,7 +77,7 @@ async def bind_claims(c: Ctx, key: str) -> Result | None:
     if claim is None:
         return None
     storage = c.get(STORAGECLASSES, class_of(claim)) if class_of(claim) else None
-    volumes = {name_of(v): v for v in c.list(PERSISTENTVOLUMES)}
+    volumes = {name_of(v): v for v in _candidates(c, claim)}
     users = [] if get_path(claim, 'spec.volumeName') else _users(c, claim)
     waiting = [name_of(pod) for pod in users if not get_path(pod, 'spec.nodeName')]
     step = p.plan_claim(claim, volumes, storage, waiting=waiting, node=_node(c, users))
@@ -89,6 +101,12 @@ async def bind_claims(c: Ctx, key: str) -> Result | None:
     return None if step.phase in ('Bound', 'Lost') else Result(RETRY_S)
 
 
+def _candidates(c: Ctx, claim: Obj) -> Iterable[Obj]:
+    if name := get_path(claim, 'spec.volumeName'):
+        return filter(None, [c.get(PERSISTENTVOLUMES, name)])
+    return (v for holder in (key_of(claim), FREE) for v in c.indexed(PERSISTENTVOLUMES, by_reservation, holder))
+
+
 async def _give_class(c: Ctx, claim: Obj, name: str) -> None:
     try:
         await c.patch(PERSISTENTVOLUMECLAIMS, claim, {'spec': {'storageClassName': name}})
@@ -100,8 +118,8 @@ async def _give_class(c: Ctx, claim: Obj, name: str) -> None:
 
 def _users(c: Ctx, claim: Obj) -> list[Obj]:
     """The pods that use the claim, by name."""
-    pods = c.in_namespace(PODS, namespace_of(claim))
-    return sorted((pod for pod in pods if not is_pod_finished(pod) and name_of(claim) in claims_of(pod)), key=name_of)
+    pods = c.indexed(PODS, by_used_claim, key_of(claim))
+    return sorted((pod for pod in pods if not is_pod_finished(pod)), key=name_of)
 
 
 def _node(c: Ctx, users: Iterable[Obj]) -> Obj | None:

@@ -10,8 +10,9 @@ from collections.abc import Iterable
 
 from kclient.errors import NotFound
 from kclient.retry import change
+from kclient.store import Store
 from kcontrol.controller import Ctx, Result, Watching, controller
-from kcontrol.volumes import claims_of
+from kcontrol.volumes import by_used_claim, claims_of
 from kcore.meta.gvk import PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES, PODS, Resource
 from kcore.meta.objects import (
     Obj,
@@ -19,6 +20,7 @@ from kcore.meta.objects import (
     deleting,
     get_path,
     is_pod_finished,
+    key_of,
     name_of,
     namespace_of,
     spec_of,
@@ -33,7 +35,7 @@ def claims_of_pod(_: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
     pod = new if new is not None else old
     if pod is None or (new is not None and not is_pod_finished(new)):
         return ()
-    return (f'{namespace_of(pod)}/{name}' for name in claims_of(pod))
+    return by_used_claim(pod)
 
 
 def in_use(claim: Obj, pods: Iterable[Obj]) -> bool:
@@ -57,14 +59,38 @@ def _foreign(claim: Obj, pod: Obj) -> bool:
 async def protect_claims(c: Ctx, key: str) -> Result | None:
     claim = c.get(PERSISTENTVOLUMECLAIMS, key)
     if claim is None:
+        _unused(c).pop(key, None)
         return None
-    used = True
-    if deleting(claim):
-        used = in_use(claim, c.in_namespace(PODS, namespace_of(claim)))
-        if not used:  # the cache may be behind a pod that was just bound: ask before data are let go
-            used = in_use(claim, (await c.client.list(PODS, namespace_of(claim))).items)
+    used = not _by_release(claim) or in_use(claim, c.indexed(PODS, by_used_claim, key)) or await _in_use_now(c, claim)
     await _keep(c, PERSISTENTVOLUMECLAIMS, claim, CLAIM_FINALIZER, used=used)
     return None
+
+
+def _by_release(claim: Obj) -> tuple[str, ...]:
+    """The namespace of a deleted claim that still has our finalizer."""
+    waits = deleting(claim) and CLAIM_FINALIZER in (claim['metadata'].get('finalizers') or ())
+    return (namespace_of(claim),) if waits else ()
+
+
+async def _in_use_now(c: Ctx, claim: Obj) -> bool:
+    """The cache may be behind a pod that was just bound, so ask the server before data are let go.
+
+    As upstream, one list of the pods answers for all claims of the namespace that were deleted before it.
+    """
+    unused = _unused(c)
+    if unused.get(key_of(claim)) != uid_of(claim):
+        deleted = c.indexed(PERSISTENTVOLUMECLAIMS, _by_release, namespace_of(claim))
+        pods = Store({'claim': by_used_claim})
+        for pod in (await c.client.list(PODS, namespace_of(claim))).items:
+            pods.put(pod)
+        unused |= {key_of(x): uid_of(x) for x in deleted if not in_use(x, pods.by_index('claim', key_of(x)))}
+    return unused.get(key_of(claim)) != uid_of(claim)
+
+
+def _unused(c: Ctx) -> dict[str, str]:
+    """Uids by key of the deleted claims that the server showed no user for."""
+    known: dict[str, str] = c.state.setdefault('unused', {})
+    return known
 
 
 @controller('pvprotection', primary=PERSISTENTVOLUMES)

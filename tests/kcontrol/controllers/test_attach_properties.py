@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 
 from kcontrol.controller import Ctx
 from kcontrol.controllers.attachdetach import plan as attaching
-from kcontrol.controllers.attachdetach.reconcile import attach, nodes_of_attachment
+from kcontrol.controllers.attachdetach.reconcile import attach, nodes_of_attachment, nodes_of_volume
 from kcore.meta.objects import name_of
 
 NODES = ('n1', 'n2', 'n3')
@@ -146,7 +146,13 @@ async def test_a_volume_that_one_node_was_given_waits_for_the_cache_before_anoth
 
 def test_the_nodes_that_wait_for_a_volume_are_looked_at_when_it_is_set_free():
     pods = [pod('n2', {'one'}, False), pod('n3', {'many'}, False), pod('n3', {'one'}, True)]
-    c = SimpleNamespace(get=lambda _, name: VOLUMES.get(name), in_namespace=lambda *_: pods)
+    c = SimpleNamespace(get=lambda _, name: VOLUMES.get(name), indexed=lambda *_: pods)
     held = attaching.wanted([pod('n1', {'one'}, False)], CLAIMS.get, VOLUMES.get, {}).popitem()[1]
     assert {*nodes_of_attachment(c, held, held)} == {'n1'}
     assert {*nodes_of_attachment(c, held, None)} == {'n1', 'n2'}
+
+
+def test_a_volume_that_the_cache_shows_after_its_claim_brings_the_nodes_of_its_users():
+    c = SimpleNamespace(indexed=lambda *_: [pod('n2', {'one'}, False), pod('n3', {'one'}, True)])
+    assert {*nodes_of_volume(c, None, VOLUMES['one'])} == {'n2'}
+    assert not nodes_of_volume(c, VOLUMES['one'], VOLUMES['one'])

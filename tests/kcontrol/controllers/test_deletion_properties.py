@@ -222,6 +222,7 @@ async def looked(server: Server, discovery: bool) -> dict[str, str]:
         written.append(status)
 
     c = SimpleNamespace(client=server, get=lambda *_: NAMESPACE, now=lambda: NOW, patch_status=patch_status)
+    c.pace = lambda *_, **__: None
     with pytest.MonkeyPatch.context() as patched:
         patched.setattr(namespaces, 'discover', found)
         again = await namespaces.reconcile.reconcile(c, 'x')
