@@ -48,6 +48,14 @@ def _minor(kubectl: str) -> int:
     return int(json.loads(done.stdout)['clientVersion']['minor'].rstrip('+')) if done.returncode == 0 else 0
 
 
+def command_line(process: psutil.Process) -> str:
+    """Empty for a process that has ended since it was listed."""
+    try:
+        return ' '.join(process.cmdline())
+    except psutil.NoSuchProcess:
+        return ''
+
+
 class LocalCluster:
     """A data directory, its ports, and the commands that a person would type."""
 

@@ -19,6 +19,7 @@ from kcore.env import Env
 from kctl.local.processes import survivors
 from kctl.verbs import cluster_run
 from knode.runtime import cgroups
+from tests.e2e.conftest import command_line
 
 pytestmark = pytest.mark.e2e
 
@@ -72,7 +73,7 @@ def test_sigkill_leaves_no_command_and_no_pod(start):
         '--nodes=1', '--', 'sh', '-ec', f'({pod}) >&2; {ORPHAN}; echo $KUBELING_RUN_DIR; exec env -i sleep 600'
     )
     processes = family(process)
-    assert any('601' in one.cmdline() for one in processes)
+    assert any(command_line(one).endswith('sleep 601') for one in processes)
     groups = cgroups.automatic(Env.real(), Path(process.stdout.readline().strip(), 'node-1')).roots.values()
     for group in groups:  # as for a container of an image with limits
         (group / 'pod1' / 'c').mkdir(parents=True, exist_ok=True)

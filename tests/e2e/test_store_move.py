@@ -16,6 +16,7 @@ from kctl.verbs.lib.errors import Refused, Unreachable
 from kctl.verbs.lib.http import Http
 from scripts.chaos_machines import meanwhile
 from scripts.labcluster import until
+from tests.e2e.conftest import command_line
 from tests.etcd import PASSWORD, running
 from tests.hush import hushed
 
@@ -41,7 +42,7 @@ def test_moves_lose_no_write_and_restart_no_pod(urls, new_cluster):
     cluster.up('--storage', urls[0], '--nodes', '1', '--example', 'hello')
     cluster.kctl('create', 'secret', 'generic', 's', f'--from-literal=a={hushed("b")}')
     assert 'objects under /app/0' in cluster.kctl('cluster', 'status', *where).stdout
-    assert not any(PASSWORD in ' '.join(process.cmdline()) for process in cluster.processes())
+    assert not any(PASSWORD in command_line(process) for process in cluster.processes())
 
     def containers():
         return [pod['status']['containerStatuses'][0]['containerID'] for pod in cluster.get('pods')['items']]

@@ -89,6 +89,8 @@ INTERRUPTED = """
 import asyncio, os, signal
 from tests.testing.objects import pod, pod_spec
 
+signal.signal(signal.SIGINT, signal.default_int_handler)  # a shell's background jobs ignore it
+
 async def test_it(cluster):
     await cluster.apply(pod('p', pod_spec('busybox', {{'command': ['sleep', '999']}})))
     await cluster.eventually('pod/p', 'Ready')
