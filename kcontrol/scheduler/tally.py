@@ -29,6 +29,10 @@ class Question(NamedTuple):
     selectors: tuple[PodSelector, ...]
     living: bool = False
 
+    @property
+    def needs(self) -> list[Label]:
+        return [label for selector in self.selectors for label in selector.needs]
+
     def counts(self, pod: PodInfo, namespaces: Mapping[str, Labels]) -> bool:
         if self.living and pod.deleting:
             return False
@@ -114,13 +118,17 @@ class Tallies:
 
     def count(self, pod: PodInfo, amount: int) -> None:
         """`pod` came to (`amount` 1) or left (-1) its node."""
+        extinct: set[Label] = set()
         for label in pod.labels.items():
             uids = self._labelled.setdefault(label, set())
             uids ^= {pod.uid}
             if not uids:
                 del self._labelled[label]
+                extinct.add(label)
         for question, tally in self._matching.candidates(pod.labels):
-            if question.counts(pod, self._namespaces):
+            if extinct and not extinct.isdisjoint(question.needs):
+                self._drop(question)  # its workload is probably gone, and an empty tally is free to make again
+            elif question.counts(pod, self._namespaces):
                 tally.add(pod.node, amount)
         for term in pod.terms:
             if (held := self._held.get(term)) is None:
@@ -136,15 +144,14 @@ class Tallies:
             self._recent.move_to_end(question)
             return tally
         tally = self._recent[question] = Tally(self._table)
-        needs = [label for selector in question.selectors for label in selector.needs]
-        self._matching.put(question, needs, tally)
+        self._matching.put(question, needs := question.needs, tally)
         having: list[Collection[str]] = [self._labelled.get(label, ()) for label in needs]
         uids = min(having or [self._pods], key=len)
         for pod in map(self._pods.__getitem__, uids):
             if question.counts(pod, self._namespaces):
                 tally.add(pod.node, 1)
         if len(self._recent) > TALLIES_MAX:
-            self._matching.discard(self._recent.popitem(last=False)[0])
+            self._drop(next(iter(self._recent)))
         return tally
 
     def selecting(self, pod: PodInfo) -> list[tuple[PodTerm, Tally]]:
@@ -154,5 +161,8 @@ class Tallies:
 
     def namespaces_changed(self) -> None:
         for question in [q for q in self._recent if any(s.namespace_selector for s in q.selectors)]:
-            del self._recent[question]
-            self._matching.discard(question)
+            self._drop(question)
+
+    def _drop(self, question: Question) -> None:
+        del self._recent[question]
+        self._matching.discard(question)

@@ -78,6 +78,8 @@ async def run(c: Ctx) -> NoReturn:
     for resource in NEEDS:
         await c.informer(resource).synced()
     nodes.on_change(lambda _old, _new: changed.set())
+    for resource in (NODES, PODS):
+        c.informer(resource).on_change(c.recorder.forget_deleted)
     monitor = Monitor()
 
     def renewed(_old: Obj | None, lease: Obj | None) -> None:

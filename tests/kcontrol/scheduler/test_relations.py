@@ -4,6 +4,9 @@ from __future__ import annotations
 
 import pytest
 
+from kcontrol.scheduler.tally import Question
+from kcontrol.scheduler.terms import pod_selector
+
 ZONE = 'topology.kubernetes.io/zone'
 HOST = 'kubernetes.io/hostname'
 REQUIRED = 'requiredDuringSchedulingIgnoredDuringExecution'
@@ -171,3 +174,16 @@ def test_match_label_keys_count_only_the_pods_own_revision(zones, pod):
         pod('p', labels={'app': 'x', 'rev': '2'}, topologySpreadConstraints=[rule]),
     )
     assert zones.run()['p'][0] == 'a'
+
+
+def test_the_counts_of_a_workload_go_with_its_last_pod(bench, node, pod):
+    bench.nodes(node('n'))
+    tallies, question = bench.core.cache.tallies, Question((pod_selector({'matchLabels': {'app': 'a'}}, ('default',)),))
+    first, last = (pod(name, labels={'app': 'a'}, nodeName='n') for name in 'pq')
+    bench.pods(first, last)
+    kept = tallies.matching(question)
+    bench.core.pod_changed(first, None)
+    assert (tallies.matching(question), kept.per_node) == (kept, {'n': 1})
+    bench.core.pod_changed(last, None)
+    assert tallies.matching(question) is not kept
+    assert tallies.matching(question).per_node == {}
