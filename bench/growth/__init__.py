@@ -26,9 +26,9 @@ class Case:
 
 
 def run(settings: Settings) -> None:
-    from bench.growth import api, node  # noqa: PLC0415 — they need `Case`
+    from bench.growth import api, node, workloads  # noqa: PLC0415 — they need `Case`
 
-    for case in (*api.CASES, *node.CASES):
+    for case in (*api.CASES, *node.CASES, *workloads.CASES):
         if settings.wants('growth', case.name):
             _compare(case, smoke=settings.smoke)
 

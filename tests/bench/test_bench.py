@@ -56,7 +56,7 @@ def test_a_benchmark_runs_and_prints_figures(name: str):
         assert {'bench', 'case', 'metric', 'value', 'runs'} <= figure.keys()
 
 
-@pytest.mark.parametrize('case', ['objects', 'containers-of-a-pod'])
+@pytest.mark.parametrize('case', ['objects', 'containers-of-a-pod', 'applications'])
 def test_the_growth_benchmark_compares_two_sizes(case: str):
     assert f'{case}/growth' in {figure['case'] for figure in bench('growth', f'--case={case}')}
 
