@@ -118,7 +118,7 @@ class Message(NamedTuple):
     index: int = 0  # type: ignore[assignment]
     """Append: index before the first entry. Responses: the index acknowledged or rejected. Votes: last log index."""
     log_term: int = 0
-    """Term of the entry at `index`; in a rejection, of the entry at `hint`."""
+    """Term of the entry at `index`; in a rejected append, of the entry at `hint`; in a refused vote, at `commit`."""
     commit: int = 0
     reject: bool = False
     hint: int = 0

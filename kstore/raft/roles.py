@@ -15,6 +15,7 @@ from kstore.raft.quorum import Vote
 
 if TYPE_CHECKING:
     from kstore.raft.core import RaftCore
+    from kstore.raft.log import RaftLog
 
 TRANSFER = b'transfer'
 """Context of vote requests during a leadership transfer: they are granted although the old leader is alive."""
@@ -56,6 +57,8 @@ def answer_stale(core: RaftCore, m: Message) -> None:
         core.post(Message(MessageType.APPEND_RESP, m.frm, core.id, core.term))
     elif m.type == MessageType.PRE_VOTE:
         core.post(Message(MessageType.PRE_VOTE_RESP, m.frm, core.id, core.term, reject=True))
+    elif m.type == MessageType.PRE_VOTE_RESP and core.role is Role.PRE_CANDIDATE:
+        _learn_membership(core, m)  # what is committed does not depend on the term
 
 
 def consider_vote(core: RaftCore, m: Message) -> None:
@@ -66,9 +69,10 @@ def consider_vote(core: RaftCore, m: Message) -> None:
     real = m.type == MessageType.VOTE
     free = core.vote == m.frm or (core.vote == NO_ONE and core.leader == NO_ONE) or (not real and m.term > core.term)
     granted = free and core.log.is_up_to_date(m.index, m.log_term)
+    kind = MessageType.VOTE_RESP if real else MessageType.PRE_VOTE_RESP
+    answer = Message(kind, m.frm, core.id, m.term) if granted else _refusal(core, kind, m.frm)
     if not real:
-        term = m.term if granted else core.term
-        core.post(Message(MessageType.PRE_VOTE_RESP, m.frm, core.id, term, reject=not granted))
+        core.post(answer)
         # Without check-quorum, a follower cannot tell whether its leader is alive.
         leaderless = core.role is Role.FOLLOWER and core.config.check_quorum and not core.has_live_leader
         if core.config.thrifty and free and not granted and leaderless and core.promotable:
@@ -77,7 +81,13 @@ def consider_vote(core: RaftCore, m: Message) -> None:
     if granted:
         core.elapsed = 0
         core.vote = m.frm
-    core.post_durable(Message(MessageType.VOTE_RESP, m.frm, core.id, core.term, reject=not granted))
+    core.post_durable(answer)
+
+
+def _refusal(core: RaftCore, kind: MessageType, candidate: int) -> Message:
+    """It names the last committed entry, for `_learn_membership`."""
+    commit = core.log.committed
+    return Message(kind, candidate, core.id, core.term, log_term=core.log.term(commit), commit=commit, reject=True)
 
 
 # --- candidacy --------------------------------------------------------------------------------------------------------
@@ -92,7 +102,7 @@ def slack(core: RaftCore) -> int:
 
 def campaign(core: RaftCore, *, transfer: bool = False) -> None:
     """Try to lead: with a pre-vote first if so configured, unless the old leader asked for it."""
-    if _has_unapplied_conf_change(core):
+    if _has_conf_change(core.log, core.log.applied, core.log.committed):
         core.elapsed = 0  # its majority may not be ours (etcd raft: hup); try again after another timeout
         return
     if core.config.pre_vote and not transfer:
@@ -124,14 +134,27 @@ def _won(core: RaftCore) -> None:
         core.become_leader()
 
 
-def _has_unapplied_conf_change(core: RaftCore) -> bool:
+def _has_conf_change(log: RaftLog, after: int, last: int) -> bool:
+    return after < last and any(e.kind == EntryKind.CONF_CHANGE for e in log.slice(after + 1, last, 1 << 62))
+
+
+def _learn_membership(core: RaftCore, m: Message) -> bool:
+    """Give up a candidacy if a refusal proves that a membership change in our log is committed. Returns whether it did.
+
+    A crash can take the commit index and the end of the log. The member would then ask for ever for the vote of a
+    former voter whose log is longer and who may not lead. Source: raft-rs src/raft.rs, maybe_commit_by_vote.
+    """
     log = core.log
-    if log.committed == log.applied:
+    if not (log.matches(m.commit, m.log_term) and _has_conf_change(log, log.committed, m.commit)):
         return False
-    return any(e.kind == EntryKind.CONF_CHANGE for e in log.slice(log.applied + 1, log.committed, 1 << 62))
+    log.commit_to(m.commit)
+    core.become_follower(core.term, NO_ONE)
+    return True
 
 
 def _count_vote(core: RaftCore, m: Message) -> None:
+    if _learn_membership(core, m):
+        return
     core.votes.setdefault(m.frm, not m.reject)
     outcome = core.election()
     if outcome is Vote.WON:

@@ -8,9 +8,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from kstore.raft.confchange import ConfChange, Op
 from kstore.raft.core import RaftConfig, RaftCore, Stored
 from kstore.raft.errors import LogCorrupt, NotLeader
-from kstore.raft.messages import ConfState, Entry, HardState, Message, MessageType, SnapshotMeta
+from kstore.raft.messages import ConfState, Entry, EntryKind, HardState, Message, MessageType, SnapshotMeta
 from kstore.raft.roles import slack
 
 CONF = ConfState((1, 2, 3))
@@ -55,6 +56,28 @@ def test_who_is_the_only_voter_waits_for_no_one(conf: ConfState, at_once: bool) 
     c = RaftCore(RaftConfig(1), Stored(HardState(1, 0, 0), SnapshotMeta(0, 0, conf), []), random.Random(1))
     c.tick()
     assert (c.term > 1) == at_once
+
+
+@pytest.mark.parametrize(('pre_vote', 'term'), [(True, 1), (True, 3), (False, 1)])
+@pytest.mark.parametrize(('their_term', 'leads'), [(1, True), (2, False)], ids=['same entry', 'another entry'])
+def test_a_refusal_tells_the_last_voter_that_the_other_was_removed(pre_vote, term, their_term, leads):
+    """Member 1 committed the removal of 2 and crashed. Member 2 has a longer log, and has compacted its removal."""
+    removal = Entry(1, 1, EntryKind.CONF_CHANGE, ConfChange(((Op.REMOVE, 2),)).encode())
+    stored = (
+        Stored(HardState(term, 0, 0), SnapshotMeta(0, 0, ConfState((1, 2))), [removal]),
+        Stored(
+            HardState(their_term, 0, 1), SnapshotMeta(1, their_term, ConfState((1,))), [Entry(their_term, 2, 0, b'')]
+        ),
+    )
+    cores = {i: RaftCore(RaftConfig(i, pre_vote=pre_vote), s, random.Random(i)) for i, s in enumerate(stored, 1)}
+    for _ in range(100):
+        for c in cores.values():
+            c.tick()
+            while rd := c.ready():
+                c.advance()
+                for m in (*rd.send_now, *rd.send_durable):
+                    cores[m.to].step(m)
+    assert (cores[1].leader == 1) == leads
 
 
 def test_nobody_proposes_or_reads_without_a_leader() -> None:

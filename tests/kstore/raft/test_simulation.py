@@ -7,6 +7,7 @@ import pytest
 from tests.sim.kstore.raft_world import RaftWorld, simulate
 
 FOUND_BUGS = {
+    9101895: 'the last voter forgot a committed demotion, and asked the new learner for its vote for ever',
     19120220: 'without check-quorum, the pre-vote of a removed member made all followers campaign',
     831: 'a member elected after its removal must append its own no-op although it is handing over already',
     2541: 'a leader that stepped down on its removal left a voter that could neither win nor be helped',
