@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from tests.sim.kstore.raft_world import RaftWorld, simulate
+from kstore.raft.messages import Entry
+from tests.sim.kstore.raft_world import RaftChecks, RaftWorld, Violation, simulate
 
 FOUND_BUGS = {
     9101895: 'the last voter forgot a committed demotion, and asked the new learner for its vote for ever',
@@ -28,6 +29,16 @@ def test_no_history_breaks_an_invariant(start: int) -> None:
 @pytest.mark.parametrize('seed', FOUND_BUGS)
 def test_a_seed_that_once_found_a_bug_stays_clean(seed: int) -> None:
     simulate(seed)
+
+
+def test_a_leader_whose_term_is_over_need_not_hold_what_later_terms_committed() -> None:
+    checks = RaftChecks(committed={1: Entry(10, 1, 0, b'')}, commit=1, commit_by_term={10: 1})
+    member = RaftWorld(0).members[1]
+    member.core.term = 9
+    checks.led(member)
+    member.core.term = 11
+    with pytest.raises(Violation, match='lacks committed entry 1'):
+        checks.led(member)
 
 
 def test_a_seed_replays_bit_for_bit() -> None:

@@ -33,15 +33,17 @@ class RaftChecks:
     entries: dict[tuple[int, int], tuple[int, bytes]] = field(default_factory=dict)
     committed: dict[int, Entry] = field(default_factory=dict)
     commit: int = 0
+    commit_by_term: dict[int, int] = field(default_factory=dict)
     acknowledged: dict[tuple[int, int], int] = field(default_factory=dict)
     """(member, term) → newest entry it told that term's leader it has."""
 
     def led(self, member: Member) -> None:
-        """Election safety and leader completeness."""
+        """Election safety and leader completeness. A late vote can elect a leader of a term that is over already."""
         core = member.core
         if self.leaders.setdefault(core.term, core.id) != core.id:
             raise Violation(f'two leaders in term {core.term}: {self.leaders[core.term]} and {core.id}')
-        for index in range(core.log.first, self.commit + 1):
+        earlier = max((index for term, index in self.commit_by_term.items() if term <= core.term), default=0)
+        for index in range(core.log.first, earlier + 1):
             if core.log.term(index) != self.committed[index].term:
                 raise Violation(f'leader {core.id} of term {core.term} lacks committed entry {index}')
 
@@ -93,7 +95,7 @@ class RaftChecks:
             raise Violation(f'commit of {member.id} goes back from {member.checked} to {core.log.committed}')
         member.checked = core.log.committed
         if core.log.committed > self.commit:
-            self.commit = core.log.committed
+            self.commit = self.commit_by_term[core.term] = core.log.committed
             term = core.log.term(self.commit)
             if confs and term != core.term:
                 raise Violation(f'leader {member.id} of term {core.term} commits entry {self.commit} of term {term}')
