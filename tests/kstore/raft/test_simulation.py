@@ -8,6 +8,7 @@ from kstore.raft.messages import Entry
 from tests.sim.kstore.raft_world import RaftChecks, RaftWorld, Violation, simulate
 
 FOUND_BUGS = {
+    9200585: 'the model disk kept the state of a snapshot, and the conflicting log that it should have replaced',
     9101895: 'the last voter forgot a committed demotion, and asked the new learner for its vote for ever',
     19120220: 'without check-quorum, the pre-vote of a removed member made all followers campaign',
     831: 'a member elected after its removal must append its own no-op although it is handing over already',

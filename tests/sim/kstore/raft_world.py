@@ -19,6 +19,9 @@ from kstore.raft.core import RaftConfig, RaftCore, Ready, Role, Stored
 from kstore.raft.errors import RaftError
 from kstore.raft.messages import ConfState, Entry, HardState, Message, MessageType, SnapshotMeta
 
+MESSAGES_MAX = 100_000
+"""Deliveries in one tick without faults."""
+
 
 class Violation(AssertionError):
     """An invariant does not hold."""
@@ -171,9 +174,11 @@ class Member:
         self.open.clear()
         # The state machine is durable somewhere between its last known point and what it applied.
         last = self.disk.snapshot.index + len(self.disk.entries)
-        self.disk.applied = self.world.rng.randint(
-            self.disk.applied, max(self.disk.applied, min(self.applied[-1].index, last))
-        )
+        applied = self.world.rng.randint(self.disk.applied, max(self.disk.applied, min(self.applied[-1].index, last)))
+        # A lost snapshot is lost in both: a real member finishes an install that reached the state machine alone.
+        while applied > self.disk.applied and self.disk.term(applied) != self.world.checks.committed[applied].term:
+            applied -= 1
+        self.disk.applied = applied
         self.up = False
 
     def turn(self) -> None:
@@ -410,8 +415,11 @@ class RaftWorld:
             while m.open:
                 m.sync(len(m.open))
                 m.turn()
-        while self.network:
+        for _ in range(MESSAGES_MAX):
+            if not self.network:
+                return
             self.deliver()
+        raise Violation(f'messages go back and forth without end: {self.network[:2]}')
 
     def leader(self) -> RaftCore:
         return max((m for m in self.members.values() if m.core.role is Role.LEADER), key=lambda m: m.core.term).core
