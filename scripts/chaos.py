@@ -32,7 +32,7 @@ from pathlib import Path
 from kcore import log, tasks
 from kcore.env import Env, Process
 from kstore.client import StoreClient
-from kstore.errors import StoreError
+from kstore.errors import NoSpace, StoreError
 from kstore.model import prefix_end
 from scripts import chaos_machines
 from scripts.chaos_history import Witness
@@ -54,6 +54,8 @@ READ_KEYS = 5_000
 """Keys read at once at the end: one long list would keep a busy member from its heartbeats."""
 DEATH_CHARS_MAX = 500
 """How much of a crashed member's log is reported."""
+POLL_S = 0.05
+END = b'/chaos-end'
 HEAL_S = 30.0
 """Longest wait at the end until all members agree."""
 
@@ -308,7 +310,7 @@ async def settle(cluster: Cluster, env: Env, record: Record) -> list[dict[bytes,
     """Heal everyone and read the whole state from each member by itself: key → value, revision, version."""
     await cluster.heal()
     async with StoreClient(cluster.endpoints, env, deadline_s=HEAL_S) as client:
-        await client.put(b'/chaos-end', b'')
+        await put_once_there_is_room(client)
     known = sorted({*record.acknowledged, *record.uncertain})
     cuts = [PREFIX, *known[READ_KEYS::READ_KEYS], prefix_end(PREFIX)]
     states: list[dict[bytes, tuple[bytes, int, int]]] = []
@@ -321,6 +323,16 @@ async def settle(cluster: Cluster, env: Env, record: Record) -> list[dict[bytes,
             kv = (await client.get(COUNTER)).kv
             states[-1][COUNTER] = (kv.value, kv.mod_revision, kv.version) if kv else (b'0', 0, 0)
     return states
+
+
+async def put_once_there_is_room(client: StoreClient) -> None:
+    """A member notices a healed disk only at its next attempt to write. Raises NoSpace if none does."""
+    for _ in range(int(HEAL_S / POLL_S)):
+        with contextlib.suppress(NoSpace):
+            await client.put(END, b'')
+            return
+        await asyncio.sleep(POLL_S)
+    await client.put(END, b'')
 
 
 def judge(record: Record, states: Sequence[dict[bytes, tuple[bytes, int, int]]]) -> dict[str, int]:
@@ -373,13 +385,14 @@ async def drive(args: argparse.Namespace, env: Env, directory: Path, record: Rec
         await asyncio.sleep(args.seconds)
         until.set()
         await asyncio.gather(*workers)
+        workers.append(watcher)  # for the cleanup
         say('healing, then comparing all members', record)
         states = await settle(cluster, env, record)
         wanted = sum(key != COUNTER for key in states[0])
-        for _ in range(int(HEAL_S / 0.05)):
+        for _ in range(int(HEAL_S / POLL_S)):
             if len(record.seen) >= wanted or watcher.done():
                 break
-            await asyncio.sleep(0.05)
+            await asyncio.sleep(POLL_S)
         await tasks.stop(watcher)
         say('looking for one order of all operations', record)
         record.violation = await witness.judge()
