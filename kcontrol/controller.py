@@ -15,7 +15,7 @@ from typing import Any, Literal, cast
 from kclient.api import Client
 from kclient.discovery import Discovery, discover
 from kclient.events import EventRecorder
-from kclient.informer import IndexFn, Informer, InformerSet, by_namespace
+from kclient.informer import IndexFn, Informer, InformerSet, Objects, by_namespace
 from kclient.queue import WorkQueue
 from kcontrol.claim import selects
 from kcontrol.config import ControlConfig
@@ -33,7 +33,6 @@ DISCOVERY_S = 30.0
 """How long the server's kinds, once asked for, are believed."""
 PACED_FROM = 50
 PACE_MIN_S, PACE_PER_OBJECT_S = 0.2, 0.0001
-Objects = list[Obj]
 
 
 @dataclass(frozen=True, slots=True)

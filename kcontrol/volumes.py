@@ -49,7 +49,7 @@ def claims_by_origin(pod: Obj) -> Iterable[tuple[str, bool]]:
 
 def by_used_claim(pod: Obj) -> list[str]:
     """Index function of pods: the keys of their claims."""
-    return [f'{namespace_of(pod)}/{name}' for name, _ in claims_by_origin(pod)]
+    return [f'{namespace_of(pod)}/{name}' for name in claims_of(pod)]
 
 
 def by_reservation(volume: Obj) -> Iterable[str]:

@@ -47,7 +47,11 @@ def nodes_of_attachment(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[st
     own, held = str(get_path(one, 'spec.nodeName')), c.get(PERSISTENTVOLUMES, volume_of(one))
     if new is not None or held is None:
         return (own,)
-    return {own, *(node for pod in _users(c, held) for node in node_of_pod(c, None, pod))}
+    return {own, *_nodes_of(c, _users(c, held))}
+
+
+def _nodes_of(c: Ctx, pods: Iterable[Obj]) -> set[str]:
+    return {node for pod in pods for node in node_of_pod(c, None, pod)}
 
 
 def _users(c: Ctx, volume: Obj) -> list[Obj]:
@@ -62,15 +66,14 @@ def nodes_of_volume(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
     """The cache may show a new volume later than its bound claim."""
     if new is None or (old is not None and claim_key(old) == claim_key(new)):
         return ()
-    return {node for pod in _users(c, new) for node in node_of_pod(c, None, pod)}
+    return _nodes_of(c, _users(c, new))
 
 
 def nodes_of_claims(c: Ctx, _old: Obj | None, new: Obj | None) -> Iterable[str]:
     """Every node with a pod that uses a claim which changed."""
     if new is None:
         return ()
-    pods = c.indexed(PODS, by_used_claim, key_of(new))
-    return {node for pod in pods for node in node_of_pod(c, None, pod)}
+    return _nodes_of(c, c.indexed(PODS, by_used_claim, key_of(new)))
 
 
 @controller(
