@@ -3,6 +3,9 @@ a run leaves behind shows no secret."""
 
 from __future__ import annotations
 
+import os
+from pathlib import Path
+
 import pytest
 import structlog
 from hypothesis import HealthCheck, settings
@@ -11,8 +14,11 @@ from xdist.scheduler import LoadScopeScheduling
 
 from tests.hush import leaks
 from tests.registry.fixture import registry
+from tests.support.kubectl import KUBECTL
+from tests.support.needs import ADMINISTRATORS_PATH
 
 __all__ = ['registry']
+pytest_plugins = ['tests.support.garbage', 'tests.support.selection']
 
 WHOLE_ROOMS = ('tests/conformance/', 'tests/bench/', 'tests/testing/')
 WHOLE_FIXTURES = frozenset({'_kubeling_runner', 'shared_cluster', 'authority', 'pki', 'stores', 'config_of[kapi]'})
@@ -24,6 +30,10 @@ settings.register_profile(
     'kubeling', deadline=None, suppress_health_check=[HealthCheck.too_slow, HealthCheck.function_scoped_fixture]
 )
 settings.load_profile('kubeling')
+
+
+def pytest_configure() -> None:
+    os.environ['PATH'] = f'{Path(KUBECTL).parent}:{os.environ.get("PATH", os.defpath)}:{ADMINISTRATORS_PATH}'
 
 
 @pytest.fixture(autouse=True)

@@ -1,0 +1,46 @@
+"""A pytest plugin that makes a leak fail the test that made it.
+
+An unclosed stream, socket or file warns when it is collected. Most of them lie in reference cycles, so the warning
+would come during some later test. This plugin collects after every test instead.
+"""
+
+from __future__ import annotations
+
+import gc
+import sys
+from collections.abc import Generator
+
+import pytest
+
+
+def pytest_collection_finish() -> None:
+    _freeze()
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_teardown(item: pytest.Item, nextitem: pytest.Item | None) -> Generator[None, object, object]:
+    result = yield
+    getattr(item, 'funcargs', {}).clear()  # pytest keeps the values of fixtures until after the report
+    leaks = _collect()
+    if nextitem is not None and nextitem.path != item.path:
+        gc.freeze()
+    if leaks:
+        pytest.fail('\n'.join(['The test leaked:', *leaks]), pytrace=False)
+    return result
+
+
+def _freeze() -> None:
+    """Later collections skip what is alive now, and so take a millisecond instead of a second."""
+    gc.collect()
+    gc.freeze()
+
+
+def _collect() -> list[str]:
+    """Returns the errors that finalizers raised. Warnings are errors in this suite."""
+    found: list[str] = []
+    before, sys.unraisablehook = sys.unraisablehook, lambda error: found.append(f'{error.exc_value!r}')
+    try:
+        gc.collect()
+    finally:
+        sys.unraisablehook = before
+    return found

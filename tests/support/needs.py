@@ -1,0 +1,144 @@
+"""What tests can need beyond Linux and Python, how each is found, and the command that provides it.
+
+A test declares its needs with `@pytest.mark.needs('nginx', 'root')`. `tests/support/selection.py` acts on the marks.
+"""
+
+from __future__ import annotations
+
+import functools
+import os
+import platform
+import shutil
+import subprocess
+import sys
+from collections.abc import Callable
+from dataclasses import dataclass
+from pathlib import Path
+
+SUPPORTED_PYTHONS = ('3.11', '3.14')
+"""The oldest and the newest."""
+ADMINISTRATORS_PATH = '/usr/local/sbin:/usr/sbin:/sbin'
+"""Debian keeps servers and `mkfs` here, and leaves these folders out of an ordinary user's PATH."""
+
+
+@dataclass(frozen=True)
+class Need:
+    probe: Callable[[], object]
+    remedy: str
+    full: bool = True
+    """Only `--full` runs the tests with this need."""
+    program: bool = False
+    """It can be installed, so CI must have it."""
+    packages: tuple[str, ...] = ()
+    """The Debian packages that provide it."""
+
+
+def which(program: str) -> str | None:
+    return shutil.which(program, path=f'{os.environ.get("PATH", os.defpath)}:{ADMINISTRATORS_PATH}')
+
+
+def debian(packages: str, *files: str) -> Need:
+    """`files` are names of programs, or absolute paths."""
+
+    def probe() -> bool:
+        return all(Path(file).exists() if file.startswith('/') else which(file) for file in files)
+
+    return Need(probe, f'sudo apt-get install {packages}', program=True, packages=tuple(packages.split()))
+
+
+def kernel(probe: Callable[[], object], remedy: str) -> Need:
+    return Need(probe, remedy, full=False)
+
+
+def python(version: str) -> Need:
+    remedy = f'uv python install {version}, or put another python{version} on the PATH'
+    return Need(lambda: _succeeds(f'python{version}', '-c', 'import ensurepip'), remedy, program=True)
+
+
+def _succeeds(*argv: str) -> bool:
+    return bool(shutil.which(argv[0])) and subprocess.run(argv, capture_output=True, check=False).returncode == 0
+
+
+UNSHARE = """
+import ctypes, os, sys
+libc = ctypes.CDLL(None)
+if os.geteuid() == 0:
+    os.setgid(65534), os.setuid(65534)
+sys.exit(libc.unshare(0x10000000 | 0x20000) or libc.mount(None, b'/', None, 0x44000, None))
+"""
+"""An ordinary user makes a user and a mount namespace, and uses its rights there, which AppArmor may refuse."""
+
+
+def _user_namespaces() -> bool:
+    return _succeeds(sys.executable, '-c', UNSHARE)
+
+
+def _lab() -> bool:
+    from scripts.lab import unavailable
+
+    return not unavailable()
+
+
+def _chromium() -> bool:
+    from scripts.browser import CHROMIUM
+
+    return CHROMIUM is not None
+
+
+def _linux(*version: int) -> bool:
+    return tuple(int(part) for part in platform.release().partition('-')[0].split('.')[:2]) >= version
+
+
+def _history() -> bool:
+    return _succeeds('git', '-C', str(Path(__file__).parent), 'cat-file', '-e', '7cb9d41')
+
+
+NEEDS: dict[str, Need] = {
+    'minutes': Need(lambda: True, ''),
+    'root': Need(lambda: os.geteuid() == 0, 'sudo ./scripts/test --full'),
+    'userns': kernel(_user_namespaces, 'allow user namespaces: see docs/containers.md'),
+    'linux-6.12': kernel(lambda: _linux(6, 12) and Path('/proc/self/sched').exists(), 'boot Linux 6.12 or later'),
+    'history': Need(_history, 'git fetch --unshallow'),
+    'lab': Need(_lab, 'sudo apt-get install iproute2, and allow network namespaces', packages=('iproute2',)),
+    'busybox': debian('busybox-static', 'busybox'),
+    'chromium': Need(_chromium, 'sudo apt-get install chromium', program=True, packages=('chromium',)),
+    'docker-registry': debian('docker-registry', 'docker-registry'),
+    'etcd': debian('etcd-server etcd-client', 'etcd', 'etcdctl'),
+    'gosu': debian('gosu', 'gosu'),
+    'h2load': debian('nghttp2-client', 'h2load'),
+    'ip': debian('iproute2', 'ip'),
+    'mariadb': debian('mariadb-server', 'mariadbd'),
+    'nginx': debian('nginx-light', 'nginx'),
+    'postgres': debian('postgresql-15', '/usr/lib/postgresql/15/bin/postgres'),
+    'prometheus': debian('prometheus', 'prometheus'),
+    'redis': debian('redis-server', 'redis-server'),
+    'skopeo': debian('skopeo', 'skopeo'),
+    'systemd': debian('systemd', 'systemd-analyze'),
+    'uml': debian('user-mode-linux xfsprogs e2fsprogs', 'linux.uml', 'mkfs.xfs', 'mkfs.ext4'),
+    'wordpress': debian('wordpress', '/usr/share/wordpress'),
+    'wrk': debian('wrk', 'wrk'),
+    **{f'python{version}': python(version) for version in SUPPORTED_PYTHONS},
+}
+
+
+@functools.cache
+def is_met(name: str) -> bool:
+    return bool(NEEDS[name].probe())
+
+
+def is_fatal(name: str) -> bool:
+    """Whether the lack of this need fails a test instead of skipping it."""
+    return NEEDS[name].program and os.environ.get('CI') == 'true'
+
+
+def complaint(name: str) -> str:
+    return f'needs {name}: {NEEDS[name].remedy}'
+
+
+def missing_packages() -> list[str]:
+    """The Debian packages that `--full` lacks on this machine."""
+    return sorted({package for name, need in NEEDS.items() for package in need.packages if not is_met(name)})
+
+
+if __name__ == '__main__':
+    print(*missing_packages())

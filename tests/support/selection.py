@@ -1,0 +1,53 @@
+"""A pytest plugin that selects and skips tests by their `needs` marks, and lists the unmet needs at the end."""
+
+from __future__ import annotations
+
+from collections import Counter
+
+import pytest
+
+from tests.support.needs import NEEDS, complaint, is_fatal, is_met
+
+
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addoption('--full', action='store_true', help='also the tests that need Debian packages, root or minutes')
+    parser.addoption('--rest', action='store_true', help='only the tests that --full adds')
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    config.addinivalue_line('markers', 'needs(*names): what a test needs, from tests/support/needs.py')
+
+
+def needs_of(item: pytest.Item) -> list[str]:
+    names = sorted({name for mark in item.iter_markers('needs') for name in mark.args})
+    if unknown := [name for name in names if name not in NEEDS]:
+        raise pytest.UsageError(f'{item.nodeid} needs {unknown[0]!r}, which tests/support/needs.py does not list')
+    return names
+
+
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    rest = config.getoption('rest')
+    kept, dropped = [], []
+    for item in items:
+        beyond_quick = any(NEEDS[name].full for name in needs_of(item))
+        (kept if beyond_quick == rest or config.getoption('full') else dropped).append(item)
+    items[:] = kept
+    config.hook.pytest_deselected(items=dropped)
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtest_setup(item: pytest.Item) -> None:
+    if unmet := [name for name in needs_of(item) if not is_met(name)]:
+        reason = '\n'.join(map(complaint, unmet))
+        if any(map(is_fatal, unmet)):
+            pytest.fail(f'{reason}\nWith CI=true a missing program is a failure.', pytrace=False)
+        pytest.skip(reason)
+
+
+def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
+    skipped = terminalreporter.stats.get('skipped', ())
+    reasons = Counter(line for report in skipped for line in report.longrepr[2].removeprefix('Skipped: ').splitlines())
+    if reasons:
+        terminalreporter.section('skipped tests', yellow=True)
+        for reason, count in sorted(reasons.items()):
+            terminalreporter.line(f'{count:5}  {reason}')
