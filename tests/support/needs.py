@@ -98,6 +98,7 @@ NEEDS: dict[str, Need] = {
     'root': Need(lambda: os.geteuid() == 0, 'sudo ./scripts/test --full'),
     'userns': kernel(_user_namespaces, 'allow user namespaces: see docs/containers.md'),
     'linux-6.12': kernel(lambda: _linux(6, 12) and Path('/proc/self/sched').exists(), 'boot Linux 6.12 or later'),
+    'autogroups': kernel(Path('/proc/self/autogroup').exists, 'boot a kernel with CONFIG_SCHED_AUTOGROUP'),
     'history': Need(_history, 'git fetch --unshallow'),
     'lab': Need(_lab, 'sudo apt-get install iproute2, and allow network namespaces', packages=('iproute2',)),
     'busybox': debian('busybox-static', 'busybox'),
