@@ -89,6 +89,10 @@ def _linux(*version: int) -> bool:
     return tuple(int(part) for part in platform.release().partition('-')[0].split('.')[:2]) >= version
 
 
+def _control_groups() -> bool:
+    return any(os.access(f'/sys/fs/cgroup/{file}', os.W_OK) for file in ('memory/tasks', 'cgroup.subtree_control'))
+
+
 def _history() -> bool:
     return _succeeds('git', '-C', str(Path(__file__).parent), 'cat-file', '-e', '7cb9d41')
 
@@ -99,6 +103,13 @@ NEEDS: dict[str, Need] = {
     'userns': kernel(_user_namespaces, 'allow user namespaces: see docs/containers.md'),
     'linux-6.12': kernel(lambda: _linux(6, 12) and Path('/proc/self/sched').exists(), 'boot Linux 6.12 or later'),
     'autogroups': kernel(Path('/proc/self/autogroup').exists, 'boot a kernel with CONFIG_SCHED_AUTOGROUP'),
+    'low-ports': kernel(
+        lambda: int(Path('/proc/sys/net/ipv4/ip_unprivileged_port_start').read_text()) > 80,
+        'sudo sysctl -w net.ipv4.ip_unprivileged_port_start=1024',
+    ),
+    'cgroups': Need(_control_groups, 'run as root where /sys/fs/cgroup is writable'),
+    'cgroups-v1': Need(lambda: os.access('/sys/fs/cgroup/pids', os.W_OK), 'boot with control groups of version 1'),
+    'linux-headers': debian('linux-libc-dev', '/usr/include/x86_64-linux-gnu/asm/unistd_64.h'),
     'history': Need(_history, 'git fetch --unshallow'),
     'lab': Need(_lab, 'sudo apt-get install iproute2, and allow network namespaces', packages=('iproute2',)),
     'busybox': debian('busybox-static', 'busybox'),
