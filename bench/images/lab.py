@@ -43,7 +43,7 @@ class Lab:
         return f'{self.registry.address}/{recipe.__name__}:1'
 
     def large_image(self) -> str:
-        """Debian's Python: a few large files and many small ones."""
+        """Python: a few large files and many small ones."""
         return self.image(busybox if self.settings.smoke else agnhost)
 
     @contextlib.asynccontextmanager

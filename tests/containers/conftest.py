@@ -1,4 +1,4 @@
-"""Clusters that pull from the tests' registry: one of the current user, and under root an ordinary user's."""
+"""Clusters that pull from the tests' registry: an ordinary user's, and root's."""
 
 from __future__ import annotations
 
@@ -13,7 +13,10 @@ from tests.e2e.conftest import LocalCluster, port_bases  # noqa: F401 — fixtur
 
 ORDINARY = ('unshare', '--map-user=4242', '--map-group=4242')
 """A user without any capability or subordinate id who can still read this checkout and its interpreter."""
-USERS = ('root', 'ordinary') if os.geteuid() == 0 else ('ordinary',)
+USERS = (
+    pytest.param('ordinary', marks=pytest.mark.needs('userns')),
+    pytest.param('root', marks=pytest.mark.needs('root')),
+)
 
 
 @pytest.fixture(scope='package', params=USERS)
@@ -39,7 +42,7 @@ class Pods(World):
         self.machine, self.registry = machine, registry
         self.single_user = 'one for each container' in machine.printed
 
-    async def create(self, name, *command, image='busybox', **spec):
+    async def create(self, name, *command, image='shell', **spec):
         return await super().create(name, *command, image=image if '/' in image else self.registry.image(image), **spec)
 
     async def script(self, text, name='p', **spec):

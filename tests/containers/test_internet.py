@@ -8,7 +8,7 @@ import pytest
 
 from tests.e2e.conftest import LocalCluster
 
-pytestmark = pytest.mark.e2e
+pytestmark = [pytest.mark.e2e, pytest.mark.needs('userns', 'busybox')]
 
 FAR, MACHINE = '198.51.100.2', '198.51.100.1'
 

@@ -12,17 +12,17 @@ import pytest
 
 from kcore.meta.gvk import CONFIGMAPS
 from tests.conformance.pods import ended, first, says
-from tests.knode.conftest import poll_until
 from tests.registry.content import Entry, directory, link
-from tests.registry.recipes import busybox
+from tests.registry.recipes import shell
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.e2e
 
 
 def built(pods, *layers, **config):
-    """busybox with further layers."""
-    base, usual = busybox()
-    pods.registry.content.image(pods.namespace, '1', [*base, *layers], config=usual | config)
+    """`shell` with further layers."""
+    base, usual = shell()
+    pods.registry.content.image(pods.namespace, '1', [*base, *layers], config=usual | config, packing='zstd')
     return f'{pods.registry.address}/{pods.namespace}:1'
 
 
@@ -32,9 +32,11 @@ def secured(**fields):
 
 async def test_exec_finds_the_files_name_user_and_processes_of_the_container(pods):
     await pods.idle('web')
-    assert pods.sh('web', 'exec ps -o comm').split() == ['COMMAND', 'sh', 'sleep', 'ps']
-    found = pods.sh('web', 'hostname; cat /etc/hostname; id -un; echo $HOME; head -1 /etc/os-release; mount | head -1')
-    assert found.split()[:8] == ['web', 'web', 'root', '/home', 'ID=kubeling-test', 'overlay', 'on', '/']
+    assert pods.sh('web', 'exec cat /proc/[0-9]*/comm').split() == ['sh', 'sleep', 'cat']
+    found = pods.sh(
+        'web', 'uname -n; cat /etc/hostname; id -un; echo $HOME; head -1 /etc/os-release; head -1 /proc/mounts'
+    )
+    assert found.split()[:8] == ['web', 'web', 'root', '/home', 'ID=kubeling-test', 'overlay', '/', 'overlay']
     assert pods.sh('web', 'ls /proc/1/fd /sys/class/net | grep -v :').split() == ['0', '1', '2', 'eth0', 'lo']
 
 
@@ -42,12 +44,12 @@ async def test_a_process_that_leaves_its_session_ends_with_the_pod_as_do_its_fil
     seconds = str(os.getpid() + 9_000_000)
     pod = await pods.idle()
     pods.sh('p', f'(setsid env -i sleep {seconds} <&- >&- 2>&- &); mkdir -p /x/y; chown -R 77 /x; chmod 0 /x/y /x')
-    [escaped] = await poll_until(
+    [escaped] = await until(
         lambda: [p for p in psutil.process_iter(['cmdline']) if seconds in (p.info['cmdline'] or ())]
     )
     await pods.delete('p')
     assert not escaped.is_running()
-    await poll_until(lambda: not [*pods.machine.data.glob(f'node-*/pods/{pod["metadata"]["uid"]}')])
+    await until(lambda: not [*pods.machine.data.glob(f'node-*/pods/{pod["metadata"]["uid"]}')])
 
 
 async def test_the_image_names_user_directory_variables_and_command(pods):
@@ -104,13 +106,13 @@ async def test_links_of_an_image_lead_no_mount_point_to_the_machine(pods, tmp_pa
     mounts = [{'name': 'v', 'mountPath': '/out/a'}, {'name': 'v', 'mountPath': '/up/b', 'subPath': 'k'}]
     more = {'volumes': [{'name': 'v', 'configMap': {'name': 'c'}}], 'container': {'volumeMounts': mounts}}
     found = await pods.script('cat /out/a/k /up/b; touch /out/a/new', image=image, **more)
-    assert found == ['value', 'value', 'touch: /out/a/new: Read-only file system']
+    assert [line.split(': ')[-1] for line in found] == ['value', 'value', 'Read-only file system']
     assert not [*tmp_path.iterdir()]
 
 
 async def test_root_of_a_container_has_the_usual_capabilities_and_no_way_to_settings_or_devices(pods):
     script = 'grep CapEff /proc/1/status; grep -c " /proc/sys proc ro" /proc/mounts; wc -c < /proc/timer_list; '
-    script += 'for d in / /dev /dev/shm; do (mknod $d/z c 1 5 && head -c1 $d/z) &>/dev/null || echo refused; done'
+    script += 'for d in / /dev /dev/shm; do (mknod $d/z c 1 5 && head -c1 $d/z) >/dev/null 2>&1 || echo refused; done'
     assert await pods.script(script) == [
         'CapEff:\t00000000a80425fb', '1', '0', *['refused'] * 3,
     ]  # fmt: skip
@@ -150,16 +152,19 @@ async def test_host_namespaces_are_the_machines_when_the_pod_asks(pods):
 
 @pytest.mark.parametrize('shared', [False, True])
 async def test_containers_of_a_pod_share_memory_and_processes_only_on_request(pods, shared):
-    two = [{'name': n, 'image': pods.registry.image('busybox'), 'command': ['sleep', '600']} for n in 'ab']
+    two = [{'name': n, 'image': pods.registry.image('shell'), 'command': ['sleep', '600']} for n in 'ab']
     await pods.idle(containers=two, shareProcessNamespace=shared)
     pods.sh('p', 'echo hello > /dev/shm/x', '-c', 'a')
-    found = pods.sh('p', 'cat /dev/shm/x; pidof sleep | wc -w; cat /proc/1/root/etc/os-release; true', '-c', 'b')
+    found = pods.sh(
+        'p', 'cat /dev/shm/x; cat /proc/[0-9]*/comm | grep -cx sleep; cat /proc/1/root/etc/os-release; true', '-c', 'b'
+    )
     assert found.split()[:3] == (['hello', '2'] if shared else ['hello', '1', 'ID=kubeling-test'])
 
 
 async def test_an_ephemeral_container_sees_the_processes_of_its_target(pods):
     await pods.idle()
-    pods.kubectl('debug', 'p', '--image', pods.registry.image('busybox'), '-c', 'd', '--target', 'c', '--', 'ps')
+    listing = 'sh', '-c', r'cat /proc/[0-9]*/cmdline | tr "\0" " "'
+    pods.kubectl('debug', 'p', '--image', pods.registry.image('shell'), '-c', 'd', '--target', 'c', '--', *listing)
     await pods.until('p', lambda p: 'Completed' in str(p['status'].get('ephemeralContainerStatuses')))
     assert 'sleep 600' in await pods.logs('p', container='d')
 
@@ -192,6 +197,7 @@ async def test_a_container_over_its_memory_limit_is_killed(pods):
     assert ended(await pods.phase('p', 'Failed'))['reason'] == 'OOMKilled'
 
 
+@pytest.mark.needs('busybox', 'redis', 'gosu')
 async def test_an_entry_point_below_an_init_gets_the_user_that_it_switches_to(pods):
     await pods.create('p', 'sh', '-c', 'docker-entrypoint.sh redis-server; exit', image='redis')
     await pods.running('p')
@@ -208,9 +214,9 @@ async def test_a_program_of_the_machine_with_another_user_may_enter_its_director
     assert found == ['65534', 'entered']
 
 
+@pytest.mark.needs('root', 'cgroups')
 async def test_a_container_reads_its_limit_from_its_control_group_and_does_not_swap(pods):
-    if 'enforced by control groups' not in pods.machine.printed:
-        pytest.skip('no control group is delegated to this user')
+    assert 'enforced by control groups' in pods.machine.printed
     script = 'cd /sys/fs/cgroup; cat memory.max memory.swap.max memory/memory.limit_in_bytes memory/*.swappiness 2>&-'
     assert await pods.script(script, container={'resources': {'limits': {'memory': '32Mi'}}}) == [str(32 << 20), '0']
 
@@ -223,7 +229,7 @@ async def test_the_summary_has_memory_processes_and_network_of_a_pod(pods):
         listed = json.loads(pods.kubectl('get', '--raw', path))['pods']
         return [p for p in listed if p['podRef']['uid'] == pod['metadata']['uid'] and p['containers']]
 
-    [found] = await poll_until(sampled, 60)
+    [found] = await until(sampled, every_s=0.2)
     assert found['memory']['workingSetBytes'] > 0
     assert found['process_stats']['process_count'] > 0
     assert found['network']['name'] == 'eth0'

@@ -11,6 +11,7 @@ import asyncio
 import contextlib
 import itertools
 import json
+import re
 import tempfile
 import time
 from pathlib import Path
@@ -28,6 +29,25 @@ pytestmark = pytest.mark.e2e
 NAMES = [space + pod for space in 'xyz' for pod in 'abc']
 PORTS = [(port, protocol) for port in (80, 81) for protocol in ('TCP', 'UDP')]
 DENY_ALL = {'policyTypes': ['Ingress', 'Egress']}
+REACH = """
+import os, socket, sys, threading, time
+def attempt(name, function, argument):
+    function(*argument)
+    os.write(1, f'reached-{name}.'.encode())
+pod, connecting_s, resolving_s = sys.argv[1], *map(float, sys.argv[2:])
+began, threads = time.monotonic(), []
+for patience_s, *task in (
+    (connecting_s, 'pod', socket.create_connection, [(pod, 80)]),
+    (connecting_s, 'api', socket.create_connection, [(os.environ['KUBERNETES_SERVICE_HOST'], 443)]),
+    (resolving_s, 'dns', socket.gethostbyname, ['kubernetes.default.svc.cluster.local.']),
+):
+    threads.append((patience_s, threading.Thread(target=attempt, args=task, daemon=True)))
+    threads[-1][1].start()
+for patience_s, thread in threads:
+    thread.join(began + patience_s - time.monotonic())
+os._exit(0)
+"""
+"""Prints which of a pod, the API and the name server answer in time. The errors of the others go to the log."""
 
 
 def peer(space=None, pod=None):
@@ -122,7 +142,7 @@ class Model:
             'readinessProbe': {'tcpSocket': {'port': 81}, 'periodSeconds': 1, 'timeoutSeconds': 10},
         }  # fmt: skip
         await space.create(
-            pod, 'python3.11', '-c', Path(prober.__file__).read_text(), f'/v/{name}', image='agnhost',
+            pod, 'python3', '-c', Path(prober.__file__).read_text(), f'/v/{name}', image='small-python',
             container=container, volumes=[{'name': 'v', 'hostPath': {'path': self.sockets}}],
             nodeName=f'node-{NAMES.index(name) % 2 + 1}',
         )  # fmt: skip
@@ -234,15 +254,13 @@ async def test_a_policy_holds_from_the_first_packet_and_names_the_pods_that_it_m
     dns = {'namespaceSelector': {}, 'podSelector': {'matchLabels': {'k8s-app': 'kube-dns'}}}
     await model.apply(x=[DENY_ALL, out_of('d', dns, ports=[{'port': 53, 'protocol': 'UDP'}])])
     await asyncio.gather(model.start('xa'), model.start('ya'))  # the node's probes pass
-    api = 'nc -w 1 $KUBERNETES_SERVICE_HOST 443 -e true'
-    script = f'nc -w 1 {model.ip["ya"]} 80 -e true && echo pod & {api} && echo api &'
-    script += ' timeout {} nslookup kubernetes.default.svc.cluster.local > /dev/null && echo dns; wait'
-    denied, names, free = await asyncio.gather(
-        x.script(script.format(1)), x.script(script.format(60), 'd'),
-        model.spaces['y'].script(script.format(60).replace('-w 1', '-w 60')),
-    )  # fmt: skip
-    everything = {'pod', 'api', 'dns'}
-    assert [everything & {*lines} for lines in (denied, names, free)] == [set(), {'dns'}, everything]
+
+    async def reached(space, name, connecting_s, resolving_s):
+        command = 'python3', '-c', REACH, model.ip['ya'], str(connecting_s), str(resolving_s)
+        return {*re.findall(r'reached-(pod|api|dns)', await space.output(name, *command, image='small-python'))}
+
+    found = await asyncio.gather(reached(x, 'p', 1, 1), reached(x, 'd', 1, 60), reached(model.spaces['y'], 'p', 60, 60))
+    assert found == [set(), {'dns'}, {'pod', 'api', 'dns'}]
 
     await x.idle('shared', hostNetwork=True)
 

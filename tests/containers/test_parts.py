@@ -24,9 +24,8 @@ HEADERS = ('/usr/include/x86_64-linux-gnu/asm/unistd_64.h', '/usr/include/asm-ge
 
 
 @pytest.mark.parametrize('column', [0, 1], ids=['x86-64', 'aarch64'])
+@pytest.mark.needs('linux-headers')
 def test_system_calls_have_the_numbers_of_the_kernels_headers(column):
-    if not os.path.exists(HEADERS[column]):
-        pytest.skip('linux-libc-dev is not installed for this architecture')
     known = {n: int(v) for n, v in re.findall(r'#define __NR_(\w+)\s+(\d+)', Path(HEADERS[column]).read_text())}
     assert {name: row[column] for name, row in TABLE.items()} == {name: known.get(name) for name in TABLE}
 

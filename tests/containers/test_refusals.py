@@ -8,7 +8,7 @@ from tests.conformance.pods import open_world
 from tests.containers.conftest import Pods
 from tests.e2e.conftest import LocalCluster
 
-pytestmark = pytest.mark.e2e
+pytestmark = [pytest.mark.e2e, pytest.mark.needs('userns')]
 
 WITHOUT_NAMESPACES = (
     'unshare', '--map-user=4242', '--map-group=4242', '--keep-caps', 'sh', '-c',

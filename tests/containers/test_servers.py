@@ -39,11 +39,12 @@ async def ask(address, port, request=b'GET / HTTP/1.0\r\n\r\n'):
                 await asyncio.sleep(0.05)
 
 
+@pytest.mark.needs('busybox', 'nginx')
 async def test_replicas_on_one_port_all_serve_and_a_silent_pod_stays_unready(pods):
     pods.kubectl('create', 'deployment', 'web', '--image', pods.registry.image('nginx'), '--replicas=3')
     pods.kubectl('expose', 'deployment', 'web', '--port=8080', '--target-port=80')
     pods.kubectl('rollout', 'status', 'deployment/web')
-    await pods.create('silent', 'sleep', '600', container=probed(httpGet={'port': 80}))
+    await pods.create('silent', 'sleep', '600', image='busybox', container=probed(httpGet={'port': 80}))
     assert 'connection refused' in await pods.event('Unhealthy')
     addresses = pods.kubectl('get', 'pods', '-l', 'app=web', '-o', 'jsonpath={.items[*].status.podIP}').split()
     script = '; '.join(patiently(f'wget -qO- {where}') for where in (*addresses, 'web:8080'))
@@ -59,8 +60,15 @@ async def test_replicas_on_one_port_all_serve_and_a_silent_pod_stays_unready(pod
 
 async def test_probes_reach_a_low_port_and_port_forward_the_localhost_of_the_pod(pods):
     probes = probed(httpGet={'port': 80}) | {'startupProbe': {'tcpSocket': {'port': 80}, 'periodSeconds': 1}}
-    script = 'echo here > index.html; httpd -p 127.0.0.1:81; httpd -p $POD_IP:80; sleep 600'
-    await pods.create('p', 'sh', '-c', script, container=probes)
+    script = """
+import http.server, os, pathlib, socketserver, threading
+pathlib.Path('index.html').write_text('here\\n')
+for address in (('127.0.0.1', 81), (os.environ['POD_IP'], 80)):
+    server = socketserver.ThreadingTCPServer(address, http.server.SimpleHTTPRequestHandler)
+    threading.Thread(target=server.serve_forever).start()
+threading.Event().wait()
+"""
+    await pods.create('p', 'python3', '-c', script, image='small-python', container=probes)
     await pods.ready('p')
     argv = [pods.machine.kubectl_path, '-n', pods.namespace, 'port-forward', '--address=127.0.0.1', 'p', ':80', ':81']
     with subprocess.Popen(argv, env=pods.machine.environment, stdout=subprocess.PIPE, text=True) as forward:
@@ -79,7 +87,7 @@ for host in ('kubernetes.default.svc', '{KUBERNETES_SERVICE_HOST}:{KUBERNETES_SE
     request = u.Request(f'https://{host}/api', headers={'Authorization': 'Bearer ' + open(f'{home}/token').read()})
     print(u.urlopen(request, context=ssl.create_default_context(cafile=f'{home}/ca.crt')).status)
 """
-    found = await pods.output('p', 'python3.11', '-c', script, image='agnhost', securityContext={'runAsUser': 1000})
+    found = await pods.output('p', 'python3', '-c', script, image='small-python', securityContext={'runAsUser': 1000})
     assert found.split() == ['200', '200']
 
 
@@ -92,7 +100,7 @@ DATABASES = {
 }  # fmt: skip
 
 
-@pytest.mark.parametrize('image', DATABASES)
+@pytest.mark.parametrize('image', [pytest.param(n, marks=pytest.mark.needs('busybox', 'gosu', n)) for n in DATABASES])
 async def test_a_database_keeps_its_data_in_a_volume_over_a_new_pod(pods, image, tmp_path):
     path, port, write, read = DATABASES[image]
     container = {
@@ -109,13 +117,14 @@ async def test_a_database_keeps_its_data_in_a_volume_over_a_new_pod(pods, image,
     assert answer == 'kept'
 
 
+@pytest.mark.needs('busybox', 'redis', 'gosu')
 async def test_connections_between_pods_outlive_the_agents_also_through_a_service(pods):
     await pods.create('db', image='redis', container=probed(tcpSocket={'port': 6379}), nodeName='node-1')
     await pods.make(SERVICES, 'db', spec={'selector': {'name': 'db'}, 'ports': [{'port': 80, 'targetPort': 6379}]})
     address = (await pods.ready('db'))['status']['podIP']
     script = f"""{patiently('echo quit | nc db 80')}; touch /in
         tail -f /in | nc {address} 6379 & tail -f /in | nc db 80 & echo incr n >> /in; wait"""
-    await pods.create('p', 'sh', '-c', script, nodeName='node-2')
+    await pods.create('p', 'sh', '-c', script, image='busybox', nodeName='node-2')
     await pods.running('p')
     await says(pods, 'p', ':2')
     for node in ('node-1', 'node-2'):

@@ -12,15 +12,15 @@ import pytest
 from kctl.main import main
 from tests.registry.archives import docker_save
 from tests.registry.content import Entry, tar
-from tests.registry.recipes import busybox
+from tests.registry.recipes import shell
 from tests.registry.server import RegistryServer
 
-pytestmark = pytest.mark.e2e
+pytestmark = [pytest.mark.e2e, pytest.mark.needs('userns')]
 MIRRORED = '127.0.0.1:9'
 
 
 def test_images_are_loaded_run_listed_pulled_and_removed(new_cluster, tmp_path, capsys, monkeypatch):
-    cluster, [base] = new_cluster(), busybox()[0]
+    cluster, [base] = new_cluster(), shell()[0]
     monkeypatch.setenv('KUBECONFIG', str(cluster.data / 'kubeconfig'))
 
     def kctl(*argv, code=0):

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import socket
 import sys
 from collections.abc import AsyncIterator
 from pathlib import Path
@@ -16,17 +15,12 @@ from kclient.errors import ClientError
 from kcore.env import Env
 from kcore.meta.gvk import NODES
 from kctl.local import pki
+from tests.support.ports import free_port
 
 ROOT = Path(__file__).parents[2]
 NODE = 'n1'
 CIDR = '127.64.201.0/24'
 START_S = 90.0
-
-
-def free_port() -> int:
-    with socket.socket() as s:
-        s.bind(('127.0.0.1', 0))
-        return int(s.getsockname()[1])
 
 
 class World:

@@ -20,6 +20,7 @@ from knode.runtime.driver import NS, Capabilities, ContainerSpec, Handle, Record
 from knode.runtime.facts import Facts
 from knode.runtime.process import ProcessDriver
 from knode.runtime.shim.contract import MARK
+from tests.support.waiting import until
 
 NOW = 1_800_000_000.0
 
@@ -131,7 +132,7 @@ async def rig(env: Env, tmp_path: Path, request: pytest.FixtureRequest) -> Async
     for pod in list(driver._pods.values()):
         await driver.remove(pod.handle)
     await driver.close()
-    await poll_until(lambda: not processes_below(tmp_path))
+    await until(lambda: not processes_below(tmp_path))
 
 
 def processes_below(root: Path) -> list[int]:
@@ -154,16 +155,6 @@ def remaining() -> Callable[[Path], list[int]]:
     return processes_below
 
 
-async def poll_until(condition: Callable[[], Any], within_s: float = 10.0) -> Any:
-    """Await a condition of the outside world that sends no event (a process table, a file)."""
-    import asyncio
-
-    async with asyncio.timeout(within_s):
-        while not (found := condition()):
-            await asyncio.sleep(0.01)
-    return found
-
-
 @pytest.fixture
 def eventually() -> Callable[..., Any]:
-    return poll_until
+    return until

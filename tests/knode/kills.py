@@ -39,6 +39,7 @@ from knode.runtime.shim.state import latest
 from knode.volumes.memory import LINK, discard
 from tests.knode.agent_world import CIDR, World, connected, pod
 from tests.registry.fixture import LocalRegistry
+from tests.registry.recipes import PYTHON
 
 SOURCES = ('--image-sources', 'catalogue,registry')
 PODS_AT_ONCE = 6
@@ -54,7 +55,21 @@ SHIM_FDS_MAX = 40
 AGENT_FDS_SPARE = 12
 """How much the agent's descriptors may vary with the moment (connections to the API, probes)."""
 DAEMON = '(setsid sleep 1000 &); sleep 1000 & wait'
-BUSY = 'busybox httpd -h /etc; while sleep 0.05; do busybox wget -qO /dev/null $POD_IP/hosts; done'
+SERVE = """
+import http.client, http.server, os, socketserver, threading, time
+os.chdir('/etc')
+socketserver.TCPServer.allow_reuse_address = True
+server = socketserver.TCPServer((os.environ['POD_IP'], 8080), http.server.SimpleHTTPRequestHandler)
+threading.Thread(target=server.serve_forever, daemon=True).start()
+while True:
+    time.sleep(0.05)
+    client = http.client.HTTPConnection(*server.server_address)
+    client.request('GET', '/hosts')
+    client.getresponse().read()
+"""
+BUSY = ('sh', '-c', '"$0" -Sc "$1" & while sleep 0.05; do :; done', PYTHON, SERVE)
+"""Connections and processes come and go all the time."""
+FETCH = 'import sys, urllib.request; urllib.request.urlopen(sys.argv[1]).read()'
 OURS = 'STORM'
 """Variable by which the containers of one run are told from those of others."""
 KINDS: tuple[tuple[str, Callable[[str], dict[str, Any]]], ...] = (
@@ -72,7 +87,7 @@ KINDS: tuple[tuple[str, Callable[[str], dict[str, Any]]], ...] = (
         volumeMounts=[{'name': 'v', 'mountPath': '/v'}],
         livenessProbe={'exec': {'command': ['cat', '/v/ok']}, 'periodSeconds': 1, 'timeoutSeconds': 5},
     )),
-    ('busy', lambda name: pod(name, 'sh', '-c', BUSY)),
+    ('busy', lambda name: pod(name, *BUSY)),
     ('sidecar', lambda name: pod(name, 'sleep', '1000', initContainers=[
         {'name': 'side', 'image': 'busybox', 'command': ['sleep', '1000'], 'restartPolicy': 'Always'},
         {'name': 'init', 'image': 'busybox', 'command': ['true']},
@@ -180,9 +195,9 @@ class Storm:
 
     async def connected(self) -> None:
         """The pod network works after all that has happened to it."""
-        await self.add(pod('last-server', 'sh', '-c', BUSY), real=True)
+        await self.add(pod('last-server', *BUSY), real=True)
         address = (await self.status('last-server', 'Running'))['podIP']
-        ask = f'until wget -qO- {address}/hosts; do sleep 0.1; done'
+        ask = f'until python3 -Sc "{FETCH}" http://{address}:8080/hosts; do sleep 0.1; done'
         await self.add(pod('last-client', 'sh', '-c', ask, restartPolicy='Never'), real=True)
         await self.status('last-client', 'Succeeded')
 
@@ -395,7 +410,7 @@ async def storm(root: Path, steps: int, seed: int, report: Callable[[str], None]
         await world.start_agent(*SOURCES)
         async with connected(world) as client:
             with LocalRegistry() as registry:
-                await Storm(world, client, seed, registry.image('busybox', '1')).run(steps, report)
+                await Storm(world, client, seed, registry.image('small-python', '1')).run(steps, report)
     finally:
         await world.close()
         bury(root)

@@ -18,7 +18,8 @@ from kcore.env import Env
 from kcore.meta.gvk import CONFIGMAPS, EVENTS, NODES, PODS, SECRETS
 from tests.hush import hushed
 from tests.knode import kills
-from tests.knode.agent_world import NODE, World, connected, pod
+from tests.knode.agent_world import NODE, START_S, World, connected, pod
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.e2e, pytest.mark.timeout(300)]
 
@@ -39,17 +40,16 @@ async def client(world: World) -> AsyncIterator[Client]:
         yield c
 
 
-async def wait_for(client: Client, name: str, condition, within_s: float = 30.0) -> dict:
-    async with asyncio.timeout(within_s):
-        while True:
-            try:
-                found = await client.get(PODS, name, 'default')
-                if condition(found):
-                    return found
-            except NotFound:
-                if condition(None):
-                    return {}
-            await asyncio.sleep(0.05)
+async def wait_for(client: Client, name: str, condition) -> dict | None:
+    """`condition` gets None while there is no such pod."""
+
+    async def look() -> dict | None:
+        try:
+            return await client.get(PODS, name, 'default')
+        except NotFound:
+            return None
+
+    return await until(look, condition, every_s=0.05)
 
 
 def running(p) -> bool:
@@ -73,10 +73,11 @@ async def test_a_pod_serves_on_its_own_address_and_leaves_nothing(client, world,
         assert address.startswith('127.64.201.')
         async with aiohttp.ClientSession() as http, http.get(f'http://{address}:8080/') as answer:
             assert f'Hello from {name}' in await answer.text()
-    log = ''
-    async with asyncio.timeout(10):
-        while 'GET / HTTP/1.1' not in log:
-            log = await (await client.request('GET', '/api/v1/namespaces/default/pods/a/log')).text()
+
+    async def logged() -> str:
+        return await (await client.request('GET', '/api/v1/namespaces/default/pods/a/log')).text()
+
+    log = await until(logged, lambda text: 'GET / HTTP/1.1' in text)
     assert '/healthz' not in log
     for name in ('a', 'b'):
         await client.delete(PODS, name, 'default')
@@ -100,6 +101,7 @@ async def test_the_outcome_of_a_finished_pod_is_reported(client):
         await wait_for(client, name, lambda p: p is None)
 
 
+@pytest.mark.needs('userns')
 async def test_status_converges_to_the_truth_whatever_is_killed(tmp_path, remaining):
     await kills.storm(tmp_path, steps=16, seed=7)
     assert remaining(tmp_path) == []
@@ -140,7 +142,7 @@ def manifest(root: Path, says: str) -> str:
 
 
 async def serving(client: Client) -> None:
-    async with asyncio.timeout(30):
+    async with asyncio.timeout(START_S):
         while True:
             try:
                 await client.get(NODES, NODE)
@@ -163,7 +165,7 @@ async def test_a_static_pod_needs_no_api_and_its_mirror_comes_back(world, client
 
     await world.kill('kapi')
     file.write_text(manifest(world.root, 'second'))
-    await eventually(lambda: said.read_text().split() == ['first', 'second'], within_s=30)
+    await eventually(lambda: said.read_text().split() == ['first', 'second'])
     await world.kill('knode')
     await world.start_agent()  # finds its pod, and no API
     await world.start_api()
@@ -204,20 +206,15 @@ async def test_a_node_short_of_its_budget_evicts_and_recovers(world, client):
     assert dead['status']['message'].startswith('The node was low on resource: memory. Threshold quantity: 100Mi')
     assert running(await client.get(PODS, 'small', 'default')), 'it uses no more than it asked for'
 
-    async def pressed(value: str) -> None:
-        async with asyncio.timeout(30):
-            while True:
-                node = await client.get(NODES, NODE)
-                found = {c['type']: c for c in node['status']['conditions']}
-                if found['MemoryPressure']['status'] == value:
-                    return
-                await asyncio.sleep(0.05)
+    async def pressure() -> str:
+        conditions = (await client.get(NODES, NODE))['status']['conditions']
+        return next(c['status'] for c in conditions if c['type'] == 'MemoryPressure')
 
-    await pressed('True')
+    await until(pressure, lambda status: status == 'True', every_s=0.05)
     await client.create(PODS, pod('late', 'sleep', '1000'))
     late = await wait_for(client, 'late', lambda p: p and p['status']['phase'] in {'Failed', 'Running'})
     assert late['status'].get('message') == 'Pod was rejected: The node had condition: [MemoryPressure]. '
-    await pressed('False')
+    await until(pressure, lambda status: status == 'False', every_s=0.05)
     for name in ('greedy', 'small', 'late'):
         await client.delete(PODS, name, 'default')
         await wait_for(client, name, lambda p: p is None)
@@ -227,9 +224,7 @@ async def test_a_hook_that_hangs_keeps_its_pod_unready_but_not_from_being_delete
     hanging = pod('hung', 'sleep', '1000')
     hanging['spec']['containers'][0]['lifecycle'] = {'postStart': {'exec': {'command': ['sleep', '1001']}}}
     await client.create(PODS, hanging)
-    async with asyncio.timeout(30):
-        while 'Started' not in {e['reason'] for e in (await client.list(EVENTS, 'default')).items}:
-            await asyncio.sleep(0.05)
+    await until(lambda: client.list(EVENTS, 'default'), lambda events: 'Started' in {e['reason'] for e in events.items})
     status = (await client.get(PODS, 'hung', 'default'))['status']
     shown = status['containerStatuses'][0]
     assert (status['phase'], shown['ready'], shown['started']) == ('Pending', False, False)
@@ -250,13 +245,13 @@ async def test_what_a_pod_has_mounted_follows_the_api_within_one_round(world, cl
         return {p.name: p.read_text() for p in directory.iterdir() if not p.name.startswith('..')}
 
     await client.patch(CONFIGMAPS, 'conf', {'data': {'k': '2'}}, 'default')
-    await eventually(lambda: files() == {'k': '2'}, 30.0)
+    await eventually(lambda: files() == {'k': '2'}, within_s=30)
     await world.kill('knode')
     await client.patch(CONFIGMAPS, 'conf', {'data': {'k': '3'}}, 'default')
     await world.start_agent()
-    await eventually(lambda: files() == {'k': '3'}, 45.0)
+    await eventually(lambda: files() == {'k': '3'}, within_s=45)
     secret = {'metadata': {'name': 'later', 'namespace': 'default'}, 'stringData': {'s': hushed('x')}}
     await client.create(SECRETS, secret)
-    await eventually(lambda: files() == {'k': '3', 's': hushed('x')}, 30.0)
+    await eventually(lambda: files() == {'k': '3', 's': hushed('x')}, within_s=30)
     await client.delete(PODS, 'reader', 'default')
     await wait_for(client, 'reader', lambda p: p is None)

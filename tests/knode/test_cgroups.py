@@ -102,7 +102,7 @@ time.sleep(1000)
 PIDS = Path('/sys/fs/cgroup/pids')
 
 
-@pytest.mark.skipif(not os.access(PIDS, os.W_OK) or os.geteuid() != 0, reason='no writable pids hierarchy (version 1)')
+@pytest.mark.needs('root', 'cgroups-v1')
 async def test_a_pods_processes_are_counted_by_the_kernel(rig, env, eventually):
     """Only the pids hierarchy: a memory group here could take the test out of the limits it runs under itself."""
     root = PIDS / f'kubeling-test-{os.getpid()}'

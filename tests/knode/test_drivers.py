@@ -18,7 +18,7 @@ from knode.runtime.registry import features, make_drivers
 from knode.runtime.scripts import PREFIX
 from knode.runtime.shim.contract import MARK
 from knode.runtime.simulated import SimulatedDriver
-from tests.knode.conftest import poll_until
+from tests.support.waiting import until
 
 COMMANDS = {
     'lasts': ('sleep', '1000'),
@@ -54,7 +54,7 @@ class Subject:
         )  # fmt: skip
         record = await self.driver.start(handle, spec)
         if name == 'stubborn' and isinstance(self.driver, ProcessDriver):
-            await poll_until(Path(record.log).exists)  # it is deaf from its first word on
+            await until(Path(record.log).exists)  # it is deaf from its first word on
         return record
 
     def record(self, handle: Handle, container_id: str) -> Record:

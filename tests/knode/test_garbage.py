@@ -22,7 +22,7 @@ from kcore.meta.gvk import CONFIGMAPS, EVENTS, PODS, RUNTIMECLASSES, SECRETS
 from tests.hush import hushed
 from tests.knode.agent_world import World, connected, pod
 
-pytestmark = [pytest.mark.e2e, pytest.mark.timeout(180)]
+pytestmark = [pytest.mark.e2e, pytest.mark.timeout(180), pytest.mark.needs('userns')]
 WITHIN_S = 90.0
 MOUNT = {'volumeMounts': [{'name': 'v', 'mountPath': '/v'}]}
 
@@ -258,10 +258,10 @@ def found(tmp_path_factory: pytest.TempPathFactory) -> dict[str, tuple[dict[str,
     return asyncio.run(run(tmp_path_factory.mktemp('garbage')))
 
 
-@pytest.mark.parametrize('row', ROWS, ids=lambda r: r.name)
+@pytest.mark.parametrize(
+    'row', [pytest.param(r, id=r.name, marks=pytest.mark.needs('root') if r.what in AS_ROOT else ()) for r in ROWS]
+)
 def test_a_spec_that_cannot_work_says_why(found, row):
-    if row not in able():
-        pytest.skip('only an agent of root says so')
     p, events = found[row.name]
     assert not missing(row, p, events)
     assert p['status']['phase'] == (row.phase or ('Pending' if row.exit_code is None else 'Running'))

@@ -14,15 +14,7 @@ from knode.runtime.driver import Mount, Sandbox
 from knode.runtime.shim import mounts
 
 
-@pytest.fixture
-async def isolates(rig):
-    """The rig's containers have mount namespaces."""
-    await rig.driver.prepare()
-    if not rig.driver.capabilities.isolates_fs:
-        pytest.skip('this kernel gives this user no mount namespaces')
-
-
-@pytest.mark.usefixtures('isolates')
+@pytest.mark.needs('userns')
 @pytest.mark.parametrize('target', ['/etc/kubeling-test/deep/conf', '/kubeling-test', '/etc/kubeling-file'])
 async def test_a_mount_path_is_real_inside_and_absent_outside(rig, eventually, tmp_path, target):
     handle = await rig.open()
@@ -50,7 +42,7 @@ async def test_a_mount_path_is_real_inside_and_absent_outside(rig, eventually, t
     assert not os.path.lexists('/etc/kubeling-test')
 
 
-@pytest.mark.usefixtures('isolates')
+@pytest.mark.needs('userns')
 async def test_an_exec_finds_what_is_mounted_below_the_root(rig, tmp_path):
     handle = await rig.open()
     (tmp_path / 'data').mkdir()
@@ -77,7 +69,7 @@ print(len(open('/proc/self/mountinfo').readlines()) - int(sys.argv[2]) < 40)
 """
 
 
-@pytest.mark.usefixtures('isolates')
+@pytest.mark.needs('userns')
 async def test_a_covered_directory_shows_devices_files_and_sockets_with_few_mounts(rig, eventually, tmp_path):
     handle = await rig.open()
     covered = tmp_path / 'covered'
@@ -101,7 +93,7 @@ async def test_a_covered_directory_shows_devices_files_and_sockets_with_few_moun
     assert not os.path.lexists('/dev/newer')
 
 
-@pytest.mark.usefixtures('isolates')
+@pytest.mark.needs('userns')
 async def test_a_mount_path_may_lead_through_links_and_upwards(rig, eventually, tmp_path):
     handle = await rig.open()
     (tmp_path / 'data').mkdir()
@@ -121,8 +113,7 @@ async def test_a_mount_path_may_lead_through_links_and_upwards(rig, eventually, 
     assert not (tmp_path / 'missing').exists()
 
 
-@pytest.mark.usefixtures('isolates')
-@pytest.mark.skipif(not Path('/dev/tty1').exists(), reason='a machine without consoles')
+@pytest.mark.needs('userns')
 async def test_the_machines_consoles_are_not_shown_where_devices_are_covered(rig, eventually, tmp_path):
     (tmp_path / 'data').mkdir()
     mount = Mount(str(tmp_path / 'data'), '/dev/one')
@@ -165,7 +156,7 @@ def test_a_sub_path_follows_links_that_stay_inside(tmp_path):
     os.close(fd)
 
 
-@pytest.mark.usefixtures('isolates')
+@pytest.mark.needs('userns')
 async def test_a_volume_in_memory_is_shared_bounded_and_gone_with_the_sandbox(rig, eventually, tmp_path):
     volume = tmp_path / 'memory'
     volume.mkdir()
@@ -173,7 +164,7 @@ async def test_a_volume_in_memory_is_shared_bounded_and_gone_with_the_sandbox(ri
     sandbox = Sandbox('u1', 'default', 'p', str(tmp_path / 'u1'), memory={str(volume): 1 << 20}, hostname='my-pod')
     handle = await rig.driver.open(sandbox, rig.changed)
     told = {}
-    for n, script in enumerate(('echo hello > /m/f; hostname', 'cat /m/f; head -c 2000000 /dev/zero > /m/g')):
+    for n, script in enumerate(('echo hello > /m/f; uname -n', 'cat /m/f; head -c 2000000 /dev/zero > /m/g')):
         (tmp_path / f'staging{n}').mkdir()
         r = await rig.start(
             handle, 'sh', '-c', script, mounts=(Mount(str(volume), '/m'),), staging=str(tmp_path / f'staging{n}')
@@ -188,7 +179,7 @@ async def test_a_volume_in_memory_is_shared_bounded_and_gone_with_the_sandbox(ri
     assert str(volume) not in Path('/proc/mounts').read_text()
 
 
-@pytest.mark.usefixtures('isolates')
+@pytest.mark.needs('userns')
 @pytest.mark.parametrize('recursive', [False, True])
 async def test_what_is_mounted_below_a_read_only_mount_is_read_only_if_asked_for(rig, eventually, tmp_path, recursive):
     for name in ('data/below', 'u1', 'staging'):

@@ -6,7 +6,6 @@ import asyncio
 import contextlib
 import os
 import socket
-from pathlib import Path
 from typing import Any
 
 import dns.message
@@ -18,12 +17,11 @@ from kclient.api import Client
 from kcore.meta.gvk import ENDPOINTSLICES, EVENTS, NODES, PODS, SERVICES
 from knode.config import NodeConfig
 from tests.knode.agent_world import NODE, World, connected, pod
-from tests.knode.conftest import poll_until
 from tests.knode.kills import bury
+from tests.support.waiting import until
 
 NET = f'127.{40 + os.getpid() % 20}.{os.getpid() // 20 % 250}'
 CLUSTER_DNS = '127.96.0.10'
-FIRST_OPEN_PORT = Path('/proc/sys/net/ipv4/ip_unprivileged_port_start')
 
 
 def service(name: str, address: str, *, port: int, **spec: Any) -> dict[str, Any]:
@@ -60,12 +58,6 @@ async def lookup(host: str, port: int, name: str) -> list[str]:
     return sorted(r.to_text() for s in answer.answer for r in s)
 
 
-async def eventually(ask: Any, wanted: Any, within_s: float = 30.0) -> None:
-    async with asyncio.timeout(within_s):
-        while await ask() != wanted:
-            await asyncio.sleep(0.02)
-
-
 async def events(admin: Client, reason: str) -> list[dict[str, Any]]:
     return [e for e in (await admin.list(EVENTS, 'default')).items if e['reason'] == reason]
 
@@ -82,21 +74,21 @@ async def test_an_agent_serves_services_and_names_until_it_is_killed_and_again_a
                 made = await admin.create(SERVICES, service('web', '', port=18080))
                 address = made['spec']['clusterIP']
                 await admin.create(ENDPOINTSLICES, piece('web', f'{NET}.212', port=8080))
-                await poll_until(lambda: listens(address, 18080))
+                await until(lambda: listens(address, 18080))
                 name = 'web.default.svc.cluster.local'
-                await eventually(lambda: lookup(f'{NET}.211', 10053, name), [address])
+                await until(lambda: lookup(f'{NET}.211', 10053, name), lambda found: found == [address])
                 node = await admin.get(NODES, NODE)
                 assert node['metadata']['annotations']['dns.kubeling.dev/address'] == f'{NET}.211:10053'
                 await world.kill('knode')
                 assert not listens(address, 18080)
                 await world.start_agent()
-                await poll_until(lambda: listens(address, 18080))
+                await until(lambda: listens(address, 18080))
 
                 async def told() -> bool:
                     held = await admin.get(NODES, NODE)
                     return 'dns.kubeling.dev/address' in held['metadata']['annotations']
 
-                await eventually(told, wanted=False)  # it has no name server any more
+                await until(told, lambda still: not still)  # it has no name server any more
     finally:
         await world.close()
 
@@ -120,7 +112,7 @@ async def test_a_new_agent_takes_over_while_no_connection_is_refused_or_cut(env,
         async with await asyncio.start_server(echo, f'{NET}.232', 8080), connected(world) as admin:
             address = (await admin.create(SERVICES, service('web', '', port=18081)))['spec']['clusterIP']
             await admin.create(ENDPOINTSLICES, piece('web', f'{NET}.232', port=8080))
-            await poll_until(lambda: listens(address, 18081))
+            await until(lambda: listens(address, 18081))
             lasting = await asyncio.open_connection(address, 18081)
             old = world.processes['old'] = world.processes['knode']
             await world.start_agent(*flags)
@@ -138,11 +130,9 @@ async def test_a_new_agent_takes_over_while_no_connection_is_refused_or_cut(env,
 
 
 @pytest.mark.e2e
-@pytest.mark.as_root
+@pytest.mark.needs('root', 'low-ports')
 async def test_without_the_privilege_for_low_ports_services_and_pods_say_so(env, tmp_path):
     """Root without its capabilities is nobody special."""
-    if os.geteuid() != 0 or int(FIRST_OPEN_PORT.read_text()) <= 53:
-        pytest.skip('needs a machine with privileged ports, and root to give the privilege up')
     world = World(tmp_path, env)
     world.prefix = ('setpriv', '--bounding-set=-net_bind_service', '--inh-caps=-net_bind_service')
     try:
@@ -153,11 +143,11 @@ async def test_without_the_privilege_for_low_ports_services_and_pods_say_so(env,
         async with connected(world) as admin:
             await admin.create(SERVICES, service('low', '', port=80))
             await admin.create(ENDPOINTSLICES, piece('low', f'{NET}.222', port=8080))
-            await eventually(lambda: _count(admin, 'ServiceNotServed'), True)
+            await until(lambda: _count(admin, 'ServiceNotServed'))
             low = [e for e in await events(admin, 'ServiceNotServed') if e['involvedObject']['name'] == 'low']
             assert 'take privilege that the node agent does not have' in low[0]['message']
             await admin.create(PODS, pod('p', 'sh', '-c', 'test -n "$KUBELING_NAMESERVER" && exec sleep 100'))
-            await eventually(lambda: _count(admin, 'MissingClusterDNS'), True)
+            await until(lambda: _count(admin, 'MissingClusterDNS'))
     finally:
         await world.close()
         bury(tmp_path)

@@ -17,12 +17,8 @@ from knode.runtime.driver import Sandbox
 from knode.runtime.shim import host
 
 COUNT = 'set -- /proc/[0-9]*; echo $#'
-
-
-@pytest.fixture(autouse=True)
-def isolates(rig):
-    if not rig.driver.capabilities.isolates_pids:
-        pytest.skip('this kernel gives this user no PID namespaces')
+KILL_SLEEP = 'for p in /proc/[0-9]*; do if grep -qx sleep $p/comm; then kill ${p#/proc/}; fi; done'
+pytestmark = pytest.mark.needs('userns')
 
 
 async def ask(rig, handle, record, script):
@@ -60,7 +56,7 @@ async def test_a_signal_by_name_reaches_the_pod_alone(rig, eventually):
     there = await rig.start(other, 'sleep', '1000', share_pids=True)
     seen = int((await ask(rig, handle, here, COUNT))[0])
     assert seen == 3, 'what follows signals by name: only in a namespace of its own'
-    await capture(rig.driver, handle, here, ['pkill', 'sleep'])
+    await capture(rig.driver, handle, here, ['sh', '-c', KILL_SLEEP])
     await eventually(lambda: rig.record(handle, here.id).finished_ns)
     assert rig.record(handle, here.id).exit_code == 128 + signal.SIGTERM
     assert rig.record(other, there.id).running

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import socket
 from types import SimpleNamespace
 
 import aiohttp
@@ -16,20 +15,11 @@ from knode.probes.metrics import ProbeMetrics
 from knode.server import NodeServer
 from knode.stats.collector import Collector
 from knode.stats.handlers import StatsHandlers
+from tests.support.ports import free_ports
 
 OPEN = ('/healthz', '/healthz/ping', '/pods', '/stats/summary', '/stats/summary?only_cpu_and_memory=true', '/metrics',
         '/metrics/resource', '/metrics/cadvisor', '/metrics/probes')  # fmt: skip
 GUARDED = ('/configz', '/runningpods/', '/containerLogs/default/p/c', '/logs/')
-
-
-def free_ports(count: int) -> list[int]:
-    sockets = [socket.socket() for _ in range(count)]
-    for s in sockets:
-        s.bind(('127.0.0.1', 0))
-    ports = [int(s.getsockname()[1]) for s in sockets]
-    for s in sockets:
-        s.close()
-    return ports
 
 
 @pytest.fixture

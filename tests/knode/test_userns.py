@@ -15,6 +15,7 @@ from knode.userns import Ids
 ORDINARY = """
 import os
 from knode import userns
+userns.subordinate = lambda path: []
 if os.geteuid() == 0:
     os.setgroups([])
     os.setresgid(4242, 4242, 4242)
@@ -30,27 +31,23 @@ def run(program: str) -> str:
     return done.stdout.strip()
 
 
-@pytest.fixture
-def namespaces() -> None:
-    if not run(ORDINARY + 'print(userns._works(userns.Ids.SINGLE) or "")'):
-        pytest.skip('the kernel gives an ordinary user no user namespace')
-
-
+@pytest.mark.needs('root')
 def test_root_keeps_the_ids_of_the_machine() -> None:
-    if os.geteuid() != 0:
-        pytest.skip('the tests do not run as root')
     assert userns.available() is Ids.ROOT
 
 
-def test_an_ordinary_user_without_a_range_gets_one_id(namespaces: None) -> None:
+@pytest.mark.needs('userns')
+def test_an_ordinary_user_without_a_range_gets_one_id() -> None:
     assert run(ORDINARY + 'userns.main()') == 'single'
 
 
-def test_the_one_id_is_root_inside(namespaces: None) -> None:
+@pytest.mark.needs('userns')
+def test_the_one_id_is_root_inside() -> None:
     assert run(ORDINARY + 'userns.enter(userns.Ids.SINGLE); print(os.getuid(), os.getgid())') == '0 0'
 
 
-def test_no_namespace_is_no_error(namespaces: None) -> None:
+@pytest.mark.needs('userns')
+def test_no_namespace_is_no_error() -> None:
     """A namespace whose limit of further ones is 0, and in which the user is not root."""
     program = (
         ORDINARY
@@ -74,6 +71,7 @@ def test_ranges_are_found_by_name_and_by_number(tmp_path: Path) -> None:
     assert userns.subordinate(str(tmp_path / 'missing')) == []
 
 
+@pytest.mark.needs('userns')
 def test_what_newuidmap_complains_of_is_told(tmp_path: Path) -> None:
     tool = tmp_path / 'newuidmap'
     tool.write_text('#!/bin/sh\necho "newuidmap: no range" >&2\nexit 1\n')

@@ -232,7 +232,7 @@ async def test_a_volume_that_cannot_be_made_is_named(volumes, make_pod):
         await volumes.set_up(pod)
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason='only root gives files away')
+@pytest.mark.needs('root')
 @pytest.mark.parametrize(
     ('security', 'mode', 'owner', 'group'),
     [

@@ -21,8 +21,7 @@ from knode.userns import Ids
 from tests.registry.content import Content
 from tests.registry.server import RegistryServer
 
-KINDS = (Ids.ROOT, Ids.SINGLE) if os.geteuid() == 0 else (Ids.SINGLE,)
-"""Root may also take a single id, as a user has it: both are tested wherever the tests run."""
+KINDS = (Ids.SINGLE, pytest.param(Ids.ROOT, marks=pytest.mark.needs('root')))
 
 
 @pytest.fixture
@@ -35,7 +34,7 @@ def served():
 @dataclass
 class Node:
     root: object
-    ids: Ids = KINDS[0]
+    ids: Ids = Ids.ROOT if os.geteuid() == 0 else Ids.SINGLE
     name: str = 'node-1'
     hosts: Hosts = field(default_factory=Hosts)
 
@@ -75,6 +74,6 @@ async def node(tmp_path):
 
 @pytest.fixture(params=KINDS)
 async def any_node(tmp_path, request):
-    """Once for each kind of user ids that these tests can have."""
+    """Once for each kind of user ids. Root may also take a single id, as a user has it."""
     async with Node(tmp_path / 'images', request.param) as made:
         yield made

@@ -1,4 +1,4 @@
-"""Files of Debian packages that are installed on this machine, as entries of an image layer."""
+"""Programs that are installed on this machine, as entries of an image layer."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from pathlib import Path
 from tests.registry.content import Entry
 
 _LIBRARY = re.compile(r'(?:=> )?(/\S+) \(0x')
-SKIPPED = frozenset(('test', 'idlelib', 'ensurepip', 'lib2to3', 'tkinter', 'bitcode', 'llvmjit.so'))
+SKIPPED = frozenset(('test', 'idlelib', 'ensurepip', 'lib2to3', 'tkinter', 'site-packages', 'bitcode', 'llvmjit.so'))
 
 
 def files(*paths: str) -> Iterator[Entry]:
@@ -37,7 +37,7 @@ def files(*paths: str) -> Iterator[Entry]:
 
 def _libraries(path: str) -> list[str]:
     said = subprocess.run(['ldd', path], capture_output=True, text=True, check=False).stdout
-    return _LIBRARY.findall(said)
+    return [os.path.normpath(library) for library in _LIBRARY.findall(said)]
 
 
 def without(entries: Iterable[Entry], lower: Iterable[Entry]) -> list[Entry]:

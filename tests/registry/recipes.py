@@ -1,15 +1,20 @@
-"""Images as people know them, made of Debian's packages: the same users, directories and habits as the official ones.
+"""The images of the tests, made of this machine's programs.
 
-Each server starts as root, gives its data to a user of its own and goes on as that user.
+`shell` and `small-python` need only Linux and the running Python. The others need busybox and Debian's packages, and
+have the users, directories and habits of the official images: a server starts as root, gives its data to a user of its
+own and goes on as that user.
 """
 
 from __future__ import annotations
 
 import functools
+import os
+import shutil
 import subprocess
 import sys
 import sysconfig
 from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -19,6 +24,18 @@ from tests.registry.packages import files, without
 ROOT = Path(__file__).parent.parent.parent
 PATH = 'PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin'
 POSTGRES = '/usr/lib/postgresql/15'
+PYTHON = os.path.realpath(sys.executable)
+"""Images have the interpreter where the machine has it, because it finds its library from there."""
+TOOLS = (
+    'cat', 'chmod', 'chown', 'dd', 'env', 'grep', 'head', 'id', 'ls', 'mkdir', 'mkfifo', 'mknod', 'mount', 'readlink',
+    'rm', 'setsid', 'sh', 'sleep', 'tar', 'test', 'touch', 'tr', 'true', 'tty', 'uname', 'unshare', 'wc',
+)  # fmt: skip
+MODULE_FILES = """
+import asyncio, concurrent.futures.thread, encodings.ascii, encodings.idna, http.server, json, ssl, sys, urllib.request
+for module in list(sys.modules.values()):
+    print(getattr(module, '__file__', None) or '', getattr(module, '__cached__', None) or '', sep='\\n')
+"""
+"""Prints the part of the standard library that `small-python` has."""
 Layers = Sequence[Sequence[Entry]]
 Recipe = tuple[Layers, Mapping[str, Any]]
 
@@ -27,22 +44,52 @@ def _text(name: str, text: str, mode: int = 0o644) -> Entry:
     return Entry(name, text.encode(), mode=mode)
 
 
-@functools.cache
-def _base() -> tuple[Entry, ...]:
-    """busybox as every program, and the files of /etc that programs ask for."""
-    names = subprocess.run(['busybox', '--list'], capture_output=True, text=True, check=True).stdout.split()
+def _skeleton() -> tuple[Entry, ...]:
+    """The directories, and the files of /etc that programs ask for."""
     users = {0: 'root', 101: 'nginx', 999: 'data', 1000: 'user', 65534: 'nobody'}
     return (
         *(directory(name) for name in ('bin', 'etc', 'home', 'proc', 'root', 'run', 'sys', 'dev', 'usr', 'var')),
         directory('tmp', mode=0o1777),
         link('var/run', '/run'),
-        Entry('bin/busybox', Path('/bin/busybox').read_bytes()),
-        *(link(f'bin/{name}', 'busybox') for name in names if name != 'busybox'),
         _text('etc/passwd', ''.join(f'{name}:x:{uid}:{uid}:{name}:/home:/bin/sh\n' for uid, name in users.items())),
         _text('etc/group', ''.join(f'{name}:x:{gid}:\n' for gid, name in users.items())),
         _text('etc/os-release', 'ID=kubeling-test\nNAME="Kubeling test image"\nPRETTY_NAME="Kubeling test image"\n'),
         _text('etc/nsswitch.conf', 'passwd: files\ngroup: files\nhosts: files dns\n'),
     )
+
+
+@functools.cache
+def _tools() -> tuple[Entry, ...]:
+    """Several names may lead to one program, so each is a link."""
+    places = {f'bin/{name}': os.path.realpath(shutil.which(name) or name) for name in TOOLS}
+    programs = (replace(entry, mode=0o755) for entry in files(*places.values()))
+    return *_skeleton(), *programs, *(link(name, place) for name, place in places.items() if place != f'/{name}')
+
+
+def shell() -> Recipe:
+    return [_tools()], {'Cmd': ['sh'], 'Env': [PATH]}
+
+
+def _interpreter(*library: str) -> list[Entry]:
+    # The loader needs its cache for a libpython outside of the usual directories.
+    paths = filter(os.path.exists, (PYTHON, '/etc/ld.so.cache', *library))
+    extensions = directory(f'{sysconfig.get_path("stdlib")[1:]}/lib-dynload')
+    return [extensions, *files(*paths), link('bin/python3', PYTHON)]
+
+
+@functools.cache
+def small_python() -> Recipe:
+    """`shell` and the running Python as `python3`, with the modules for clients and servers."""
+    modules = subprocess.check_output([PYTHON, '-I', '-S', '-c', MODULE_FILES], text=True).splitlines()
+    return [_tools(), without(_interpreter(*modules), _tools())], {'Cmd': ['python3'], 'Env': [PATH]}
+
+
+@functools.cache
+def _base() -> tuple[Entry, ...]:
+    """busybox as every program."""
+    names = subprocess.run(['busybox', '--list'], capture_output=True, text=True, check=True).stdout.split()
+    program = Entry('bin/busybox', Path('/bin/busybox').read_bytes())
+    return *_skeleton(), program, *(link(f'bin/{name}', 'busybox') for name in names if name != 'busybox')
 
 
 def busybox() -> Recipe:
@@ -187,27 +234,27 @@ require_once ABSPATH . 'wp-settings.php';
 
 
 def agnhost() -> Recipe:
-    """The programs of `knode.images.agnhost`, and Debian's Python to run them."""
-    python = _program('/usr/bin/python3.11', '/usr/lib/python3.11')
+    """The programs of `knode.images.agnhost`, and the running Python with its whole library."""
+    python = without(_interpreter(sysconfig.get_path('stdlib')), _base())
     ours = [
         Entry(f'opt/{path.relative_to(ROOT)}', path.read_bytes(), mode=0o644)
         for path in sorted((ROOT / 'knode' / 'images').rglob('*.py'))
         if path.parent.name in {'images', 'agnhost'}
     ]
     ours.append(_text('opt/knode/__init__.py', ''))
-    entry = ['python3.11', '/opt/knode/images/run.py', 'knode.images.agnhost:main']
+    entry = ['python3', '/opt/knode/images/run.py', 'knode.images.agnhost:main']
     return [_base(), python, ours], {'Entrypoint': entry, 'Cmd': ['pause'], 'Env': [PATH]}
 
 
 def python() -> Recipe:
-    """Debian's Python at the path of the tests' own, with the programs and libraries that conformance tests use."""
+    """Python at the path of the tests' own, with the programs and libraries that conformance tests use."""
     site = Path(sysconfig.get_path('purelib'))
     libraries = [str(path) for name in ('jwt', 'cryptography', '_cffi_backend*', 'dns') for path in site.glob(name)]
     own = [
         *_program('/usr/bin/getent', '/usr/bin/id', '/usr/bin/bash', *libraries),
-        link(sys.executable[1:], '/usr/bin/python3.11'),
+        link(sys.executable[1:], PYTHON),
     ]
-    return [*agnhost()[0][:2], own], {'Cmd': ['python3.11'], 'Env': [PATH, f'PYTHONPATH={site}']}
+    return [*agnhost()[0][:2], own], {'Cmd': ['python3'], 'Env': [PATH, f'PYTHONPATH={site}']}
 
 
 def _program(*paths: str) -> list[Entry]:
@@ -216,5 +263,5 @@ def _program(*paths: str) -> list[Entry]:
 
 RECIPES: Mapping[str, Callable[[], Recipe]] = {
     'busybox': busybox, 'nginx': nginx, 'redis': redis, 'postgres': postgres, 'agnhost': agnhost, 'python': python,
-    'mysql': mysql, 'wordpress': wordpress,
+    'mysql': mysql, 'wordpress': wordpress, 'shell': shell, 'small-python': small_python,
 }  # fmt: skip

@@ -30,6 +30,8 @@ from tests.registry.conftest import Node
 from tests.registry.content import Entry, digest_of, tar
 from tests.registry.server import RegistryServer
 
+pytestmark = pytest.mark.needs('userns')
+
 BASE, OWN = [Entry('base', os.urandom(300_000))], [Entry('own', os.urandom(200_000))]
 
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-import shutil
 import subprocess
 from pathlib import Path
 
@@ -14,10 +13,7 @@ from knode.images.archive import open_archive
 from tests.registry.archives import docker_save
 from tests.registry.content import Entry, tar
 
-pytestmark = [
-    pytest.mark.e2e,
-    pytest.mark.skipif(not all(map(shutil.which, ('docker-registry', 'skopeo'))), reason='needs both programs'),
-]
+pytestmark = [pytest.mark.e2e, pytest.mark.needs('skopeo')]
 LAYERS = [Entry('a', b'one'), Entry('gone')], [Entry('b', b'two'), Entry('.wh.gone')]
 
 
@@ -40,6 +36,7 @@ def copy(tmp_path, *target):
     subprocess.run(argv, check=True, timeout=60)
 
 
+@pytest.mark.needs('docker-registry', 'userns')
 async def test_an_image_is_pulled_from_docker_registry(node, address, tmp_path):
     copy(tmp_path, '--dest-tls-verify=false', '--dest-no-creds', f'docker://{address}/me/app:1')
     image = await node.pull(f'{address}/me/app:1')

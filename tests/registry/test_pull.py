@@ -18,6 +18,8 @@ from tests.registry.conftest import Node
 from tests.registry.content import DOCKER_MANIFEST, Entry, digest_of
 from tests.registry.server import RegistryServer
 
+pytestmark = pytest.mark.needs('userns')
+
 FILES = [Entry('a', b'one')], [Entry('b', os.urandom(200_000))]
 
 

@@ -17,6 +17,8 @@ from knode.images.layers.tree import remove
 from knode.userns import Ids
 from tests.registry.content import Entry, digest_of, directory, header, link, tar, zstd
 
+pytestmark = pytest.mark.needs('userns')
+
 
 def hard(name, target):
     return Entry(name, kind=tarfile.LNKTYPE, link=target)

@@ -16,7 +16,11 @@ import pytest
 from tests.containers.conftest import ORDINARY
 from tests.e2e.conftest import LocalCluster, port_bases  # noqa: F401 — fixture
 
-pytestmark = [pytest.mark.e2e, pytest.mark.timeout(300)]
+pytestmark = [
+    pytest.mark.e2e,
+    pytest.mark.timeout(300),
+    pytest.mark.needs('userns', 'busybox', 'gosu', 'mariadb', 'redis', 'wordpress'),
+]
 
 MANIFESTS = Path(__file__).parent / 'manifests'
 IMAGES = {'redis:7': 'redis', 'mysql:8.0': 'mysql', 'wordpress:6.2.1-apache': 'wordpress'}
@@ -147,9 +151,9 @@ def test_wordpress_and_redis_keep_their_data_through_down_up_and_a_move_of_the_s
     expect(site, '<title>Kept on a claim', *page('?feed=rss2'))
 
 
+@pytest.mark.needs('root')
 def test_a_full_store_is_reported_and_work_resumes_when_there_is_room(site):
-    if not site.store.is_mount():
-        pytest.skip('needs the privilege to mount a small file system')
+    assert site.store.is_mount(), 'only a small file system of its own may be filled'
     subprocess.run(['dd', 'if=/dev/zero', f'of={site.store}/filler', 'bs=1M'], capture_output=True, check=False)
     snapshot(site, 'late')
     expect(

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import shutil
 import subprocess
 
 import pytest
@@ -22,7 +21,7 @@ busybox poweroff -f
 
 
 @pytest.mark.e2e
-@pytest.mark.skipif(not all(map(shutil.which, ('linux.uml', 'mkfs.xfs'))), reason='needs user-mode-linux and xfsprogs')
+@pytest.mark.needs('uml', 'busybox')
 def test_xfs_and_ext4_enforce_the_size_of_volumes_and_clones(tmp_path):
     for n, mkfs in enumerate(MKFS):
         (disk := tmp_path / str(n)).touch()

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator
 from types import SimpleNamespace
 from typing import Any
 
@@ -25,6 +25,7 @@ from knode.dns import server as module
 from knode.dns.forward import Forwarder
 from knode.dns.server import DnsServer
 from knode.dns.zone import Answer, Record, Sources, Zone
+from tests.support.waiting import until
 
 NET = f'127.{40 + os.getpid() % 20}.{os.getpid() // 20 % 250}'
 HOST, OTHER, PORT = f'{NET}.201', f'{NET}.202', 10053
@@ -104,12 +105,6 @@ async def world(env: Env) -> AsyncIterator[SimpleNamespace]:
     await stop(task)
     transport.close()
     stream.close()
-
-
-async def until(condition: Callable[[], Any]) -> None:
-    async with asyncio.timeout(WITHIN_S):
-        while not condition():
-            await asyncio.sleep(0.005)
 
 
 class Asking(asyncio.DatagramProtocol):

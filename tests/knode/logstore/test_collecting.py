@@ -182,10 +182,9 @@ async def on_a_full_disk(root: Path, restart: bool) -> None:
 
 @pytest.mark.e2e
 @pytest.mark.parametrize('restart', [False, True])
+@pytest.mark.needs('userns')
 def test_a_full_disk_drops_the_oldest_lines_and_says_so(tmp_path: Path, restart: bool):
     (tmp_path / 'logstore').mkdir()
     mounted = ['unshare', '-rm', 'sh', '-c', 'mount -t tmpfs -o size=32m none "$0" && "$@"', tmp_path / 'logstore']
-    if subprocess.run([*mounted, 'true'], check=False).returncode:
-        pytest.skip('needs a mount namespace')
     code = f'from {__name__} import *; asyncio.run(on_a_full_disk(Path(sys.argv[1]), {restart}))'
     subprocess.run([*mounted, sys.executable, '-c', code, tmp_path], cwd=Path(__file__).parents[3], check=True)

@@ -13,13 +13,13 @@ import pytest
 from kcore.meta.balancer import entries_of, served_port
 from kcore.meta.ingress import LABELS
 from kcore.meta.machines import NETWORK_ANNOTATION
-from scripts.lab import Lab, unavailable
+from scripts.lab import Lab
 from scripts.labcluster import LabCluster, until
 from tests.containers import prober
 from tests.containers.conftest import ORDINARY
 from tests.containers.test_network import settled
 
-pytestmark = [pytest.mark.e2e, pytest.mark.timeout(400), pytest.mark.skipif(bool(unavailable()), reason=unavailable())]
+pytestmark = [pytest.mark.e2e, pytest.mark.timeout(400), pytest.mark.needs('lab')]
 DEFAULT = '/api/v1/namespaces/default'
 PODS = {'a': ('km1', 'own'), 'b': ('km2', 'own'), 'c': ('km3', 'own'), 'shared': ('km2', 'host')}
 PROTOCOLS = ('TCP', 'UDP')

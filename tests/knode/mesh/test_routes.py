@@ -12,11 +12,11 @@ from kcore.env import Env
 from knode.mesh.peers import Peer, Table
 from knode.mesh.routes import Routes
 from knode.netns.networks import PodNetworks
-from scripts.lab import Lab, unavailable
+from scripts.lab import Lab
 from tests.knode.netns.conftest import IDS, name, networks, pod
 
 __all__ = ['name', 'networks', 'pod']
-pytestmark = [pytest.mark.e2e, pytest.mark.skipif(bool(unavailable()), reason=unavailable())]
+pytestmark = [pytest.mark.e2e, pytest.mark.needs('lab')]
 RANGES = IPv4Network('127.64.0.0/24'), IPv4Network('127.64.1.0/24')
 
 

@@ -17,10 +17,10 @@ from kcore.env import Env
 from knode import userns
 from knode.netns.networks import PodNetworks
 from knode.netns.spaces import keepers, this_machine
+from tests.support.waiting import until
 
 IDS = userns.available()
 INMATE = Path(__file__).parent / 'inmate.py'
-WITHIN_S = 20.0
 _numbers = itertools.count()
 
 
@@ -66,8 +66,6 @@ async def name() -> AsyncIterator[str]:
 
 @pytest.fixture
 async def networks(name: str) -> AsyncIterator[PodNetworks]:
-    if IDS is None:
-        pytest.skip('the kernel gives this user no user namespace')
     made = PodNetworks(Env.real(), name, IDS)
     await made.prepare()
     yield made
@@ -93,9 +91,3 @@ async def pod(name: str) -> AsyncIterator[Make]:
     yield make
     for each in made:
         await each.kill()
-
-
-async def until(true: Callable[[], Any]) -> None:
-    async with asyncio.timeout(WITHIN_S):
-        while not true():
-            await asyncio.sleep(0.01)

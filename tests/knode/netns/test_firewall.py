@@ -30,6 +30,7 @@ async def admits(networks, client):
     return True
 
 
+@pytest.mark.needs('userns')
 async def test_rules_outlive_their_agent_until_the_next_one_has_its_own(networks, pod):
     await (await pod(networks, A)).do('listen', 'web', '0.0.0.0', 80)
     clients = [REMOTE, '127.0.0.1', '127.64.0.1']
@@ -49,6 +50,7 @@ async def test_rules_outlive_their_agent_until_the_next_one_has_its_own(networks
         assert not Firewall(sock, PODS, '').inherited
 
 
+@pytest.mark.needs('userns')
 async def test_rules_beyond_one_transaction(networks, pod):
     await (await pod(networks, A)).do('listen', 'web', '0.0.0.0', 80)
     first = int(IPv4Address(REMOTE))

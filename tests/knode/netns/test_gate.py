@@ -20,8 +20,9 @@ from knode.proxy.gate import Gate, may_reach
 from knode.proxy.model import Backend, Frontend, Plan, Target
 from knode.proxy.ports import Ports
 from knode.proxy.work import Work
-from tests.knode.netns.conftest import until
+from tests.support.waiting import until
 
+pytestmark = pytest.mark.needs('userns')
 A, B = '127.64.0.2', '127.64.0.3'
 SERVICE = Frontend('TCP', '127.96.0.9', 80)
 HOST = f'127.{70 + os.getpid() % 20}.{os.getpid() // 20 % 250}.7'

@@ -17,8 +17,10 @@ from knode.errors import NetworkError
 from knode.netns import wire
 from knode.netns.networks import PodNetworks
 from knode.netns.spaces import keepers, this_machine
-from tests.knode.netns.conftest import IDS, Make, Pod, holders, until
+from tests.knode.netns.conftest import IDS, Make, Pod, holders
+from tests.support.waiting import until
 
+pytestmark = pytest.mark.needs('userns')
 A, B = '127.64.0.2', '127.64.0.3'
 NODE = '127.128.0.1'
 
@@ -126,7 +128,7 @@ print(networks._spaces().router_id)
 """
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason='needs a second network namespace of the same user')
+@pytest.mark.needs('root')
 async def test_a_cluster_with_the_same_address_in_another_network_shares_nothing(networks, pod: Make, name: str):
     await pod(networks, A)
     ours, argv = holders(name), ['unshare', '--net', sys.executable, '-c', PRINT_ROUTER, name]

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+import ctypes
 import os
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Iterator
 from types import SimpleNamespace
 from typing import Any
 
@@ -16,8 +17,11 @@ from knode.netns.networks import PodNetworks
 from knode.proxy.podside import PodSide
 from knode.proxy.ports import Ports
 from knode.proxy.work import Work
-from tests.knode.netns.conftest import Make, until
+from tests.knode.netns.conftest import Make
+from tests.support.waiting import until
 
+pytestmark = pytest.mark.needs('userns')
+CAPABILITIES_V3, CAP_NET_BIND_SERVICE = 0x20080522, 10
 PREFIX = f'127.{70 + os.getpid() % 20}.{os.getpid() // 20 % 250}'
 A = f'{PREFIX}.2'
 """The host's network sees these addresses: no other test may have them."""
@@ -73,7 +77,19 @@ async def test_a_pod_that_was_reached_answers_on_the_host_at_once(networks: PodN
     assert heard == 'client'
 
 
-@pytest.mark.skipif(os.geteuid() == 0, reason='root may listen at every port')
+@pytest.fixture
+def unprivileged() -> Iterator[None]:
+    """This thread may not listen at low ports, even if it is root's."""
+    libc, header, sets = ctypes.CDLL(None), (ctypes.c_uint32 * 2)(CAPABILITIES_V3, 0), (ctypes.c_uint32 * 6)()
+    assert libc.capget(header, sets) == 0
+    effective, *others = sets
+    assert libc.capset(header, type(sets)(effective & ~(1 << CAP_NET_BIND_SERVICE), *others)) == 0
+    yield
+    assert libc.capset(header, sets) == 0
+
+
+@pytest.mark.needs('low-ports')
+@pytest.mark.usefixtures('unprivileged')
 async def test_without_privilege_low_ports_are_told_of(networks: PodNetworks, pod: Make, side) -> None:
     a = await pod(networks, A)
     await a.do('listen', 'web', '0.0.0.0', 80)

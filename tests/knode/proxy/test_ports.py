@@ -18,6 +18,7 @@ from knode.proxy import sockets
 from knode.proxy.model import NOTHING, Backend, Frontend, Plan, Target
 from knode.proxy.ports import Ports
 from knode.proxy.work import CHUNK_BYTES, Work
+from tests.support.waiting import until
 
 NET = f'127.{40 + os.getpid() % 20}.{os.getpid() // 20 % 250}'
 VIP, OTHER = f'{NET}.1', f'{NET}.2'
@@ -43,13 +44,7 @@ async def proxy() -> AsyncIterator[SimpleNamespace]:
     ports.close()
     for relay in [*work.relays]:
         relay.abort()
-    await settled(lambda: not work.connections)
-
-
-async def settled(condition: Callable[[], Any]) -> None:
-    async with asyncio.timeout(WITHIN_S):
-        while not condition():
-            await asyncio.sleep(0.005)
+    await until(lambda: not work.connections)
 
 
 class Echo:
@@ -117,7 +112,7 @@ async def test_half_closed_connections_carry_the_rest_of_the_other_way(proxy, se
     async with asyncio.timeout(WITHIN_S):
         assert await reader.read() == b'10\n' + payload
     writer.close()
-    await settled(lambda: not proxy.work.connections)
+    await until(lambda: not proxy.work.connections)
 
 
 async def test_a_backend_that_is_gone_is_given_up_for_the_next_one(proxy, serve):
@@ -205,7 +200,7 @@ async def test_a_slow_reader_holds_its_own_writer_and_nobody_else(proxy, serve):
     held = sum(len(way._rest) for relay in proxy.work.relays for way in relay._ways)
     assert 0 < held <= 2 * CHUNK_BYTES
     writer.transport.abort()
-    await settled(lambda: not proxy.work.relays)
+    await until(lambda: not proxy.work.relays)
 
 
 async def test_clients_stay_where_they_are_while_affinity_is_on(proxy, serve):
@@ -238,7 +233,7 @@ async def test_beyond_the_limit_connections_are_reset(proxy, serve):
     with pytest.raises(ConnectionResetError):
         await who()
     writer.close()
-    await settled(lambda: not proxy.work.connections)
+    await until(lambda: not proxy.work.connections)
     assert await who() == '10'
 
 
@@ -292,7 +287,7 @@ async def test_flows_end_in_silence_and_beyond_the_limit_the_one_silent_longest(
     with datagrams() as one, datagrams() as two:
         assert (await ask(one, b'a'))[0] == '10'
         monkeypatch.setattr(udp, 'IDLE_S', 0.0)
-        await settled(lambda: proxy.work.flows == 0)
+        await until(lambda: proxy.work.flows == 0)
         monkeypatch.setattr(udp, 'IDLE_S', 100.0)
         assert (await ask(one, b'a'))[0] == '10'
         proxy.work.flows_max = 2

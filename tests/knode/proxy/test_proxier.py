@@ -19,7 +19,7 @@ from kcore.meta.gvk import ENDPOINTSLICES, PODS, SERVICES
 from kcore.tasks import start_detached, stop
 from knode.proxy.plan import Facts
 from knode.proxy.proxier import SERVICE_INDEX, Proxier, service_of
-from tests.knode.conftest import poll_until
+from tests.support.waiting import until
 
 NET = f'127.{40 + os.getpid() % 20}.{os.getpid() // 20 % 250}'
 VIP, NODE, POD = f'{NET}.101', f'{NET}.102', f'{NET}.103'
@@ -86,16 +86,16 @@ def listens(ip: str, port: int) -> bool:
 async def test_frontends_follow_services_slices_and_what_the_node_knows_of_itself(world):
     world.slice(POD)
     world.service()
-    await poll_until(lambda: listens(VIP, 18080) and listens(NODE, 30080))
+    await until(lambda: listens(VIP, 18080) and listens(NODE, 30080))
     world.facts = Facts('n1', f'{NET}.104')
     world.proxier.look()
-    await poll_until(lambda: listens(f'{NET}.104', 30080) and not listens(NODE, 30080))
+    await until(lambda: listens(f'{NET}.104', 30080) and not listens(NODE, 30080))
     world.slice()
-    await poll_until(lambda: not listens(VIP, 18080))
+    await until(lambda: not listens(VIP, 18080))
     world.slice(POD)
-    await poll_until(lambda: listens(VIP, 18080))
+    await until(lambda: listens(VIP, 18080))
     world.services.apply([Delete(service())])
-    await poll_until(lambda: not listens(VIP, 18080))
+    await until(lambda: not listens(VIP, 18080))
     value = world.registry.get_sample_value
     assert value('kubeproxy_sync_proxy_rules_service_changes_total') == 2
     assert value('kubeproxy_sync_proxy_rules_endpoint_changes_total') == 3
@@ -107,7 +107,7 @@ async def test_a_service_that_nobody_can_serve_has_an_event(world):
     with socket.create_server((VIP, 18080)):
         world.service()
         world.slice(POD)
-        await poll_until(lambda: world.told)
+        await until(lambda: world.told)
     [(kind, reason, text)] = world.told
     assert (kind, reason) == ('Service', 'ServiceNotServed')
     assert text.startswith(f'this machine cannot reach {VIP}:18080/TCP: another process has taken the port')
@@ -116,10 +116,10 @@ async def test_a_service_that_nobody_can_serve_has_an_event(world):
 async def test_an_address_of_another_machine_is_none_of_our_business_unless_it_is_the_cluster_ip(world):
     world.slice(POD)
     world.service(externalIPs=['198.51.100.1'])
-    await poll_until(lambda: listens(VIP, 18080))
+    await until(lambda: listens(VIP, 18080))
     assert not world.told
     world.service(clusterIP='198.51.100.2')
-    await poll_until(lambda: world.told)
+    await until(lambda: world.told)
     assert 'no address of this machine' in world.told[0][2]
 
 
@@ -134,31 +134,31 @@ async def test_load_balancers_hear_whether_this_node_has_endpoints(world):
         writer.close()
         return head.split()[1].decode(), orjson.loads(body)
 
-    await poll_until(lambda: listens(NODE, 31000))
+    await until(lambda: listens(NODE, 31000))
     assert await ask() == (
         '503',
         {'service': {'namespace': 'd', 'name': 's'}, 'localEndpoints': 0, 'serviceProxyHealthy': True},
     )
     world.slice(POD)
-    await poll_until(lambda: listens(VIP, 18080))
+    await until(lambda: listens(VIP, 18080))
     status, body = await ask()
     assert (status, body['localEndpoints']) == ('200', 1)
     world.service(**local | {'externalTrafficPolicy': 'Cluster'})
-    await poll_until(lambda: not listens(NODE, 31000))
+    await until(lambda: not listens(NODE, 31000))
 
 
 async def test_host_ports_lead_to_the_pod_while_it_is_ready(world):
     ports = [{'containerPort': 8080, 'hostPort': 18099}, {'containerPort': 8080, 'hostPort': 18098, 'hostIP': VIP}]
     containers = [{'name': 'c', 'ports': ports}]
     world.pod(containers=containers)
-    await poll_until(lambda: listens(NODE, 18099) and listens(VIP, 18098))
+    await until(lambda: listens(NODE, 18099) and listens(VIP, 18098))
     assert not listens(VIP, 18099)
     world.facts = Facts('n1', f'{NET}.105')
     world.proxier.look()
-    await poll_until(lambda: listens(f'{NET}.105', 18099) and not listens(NODE, 18099))
+    await until(lambda: listens(f'{NET}.105', 18099) and not listens(NODE, 18099))
     world.pod(containers=containers, ready=False)
-    await poll_until(lambda: not listens(VIP, 18098))
+    await until(lambda: not listens(VIP, 18098))
     world.pod(containers=containers)
-    await poll_until(lambda: listens(VIP, 18098))
+    await until(lambda: listens(VIP, 18098))
     world.pods.apply([Delete(pod(containers=containers))])
-    await poll_until(lambda: not listens(VIP, 18098))
+    await until(lambda: not listens(VIP, 18098))
