@@ -10,7 +10,6 @@ import json
 import multiprocessing.connection
 import os
 import resource
-import socket
 import statistics
 import subprocess
 import sys
@@ -26,6 +25,7 @@ import uvloop
 from bench.drivers import OPEN, Driver, Endpoints, etcd_leader
 from kcore.env import Env
 from kstore.client import StoreClient
+from tests.support.ports import free_ports
 
 VALUE = b'x' * 256
 MEMBERS = 3
@@ -102,14 +102,6 @@ class Target:
 
     async def drivers(self, count: int) -> list[Driver]:
         return [await self.open() for _ in range(count)]
-
-
-def free_ports(count: int) -> list[int]:
-    with contextlib.ExitStack() as stack:
-        sockets = [stack.enter_context(socket.socket()) for _ in range(count)]
-        for s in sockets:
-            s.bind(('127.0.0.1', 0))
-        return [int(s.getsockname()[1]) for s in sockets]
 
 
 @contextlib.contextmanager

@@ -21,7 +21,6 @@ import contextlib
 import random
 import resource
 import signal
-import socket
 import sys
 import tempfile
 from collections.abc import Sequence
@@ -37,6 +36,7 @@ from kstore.model import prefix_end
 from scripts import chaos_machines
 from scripts.chaos_history import Witness
 from scripts.chaos_links import Links
+from tests.support.ports import free_ports
 
 PREFIX = b'/chaos/'
 COUNTER = b'/chaos-counter'
@@ -195,17 +195,6 @@ class Cluster:
         for member in self.members:
             await self.kill(member)
         await self.links.close()
-
-
-def free_ports(count: int) -> list[int]:
-    """Ports free a moment ago; all are held until all are known."""
-    with contextlib.ExitStack() as stack:
-        ports = []
-        for _ in range(count):
-            s = stack.enter_context(socket.socket())
-            s.bind(('127.0.0.1', 0))
-            ports.append(int(s.getsockname()[1]))
-        return ports
 
 
 async def write(client: StoreClient, name: str, record: Record, until: asyncio.Event) -> None:

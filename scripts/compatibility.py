@@ -12,7 +12,6 @@ import concurrent.futures
 import contextlib
 import os
 import shutil
-import socket
 import subprocess
 import sys
 import tempfile
@@ -25,6 +24,8 @@ from compatibility_checks import CLIENTS, KNOWN_MISSING, SETUP, VERBS
 from compatibility_programs import FOLDER, PROGRAMS, Program
 from compatibility_streams import STREAM_CLIENTS, STREAM_VERBS
 from localcluster import cluster
+
+from tests.support.ports import free_port
 
 VERSIONS = ('1.27', '1.28', '1.29', '1.30', '1.31', '1.32', '1.33')
 TIMEOUT_S = 240
@@ -118,9 +119,7 @@ def run_example(name: str, script: str, kubeconfig: str, where: tuple[Path, Path
     """One of kopf's examples."""
     namespace = f'compat-kopf-{name.partition("-")[0]}'
     examples, libraries = where
-    with socket.socket() as probe:
-        probe.bind(('127.0.0.1', 0))
-        more = {'PORT': str(probe.getsockname()[1]), 'EXAMPLES': str(examples), 'LIBRARIES': str(libraries)}
+    more = {'PORT': str(free_port()), 'EXAMPLES': str(examples), 'LIBRARIES': str(libraries)}
     with check_environment(namespace, kubeconfig, newest_kubectl(), **more) as env:
         return Outcome(name, 'kopf', *shell(f'cd\n{kopf.NAMESPACE}\n{kopf.PRELUDE}\n{script}', env))
 
