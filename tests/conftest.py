@@ -41,8 +41,10 @@ def _same_logging():
     """A command that runs inside a test sets up the logging of the whole process."""
     before = structlog.get_config()
     yield
+    final = structlog.get_config()['cache_logger_on_first_use']
     structlog.configure(**before)
     structlog.contextvars.clear_contextvars()
+    assert not final, 'The test made its logging final: the loggers that it used would keep it in all later tests.'
 
 
 class _ByFixtures(LoadScopeScheduling):

@@ -3,18 +3,16 @@
 from __future__ import annotations
 
 import json
-import shutil
 import subprocess
 import sys
 from pathlib import Path
 
 import pytest
 
-from bench import goals, images, store
-from bench.common import Figures, Result, etcds
+from bench import goals, store
+from bench.common import Figures, Result
 from bench.grpc import fields, integer, part
 from kcore.protobuf import message
-from scripts.browser import CHROMIUM
 
 ROOT = Path(__file__).parents[2]
 
@@ -28,26 +26,11 @@ def bench(*argv: str) -> list[dict[str, object]]:
     return [json.loads(line) for line in done.stdout.splitlines()]
 
 
+OTHERS = 'get cas lease failover schedule authz chain definitions fairness cluster footprint scale proxy logs'
+
+
 @pytest.mark.parametrize(
-    'name',
-    [
-        'put',
-        'get',
-        'watch',
-        'cas',
-        'lease',
-        'failover',
-        'schedule',
-        'authz',
-        'chain',
-        'definitions',
-        'fairness',
-        'cluster',
-        'footprint',
-        'scale',
-        'proxy',
-        'logs',
-    ],
+    'name', ['put', 'watch', *(pytest.param(name, marks=pytest.mark.needs('minutes')) for name in OTHERS.split())]
 )
 def test_a_benchmark_runs_and_prints_figures(name: str):
     figures = bench(name)
@@ -56,30 +39,31 @@ def test_a_benchmark_runs_and_prints_figures(name: str):
         assert {'bench', 'case', 'metric', 'value', 'runs'} <= figure.keys()
 
 
+@pytest.mark.needs('minutes')
 @pytest.mark.parametrize('case', ['objects', 'containers-of-a-pod', 'applications'])
 def test_the_growth_benchmark_compares_two_sizes(case: str):
     assert f'{case}/growth' in {figure['case'] for figure in bench('growth', f'--case={case}')}
 
 
-@pytest.mark.skipif(not all(map(shutil.which, ('nginx', 'wrk', 'h2load'))), reason='needs nginx, wrk and h2load')
+@pytest.mark.needs('nginx', 'wrk', 'h2load')
 def test_the_ingress_benchmark_compares_with_nginx():
     figures = {figure['metric']: figure for figure in bench('ingress')}
     assert figures['requests_per_s']['value'] > 0 < figures['requests_per_s']['peer_value']
     assert figures['errors']['value'] == 0
 
 
-@pytest.mark.skipif(not all(map(shutil.which, images.PROGRAMS)), reason='needs busybox, nginx and wrk')
+@pytest.mark.needs('busybox', 'nginx', 'wrk', 'userns')
 def test_the_image_benchmark_pulls_and_starts_a_container():
     measured = {figure['case'] for figure in bench('images', '--case=pull', '--case=start') if figure['value']}
     assert {'pull and unpack', 'start, plain process', 'start, image container'} <= measured
 
 
-@pytest.mark.skipif(CHROMIUM is None, reason='no Chromium on this machine')
+@pytest.mark.needs('chromium')
 def test_the_dashboard_benchmark_opens_a_list():
     assert {'first_rows_ms', 'heap_mb'} <= {figure['metric'] for figure in bench('dashboard') if figure['value']}
 
 
-@pytest.mark.skipif(not etcds(), reason='no etcd on this machine')
+@pytest.mark.needs('etcd')
 @pytest.mark.parametrize('name', ['watch', 'lease'])
 def test_a_comparison_names_peer_value_and_ratio(name: str):
     compared = [f for f in bench(name, '--vs', 'etcd') if 'peer' in f]
@@ -90,7 +74,7 @@ def test_a_comparison_names_peer_value_and_ratio(name: str):
         assert 'ratio' in figure
 
 
-@pytest.mark.skipif(not etcds(), reason='no etcd on this machine')
+@pytest.mark.needs('etcd')
 def test_the_move_benchmark_goes_both_ways():
     assert [figure['metric'] for figure in bench('move') if figure['value']] == ['to_etcd_s', 'back_s']
 

@@ -2,50 +2,29 @@
 
 from __future__ import annotations
 
+import itertools
 import json
 import os
 import re
-import shutil
-import socket
 import subprocess
 import sys
 from collections.abc import Callable, Iterator
+from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
 import psutil
 import pytest
 
-from kcore.env import Env
-from kctl.local.claims import claims
-from kctl.local.layout import Layout
 from scripts.localcluster import OFFLINE
+from tests.support.kubectl import KUBECTL, KUBECTLS
+from tests.support.ports import port_base
 
 ROOT = Path(__file__).resolve().parent.parent.parent
 PACKAGED = ('kapi', 'kclient', 'kcontrol', 'kcore', 'kctl', 'kingress', 'knode', 'kstore')
-KUBECTL_VERSIONS = ('1.33', '1.32', '1.31', '1.30', '1.29', '1.28', '1.27')
-OLDEST_MINOR = 27
 COMMAND_TIMEOUT_S = 90
 CLIENT_PORTS = 32768
 """From here on a UDP socket is one that waits for answers."""
-
-
-def kubectls() -> dict[str, str]:
-    """Every kubectl found: `kubectl.1.32` on the PATH or beside the dispatcher that a `kubectl` may be, else that."""
-    plain = shutil.which('kubectl')
-    found = {}
-    for version in KUBECTL_VERSIONS:
-        beside = Path(plain).resolve().parent / f'kubectl.{version}' if plain else None
-        path = shutil.which(f'kubectl.{version}') or (str(beside) if beside is not None and beside.exists() else None)
-        if path:
-            found[version] = path
-    return found or ({'PATH': plain} if plain and _minor(plain) >= OLDEST_MINOR else {})
-
-
-def _minor(kubectl: str) -> int:
-    """1.20's `wait` knows no JSONPath, and it reads no OpenAPI v3: too old to speak for today's clients."""
-    done = subprocess.run([kubectl, 'version', '--client', '-o', 'json'], capture_output=True, check=False, timeout=30)
-    return int(json.loads(done.stdout)['clientVersion']['minor'].rstrip('+')) if done.returncode == 0 else 0
 
 
 def command_line(process: psutil.Process) -> str:
@@ -65,7 +44,7 @@ class LocalCluster:
         """Environment variables that configure the components."""
         self.prefix: tuple[str, ...] = ()
         """The command by which `kctl` is started."""
-        self.kubectl_path = next(iter(kubectls().values()), None)
+        self.kubectl_path = KUBECTL
 
     @property
     def environment(self) -> dict[str, str]:
@@ -98,8 +77,6 @@ class LocalCluster:
         return self.run(*self.prefix, sys.executable, '-m', 'kctl', *argv, check=check, stdin=stdin)
 
     def kubectl(self, *argv: str, check: bool = True, stdin: str | None = None) -> subprocess.CompletedProcess[str]:
-        if self.kubectl_path is None:
-            pytest.skip('no kubectl from 1.27 on this machine')
         return self.run(self.kubectl_path, *argv, check=check, stdin=stdin)
 
     def up(self, *flags: str, check: bool = True) -> subprocess.CompletedProcess[str]:
@@ -135,45 +112,29 @@ class LocalCluster:
         return {tuple(s.laddr) for s in sockets if s.status == psutil.CONN_LISTEN or s.laddr.port < CLIENT_PORTS}
 
 
-PORT_BASES = range(20000, 30000, 100)
-
-
-def is_free(base: int) -> bool:
-    """Whether nobody has the addresses that a cluster with this port base would use first."""
-    layout = Layout(Path(), port_base=base)
-    if layout.block in {claim.block for claim in claims(Env.real())}:
-        return False
-    for address in (layout.address('api', 1), layout.address('store', 1), layout.address('node', 1)):
-        with socket.socket() as probe:
-            probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-            try:
-                probe.bind(address)
-            except OSError:
-                return False
-    return True
-
-
 @pytest.fixture(scope='session')
-def port_bases(worker_id: str) -> Iterator[int]:
-    """Port bases for this test worker: a hundred ports and a block of addresses each, in use by nobody."""
-    worker = int(worker_id.removeprefix('gw')) if worker_id.startswith('gw') else 9
-    start = worker * 1000 % 10_000
-    return (base for base in (*PORT_BASES[start // 100 :], *PORT_BASES[: start // 100]) if is_free(base))
+def port_bases() -> Iterator[Iterator[int]]:
+    """Port bases for clusters that several tests share. Each stays reserved until the end of the run."""
+    with ExitStack() as reserved:
+        yield (reserved.enter_context(port_base()) for _ in itertools.count())
 
 
 @pytest.fixture
-def new_cluster(tmp_path: Path, port_bases: Iterator[int]) -> Iterator[Callable[[], LocalCluster]]:
+def new_cluster(tmp_path: Path) -> Iterator[Callable[[], LocalCluster]]:
     """Makes clusters of a test's own; whatever still runs at its end is stopped."""
-    made: list[LocalCluster] = []
+    numbers = itertools.count()
 
-    def make() -> LocalCluster:
-        made.append(LocalCluster(tmp_path / f'cluster-{len(made)}', next(port_bases)))
-        return made[-1]
-
-    yield make
-    for cluster in made:
+    def stop(cluster: LocalCluster) -> None:
         if (cluster.data / 'cluster.json').exists():
             cluster.down()
+
+    def make() -> LocalCluster:
+        cluster = LocalCluster(tmp_path / f'cluster-{next(numbers)}', stack.enter_context(port_base()))
+        stack.callback(stop, cluster)
+        return cluster
+
+    with ExitStack() as stack:
+        yield make
 
 
 @pytest.fixture(scope='session')
@@ -194,16 +155,13 @@ def namespace(cluster: LocalCluster, request: pytest.FixtureRequest) -> Iterator
     cluster.kctl('delete', 'namespace', name, '--wait=false')
 
 
-@pytest.fixture(params=list(kubectls().items()) or [('none', '')], ids=lambda p: p[0])
+@pytest.fixture(params=KUBECTLS)
 def each_kubectl(
     request: pytest.FixtureRequest, cluster: LocalCluster
 ) -> Callable[..., subprocess.CompletedProcess[str]]:
     """Runs a command with each kubectl version found on the machine."""
-    _, path = request.param
-    if not path:
-        pytest.skip('no kubectl from 1.27 on this machine')
 
     def run(*argv: str, check: bool = True, stdin: str | None = None) -> subprocess.CompletedProcess[str]:
-        return cluster.run(path, *argv, check=check, stdin=stdin)
+        return cluster.run(request.param, *argv, check=check, stdin=stdin)
 
     return run

@@ -5,7 +5,6 @@ from __future__ import annotations
 import os
 import re
 import shlex
-import shutil
 import signal
 import subprocess
 import sys
@@ -26,7 +25,6 @@ pytestmark = pytest.mark.e2e
 ROOT = Path(__file__).parents[2]
 OFFLINE = '--image-sources=catalogue'
 ORPHAN = '(setsid sleep 600 & echo $!)'
-needs_kubectl = pytest.mark.skipif(not shutil.which('kubectl'), reason='needs kubectl')
 
 
 @pytest.fixture
@@ -53,7 +51,6 @@ def family(process):
     return [psutil.Process(int(orphan)), *psutil.Process(process.pid).children(recursive=True)]
 
 
-@needs_kubectl
 def test_the_documented_fault_rule_works_and_the_exit_code_is_passed_on(start, tmp_path):
     script = re.search(r'```sh\n(.*?)```', (ROOT / 'docs/fault-rules.md').read_text(), re.DOTALL)[1]
     report = 'echo "[$USE_EXISTING_CLUSTER,$KUBERNETES_SERVICE_HOST]"'
@@ -66,7 +63,6 @@ def test_the_documented_fault_rule_works_and_the_exit_code_is_passed_on(start, t
     assert 'a fault rule is in effect' in (tmp_path / 'logs/api-1.log').read_text()
 
 
-@needs_kubectl
 def test_sigkill_leaves_no_command_and_no_pod(start):
     pod = 'kubectl run p --image=busybox -- sleep 601; kubectl wait --for=condition=Ready pod/p --timeout=90s'
     process = start(
@@ -82,7 +78,6 @@ def test_sigkill_leaves_no_command_and_no_pod(start):
     assert not any(group.exists() for group in groups)
 
 
-@needs_kubectl
 def test_the_command_can_use_the_cluster_after_a_signal(start):
     script = f'trap "kubectl get nodes -o name; kill -USR1 $$" TERM; {ORPHAN}; while sleep 0.1; do :; done'
     process = start('--pods=simulated', 'sh', '-c', script)

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import contextlib
+import functools
 import os
-import time
+import sys
 from http.client import HTTPException
 
 import psutil
@@ -14,9 +15,12 @@ from kcore.meta.balancer import entries_of, served_port
 from tests.containers.conftest import ORDINARY
 from tests.e2e.conftest import LocalCluster
 from tests.kingress.lab import fetch
+from tests.support.waiting import until_sync
 
 pytestmark = pytest.mark.e2e
+until = functools.partial(until_sync, every_s=0.2)
 
+FETCH = 'import sys, urllib.request; print(urllib.request.urlopen(sys.argv[1]).read().decode())'
 SITE = """
 apiVersion: v1
 kind: Pod
@@ -35,14 +39,6 @@ spec:
   rules:
   - http: {paths: [{path: /, pathType: Prefix, backend: {service: {name: site, port: {number: 80}}}}]}
 """
-
-
-def until(condition):
-    deadline = time.monotonic() + 60
-    while not (found := condition()):
-        assert time.monotonic() < deadline
-        time.sleep(0.2)
-    return found
 
 
 def proxies(cluster: LocalCluster) -> set[psutil.Process]:
@@ -66,7 +62,7 @@ def test_an_ingress_answers_and_survives_the_death_of_proxy_agent_and_manager(ne
     port = served_port(entry, 80)
     until(lambda: status() == 200)
     for host in (f'{entry["ip"]}:{port}', entry['ip'], 'kubeling-ingress.kube-system'):
-        assert 'nginx' in cluster.kctl('exec', 'site', '--', 'wget', '-qO-', f'http://{host}/').stdout
+        assert 'nginx' in cluster.kctl('exec', 'site', '--', sys.executable, '-c', FETCH, f'http://{host}/').stdout
 
     cluster.kill('node-1')
     for process in (killed := proxies(cluster)):

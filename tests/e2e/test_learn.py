@@ -20,8 +20,6 @@ STEP = re.compile(r'^\$ ((?:.*\\\n)*.*)\n((?:[^$`].*\n)*)', re.MULTILINE)
 @pytest.fixture(scope='module')
 def playground(tmp_path_factory: pytest.TempPathFactory, port_bases: Iterator[int]) -> Iterator[LocalCluster]:
     cluster = LocalCluster(tmp_path_factory.mktemp('learn') / '.kubeling', next(port_bases))
-    if cluster.kubectl_path is None:
-        pytest.skip('no kubectl from 1.27 on this machine')
     cluster.settings['PYTHONPATH'] = str(ROOT)
     cluster.up()
     yield cluster

@@ -21,10 +21,10 @@ from kcore.meta.objects import deleting, is_pod_ready, name_of
 from kctl.verbs.lib.errors import Refused, Unreachable
 from scripts.chaos_machines import Writer, failed, meanwhile
 from scripts.imports import PACKAGES
-from scripts.lab import ROOT, Lab, unavailable
+from scripts.lab import ROOT, Lab
 from scripts.labcluster import LabCluster, until
 
-pytestmark = [pytest.mark.e2e, pytest.mark.timeout(900), pytest.mark.skipif(bool(unavailable()), reason=unavailable())]
+pytestmark = [pytest.mark.e2e, pytest.mark.timeout(900), pytest.mark.needs('lab', 'minutes')]
 
 QUICK = {
     'KCONTROL_NODE_MONITOR_GRACE_PERIOD_S': '12', 'KNODE_HEARTBEAT_S': '2',
@@ -291,7 +291,6 @@ def restore(s):
     assert s.call(s.km3, 'GET', '/api/v1/namespaces/default/secrets/kept')['data'] == {'a': 'Yg=='}
 
 
-@pytest.mark.skipif(not shutil.which('kubectl'), reason='needs kubectl')
 def test_the_guide_works_word_by_word(tmp_path):
     with Lab(tmp_path) as lab:
         s = Session(lab)
@@ -304,10 +303,9 @@ def test_the_guide_works_word_by_word(tmp_path):
         assert not s.lines
 
 
+@pytest.mark.needs('history')
 def test_a_server_takes_over_a_directory_of_the_first_release(tmp_path):
-    archive = subprocess.run(['git', '-C', ROOT, 'archive', '7cb9d41', 'k*'], capture_output=True, check=False)
-    if archive.returncode:
-        pytest.skip('this checkout does not have the commit of release 0.1')
+    archive = subprocess.run(['git', '-C', ROOT, 'archive', '7cb9d41', 'k*'], capture_output=True, check=True)
     subprocess.run(['tar', '-xC', tmp_path], input=archive.stdout, check=True)
     (tmp_path / 'cronsim.py').write_text('CronSim = CronSimError = None')  # a former dependency, only for CronJobs
     template = workload('Deployment', 'p', 1, nodeName='node-2')['spec']['template']

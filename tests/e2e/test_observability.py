@@ -18,10 +18,10 @@ from pathlib import Path
 import aiohttp
 import pytest
 
-from bench.common import free_ports
 from kcore.trust import foreign_client
 from kctl.local.layout import PORT_BASE
 from tests.e2e.conftest import ROOT, LocalCluster
+from tests.support.ports import free_ports
 
 pytestmark = pytest.mark.e2e
 
@@ -169,7 +169,7 @@ async def test_bad_requests_are_refused_with_their_reason(loki: aiohttp.ClientSe
         assert message in (await get(loki, 'query_range', 400, **{'query': WEB, **params}))['message']
 
 
-@pytest.mark.skipif(not shutil.which('prometheus'), reason='needs prometheus')
+@pytest.mark.needs('prometheus')
 async def test_prometheus_scrapes_all_targets_and_every_panel_has_data(cluster: LocalCluster, loki, tmp_path: Path):
     config = (EXAMPLE / 'prometheus.yml').read_text().replace('scrape_interval: 15s', 'scrape_interval: 2s')
     config = re.sub(r'(?<=127.0.0.1:)\d+', lambda port: str(int(port[0]) - PORT_BASE + cluster.port_base), config)

@@ -20,7 +20,7 @@ from tests.e2e.conftest import command_line
 from tests.etcd import PASSWORD, running
 from tests.hush import hushed
 
-pytestmark = [pytest.mark.e2e, pytest.mark.timeout(400)]
+pytestmark = [pytest.mark.e2e, pytest.mark.needs('etcd'), pytest.mark.timeout(400)]
 
 MAPS = '/api/v1/namespaces/default/configmaps'
 KILLED_BEFORE_THE_SWITCH = """

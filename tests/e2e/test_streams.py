@@ -24,11 +24,11 @@ from typing import Any
 
 import pytest
 
-from tests.e2e.conftest import ROOT, LocalCluster, kubectls
+from tests.e2e.conftest import ROOT, LocalCluster
+from tests.support.kubectl import KUBECTLS
 
 pytestmark = pytest.mark.e2e
 
-VERSIONS = ('1.27', '1.30', '1.32', '1.33')
 MIB = 1 << 20
 PORT = 8097
 ECHO = f"""
@@ -79,9 +79,6 @@ def pod(cluster: LocalCluster) -> Iterator[str]:
     cluster.kctl('delete', 'namespace', NAMESPACE, '--wait=false')
 
 
-FOUND = {v: path for v, path in kubectls().items() if v in VERSIONS}
-
-
 class Kubectl:
     """One version, in the pod's namespace."""
 
@@ -97,11 +94,9 @@ class Kubectl:
         return done
 
 
-@pytest.fixture(params=list(FOUND.items()) or [('none', '')], ids=lambda p: p[0])
+@pytest.fixture(params=KUBECTLS)
 def kubectl(request: pytest.FixtureRequest, cluster: LocalCluster, pod: str) -> Kubectl:
-    if not request.param[1]:
-        pytest.skip('no kubectl from 1.27 on this machine')
-    return Kubectl(request.param[1], cluster)
+    return Kubectl(request.param, cluster)
 
 
 def test_exec_passes_input_output_and_the_exit_code(kubectl: Kubectl) -> None:
@@ -283,7 +278,7 @@ def test_debug_adds_a_container_that_can_be_entered(kubectl: Kubectl, cluster: L
         'debug', 'p', '--image=busybox', f'--container={name}', '--', 'sh', '-c', 'echo debugging; exec sleep 100000'
     )
     where = "jsonpath={.status.ephemeralContainerStatuses[?(@.name=='" + name + "')].state.running}"
-    newest = Kubectl(next(iter(FOUND.values())), cluster)  # 1.27 waits for values only
+    newest = Kubectl(cluster.kubectl_path, cluster)  # 1.27 waits for values only
     newest.run('wait', 'pod/p', f'--for={where}', '--timeout=30s')
     assert kubectl.run('logs', 'p', '-c', name).stdout == b'debugging\n'
     assert kubectl.run('exec', 'p', '-c', name, '--', 'echo', 'in').stdout == b'in\n'

@@ -8,9 +8,9 @@ import psutil
 import pytest
 
 from kctl.local.processes import survivors
-from scripts.lab import ROOT, Lab, unavailable
+from scripts.lab import ROOT, Lab
 
-pytestmark = [pytest.mark.e2e, pytest.mark.skipif(bool(unavailable()), reason=unavailable())]
+pytestmark = [pytest.mark.e2e, pytest.mark.needs('lab')]
 
 
 def test_a_machine_is_reachable_only_with_its_cable_and_again_after_a_reboot(tmp_path):

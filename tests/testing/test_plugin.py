@@ -5,7 +5,6 @@ from __future__ import annotations
 import os
 import re
 import shlex
-import shutil
 import subprocess
 import sys
 from pathlib import Path
@@ -118,7 +117,6 @@ def run_pytest(tmp_path):
     return run
 
 
-@pytest.mark.skipif(not shutil.which('kubectl'), reason='needs kubectl')
 def test_every_snippet_of_the_tutorial_runs_and_simulated_pods_need_no_linux(run_pytest, tmp_path):
     for name, text in SNIPPETS:
         path = tmp_path / (name or 'test_sites.py')

@@ -15,7 +15,7 @@ from playwright.sync_api import Browser, Page, expect
 from kclient.kubeconfig import ClientConfig, load
 from kcore.env import Env
 from kctl.verbs.lib.http import Http
-from scripts.browser import CHROMIUM, chromium
+from scripts.browser import chromium
 from tests.e2e.conftest import ROOT, LocalCluster, port_bases
 
 __all__ = ['port_bases']
@@ -25,8 +25,6 @@ PATIENCE_MS = 40_000
 
 @pytest.fixture(scope='module')
 def browser() -> Iterator[Browser]:
-    if CHROMIUM is None:
-        pytest.skip('no Chromium on this machine')
     expect.set_options(timeout=PATIENCE_MS)
     with chromium() as started:
         yield started

@@ -15,7 +15,7 @@ from kctl.verbs.lib.http import Http
 from tests.e2e.conftest import LocalCluster
 from tests.ui.steps import SHOP, WEB, Visit, act, barriers, button, expected, go, open_tab, retype, see
 
-pytestmark = [pytest.mark.e2e, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.e2e, pytest.mark.needs('chromium'), pytest.mark.timeout(300)]
 
 MARKUP = '<img src=x onerror=alert(1)>'
 VIEWS = {
