@@ -1,0 +1,101 @@
+"""The suite's own plugins: needs select, skip or fail a test, and a leak fails the test that made it."""
+
+from __future__ import annotations
+
+import os
+import re
+import subprocess
+import sys
+
+import pytest
+
+from scripts.localcluster import ROOT
+
+NEEDY = """
+import pytest
+from tests.support.needs import NEEDS, debian, kernel
+
+NEEDS['absent'] = debian('absent-server', 'no-such-program')
+NEEDS['refused'] = kernel(lambda: False, 'boot another kernel')
+
+def test_plain(): pass
+
+@pytest.mark.needs('minutes')
+def test_slow(): pass
+
+@pytest.mark.needs('absent')
+def test_program(): pass
+
+@pytest.mark.needs('refused')
+def test_kernel(): pass
+"""
+LEAKY = """
+import gc, socket, pytest
+
+gc.disable()
+
+def cycle():
+    held = [socket.socket()]
+    held.append(held)
+    return held
+
+@pytest.fixture
+def unclosed():
+    return cycle()
+
+def test_body():
+    cycle()
+
+def test_fixture(unclosed): pass
+
+def test_innocent():
+    gc.collect()
+"""
+
+
+@pytest.fixture
+def run(tmp_path):
+    def outcomes(text, *flags, **settings):
+        (tmp_path / 'test_it.py').write_text(text)
+        plugins = ('-p', 'tests.support.selection', '-p', 'tests.support.garbage')
+        env = {'PATH': os.defpath, 'PYTHONPATH': str(ROOT), 'PYTEST_DISABLE_PLUGIN_AUTOLOAD': '1', **settings}
+        argv = [sys.executable, '-m', 'pytest', *plugins, '-v', '-W', 'error', *flags]
+        done = subprocess.run(argv, cwd=tmp_path, env=env, capture_output=True, text=True, check=False)
+        return dict(re.findall(r'^test_it.py::test_(\w+) (\w+)', done.stdout, re.MULTILINE)), done.stdout + done.stderr
+
+    return outcomes
+
+
+def test_the_quick_run_leaves_out_what_needs_programs_or_minutes(run):
+    assert run(NEEDY)[0] == {'plain': 'PASSED', 'kernel': 'SKIPPED'}
+
+
+def test_the_full_run_lists_each_unmet_need_with_its_remedy(run):
+    outcomes, text = run(NEEDY, '--full')
+    assert outcomes == {'plain': 'PASSED', 'slow': 'PASSED', 'program': 'SKIPPED', 'kernel': 'SKIPPED'}
+    assert '1  needs absent: sudo apt-get install absent-server\n    1  needs refused: boot another kernel' in text
+
+
+def test_the_rest_is_what_the_full_run_adds(run):
+    assert run(NEEDY, '--rest')[0] == {'slow': 'PASSED', 'program': 'SKIPPED'}
+
+
+def test_in_ci_a_missing_program_fails_and_a_refusal_of_the_kernel_skips(run):
+    outcomes, _ = run(NEEDY, '--full', CI='true')
+    assert (outcomes['program'], outcomes['kernel']) == ('ERROR', 'SKIPPED')
+
+
+def test_an_unknown_need_is_an_error(run):
+    assert "needs 'minuts', which tests/support/needs.py does not list" in run(NEEDY.replace('minutes', 'minuts'))[1]
+
+
+def test_a_leak_fails_the_test_that_made_it_and_no_later_one(run):
+    outcomes, text = run(LEAKY)
+    assert outcomes == {'body': 'ERROR', 'fixture': 'ERROR', 'innocent': 'PASSED'}
+    assert 'unclosed <socket.socket' in text
+
+
+def test_no_test_skips_without_declaring_a_need():
+    own_skip = re.compile(r'pytest\.(skip|importorskip|mark\.skip)')
+    files = [path for path in (ROOT / 'tests').rglob('*.py') if own_skip.search(path.read_text())]
+    assert files == [ROOT / 'tests/support/selection.py']
