@@ -92,7 +92,7 @@ async def names(ready: Connection) -> None:
 def process(main: Callable[[Connection], Any]) -> Iterator[int]:
     """Its pid, once it serves."""
     mine, its = multiprocessing.Pipe()
-    child = multiprocessing.Process(target=lambda: uvloop.run(main(its)), daemon=True)
+    child = multiprocessing.get_context('fork').Process(target=lambda: uvloop.run(main(its)), daemon=True)
     child.start()
     mine.recv()
     try:

@@ -34,5 +34,7 @@ def refuse(event: str, args: tuple) -> None:
 for module, names in LINUX_ONLY.items():
     for name in names.split():
         vars(module).pop(name, None)
+if hasattr(os, 'process_cpu_count'):
+    os.process_cpu_count = os.cpu_count  # as CPython defines it without sched_getaffinity
 selectors.DefaultSelector = selectors.PollSelector
 sys.addaudithook(refuse)
