@@ -1,22 +1,19 @@
-"""Real etcd members on loopback. The first `etcd` in PATH is used."""
+"""Real etcd members on loopback. Their tests are marked `needs('etcd')`."""
 
 from __future__ import annotations
 
 import contextlib
 import itertools
 import json
-import shutil
 import subprocess
-import time
 from collections.abc import Iterator
 from pathlib import Path
 from urllib.parse import urlencode
 
-import pytest
-
-from bench.common import free_ports
 from kcore.env import Env
 from kctl.local.pki import Authority, Leaf
+from tests.support.ports import free_ports
+from tests.support.waiting import until_sync
 
 PASSWORD = 'correct horse'
 
@@ -65,11 +62,11 @@ class Etcd:
         return done.stdout
 
     def leader(self) -> int:
-        while True:
-            for member in json.loads(self.ctl('endpoint', 'status', '-w', 'json')):
-                if member['Status'].get('leader') == member['Status']['header']['member_id']:
-                    return self._urls.index(member['Endpoint'])
-            time.sleep(0.05)
+        def leading() -> list[str]:
+            members = json.loads(self.ctl('endpoint', 'status', '-w', 'json'))
+            return [m['Endpoint'] for m in members if m['Status'].get('leader') == m['Status']['header']['member_id']]
+
+        return self._urls.index(until_sync(leading, every_s=0.05)[0])
 
     def url(self, prefix: str = '', *, first: int = 0, **changes: object) -> str:
         """By default with an unused prefix. A parameter that is None is left out."""
@@ -80,8 +77,6 @@ class Etcd:
 
 @contextlib.contextmanager
 def running(folder: Path, members: int = 1, *flags: str, secure: bool = False) -> Iterator[Etcd]:
-    if not (shutil.which('etcd') and shutil.which('etcdctl')):
-        pytest.skip('etcd and etcdctl are not installed')
     etcd = Etcd(folder, members, *flags, secure=secure)
     try:
         for n in range(members):

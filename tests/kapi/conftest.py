@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import datetime
 import io
-import ipaddress
 import ssl
-from collections.abc import AsyncIterator, Callable
+import subprocess
+import sys
+from collections.abc import AsyncIterator, Callable, Iterator
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -17,10 +17,6 @@ import aiohttp
 import orjson
 import pytest
 from aiohttp import web
-from cryptography import x509
-from cryptography.hazmat.primitives import hashes, serialization
-from cryptography.hazmat.primitives.asymmetric import ec
-from cryptography.x509.oid import NameOID
 
 from kapi.app import tls_context
 from kapi.config import ApiConfig
@@ -31,41 +27,8 @@ from kapi.storage.urls import open_storage
 from kcore import tasks
 from kcore.env import Env
 from kcore.meta.objects import Obj
-
-
-class Authority:
-    """A CA that writes certificates into a directory."""
-
-    def __init__(self, directory: Path) -> None:
-        self.directory = directory
-        self.key = ec.generate_private_key(ec.SECP256R1())
-        self.name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, 'test-ca')])
-        self.now = datetime.datetime.now(datetime.UTC)
-        basic = x509.BasicConstraints(ca=True, path_length=None)
-        self.cert = self._build(self.name, self.key).add_extension(basic, critical=True).sign(self.key, hashes.SHA256())
-        (directory / 'ca.crt').write_bytes(self.cert.public_bytes(serialization.Encoding.PEM))
-
-    def _build(self, subject: x509.Name, key: ec.EllipticCurvePrivateKey) -> x509.CertificateBuilder:
-        day = datetime.timedelta(days=1)
-        return (
-            x509.CertificateBuilder().subject_name(subject).issuer_name(self.name).public_key(key.public_key())
-            .serial_number(x509.random_serial_number()).not_valid_before(self.now - day).not_valid_after(self.now + day)
-        )  # fmt: skip
-
-    def issue(self, file: str, user: str, *groups: str, host: str = 'localhost') -> tuple[Path, Path]:
-        cert_path, key_path = self.directory / f'{file}.crt', self.directory / f'{file}.key'
-        if cert_path.exists():
-            return cert_path, key_path
-        key = ec.generate_private_key(ec.SECP256R1())
-        names = [x509.NameAttribute(NameOID.ORGANIZATION_NAME, g) for g in groups]
-        subject = x509.Name([*names, x509.NameAttribute(NameOID.COMMON_NAME, user)])
-        alternatives = [x509.DNSName(host), x509.IPAddress(ipaddress.ip_address('127.0.0.1'))]
-        built = self._build(subject, key).add_extension(x509.SubjectAlternativeName(alternatives), critical=False)
-        cert = built.sign(self.key, hashes.SHA256())
-        cert_path.write_bytes(cert.public_bytes(serialization.Encoding.PEM))
-        form, plain = serialization.PrivateFormat.TraditionalOpenSSL, serialization.NoEncryption()
-        key_path.write_bytes(key.private_bytes(serialization.Encoding.PEM, form, plain))
-        return cert_path, key_path
+from tests.support.certificates import Authority
+from tests.support.waiting import WITHIN_S
 
 
 @pytest.fixture(scope='session')
@@ -116,7 +79,7 @@ class Api:
             assert reply.status == 200, await reply.text()
 
             async def event() -> Obj:
-                async with asyncio.timeout(10):
+                async with asyncio.timeout(WITHIN_S):
                     line = await reply.content.readline()
                 if not line:
                     raise EOFError
@@ -201,6 +164,32 @@ async def world(serve: Callable[..., Any]) -> AsyncIterator[SimpleNamespace]:
 @pytest.fixture
 async def api(world: SimpleNamespace) -> Api:
     return await world.user('admin', 'system:masters')
+
+
+@pytest.fixture(scope='module')
+def kubeconfig(authority: Any, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
+    """An API server process; its kubeconfig."""
+    cert, key = authority.issue('server', 'kubernetes')
+    admin, admin_key = authority.issue('user-admin-system-masters', 'admin', 'system:masters')
+    ca = authority.directory / 'ca.crt'
+    command = [sys.executable, '-m', 'kapi', '--listen', '127.0.0.1:0', '--tls-cert', str(cert), '--tls-key', str(key)]
+    with subprocess.Popen([*command, '--client-ca', str(ca)], stderr=subprocess.PIPE, text=True) as process:
+        assert process.stderr is not None
+        line = next(text for text in process.stderr if '"serving"' in text)
+        address = line.partition('"address": "')[2].partition('"')[0]
+        config = {
+            'apiVersion': 'v1', 'kind': 'Config', 'current-context': 'c',
+            'clusters': [{'name': 'c', 'cluster': {'server': f'https://{address}', 'certificate-authority': str(ca)}}],
+            'users': [{'name': 'u', 'user': {'client-certificate': str(admin), 'client-key': str(admin_key)}}],
+            'contexts': [{'name': 'c', 'context': {'cluster': 'c', 'user': 'u'}}],
+        }  # fmt: skip
+        path = tmp_path_factory.mktemp('kube') / 'config'
+        path.write_bytes(orjson.dumps(config))
+        try:
+            yield path
+        finally:
+            process.terminate()
+            process.stderr.read()
 
 
 @pytest.fixture

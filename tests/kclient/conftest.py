@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import importlib.util
 import sys
 from pathlib import Path
@@ -39,15 +38,3 @@ async def api():
 async def client(api, env):
     async with Client(ClientConfig((api.url,)), env, user_agent='test') as client:
         yield client
-
-
-@pytest.fixture
-def until():
-    """Await a condition; the deadline only ends a test that would never end."""
-
-    async def wait(condition, deadline_s: float = 60.0):
-        async with asyncio.timeout(deadline_s):
-            while not condition():
-                await asyncio.sleep(0.005)
-
-    return wait

@@ -31,6 +31,7 @@ from kclient.errors import (
 from kclient.kubeconfig import ClientConfig
 from kclient.transport import OPENING_MAX
 from kcore.meta.gvk import CONFIGMAPS, NODES, Resource
+from tests.support.ports import free_port
 
 
 def config(name: str) -> dict:
@@ -234,8 +235,7 @@ async def test_every_request_is_told_to_the_observer_retries_and_failures_includ
     assert [(a.call.method, a.host, a.code, a.attempt) for a in heard] == [
         ('POST', host, '503', 0), ('POST', host, '201', 1), ('GET', host, '404', 0),
     ]  # fmt: skip
-    with socket.create_server(('127.0.0.1', 0)) as probe:
-        nobody = f'http://127.0.0.1:{probe.getsockname()[1]}'
+    nobody = f'http://127.0.0.1:{free_port()}'
     async with Client(ClientConfig((nobody,)), env, user_agent='test', observe=heard.append) as client:
         with pytest.raises(Unavailable):
             await client.get(CONFIGMAPS, 'a', 'default')

@@ -11,6 +11,7 @@ from hypothesis import strategies as st
 
 from kclient.election import LeaderElector, Observer, Timing, claim
 from kclient.errors import Deposed, NotFound
+from tests.support.waiting import until
 
 QUICK = Timing(0.6, 0.4, 0.05)
 NOW = datetime(2026, 1, 2, 3, 4, 5, 6, tzinfo=UTC)
@@ -45,7 +46,7 @@ async def running():
     await asyncio.gather(*tasks, return_exceptions=True)
 
 
-async def test_a_clean_stop_hands_over_at_once_and_only_after_the_work_ended(api, client, env, running, until):
+async def test_a_clean_stop_hands_over_at_once_and_only_after_the_work_ended(api, client, env, running):
     log: list[str] = []
     a, b = elector(client, env, 'a'), elector(client, env, 'b')
     task = running(a.run(leading(log, 'a')))
@@ -60,7 +61,7 @@ async def test_a_clean_stop_hands_over_at_once_and_only_after_the_work_ended(api
     assert lease['spec']['leaseTransitions'] >= 1
 
 
-async def test_a_leader_that_cannot_renew_stops_before_another_may_start(api, client, env, running, until):
+async def test_a_leader_that_cannot_renew_stops_before_another_may_start(api, client, env, running):
     log: list[str] = []
     a = elector(client, env, 'a')
     running(a.run(leading(log, 'a')))
@@ -77,7 +78,7 @@ async def test_a_leader_that_cannot_renew_stops_before_another_may_start(api, cl
     await until(lambda: log.count('a starts') == 2)
 
 
-async def test_a_lease_of_a_dead_holder_is_taken_after_its_duration(api, client, env, running, until):
+async def test_a_lease_of_a_dead_holder_is_taken_after_its_duration(api, client, env, running):
     log: list[str] = []
     dead = claim({'metadata': {'name': 'lock', 'namespace': 'kube-system'}}, 'dead', QUICK, NOW)
     api.put('leases', dead)
@@ -130,7 +131,7 @@ def test_a_claim_counts_transitions_and_keeps_foreign_fields():
     assert again['leaseTransitions'] == 4
 
 
-async def test_a_candidate_that_comes_before_its_api_does_not_wait_a_whole_retry_period(env, running, until):
+async def test_a_candidate_that_comes_before_its_api_does_not_wait_a_whole_retry_period(env, running):
     from kclient.errors import Unavailable, failure
 
     class Late:
@@ -162,7 +163,7 @@ async def test_a_candidate_that_comes_before_its_api_does_not_wait_a_whole_retry
     await until(lambda: log == ['a starts'])
 
 
-async def test_a_lease_is_taken_while_all_connections_of_the_client_are_busy(client, env, running, until, monkeypatch):
+async def test_a_lease_is_taken_while_all_connections_of_the_client_are_busy(client, env, running, monkeypatch):
     monkeypatch.setattr('kclient.transport.CONNECTIONS_MAX', 1)
     async with await client.request('GET', '/api/v1/configmaps', params={'watch': 'true'}):
         log: list[str] = []

@@ -16,6 +16,7 @@ from kclient.events import (
     Fact,
     Pace,
 )  # fmt: skip
+from tests.support.waiting import until
 
 NOW = datetime(2026, 1, 2, 3, 4, 5, tzinfo=UTC)
 POD = {'apiVersion': 'v1', 'kind': 'Pod', 'metadata': {'name': 'p', 'namespace': 'default', 'uid': '1'}}
@@ -51,7 +52,7 @@ def test_an_object_that_talks_too_much_is_silenced_alone():
     assert correlator.take(fact('x'), 301, 'a')[2] == BURST + 6, 'what was held back counts'
 
 
-async def test_recorded_events_reach_the_api_and_are_counted_there(api, client, env, until):
+async def test_recorded_events_reach_the_api_and_are_counted_there(api, client, env):
     recorder = EventRecorder(client, env, 'me', 'host-1')
     task = asyncio.ensure_future(recorder.run())
     for _ in range(3):
@@ -110,7 +111,7 @@ async def test_a_full_queue_drops_and_counts(client, env):
     assert recorder.dropped == 3
 
 
-async def test_events_of_one_object_are_sent_in_order_and_other_objects_do_not_wait_for_it(client, env, until):
+async def test_events_of_one_object_are_sent_in_order_and_other_objects_do_not_wait_for_it(client, env):
     recorder = EventRecorder(client, env, 'me')
     sent, held = [], asyncio.Event()
 

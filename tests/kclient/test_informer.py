@@ -9,6 +9,7 @@ import pytest
 from kclient.informer import Informer, InformerSet, Store, by_namespace, strip_managed_fields
 from kclient.reflector import Begin, Commit, Put
 from kcore.meta.gvk import CONFIGMAPS, PODS
+from tests.support.waiting import until
 
 
 def config(name: str, value: str = '') -> dict:
@@ -24,7 +25,7 @@ async def informer(client):
     await asyncio.gather(task, return_exceptions=True)
 
 
-async def test_it_lists_in_pages_then_follows_changes(api, informer, until):
+async def test_it_lists_in_pages_then_follows_changes(api, informer):
     api.page_limit = 2
     for name in 'abcde':
         api.put('configmaps', config(name))
@@ -39,7 +40,7 @@ async def test_it_lists_in_pages_then_follows_changes(api, informer, until):
     assert informer.seen_revision == api.revision
 
 
-async def test_a_server_that_streams_needs_no_list_at_all(api, informer, until):
+async def test_a_server_that_streams_needs_no_list_at_all(api, informer):
     api.streams = True
     for name in 'abc':
         api.put('configmaps', config(name))
@@ -51,7 +52,7 @@ async def test_a_server_that_streams_needs_no_list_at_all(api, informer, until):
     assert (api.lists, api.watches) == (0, 1)
 
 
-async def test_a_streamed_list_that_breaks_off_leaves_nothing_half_known(api, informer, until):
+async def test_a_streamed_list_that_breaks_off_leaves_nothing_half_known(api, informer):
     api.streams, api.initial_limit = True, 2
     for name in 'abc':
         api.put('configmaps', config(name))
@@ -73,7 +74,7 @@ async def test_a_server_that_never_says_where_the_stream_ends_is_asked_for_pages
     await asyncio.gather(task, return_exceptions=True)
 
 
-async def test_a_dropped_watch_resumes_without_a_new_list(api, informer, until):
+async def test_a_dropped_watch_resumes_without_a_new_list(api, informer):
     await informer.synced()
     await until(lambda: api.watches == 1)
     api.drop_watches()
@@ -82,7 +83,7 @@ async def test_a_dropped_watch_resumes_without_a_new_list(api, informer, until):
     assert api.lists == 1
 
 
-async def test_a_forgotten_revision_leads_to_a_new_list_that_tells_deletions(api, informer, until):
+async def test_a_forgotten_revision_leads_to_a_new_list_that_tells_deletions(api, informer):
     api.put('configmaps', config('a'))
     api.put('configmaps', config('b'))
     await informer.synced()
@@ -120,7 +121,7 @@ async def test_a_failing_handler_does_not_stop_the_others(client):
     assert len(heard) == 1
 
 
-async def test_an_outage_is_survived(api, client, informer, until):
+async def test_an_outage_is_survived(api, client, informer):
     await informer.synced()
     port = api.port
     await api.stop()

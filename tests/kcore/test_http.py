@@ -1,7 +1,6 @@
 """Outgoing HTTP: whole answers, limits, error texts, and no other way to make a request."""
 
 import re
-import socket
 from pathlib import Path
 
 import aiohttp
@@ -11,13 +10,12 @@ from aiohttp import web
 from kcore import http
 from kcore.env import Env
 from kcore.http import failure_text
+from tests.support.ports import free_port
 from tests.wire import awkward_json, server
 
 
 async def test_a_refused_connection_is_told_as_go_tells_it():
-    with socket.socket() as closed:
-        closed.bind(('127.0.0.1', 0))
-        port = closed.getsockname()[1]
+    port = free_port()
     async with aiohttp.ClientSession() as session:
         with pytest.raises(aiohttp.ClientConnectorError) as failed:
             await session.get(f'http://127.0.0.1:{port}/')

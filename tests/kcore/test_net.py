@@ -9,11 +9,11 @@ import pytest
 
 from kcore import http, net
 from kcore.env import Env
-from scripts.lab import Lab, unavailable
+from scripts.lab import Lab
 
 
 @pytest.mark.e2e
-@pytest.mark.skipif(bool(unavailable()), reason=unavailable())
+@pytest.mark.needs('lab')
 async def test_a_request_without_a_deadline_fails_after_the_cable_is_pulled(tmp_path, monkeypatch):
     monkeypatch.setattr(net, 'PROBES', dict.fromkeys(net.PROBES, 1))
     monkeypatch.setattr(net, 'SILENCE_S', 1)

@@ -14,10 +14,9 @@ import pytest
 from kcore.priority import NICE, SLICE_NS, prefer_latency
 
 SCHED = Path('/proc/thread-self/sched')
-KERNEL = tuple(map(int, re.findall(r'\d+', os.uname().release)[:2]))
 
 
-@pytest.mark.skipif(KERNEL < (6, 12) or not SCHED.exists(), reason='needs Linux 6.12')
+@pytest.mark.needs('linux-6.12')
 def test_a_thread_gets_a_short_slice_and_keeps_its_nice_value() -> None:
     def check() -> None:
         nice = os.nice(1)
@@ -29,7 +28,7 @@ def test_a_thread_gets_a_short_slice_and_keeps_its_nice_value() -> None:
         pool.submit(check).result()
 
 
-@pytest.mark.skipif(os.nice(0) != 0 or not Path('/proc/self/autogroup').exists(), reason='needs nice 0 and autogroups')
+@pytest.mark.needs('autogroups')
 @pytest.mark.parametrize('own_session', [True, False])
 def test_the_priority_rises_where_permitted_but_not_for_a_shared_session(own_session: bool) -> None:
     def last_word(*argv: str) -> list[str]:
@@ -37,7 +36,7 @@ def test_the_priority_rises_where_permitted_but_not_for_a_shared_session(own_ses
         return subprocess.check_output(argv, start_new_session=own_session, text=True).split()[-1:]
 
     raised = [str(NICE)]
-    permitted = last_word('nice', '-n', str(NICE), 'nice') == raised
+    permitted = os.nice(0) == 0 and last_word('nice', '-n', str(NICE), 'nice') == raised
     before = last_word('cat', '/proc/self/autogroup')
     script = 'from kcore import priority; priority.prefer_latency(); print(open("/proc/self/autogroup").read())'
     assert last_word(sys.executable, '-c', script) == (raised if permitted and own_session else before)

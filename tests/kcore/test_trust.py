@@ -3,36 +3,29 @@
 from __future__ import annotations
 
 import ssl
-from datetime import UTC, datetime, timedelta
+from datetime import UTC, datetime
 
 import aiohttp
 import pytest
 from aiohttp import web
 from cryptography import x509
-from cryptography.hazmat.primitives import hashes
-from cryptography.hazmat.primitives.asymmetric import ec
-from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
 from kcore import http
 from kcore.env import Env
 from kcore.trust import foreign_client
+from tests.support.certificates import DAY, IS_CA, certificate, new_key, pem
 from tests.wire import server
 
-CA_KEY, KEY, OTHER_KEY = (ec.generate_private_key(ec.SECP256R1()) for _ in range(3))
-IS_CA = x509.BasicConstraints(ca=True, path_length=None)
+CA_KEY, KEY, OTHER_KEY = (new_key() for _ in range(3))
 HOST = x509.SubjectAlternativeName([x509.DNSName('hook.test')])
 CLIENTS_ONLY = x509.ExtendedKeyUsage([x509.ExtendedKeyUsageOID.CLIENT_AUTH])
 
 
-def certificate(key, *, extensions, subject='', issuer='', signer=CA_KEY, days=1) -> bytes:
+def bare(key, *, extensions, subject='', issuer='', signer=CA_KEY, days=1) -> bytes:
     """Without key identifiers and key usage."""
     now, name = datetime.now(UTC), x509.Name.from_rfc4514_string
-    built = x509.CertificateBuilder(
-        name(issuer), name(subject), key.public_key(), 1, now - timedelta(days=9), now + timedelta(days=days)
-    )
-    for extension in extensions:
-        built = built.add_extension(extension, critical=False)
-    return built.sign(signer, hashes.SHA256()).public_bytes(Encoding.PEM)
+    period = {'start': now - 9 * DAY, 'end': now + days * DAY}
+    return pem(certificate(name(subject), key, issuer=name(issuer), signer=signer, extensions=extensions, **period))
 
 
 async def call(tmp_path, authority, leaf) -> list[bytes]:
@@ -43,11 +36,10 @@ async def call(tmp_path, authority, leaf) -> list[bytes]:
         received.append(await request.read())
         return web.Response()
 
-    key = KEY.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
-    (tmp_path / 'server.key').write_bytes(certificate(KEY, **{'extensions': [HOST], **leaf}) + key)
+    (tmp_path / 'server.key').write_bytes(bare(KEY, **{'extensions': [HOST], **leaf}) + pem(KEY))
     tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     tls.load_cert_chain(tmp_path / 'server.key')
-    trusting = foreign_client('# Autorité\n' + certificate(CA_KEY, **{'extensions': [IS_CA], **authority}).decode())
+    trusting = foreign_client('# Autorité\n' + bare(CA_KEY, **{'extensions': [IS_CA], **authority}).decode())
     async with server(handle, tls) as port, http.session(Env.real(), idle_s=0) as session:
         for body in (b'one', b'two'):
             async with session.post(f'https://127.0.0.1:{port}', data=body, ssl=trusting, server_hostname='hook.test'):

@@ -19,6 +19,8 @@ from kctl.store.move import Move, destination
 from tests.etcd import running
 from tests.kapi.storage.test_conformance import setting
 
+pytestmark = pytest.mark.needs('etcd')
+
 ENV = Env.real()
 KEYS = ['/registry/events/e', *(f'/registry/pods/{n}' for n in range(5))]
 

@@ -14,8 +14,6 @@ import json
 import os
 import socket
 import ssl
-import time
-from collections.abc import Callable
 from contextlib import AsyncExitStack, closing
 from dataclasses import dataclass, replace
 from email.message import Message
@@ -41,20 +39,14 @@ from kcore.serving import serving
 from kingress.controller import Controller
 from kingress.dial import from_host
 from kingress.routing import certificates
+from tests.support.ports import free_port
+from tests.support.waiting import until_sync
 
 NET = f'127.{224 + os.getpid() % 16}.{os.getpid() // 16 % 256}'
 INGRESS, PODS = f'{NET}.1', f'{NET}.250'
 HTTP, HTTPS = 20080, 20443
 PATIENCE_S = 40
 NGINX = 'nginx.ingress.kubernetes.io/'
-
-
-def until(condition: Callable[[], object]):
-    deadline = time.monotonic() + PATIENCE_S
-    while not (found := condition()):
-        assert time.monotonic() < deadline, 'the condition never held'
-        time.sleep(0.005)
-    return found
 
 
 @dataclass
@@ -142,8 +134,7 @@ class Lab:
         await ready.wait()
 
     async def open(self, pki: Path) -> None:
-        with socket.create_server(('127.0.0.1', 0)) as probe:
-            listen = f'127.0.0.1:{probe.getsockname()[1]}'
+        listen = f'127.0.0.1:{free_port()}'
         api = ApiConfig(
             listen=listen, storage='memory://', tls_cert=pki / 'api.crt', tls_key=pki / 'api.key', addons=True,
             client_ca=pki / 'ca.crt', service_cidr=f'{NET}.128/26',
@@ -219,7 +210,7 @@ class Lab:
     def delete(self, resource, key: str) -> None:
         self.call(self.admin.delete(resource, *self._place(resource, key)))
         gone, store = self._made.pop((resource, key)), self.controller._informers.get(resource).store
-        until(lambda: uid_of(store.get(key_of(gone)) or {}) != uid_of(gone))  # the controller may take the name
+        until_sync(lambda: uid_of(store.get(key_of(gone)) or {}) != uid_of(gone))  # the controller may take the name
 
     def clear(self) -> None:
         for made in [*self._made]:
@@ -242,7 +233,7 @@ class Lab:
                 and all(get_condition(s, CONDITION) for s in services if s['spec']['type'] == 'LoadBalancer')
             )
 
-        until(lambda: self.call(settled()))
+        until_sync(lambda: self.call(settled()))
 
     def tick(self, seconds: int) -> None:
         """Let the proxy's idle timeouts advance."""
@@ -282,4 +273,4 @@ class Lab:
         def fits(event: dict) -> bool:
             return event['involvedObject']['uid'] in uids and event['reason'] == reason and text in event['message']
 
-        return until(lambda: any(map(fits, self.call(self.admin.list(EVENTS)).items)))
+        return until_sync(lambda: any(map(fits, self.call(self.admin.list(EVENTS)).items)))

@@ -9,7 +9,8 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 
 from kcore.meta.ingress import INGRESSES
-from tests.kingress.lab import Lab, ask, connect, rules, until
+from tests.kingress.lab import Lab, ask, connect, rules
+from tests.support.waiting import until_sync
 
 
 @contextmanager
@@ -24,7 +25,7 @@ def load(*clients):
     with ThreadPoolExecutor(len(clients)) as threads:
         running = [threads.submit(repeat, *one) for one in zip(clients, results, strict=True)]
         try:
-            until(lambda: all(results))
+            until_sync(lambda: all(results))
             yield results
         finally:
             over.set()
@@ -43,7 +44,7 @@ def test_a_certificate_is_exchanged_under_load(lab: Lab):
     with connect(tls='x.test') as kept, load(handshake, lambda _: ask(kept).outcome) as (shown, answers):
         for _ in range(5):
             issued.append(lab.certificate('x', 'x.test'))
-            until(lambda: shown[-1] == issued[-1])
+            until_sync(lambda: shown[-1] == issued[-1])
     assert shown == sorted(shown, key=issued.index)
     assert set(answers) == {'a'}
 
@@ -62,6 +63,6 @@ def test_500_rules_change_at_once_without_a_wrong_answer_or_a_lost_connection(la
     urls = [f'host-{n}/{path}' for path in range(10) for n in range(50)]
     with connect() as kept, load(lambda n: ask(kept, urls[n % 500]).outcome) as (answers,):
         lab.call(change())
-        until(lambda: answers[-500:] == ['b'] * 500)
+        until_sync(lambda: answers[-500:] == ['b'] * 500)
     assert set(answers) == {'a', 'b'}
     assert all(answers[n::50] == sorted(answers[n::50]) for n in range(50)), 'a host went back to its old backend'

@@ -10,7 +10,8 @@ import pytest
 from kcore.meta.gvk import NAMESPACES, SERVICES
 from kcore.meta.ingress import CONTROLLER, GATEWAYCLASSES, GATEWAYS, GROUP, HTTPROUTES, REFERENCEGRANTS
 from tests.kingress.gateways import WEB, gateway, grant, https, listeners, problems, route, rule, verdict
-from tests.kingress.lab import HTTP, NET, Lab, fetch, until
+from tests.kingress.lab import HTTP, NET, Lab, fetch
+from tests.support.waiting import until_sync
 
 covers = pytest.mark.routing
 
@@ -24,7 +25,7 @@ def test_a_class_is_accepted_in_each_generation_and_foreign_ones_are_left_alone(
     lab.put(GATEWAYCLASSES, 'foreign', {'controllerName': 'example.com/other'})
     for generation in (1, 2):
         lab.put(GATEWAYCLASSES, 'mine', {'controllerName': CONTROLLER, 'description': str(generation)})
-        until(lambda wanted=('True', generation): accepted('mine') == wanted)
+        until_sync(lambda wanted=('True', generation): accepted('mine') == wanted)
     assert accepted('kubeling') == ('True', 1)
     gateway(lab, gatewayClassName='foreign')
     assert accepted('foreign') == ('Unknown', None)
@@ -72,7 +73,7 @@ def test_a_taken_port_or_service_name_is_reported(lab: Lab):
     with socket.create_server((f'{NET}.99', HTTP)):
         gateway(lab, addresses=[{'value': f'{NET}.99'}])
         assert listeners(lab)['web'][1]['Accepted'] == 'PortUnavailable'
-    until(lambda: verdict(lab) == {})
+    until_sync(lambda: verdict(lab) == {})
     lab.service('mine-kubeling')
     gateway(lab, name='mine')
     assert verdict(lab, 'mine') == {'Programmed': 'AddressNotAssigned'}
@@ -148,7 +149,7 @@ def test_a_listener_decides_from_which_namespaces_routes_attach(lab: Lab):
         assert (found, get().outcome) == (([{}], 'a') if attaches else ([{'Accepted': 'NotAllowedByListeners'}], 404))
     for team, outcome in (('red', 404), ('blue', 'a')):
         lab.call(lab.admin.patch(NAMESPACES, 'other', {'metadata': {'labels': {'team': team}}}))
-        until(lambda wanted=outcome: get().outcome == wanted)
+        until_sync(lambda wanted=outcome: get().outcome == wanted)
 
 
 @covers('HTTPRouteInvalidParentRefNotMatchingSectionName', 'HTTPRouteInvalidParentRefNotMatchingListenerPort')

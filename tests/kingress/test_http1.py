@@ -14,7 +14,8 @@ import pytest
 import websocket
 
 from kcore.meta.ingress import INGRESSES
-from tests.kingress.lab import Lab, ask, connect, fetch, reply, until
+from tests.kingress.lab import Lab, ask, connect, fetch, reply
+from tests.support.waiting import until_sync
 
 GET, POST = b'GET / HTTP/1.1\r\nHost: x\r\n', b'POST / HTTP/1.1\r\nHost: x\r\n'
 CHUNKED, OK = b'Transfer-Encoding: chunked\r\n', b'HTTP/1.1 200 OK\r\n'
@@ -199,7 +200,7 @@ def test_a_client_that_leaves_frees_the_backend(lab: Lab, raw):
         client.sendall(GET + b'\r\n')
         read(backend := raw())
     assert backend.recv(1) == b''
-    until(lambda: not lab.controller.server.connections)
+    until_sync(lambda: not lab.controller.server.connections)
 
 
 def test_clients_beyond_the_connection_limit_wait(lab: Lab, monkeypatch):
@@ -209,7 +210,7 @@ def test_clients_beyond_the_connection_limit_wait(lab: Lab, monkeypatch):
         with connect() as first:
             ask(first)
             second = threads.submit(fetch)
-            until(lambda: lab.controller.server._paused)
+            until_sync(lambda: lab.controller.server._paused)
             assert ask(first).outcome == 'a'
             assert not second.done()
         assert second.result().outcome == 'a'
@@ -230,7 +231,7 @@ def test_websockets_and_requests_in_flight_outlive_their_rule(lab: Lab, raw, tls
         for text in ('hello', 'x' * 300_000):
             ws.send(text)
             assert ws.recv() == f'a: {text}'
-    until(lambda: not lab.controller.server.connections)
+    until_sync(lambda: not lab.controller.server.connections)
 
 
 @pytest.mark.parametrize('head', [b'104 x\r\nContent-Length: 4', b'099 x', b'200 OK\r\nTransfer-Encoding: chunked\t'])

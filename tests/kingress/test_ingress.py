@@ -13,7 +13,8 @@ from kcore.meta.balancer import INGRESS_CLIENT, entries_of
 from kcore.meta.gvk import NODES, SERVICES
 from kcore.meta.ingress import INGRESSCLASSES, INGRESSES
 from kcore.meta.machines import ROLE_LABEL
-from tests.kingress.lab import HTTP, HTTPS, INGRESS, PODS, Lab, fetch, rules, to, until
+from tests.kingress.lab import HTTP, HTTPS, INGRESS, PODS, Lab, fetch, rules, to
+from tests.support.waiting import until_sync
 
 feature = pytest.mark.routing
 OWN_SERVICE = 'kube-system/kubeling-ingress'
@@ -114,7 +115,7 @@ def test_a_port_that_is_taken_is_reported_and_served_once_it_is_free(lab: Lab):
         lab.ingress('/ a')
         assert lab.warned('NotServed', f'cannot listen at {INGRESS}:{HTTP}: Address already in use')
         assert not entries_of(lab.get(INGRESSES, 'front'))
-    until(lambda: entries_of(lab.get(INGRESSES, 'front')) and not lab.controller._unbound)
+    until_sync(lambda: entries_of(lab.get(INGRESSES, 'front')) and not lab.controller._unbound)
     assert fetch().outcome == 'a'
 
 
@@ -125,7 +126,7 @@ def test_the_address_of_a_machine_without_a_proxy_is_not_published(lab: Lab):
         status = {'addresses': [{'type': 'InternalIP', 'address': address}]}
         lab.call(lab.admin.patch(NODES, name, {'status': status}, subresource='status'))
     assert lab.warned('NotServed', 'needs the IP address of a server')
-    until(lambda: not entries_of(lab.get(INGRESSES, 'front')))
+    until_sync(lambda: not entries_of(lab.get(INGRESSES, 'front')))
 
 
 def test_the_source_ranges_of_the_service_are_enforced(lab: Lab):

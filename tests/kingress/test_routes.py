@@ -12,7 +12,8 @@ import websocket
 
 from kcore.meta.ingress import GRPCROUTES
 from tests.kingress.gateways import WEB, filter_list, gateway, grant, https, route, rule
-from tests.kingress.lab import HTTP, HTTPS, INGRESS, PATIENCE_S, Lab, ask, connect, until
+from tests.kingress.lab import HTTP, HTTPS, INGRESS, PATIENCE_S, Lab, ask, connect
+from tests.support.waiting import until_sync
 
 covers = pytest.mark.routing
 RED, BIG = '{name: colour, value: red}', '{name: size, value: big}'
@@ -167,7 +168,7 @@ def test_mirrors_get_their_share_and_a_silent_one_delays_no_client(lab: Lab, get
     route(lab, mirrored('/', b='', c='', raw=''), some)
     body = os.urandom(600_000)
     assert get(method='POST', body=body).outcome == 'a'
-    until(lambda: len(lab.requests) == 3)
+    until_sync(lambda: len(lab.requests) == 3)
     assert {r['backend']: r['sha'] for r in lab.requests} == dict.fromkeys('abc', hashlib.sha256(body).hexdigest())
     lab.requests.clear()
     assert {get('/some').outcome for _ in range(100)} == {'a'}

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import socket
 from collections.abc import AsyncIterator, Awaitable, Callable
 from pathlib import Path
 
@@ -17,6 +16,7 @@ from kstore.config import StoreConfig
 from kstore.engine.layers import Engine
 from kstore.engine.memory import MemoryBackend
 from kstore.mvcc.store import Store
+from tests.support.ports import free_port
 
 
 @pytest.fixture
@@ -37,13 +37,7 @@ class LocalStores:
         self._env = env
         self.directory = directory
         self._tasks: dict[int, asyncio.Task[None]] = {}
-        with contextlib.ExitStack() as stack:
-            ports = []
-            for _ in range(members):
-                s = stack.enter_context(socket.socket())
-                s.bind(('127.0.0.1', 0))
-                ports.append(s.getsockname()[1])
-        self.addresses = {i: f'127.0.0.1:{port}' for i, port in enumerate(ports, 1)}
+        self.addresses = {i: f'127.0.0.1:{free_port()}' for i in range(1, members + 1)}
         self._clients: list[StoreClient] = []
         self.options: dict[str, object] = {}
 
@@ -53,9 +47,7 @@ class LocalStores:
 
     def add(self, i: int) -> str:
         """An address for one more member."""
-        with socket.socket() as s:
-            s.bind(('127.0.0.1', 0))
-            self.addresses[i] = f'127.0.0.1:{s.getsockname()[1]}'
+        self.addresses[i] = f'127.0.0.1:{free_port()}'
         return self.addresses[i]
 
     async def start(self, *ids: int, **options: object) -> None:

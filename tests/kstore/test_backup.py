@@ -12,6 +12,7 @@ import pytest
 from kcore.env import Env
 from kstore.errors import BadRequest, Compacted, Corrupt
 from kstore.ops import backup
+from tests.support.waiting import until
 
 Stores = Callable[..., Awaitable[Any]]
 
@@ -87,6 +88,4 @@ async def test_one_survivor_of_a_lost_majority_goes_on_alone_and_grows_again(sto
     await alone.member_add(4, address)
     await store.start(4, join=True)
     joined = await store.client(endpoints=[store.endpoints[3]], follow_leader=False)
-    async with asyncio.timeout(20):
-        while (await joined.get(b'/again', serializable=True)).kv is None:
-            await asyncio.sleep(0.02)
+    await until(lambda: joined.get(b'/again', serializable=True), lambda found: found.kv is not None)

@@ -20,6 +20,7 @@ from kstore.model import NO_END, RangeFlag
 from kstore.mvcc.watch import Scope
 from kstore.raft.messages import Entry, EntryKind
 from kstore.wire import FrameReader, Hello, Op, Role, Stream, frame, pack, success, unpack
+from tests.support.waiting import until
 
 
 class Pipe(asyncio.Transport):
@@ -156,9 +157,7 @@ async def test_only_a_feed_with_many_listeners_batches_events(member: Member, si
     crowd(member, size, log)
     for _ in range(3):
         put(member)
-    async with asyncio.timeout(5):
-        while revisions(log, '0')[-1][-1] < 4:
-            await asyncio.sleep(0.001)
+    await until(lambda: revisions(log, '0'), lambda found: found[-1][-1] >= 4)
     assert [revisions(log, str(n)) for n in range(size)] == [frames] * size
 
 

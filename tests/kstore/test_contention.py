@@ -11,6 +11,7 @@ from kstore.errors import NoLeader, StoreError
 from kstore.member.contention import RELEASE_SHARE, Contention
 from kstore.member.tickets import Ticket
 from kstore.wire import Op
+from tests.support.waiting import until
 
 KEY = b'/k'
 LOST = b'lost'
@@ -101,9 +102,7 @@ async def test_nobody_waits_long_for_one_that_does_not_come_back(leader: Leader,
     leader.prove()
     leader.apply()
     assert 1 < len(leader.lost) < len(tickets) / 4, 'a long line moves faster'
-    async with asyncio.timeout(10):
-        while len(leader.lost) < len(tickets) - 1:
-            await asyncio.sleep(0.001)
+    await until(lambda: len(leader.lost), lambda lost: lost >= len(tickets) - 1)
     assert leader.lost == tickets[1:]
 
 

@@ -16,6 +16,7 @@ from kstore.raft.errors import LeadershipLost, LogCorrupt, LogFull, NotLeader, P
 from kstore.raft.messages import Entry, Message, MessageType
 from kstore.replication.node import Node
 from tests.sim.kstore.node_world import DATA, SimCluster
+from tests.support.waiting import until
 
 Body = Callable[[SimCluster], Coroutine[Any, Any, None]]
 
@@ -38,12 +39,6 @@ def play(body: Body, members: int = 3, *, prompt: bool = False) -> SimCluster:
 
     cluster.world.run(main())
     return cluster
-
-
-async def until(condition: Callable[[], object], within_s: float = 30.0) -> None:
-    async with asyncio.timeout(within_s):
-        while not condition():
-            await asyncio.sleep(0.01)
 
 
 async def leader_of(c: SimCluster) -> Node:

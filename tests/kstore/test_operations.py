@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Awaitable, Callable
 from typing import Any
 
@@ -10,23 +9,14 @@ import pytest
 
 from kstore.client import StoreClient
 from kstore.errors import BadRequest, Refused
+from tests.support.waiting import until
 
 Stores = Callable[..., Awaitable[Any]]
 
 
-async def eventually(check: Callable[[], Awaitable[bool]]) -> None:
-    async with asyncio.timeout(20):
-        while not await check():
-            await asyncio.sleep(0.02)
-
-
-async def until(client: StoreClient, field: str, holds: Callable[[Any], bool]) -> None:
-    """Until the member we are connected to says so."""
-
-    async def check() -> bool:
-        return holds((await client.status())[field])
-
-    await eventually(check)
+async def reported(client: StoreClient, field: str, holds: Callable[[Any], bool]) -> None:
+    """Waits until the member we are connected to says so."""
+    await until(client.status, lambda status: holds(status[field]))
 
 
 async def promote(client: StoreClient, member: int) -> None:
@@ -39,7 +29,7 @@ async def promote(client: StoreClient, member: int) -> None:
             return False
         return True
 
-    await eventually(promoted)
+    await until(promoted)
 
 
 async def test_a_member_joins_as_a_learner_is_promoted_and_removed(stores: Stores):
@@ -49,17 +39,17 @@ async def test_a_member_joins_as_a_learner_is_promoted_and_removed(stores: Store
         await client.put(b'/%d' % n, b'x')
     address = store.add(4)
     await client.member_add(4, address)
-    await until(client, 'members', lambda members: members.get(4) == address)
-    await until(client, 'learners', lambda learners: learners == [4])
+    await reported(client, 'members', lambda members: members.get(4) == address)
+    await reported(client, 'learners', lambda learners: learners == [4])
     await store.start(4, join=True)
     await promote(client, 4)
-    await until(client, 'voters', lambda voters: voters == [1, 2, 3, 4])
+    await reported(client, 'voters', lambda voters: voters == [1, 2, 3, 4])
     joined = await store.client(endpoints=[store.endpoints[3]], follow_leader=False)
     assert (await joined.range(b'/', b'0', count_only=True)).count == 50
     leader = (await client.status())['leader']
     gone = next(m for m in (1, 2, 3) if m != leader)
     await client.member_remove(gone)
-    await until(client, 'members', lambda members: gone not in members)
+    await reported(client, 'members', lambda members: gone not in members)
     await store.kill(gone)
     await client.put(b'/after', b'x')
     await store.kill(4)  # and comes back knowing whom there is
@@ -72,7 +62,7 @@ async def test_a_member_joins_as_a_learner_is_promoted_and_removed(stores: Store
 async def test_a_removed_leader_leaves_its_address_to_its_successor(stores: Stores):
     store = await stores(3)
     first = await store.client()
-    await until(first, 'leader', bool)
+    await reported(first, 'leader', bool)
     leader = (await first.status())['leader']
     client = await store.client(endpoints=[e for m, e in enumerate(store.endpoints, 1) if m != leader])
 
@@ -83,10 +73,12 @@ async def test_a_removed_leader_leaves_its_address_to_its_successor(stores: Stor
             return False
         return True
 
-    await eventually(removed)
-    await until(client, 'voters', lambda voters: leader not in voters)
+    await until(removed)
+    await reported(client, 'voters', lambda voters: leader not in voters)
     await client.member_add(4, store.addresses[leader])
-    await until(client, 'members', lambda members: members.get(4) == store.addresses[leader] and leader not in members)
+    await reported(
+        client, 'members', lambda members: members.get(4) == store.addresses[leader] and leader not in members
+    )
 
 
 async def test_changes_that_make_no_sense_are_refused(stores: Stores):
@@ -108,7 +100,7 @@ async def test_changes_that_make_no_sense_are_refused(stores: Stores):
     others = [m for m in (1, 2, 3) if m != leader]
     await store.kill(others[0])
     at_leader = await store.client(endpoints=[store.endpoints[leader - 1]], follow_leader=False)
-    await until(at_leader, 'active', lambda active: others[0] not in active)
+    await reported(at_leader, 'active', lambda active: others[0] not in active)
     with pytest.raises(Refused, match='unhealthy cluster'):
         await client.member_remove(others[1])
 
@@ -120,5 +112,5 @@ async def test_leadership_moves_where_it_is_sent(stores: Stores):
     leader = (await client.status())['leader']
     target = leader % 3 + 1
     await client.move_leader(target)
-    await until(client, 'leader', lambda leader: leader == target)
+    await reported(client, 'leader', lambda leader: leader == target)
     await client.put(b'/a', b'2')

@@ -10,6 +10,7 @@ import pytest
 
 from kstore.model import Do
 from kstore.recipes import Barrier, Election, Lock, LockLost, Session
+from tests.support.waiting import until
 
 Stores = Callable[..., Awaitable[Any]]
 
@@ -61,8 +62,7 @@ async def test_a_cancelled_waiter_leaves_its_place(stores: Stores):
         await lock.acquire()
         middle = asyncio.ensure_future(Lock(second, b'/locks/c').acquire())
         async with asyncio.timeout(60):
-            while (await client.range(b'/locks/', b'/locks0', count_only=True)).count < 2:
-                await asyncio.sleep(0.01)
+            await until(lambda: client.range(b'/locks/', b'/locks0', count_only=True), lambda found: found.count >= 2)
             last = asyncio.ensure_future(Lock(third, b'/locks/c').acquire())
             middle.cancel()
             with pytest.raises(asyncio.CancelledError):
@@ -114,8 +114,7 @@ async def test_a_lock_and_a_barrier_that_were_taken_before_the_oldest_revision_c
             await client.put(b'/other', b'%d' % n)
         await client.compact(await client.revision())
         waiting = [asyncio.ensure_future(barrier.wait()), asyncio.ensure_future(Lock(second, b'/locks/old').acquire())]
-        while (await client.status())['watches'] < 2:
-            await asyncio.sleep(0.01)
+        await until(client.status, lambda status: status['watches'] >= 2)
         assert not any(task.done() for task in waiting)
         await lock.release()
         await barrier.release()
@@ -127,8 +126,7 @@ async def test_a_waiter_whose_lease_ends_does_not_wait_for_the_holder(stores: St
     async with asyncio.timeout(60), Session(client) as first, Session(client) as second:
         await Lock(first, b'/locks/d').acquire()
         waiting = asyncio.ensure_future(Lock(second, b'/locks/d').acquire())
-        while not (await client.status())['watches']:
-            await asyncio.sleep(0.01)
+        await until(client.status, lambda status: status['watches'])
         await client.lease_revoke(second.lease)
         second.lost.set()  # as the keeper does
         with pytest.raises(LockLost, match='while waiting'):

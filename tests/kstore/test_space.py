@@ -21,14 +21,13 @@ from kstore.errors import Corrupt, NoSpace
 from kstore.member.space import Space
 from kstore.model import Do
 from tests.sim.kstore.store_world import StoreWorld
+from tests.support.waiting import until
 
 Stores = Callable[..., Awaitable[Any]]
 
 
 async def alarms(client: StoreClient, wanted: list[str]) -> None:
-    async with asyncio.timeout(30):
-        while (await client.status())['alarms'] != wanted:
-            await asyncio.sleep(0.02)
+    await until(client.status, lambda status: status['alarms'] == wanted)
 
 
 def test_only_what_needs_room_is_refused_and_only_while_there_is_none():
@@ -103,9 +102,7 @@ async def test_a_full_disk_stops_puts_and_nothing_else_and_ends_by_itself(
     assert (await client.get(b'/a')).kv.value == b'1'
     await client.delete(b'/a')
     tried = tries
-    async with asyncio.timeout(5):
-        while tries < tried + 3:  # again and again, though nobody writes
-            await client.status()
+    await until(client.status, lambda _: tries >= tried + 3)  # again and again, though nobody writes
     monkeypatch.setattr(LmdbBackend, 'write', write)
     await alarms(client, [])
     await client.put(b'/b', b'2')
@@ -161,9 +158,7 @@ async def test_defragmenting_shrinks_the_file_while_serving(stores: Stores):
         await client.put(b'/%03d' % n, bytes(50_000))
     await client.delete_range(b'/', b'/050')
     await client.compact(await client.revision())
-    async with asyncio.timeout(30):
-        while (status := await client.status())['db_used_bytes'] * 3 > status['db_bytes'] * 2:
-            await asyncio.sleep(0.02)
+    await until(client.status, lambda status: status['db_used_bytes'] * 3 <= status['db_bytes'] * 2)
     before, after = await client.defragment()
     assert after < before * 0.8
     assert (await client.range(b'/', b'0', count_only=True)).count == 50

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import re
-import socket
 from collections.abc import Awaitable, Callable
 from typing import Any
 
@@ -31,19 +30,15 @@ from kstore.errors import (
 from kstore.model import NO_END, Do, Event, Relation, Target, WatchBatch
 from kstore.mvcc.txn import VALUE_BYTES_MAX
 from kstore.wire import Op
+from tests.support.ports import free_port
+from tests.support.waiting import WITHIN_S
 
 Stores = Callable[..., Awaitable[Any]]
 
 
-def free_port() -> int:
-    with socket.socket() as s:
-        s.bind(('127.0.0.1', 0))
-        return int(s.getsockname()[1])
-
-
 async def take(stream: WatchStream, count: int) -> list[Event]:
     events: list[Event] = []
-    async with asyncio.timeout(10):
+    async with asyncio.timeout(WITHIN_S):
         while len(events) < count:
             events += (await anext(stream)).events
     return events
@@ -174,7 +169,7 @@ async def test_a_watch_that_is_followed_by_callbacks_gets_what_iteration_would(s
         assert (await take(stream, 1))[0].kv.value == b'old'
         stream.follow(on_batch, errors.append)
         await client.put(b'/k', b'last')
-        await asyncio.wait_for(complete.wait(), 10)
+        await asyncio.wait_for(complete.wait(), WITHIN_S)
     assert seen == [b'queued', b'last']
     assert [type(e) for e in errors] == [Stopped]
 
@@ -227,7 +222,7 @@ async def test_progress_is_told_when_asked_for(stores: Stores):
     client = await (await stores(1)).client()
     async with client.watch(b'/x', None, progress=True) as stream:
         revision = (await client.put(b'/other', b'')).revision
-        async with asyncio.timeout(10):
+        async with asyncio.timeout(WITHIN_S):
             while (batch := await anext(stream)).revision < revision:
                 pass
         assert batch.events == ()
@@ -276,7 +271,7 @@ async def test_a_lease_takes_its_keys_along(stores: Stores):
         assert sorted(await client.leases()) == sorted([kept, ended])
         assert (await client.lease_ttl(ended)).keys == [b'/l1', b'/l2']
         events: list[Event] = []
-        async with asyncio.timeout(10):
+        async with asyncio.timeout(WITHIN_S):
             while len(events) < 4:
                 assert await client.lease_keepalive(kept) == 1
                 with contextlib.suppress(TimeoutError):

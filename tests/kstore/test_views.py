@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import errno
 from collections.abc import AsyncIterator, Iterator
 from pathlib import Path
@@ -15,6 +14,7 @@ from kstore.engine import disk
 from kstore.engine.layers import Engine, Table
 from kstore.errors import Refused
 from kstore.ops import backup
+from tests.support.waiting import until
 
 
 @pytest.fixture(autouse=True)
@@ -79,8 +79,7 @@ async def test_a_stalled_backup_fails_with_the_reason_and_the_member_goes_on(sto
     async def write(count: int) -> None:
         for n in range(count):
             await client.put(b'/%d' % n, bytes(600_000))
-        while (status := await client.status())['durable_index'] < status['applied_index']:
-            await asyncio.sleep(0.01)
+        await until(client.status, lambda status: status['durable_index'] >= status['applied_index'])
 
     async def stalled() -> AsyncIterator[bytes]:
         chunks = client.snapshot()

@@ -2,20 +2,19 @@
 
 from __future__ import annotations
 
+import itertools
 import os
 import subprocess
-import sys
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from pathlib import Path
-from typing import Any
 
 import pytest
 
-from tests.e2e.conftest import kubectls
 from tests.hush import hushed
+from tests.support.kubectl import KUBECTLS
 
-VERSIONS = ('1.27', '1.28', '1.29', '1.30', '1.31', '1.32', '1.33')
 pytestmark = pytest.mark.e2e
+NUMBERS = itertools.count()
 
 MANIFEST = """
 apiVersion: apps/v1
@@ -35,42 +34,10 @@ spec: {selector: {app: web}, ports: [{port: 80}]}
 """
 
 
-@pytest.fixture(scope='module')
-def kubeconfig(authority: Any, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
-    """An API server process; its kubeconfig."""
-    cert, key = authority.issue('server', 'kubernetes')
-    admin, admin_key = authority.issue('user-admin-system-masters', 'admin', 'system:masters')
-    ca = authority.directory / 'ca.crt'
-    command = [sys.executable, '-m', 'kapi', '--listen', '127.0.0.1:0', '--tls-cert', str(cert), '--tls-key', str(key)]
-    with subprocess.Popen([*command, '--client-ca', str(ca)], stderr=subprocess.PIPE, text=True) as process:
-        assert process.stderr is not None
-        address = ''
-        for line in process.stderr:
-            if '"serving"' in line:
-                address = line.partition('"address": "')[2].partition('"')[0]
-                break
-        assert address, 'the server did not start'
-        path = tmp_path_factory.mktemp('kube') / 'config'
-        path.write_text(f"""
-apiVersion: v1
-kind: Config
-current-context: x
-clusters: [{{name: c, cluster: {{server: "https://{address}", certificate-authority: {ca}}}}}]
-users: [{{name: u, user: {{client-certificate: {admin}, client-key: {admin_key}}}}}]
-contexts: [{{name: x, context: {{cluster: c, user: u}}}}]
-""")
-        yield path
-        process.terminate()
-        process.stderr.read()
-
-
-@pytest.fixture(params=VERSIONS)
+@pytest.fixture(params=KUBECTLS)
 def kubectl(request: pytest.FixtureRequest, kubeconfig: Path, tmp_path: Path) -> Callable[..., str]:
     """`kubectl('get', 'pods')` in a namespace of its own; fails on a non-zero exit unless `fails=True`."""
-    program = kubectls().get(request.param)
-    if program is None:
-        pytest.skip(f'no kubectl {request.param} on this machine')
-    namespace = f'v{request.param.replace(".", "-")}-{tmp_path.name[-12:].strip("_-").replace("_", "-").lower()}'
+    program, namespace = request.param, f'test-{next(NUMBERS)}'
     env = {**os.environ, 'KUBECONFIG': str(kubeconfig), 'HOME': str(tmp_path)}
 
     def run(*args: str, stdin: str = '', fails: bool = False, where: str = namespace) -> str:

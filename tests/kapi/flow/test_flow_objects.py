@@ -9,6 +9,7 @@ from typing import Any
 
 from kapi.loops import bootstrap, flows
 from kcore import tasks
+from tests.support.waiting import until
 
 GROUP = '/apis/flowcontrol.apiserver.k8s.io/v1'
 LEVELS, SCHEMAS = f'{GROUP}/prioritylevelconfigurations', f'{GROUP}/flowschemas'
@@ -156,8 +157,7 @@ async def test_dumps_show_levels_queues_and_those_who_wait(world: Any, api: Any)
     level.busy += held.width
     bob = await world.user('bob')
     asking = asyncio.ensure_future(bob.get('/api/v1/pods'))
-    while not level.waiting:
-        await asyncio.sleep(0.01)
+    await until(lambda: level.waiting)
     debug = '/debug/api_priority_and_fairness'
     rows = {
         line.split(',')[0]: [c.strip() for c in line.split(',')]

@@ -6,8 +6,6 @@ import asyncio
 from pathlib import Path
 from typing import Any
 
-import pytest
-
 from kcore.meta.objects import Obj
 
 POD: Obj = {'metadata': {'labels': {'a': 'b'}}, 'spec': {'containers': [{'name': 'c', 'image': 'i'}]}}
@@ -76,7 +74,8 @@ def lists_of(client: Any, api: Any) -> dict[str, Any]:
 
 
 async def test_every_list_of_the_official_client_is_read(world, api, authority):
-    client = pytest.importorskip('kubernetes.client')
+    from kubernetes import client  # It takes a second to import, which collecting the tests should not.
+
     await api.post('/api/v1/namespaces/default/serviceaccounts', {'metadata': {'name': 'default'}})
     for path, obj in BAREST.items():
         made = await api.post(f'/{path}', {'metadata': {'name': 'x'}, **obj})

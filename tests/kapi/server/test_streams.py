@@ -17,6 +17,7 @@ from yarl import URL
 
 from kcore.env import Env
 from kcore.upgrade import Address, Upgraded, dial, take_over
+from tests.support.waiting import WITHIN_S
 
 PODS = '/api/v1/namespaces/default/pods'
 
@@ -169,7 +170,7 @@ async def test_streams_beyond_the_bound_are_asked_to_come_again_and_ended_ones_d
             await first.send_bytes(b'\x00hello')
             await first.receive()
             assert (await first.receive()).type == aiohttp.WSMsgType.CLOSE
-        async with asyncio.timeout(10):
+        async with asyncio.timeout(WITHIN_S):
             while api.server.streams:
                 await asyncio.sleep(0)  # the connection's end is on its way
 

@@ -34,7 +34,7 @@ async def accepting(authority, handshake_s=30.0):
             await (await acceptor.accept()).serve(lambda: duplex, tls, handshake_s)
         finally:
             reader, writer = await dialling
-            stack.callback(writer.transport.abort)
+            stack.callback(lambda kept: kept.transport.abort(), writer)  # a writer warns if it is dropped open
         stack.callback(duplex.abort)
         return duplex, reader, writer
 
@@ -73,7 +73,7 @@ async def test_a_connection_is_served_while_a_handshake_computes(authority):
 
     def compute(*_):
         loop.call_soon_threadsafe(computing.set)
-        return None if served.wait(10) else ssl.ALERT_DESCRIPTION_INTERNAL_ERROR
+        return None if served.wait(30) else ssl.ALERT_DESCRIPTION_INTERNAL_ERROR
 
     async with accepting(authority) as (tls, client, connect):
         duplex, _, writer = await connect(client)

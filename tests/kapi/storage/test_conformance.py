@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import itertools
-import socket
 from collections.abc import AsyncIterator, Iterator
 from contextlib import aclosing
 from pathlib import Path
@@ -21,6 +20,8 @@ from kcore.env import Env
 from kstore import server as store_server
 from kstore.config import StoreConfig
 from tests.etcd import Etcd, running
+from tests.support.ports import free_port
+from tests.support.waiting import WITHIN_S
 
 PODS = '/registry/pods/'
 
@@ -47,9 +48,7 @@ async def driver(request: pytest.FixtureRequest, env: Env, path: Path) -> AsyncI
     if name == 'memory':
         yield open_storage('memory://', env)
         return
-    with socket.socket() as probe:
-        probe.bind(('127.0.0.1', 0))
-        address = f'127.0.0.1:{probe.getsockname()[1]}'
+    address = f'127.0.0.1:{free_port()}'
     config = StoreConfig(id=1, data_dir=path, listen=address, tick_ms=10)
     up = asyncio.Event()
     member = tasks.start_detached('member', store_server.run(config, env, up.set))
@@ -58,7 +57,10 @@ async def driver(request: pytest.FixtureRequest, env: Env, path: Path) -> AsyncI
     await tasks.stop(member)
 
 
-@pytest.fixture(params=['memory', 'kstore', 'etcd', 'cache+memory', 'cache+kstore', 'cache+etcd'])
+ON_ETCD = [pytest.param(name, marks=pytest.mark.needs('etcd')) for name in ('etcd', 'cache+etcd')]
+
+
+@pytest.fixture(params=['memory', 'kstore', 'cache+memory', 'cache+kstore', *ON_ETCD])
 async def storage(request: pytest.FixtureRequest, tmp_path: Path) -> AsyncIterator[Storage]:
     env = Env.real(seed=1)
     async with driver(request, env, tmp_path) as inner:
@@ -83,7 +85,7 @@ async def wrapped(request: pytest.FixtureRequest, inner: Storage, env: Env) -> A
 async def take(watch: AsyncIterator[Batch], count: int) -> list[Event]:
     """The next `count` events, whatever batches they come in."""
     found: list[Event] = []
-    async with asyncio.timeout(10):
+    async with asyncio.timeout(WITHIN_S):
         while len(found) < count:
             found += (await anext(watch)).events
     assert len(found) == count

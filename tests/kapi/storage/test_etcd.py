@@ -45,6 +45,7 @@ async def increment(now):
 
 
 @pytest.mark.parametrize(('fault', 'distance'), [(signal.SIGKILL, 0), (signal.SIGKILL, 1), (signal.SIGSTOP, 0)])
+@pytest.mark.needs('etcd')
 async def test_each_write_counts_once_when_the_leader_fails(etcd, connect, fault, distance):
     leader = etcd.leader()
     storage = await connect(etcd.url(first=(leader + distance) % 3))
@@ -74,6 +75,7 @@ async def test_each_write_counts_once_when_the_leader_fails(etcd, connect, fault
     assert [(e.rv, e.value) for e in events] == sorted((w.rv, w.value) for writes in written for w in writes)
 
 
+@pytest.mark.needs('etcd')
 async def test_a_lost_reply_does_not_change_the_result_of_a_write(etcd, connect, monkeypatch):
     storage, only = await connect(etcd.url()), grpc.Call.only
 
@@ -94,6 +96,7 @@ async def test_a_lost_reply_does_not_change_the_result_of_a_write(etcd, connect,
     assert (await lossy(storage.delete(PODS + 'a', origin=changed))).value == b'1'
 
 
+@pytest.mark.needs('etcd')
 async def test_the_search_for_a_lost_reply_outlasts_another_lost_connection(etcd, connect, monkeypatch):
     storage, only, watch_reply = await connect(etcd.url()), grpc.Call.only, messages.watch_reply
 
@@ -112,6 +115,7 @@ async def test_the_search_for_a_lost_reply_outlasts_another_lost_connection(etcd
     assert messages.watch_reply is watch_reply
 
 
+@pytest.mark.needs('etcd')
 async def test_large_values_and_many_calls_pass_flow_control(etcd, connect):
     storage = await connect(etcd.url())
     start, values = await storage.current_revision(), [b'x' * 1_400_000] * 4 + [b'y'] * 300
@@ -124,6 +128,7 @@ async def test_large_values_and_many_calls_pass_flow_control(etcd, connect):
             await storage.create(PODS + 'large', b'x' * size)
 
 
+@pytest.mark.needs('etcd')
 async def test_other_clusters_are_invisible_and_delay_no_read(etcd, connect):
     cache, nested = Cache(await connect(etcd.url('/app/a')), Env.real()), await connect(etcd.url('/app/a/b'))
     await cache.start()
@@ -136,6 +141,7 @@ async def test_other_clusters_are_invisible_and_delay_no_read(etcd, connect):
     await tasks.stop(follower)
 
 
+@pytest.mark.needs('etcd')
 async def test_the_prefix_of_another_program_is_refused(etcd, connect):
     etcd.ctl('put', '/app/k8s/registry/pods/p', 'k8s')
     with pytest.raises(StorageError, match='keys of another program under /app/k8s'):
@@ -143,6 +149,7 @@ async def test_the_prefix_of_another_program_is_refused(etcd, connect):
     assert etcd.ctl('get', '--prefix', '/app/k8s').split() == ['/app/k8s/registry/pods/p', 'k8s']
 
 
+@pytest.mark.needs('etcd')
 async def test_servers_that_start_together_agree_and_a_move_locks_them_out(etcd, connect):
     url = etcd.url()
     one, other = await asyncio.gather(connect(url), connect(url))
@@ -155,6 +162,7 @@ async def test_servers_that_start_together_agree_and_a_move_locks_them_out(etcd,
         await connect(url)
 
 
+@pytest.mark.needs('etcd')
 async def test_only_an_unshared_etcd_is_compacted(etcd, connect, tmp_path, monkeypatch):
     assert not await (await connect(etcd.url())).compacts()
     monkeypatch.setattr('kapi.storage.etcd.driver.COMPACT_S', 0.02)
@@ -173,6 +181,7 @@ async def test_only_an_unshared_etcd_is_compacted(etcd, connect, tmp_path, monke
         assert await (await connect(own.url('/a', compact='always'))).compacts()
 
 
+@pytest.mark.needs('etcd')
 async def test_a_full_etcd_can_be_read_and_a_dead_one_is_named(connect, tmp_path):
     with running(tmp_path, 1, '--quota-backend-bytes=500000') as own:
         storage = await connect(own.url())
@@ -184,6 +193,7 @@ async def test_a_full_etcd_can_be_read_and_a_dead_one_is_named(connect, tmp_path
         await connect(own.url(deadline_s=0.5))
 
 
+@pytest.mark.needs('etcd')
 async def test_a_revoked_token_is_replaced(etcd, connect):
     storage = await connect(etcd.url())
     etcd.ctl('user', 'delete', 'app')
@@ -192,6 +202,7 @@ async def test_a_revoked_token_is_replaced(etcd, connect):
     assert await storage.create(PODS + 'a', b'1') == await storage.get(PODS + 'a')
 
 
+@pytest.mark.needs('etcd')
 async def test_members_report_their_roles(etcd):
     leader, pki = etcd.leader(), etcd.folder / 'pki'
     url = etcd.url(user=None, password_file=None, cert=pki / 'root.crt', key=pki / 'root.key')
@@ -209,6 +220,7 @@ async def test_members_report_their_roles(etcd):
         ({'ca': None, 'cert': None, 'key': None, 'deadline_s': 1}, 'requires TLS'),
     ],
 )
+@pytest.mark.needs('etcd')
 async def test_wrong_credentials_are_explained(etcd, connect, changes, complaint):
     with pytest.raises(StorageError, match=complaint):
         await connect(etcd.url(**changes))

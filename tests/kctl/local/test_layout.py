@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import itertools
 import json
-import os
 import socket
 from dataclasses import asdict, replace
 from ipaddress import IPv4Network
@@ -162,18 +161,11 @@ def test_a_damaged_cluster_file_is_named(tmp_path: Path) -> None:
         start(tmp_path)
 
 
-def unclaimed() -> int:
-    """A port base whose block no cluster of this machine has; of two workers of pytest none gets the other's."""
-    taken = {claim.block for claim in claims.claims(ENV)}
-    bases = range(26040, 29240, 100)
-    start = os.getpid() % len(bases)
-    return next(b for b in (*bases[start:], *bases[:start]) if Layout(Path(), port_base=b).block not in taken)
-
-
 @pytest.mark.parametrize('further', [3200, 10])
-def test_a_cluster_with_the_addresses_of_one_that_runs_is_refused_by_both_names(tmp_path: Path, further: int) -> None:
-    mine = unclaimed()
-    base = mine + further
+def test_a_cluster_with_the_addresses_of_one_that_runs_is_refused_by_both_names(
+    tmp_path: Path, base: int, further: int
+) -> None:
+    mine, base = base, base + further
     one, two = Layout(tmp_path / 'one', port_base=mine), Layout(tmp_path / 'two', port_base=base)
     assert one.node_address(1) == two.node_address(1)
     with claims.held(one, ENV):
@@ -199,16 +191,14 @@ def test_a_name_that_only_looks_like_a_claim_stops_nobody() -> None:
         assert 'mine' not in [claim.data for claim in claims.claims(ENV)]
 
 
-def test_a_data_directory_with_a_long_name_claims_its_addresses_too(tmp_path: Path) -> None:
+def test_a_data_directory_with_a_long_name_claims_its_addresses_too(tmp_path: Path, base: int) -> None:
     deep = tmp_path / ('x y' * 60) / 'end'
-    base = unclaimed()
     refused = pytest.raises(ClusterError, match=rf'x y/end \(--port-base {base}')
     with claims.held(Layout(deep, port_base=base), ENV), refused:
         claims.check(Layout(tmp_path, port_base=base + 3200), ENV)
 
 
-def test_a_new_cluster_takes_the_next_ports_that_are_free(tmp_path: Path) -> None:
-    base = unclaimed()
+def test_a_new_cluster_takes_the_next_ports_that_are_free(tmp_path: Path, base: int) -> None:
     with claims.held(Layout(tmp_path / 'one', port_base=base), ENV):
         second = Layout(tmp_path / 'two', port_base=base)
         chosen = choose(second, ENV, movable=True)
@@ -217,8 +207,8 @@ def test_a_new_cluster_takes_the_next_ports_that_are_free(tmp_path: Path) -> Non
         assert choose(second, ENV, movable=False) == second
 
 
-def test_agents_take_other_ports_where_somebody_has_the_usual_ones_on_all_addresses(tmp_path: Path) -> None:
-    layout = Layout(tmp_path, port_base=unclaimed())
+def test_agents_take_other_ports_where_somebody_has_the_usual_ones_on_all_addresses(tmp_path: Path, base: int) -> None:
+    layout = Layout(tmp_path, port_base=base)
     with socket.socket() as kubelet:
         kubelet.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         kubelet.bind((layout.spare_address, 10248))  # stands for 0.0.0.0, which would be in other clusters' way

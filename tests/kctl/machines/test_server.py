@@ -3,7 +3,6 @@
 import base64
 import contextlib
 import io
-import shutil
 import subprocess
 from dataclasses import replace
 from datetime import timedelta
@@ -116,9 +115,9 @@ async def test_a_backup_hides_the_keys_and_a_wrong_passphrase_changes_nothing(la
 
 
 @pytest.mark.e2e
-async def test_a_local_cluster_is_restored_with_all_its_members_at_a_later_revision(tmp_path):
+async def test_a_local_cluster_is_restored_with_all_its_members_at_a_later_revision(tmp_path, base):
     env, file = Env.real(), tmp_path / 'backup'
-    old = places.choose(Layout(tmp_path / 'old', nodes=0, port_base=env.rng.randrange(2000, 3000)), env, movable=True)
+    old = places.choose(Layout(tmp_path / 'old', nodes=0, port_base=base), env, movable=False)
     Plan(old, env).prepare()
     old.save(env)
     async with founding.running_store(old, Plan(old, env), env) as store:
@@ -132,7 +131,7 @@ async def test_a_local_cluster_is_restored_with_all_its_members_at_a_later_revis
         assert found.revision > later.revision
 
 
-@pytest.mark.skipif(not shutil.which('systemd-analyze'), reason='needs systemd-analyze')
+@pytest.mark.needs('systemd')
 def test_systemd_accepts_the_unit(layout, tmp_path):
     (unit := tmp_path / service.NAME).write_text(service.unit(layout, user=False))
     done = subprocess.run(['systemd-analyze', 'verify', unit], capture_output=True, text=True, check=False)
@@ -201,10 +200,10 @@ async def test_a_restore_keeps_the_earlier_layout_and_roster(layout, env, tmp_pa
 
 
 @pytest.mark.e2e
-async def test_a_take_over_copies_only_the_manifests_that_ran(tmp_path, monkeypatch):
+async def test_a_take_over_copies_only_the_manifests_that_ran(tmp_path, monkeypatch, base):
     monkeypatch.setattr(settings, 'check_addresses', lambda layout: None)
     env = Env.real()
-    old = places.choose(Layout(tmp_path, stores=1, port_base=env.rng.randrange(2000, 3000)), env, movable=True)
+    old = places.choose(Layout(tmp_path, stores=1, port_base=base), env, movable=False)
     Plan(old, env).prepare()
     (old.manifests(2) / 'drafts').mkdir()
     for name in ('web.yaml', '.off.yaml'):

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import io
-import socket
 import sys
 import threading
 from collections.abc import Callable, Iterator
@@ -18,6 +17,7 @@ from kapi.config import ApiConfig
 from kcore.env import Env
 from kctl.local.pki import Authority, Leaf, kubeconfig
 from kctl.main import main
+from tests.support.ports import free_port
 
 Kctl = Callable[..., SimpleNamespace]
 
@@ -30,9 +30,7 @@ def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
     authority = Authority(folder, env)
     cert, key = authority.ensure(Leaf('api', 'kube-apiserver', serves=('localhost', '127.0.0.1')))
     admin = authority.ensure(Leaf('admin', 'kubernetes-admin', ('system:masters',)))
-    with socket.socket() as s:
-        s.bind(('127.0.0.1', 0))
-        port = s.getsockname()[1]
+    port = free_port()
     config = ApiConfig(
         listen=f'127.0.0.1:{port}', storage='memory://', tls_cert=cert, tls_key=key, client_ca=folder / 'ca.crt'
     )
