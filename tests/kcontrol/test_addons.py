@@ -16,7 +16,7 @@ from kcontrol.controllers.gc import reconcile as gc
 from kcontrol.kinds import STORAGECLASSES
 from kcontrol.runner import Runner
 from kcore.meta.gvk import SERVICEACCOUNTS, Resource
-from tests.kcontrol.plane import run_virtually
+from tests.support.plane import run_virtually
 
 TOYS = Resource('example.com', 'v1', 'toys', 'Toy', namespaced=False, optional=True)
 MARK = 'storageclass.kubernetes.io/is-default-class'

@@ -8,7 +8,7 @@ from kclient.api import Client
 from kcontrol.controllers.volumeprotection.reconcile import CLAIM_FINALIZER
 from kcore.meta.gvk import PERSISTENTVOLUMECLAIMS, PODS
 from kcore.meta.objects import name_of
-from tests.kcontrol.plane import Plane, run_virtually
+from tests.support.plane import Plane, run_virtually
 
 SPEC = {'accessModes': ['ReadWriteOnce'], 'resources': {'requests': {'storage': '1Gi'}}}
 

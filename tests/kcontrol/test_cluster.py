@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
-from datetime import UTC, datetime
 
 import pytest
 
-from kclient.discovery import discover
 from kclient.errors import AlreadyExists, NotFound
 from kcore.meta.gvk import (
     CONFIGMAPS,
@@ -37,7 +36,7 @@ def pod(name: str, ns: str = 'default', **spec) -> dict:
 
 async def node(admin, name: str, ready: str = 'True') -> None:
     await admin.create(NODES, {'metadata': {'name': name}})
-    stamp = format_time(datetime.now(UTC))
+    stamp = format_time(admin.env.clock.wall())
     condition = {'type': 'Ready', 'status': ready, 'lastHeartbeatTime': stamp, 'lastTransitionTime': stamp}
     await admin.patch(NODES, name, {'status': {'conditions': [condition]}}, subresource='status')
 
@@ -111,7 +110,7 @@ async def test_a_silent_node_becomes_unknown_and_its_pods_move_on(admin, control
     forever = {'operator': 'Exists'}
     await admin.create(PODS, pod('moves', nodeName='dead', tolerations=[{**seconds, 'tolerationSeconds': 1}]))
     await admin.create(PODS, pod('stays', nodeName='dead', tolerations=[forever]))
-    stamp = format_time(datetime.now(UTC))
+    stamp = format_time(admin.env.clock.wall())
     ready = {'phase': 'Running', 'conditions': [{'type': 'Ready', 'status': 'True', 'lastTransitionTime': stamp}]}
     await admin.patch(PODS, 'stays', {'status': ready}, 'default', subresource='status')
     with contextlib.suppress(AlreadyExists):
@@ -120,10 +119,8 @@ async def test_a_silent_node_becomes_unknown_and_its_pods_move_on(admin, control
     await admin.create(LEASES, lease)
 
     async def beat() -> None:
-        import asyncio
-
         while True:
-            spec = {'renewTime': format_micro(datetime.now(UTC))}
+            spec = {'renewTime': format_micro(admin.env.clock.wall())}
             await admin.patch(LEASES, 'live', {'spec': spec}, 'kube-node-lease')
             await asyncio.sleep(0.1)
 
@@ -149,7 +146,7 @@ async def test_a_silent_node_becomes_unknown_and_its_pods_move_on(admin, control
     assert get_condition(live, 'Ready')['status'] == 'True'
     assert not live.get('spec', {}).get('taints')
     # The agent comes back: conditions are its own, taints are ours to remove.
-    condition = {'type': 'Ready', 'status': 'True', 'lastHeartbeatTime': format_time(datetime.now(UTC))}
+    condition = {'type': 'Ready', 'status': 'True', 'lastHeartbeatTime': format_time(admin.env.clock.wall())}
     await admin.patch(NODES, 'dead', {'status': {'conditions': [condition]}}, subresource='status')
 
     async def healed() -> bool:
@@ -209,18 +206,16 @@ async def test_endpoints_follow_readiness(admin, agent, controllers, until):
     unready = {'conditions': [{'type': 'Ready', 'status': 'False'}]}
     await admin.patch(PODS, 'a', {'status': {**a['status'], **unready}}, 'default', subresource='status')
 
-    sliced = (await discover(admin)).serves(ENDPOINTSLICES)
-
     async def slices() -> list[dict]:
-        return sliced and [
+        return [
             s for s in (await admin.list(ENDPOINTSLICES, 'default')).items
             if s['metadata'].get('labels', {}).get('kubernetes.io/service-name') == 'web'
         ]  # fmt: skip
 
     async def moved() -> bool:
         subset = (await admin.get(ENDPOINTS, 'web', 'default'))['subsets'][0]
-        pieces = await slices() or []
-        ready = sorted(e['conditions']['ready'] for s in pieces for e in s.get('endpoints') or ()) if sliced else [0, 1]
+        pieces = await slices()
+        ready = sorted(e['conditions']['ready'] for s in pieces for e in s.get('endpoints') or ())
         return (
             len(subset.get('addresses', ())) == 1
             and len(subset.get('notReadyAddresses', ())) == 1
@@ -237,15 +232,14 @@ async def test_endpoints_follow_readiness(admin, agent, controllers, until):
     await until(gone)
 
 
-@pytest.mark.parametrize('config_of', ['fake'], indirect=True)
-async def test_pods_of_vanished_nodes_are_removed(admin, fake, controllers, until, monkeypatch):
-    from kcontrol.controllers.podgc import reconcile as podgc
-
-    monkeypatch.setattr(podgc, 'QUARANTINE_S', 0.0)
-    monkeypatch.setattr(podgc, 'PERIOD_S', 0.05)
+async def test_pods_of_vanished_nodes_are_removed(admin, controllers, until, exists):
     await admin.create(NODES, {'metadata': {'name': 'here'}})
     await admin.create(PODS, pod('lost', nodeName='nowhere'))
     await admin.create(PODS, pod('fine', nodeName='here'))
     await controllers('podgc')
-    await until(lambda: fake.one('pods', 'lost') is None)
-    assert fake.one('pods', 'fine') is not None
+
+    async def removed() -> bool:
+        return await exists(admin, PODS, 'lost', 'default') is None
+
+    await until(removed, within_s=120)
+    assert await exists(admin, PODS, 'fine', 'default')

@@ -42,7 +42,6 @@ def test_an_address_that_is_none_is_refused(bad):
         ControlConfig(kubeconfig='x', identity='i', cluster_dns=bad)
 
 
-@pytest.mark.parametrize('config_of', ['kapi'], indirect=True)
 async def test_the_service_is_made_once_a_node_answers_and_comes_back_when_deleted(admin, controllers, until, exists):
     await controllers('clusterdns', 'endpointslicemirroring', cluster_dns=ADDRESS)
     await admin.create(NODES, {'metadata': {'name': 'n1', 'annotations': {ADDRESS_ANNOTATION: '127.128.0.1:10053'}}})

@@ -10,7 +10,7 @@ from kcontrol.kinds import CRONJOBS, DAEMONSETS, JOBS, STATEFULSETS
 from kcore.meta.gvk import CONFIGMAPS, DEPLOYMENTS, ENDPOINTS, REPLICASETS, SERVICES
 from kcore.meta.objects import owner_ref
 from scripts.localcluster import workload
-from tests.kcontrol.plane import Plane, run_virtually
+from tests.support.plane import Plane, run_virtually
 
 META = {'name': 'app', 'namespace': 'default'}
 PORTS = [{'port': 80}]

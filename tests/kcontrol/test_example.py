@@ -5,20 +5,17 @@ from __future__ import annotations
 import importlib.util
 from pathlib import Path
 
-import pytest
-
 from kcore.meta.gvk import CONFIGMAPS, NAMESPACES
 from kcore.meta.objects import namespace_of
 
 FILE = Path(__file__).parents[2] / 'examples' / 'controller' / 'replicated_config.py'
 
 
-@pytest.mark.parametrize('config_of', ['kapi'], indirect=True)
-async def test_the_example_copies_updates_and_removes(admin, env, background, until):
+async def test_the_example_copies_updates_and_removes(admin, background, until):
     spec = importlib.util.spec_from_file_location('replicated_config', FILE)
     module = importlib.util.module_from_spec(spec)
     spec.loader.exec_module(module)
-    background(module.Replicator(admin, env).run())
+    background(module.Replicator(admin, admin.env).run())
     meta = {'name': 'shared', 'namespace': 'default', 'labels': {module.REPLICATE: 'true'}}
     await admin.create(CONFIGMAPS, {'metadata': meta, 'data': {'a': '1'}})
     await admin.create(NAMESPACES, {'metadata': {'name': 'team'}})

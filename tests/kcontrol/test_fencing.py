@@ -14,7 +14,7 @@ from kcontrol.controllers import CONTROLLERS
 from kcontrol.manager import MANAGER_LEASE, Manager
 from kcore.meta.gvk import DEPLOYMENTS, LEASES, PODS
 from kcore.meta.objects import name_of
-from tests.kcontrol.plane import Nodes, Plane, run_virtually
+from tests.support.plane import Nodes, Plane, run_virtually
 
 
 @pytest.fixture

@@ -9,8 +9,8 @@ from kcontrol.metrics import Metrics
 from kcore.meta.gvk import DEPLOYMENTS, PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES, SERVICES
 from kcore.meta.objects import get_path
 from kcore.metrics import render
-from tests.kcontrol.plane import Nodes, Plane, run_virtually
 from tests.kcontrol.test_settling import CONTAINERS, workload
+from tests.support.plane import Nodes, Plane, run_virtually
 
 NAMES = {
     'cronjob_controller_job_creation_skew_duration_seconds', 'endpoint_slice_controller_changes_total',

@@ -65,7 +65,6 @@ def test_a_wrong_pool_is_named(text):
         Pool(f'127.1.0.1, {text}')
 
 
-@pytest.mark.parametrize('config_of', ['kapi'], indirect=True)
 async def test_addresses_follow_the_settings_and_a_freed_one_goes_to_a_waiting_service(admin, controllers, until):
     async def expect(**wanted):
         async def holds():

@@ -6,7 +6,6 @@ import asyncio
 import base64
 import dataclasses
 import re
-import socket
 
 import aiohttp
 import pytest
@@ -20,64 +19,63 @@ from kcontrol.config import ControlConfig
 from kcontrol.controllers import CONTROLLERS
 from kcontrol.manager import UnknownController, choose, run
 from kcontrol.runner import Runner, served_only
-from kcore.meta.gvk import DEPLOYMENTS, NODES, PODS
+from kcore.meta.gvk import DEPLOYMENTS, LEASES, NAMESPACES, NODES, PODS, SERVICEACCOUNTS
+from kcore.tasks import stop
+from kctl.testing.site import MANAGER, SCHEDULER
+
+HOST = '127.255.0.9'
+"""On the simulated network."""
 
 
 @pytest.fixture
-def kubeconfig(fake, tmp_path):
-    path = tmp_path / 'kubeconfig'
-    path.write_text(yaml.safe_dump({
-        'clusters': [{'name': 'k', 'cluster': {'server': fake.url}}], 'users': [{'name': 'u', 'user': {}}],
-        'contexts': [{'name': 'k', 'context': {'cluster': 'k', 'user': 'u'}}], 'current-context': 'k',
-    }))  # fmt: skip
-    return path
+def kubeconfig(plane, tmp_path):
+    def write(user: str):
+        config, path = plane.client('unused', user=user).config, tmp_path / user
+        cluster = {'server': config.servers[0], 'certificate-authority-data': base64.b64encode(config.ca_data).decode()}
+        path.write_text(yaml.safe_dump({
+            'clusters': [{'name': 'k', 'cluster': cluster}], 'users': [{'name': 'u', 'user': {'token': config.token}}],
+            'contexts': [{'name': 'k', 'context': {'cluster': 'k', 'user': 'u'}}], 'current-context': 'k',
+        }))  # fmt: skip
+        return path
+
+    return write
 
 
 @pytest.fixture
-def start(kubeconfig, env, background):
+def start(kubeconfig, plane):
     """Start a manager; returns when it competes."""
 
     async def start(identity: str, **changes) -> asyncio.Task:
-        config = ControlConfig(
-            kubeconfig=kubeconfig, identity=identity, lease_duration_s=1.0, renew_deadline_s=0.6, retry_period_s=0.1,
-            scheduler=False, **changes,
-        )  # fmt: skip
+        config = ControlConfig(kubeconfig=kubeconfig(MANAGER), identity=identity, **{'scheduler': False} | changes)
         ready = asyncio.Event()
-        task = background(run(config, env, ready.set))
+        task = plane.start(run(config, plane.host(HOST).env, ready.set))
         await ready.wait()
         return task
 
     return start
 
 
-@pytest.fixture
-def holder(fake):
-    def ask() -> str:
-        lease = fake.one('leases', 'kube-controller-manager', 'kube-system')
+async def test_of_two_managers_one_acts_and_the_other_takes_over(admin, start, until, exists):
+    async def holder() -> str:
+        lease = await exists(admin, LEASES, 'kube-controller-manager', 'kube-system')
         return lease['spec']['holderIdentity'] if lease else ''
 
-    return ask
-
-
-async def test_of_two_managers_one_acts_and_the_other_takes_over(fake, start, holder, until):
     first = await start('one')
-    await until(lambda: holder() == 'one')
+    await until(holder, lambda name: name == 'one')
     await start('two')
-    await until(lambda: fake.one('serviceaccounts', 'default', 'default'))
-    assert holder() == 'one'
-    first.cancel()
-    await asyncio.gather(first, return_exceptions=True)
-    await until(lambda: holder() == 'two')
-    fake.put('namespaces', {'metadata': {'name': 'later'}, 'spec': {'finalizers': ['kubernetes']}})
-    await until(lambda: fake.one('serviceaccounts', 'default', 'later'))
+    await until(lambda: exists(admin, SERVICEACCOUNTS, 'default', 'default'))
+    assert await holder() == 'one'
+    await stop(first)
+    await until(holder, lambda name: name == 'two')
+    await admin.create(NAMESPACES, {'metadata': {'name': 'later'}})
+    await until(lambda: exists(admin, SERVICEACCOUNTS, 'default', 'later'))
 
 
-async def test_health_metrics_and_queues_are_served(fake, start, holder, until):
-    with socket.create_server(('127.0.0.1', 0)) as probe:
-        address = f'127.0.0.1:{probe.getsockname()[1]}'
+async def test_health_metrics_and_queues_are_served(admin, start, until, exists):
+    address = f'{HOST}:10257'
     await start('one', http=address)
-    await until(lambda: fake.one('serviceaccounts', 'default', 'default'))
-    async with aiohttp.ClientSession() as session:
+    await until(lambda: exists(admin, SERVICEACCOUNTS, 'default', 'default'))
+    async with aiohttp.ClientSession(connector=admin.env.net.connector(1, 60)) as session:
         async with session.get(f'http://{address}/healthz') as response:
             assert await response.text() == 'ok'
         async with session.get(f'http://{address}/healthz?verbose') as response:
@@ -95,8 +93,8 @@ async def test_health_metrics_and_queues_are_served(fake, start, holder, until):
     assert 'workqueue_adds_total{name="serviceaccount"}' in text
     for name in ('queue_duration_seconds_count', 'work_duration_seconds_count', 'unfinished_work_seconds'):
         assert f'workqueue_{name}{{name="serviceaccount"}}' in text
-    assert re.search(r'rest_client_requests_total\{code="201",host="127.0.0.1:\d+",method="POST"\} [1-9]', text)
-    assert re.search(r'rest_client_request_duration_seconds_count\{host="127.0.0.1:\d+",verb="GET"\} [1-9]', text)
+    assert re.search(r'rest_client_requests_total\{code="201",host="127.255.0.1:\d+",method="POST"\} [1-9]', text)
+    assert re.search(r'rest_client_request_duration_seconds_count\{host="127.255.0.1:\d+",verb="GET"\} [1-9]', text)
     assert 'process_resident_memory_bytes' in text
     assert 'node_collector_zone_size' in text
     assert 'workqueue_depth{name="garbage_collector_attempt_to_delete"}' in text
@@ -168,38 +166,20 @@ def test_the_list_of_controllers_has_no_doubles():
     assert len(names) == len(set(names))
 
 
-async def test_a_deployment_becomes_scheduled_pods_with_the_real_api_and_scheduler(
-    kapi, env, background, tmp_path, until
-):
-    def kubeconfig(user: str):
-        config, path = kapi(user), tmp_path / user
-        b64 = {k: base64.b64encode(v).decode() for k, v in
-               (('ca', config.ca_data), ('crt', config.client_cert), ('key', config.client_key))}  # fmt: skip
-        cluster = {'server': config.servers[0], 'certificate-authority-data': b64['ca']}
-        path.write_text(yaml.safe_dump({
-            'clusters': [{'name': 'k', 'cluster': cluster}],
-            'users': [{'name': 'u', 'user': {'client-certificate-data': b64['crt'], 'client-key-data': b64['key']}}],
-            'contexts': [{'name': 'k', 'context': {'cluster': 'k', 'user': 'u'}}], 'current-context': 'k',
-        }))  # fmt: skip
-        return path
+async def test_a_deployment_becomes_scheduled_pods_with_the_real_api_and_scheduler(admin, start, kubeconfig, until):
+    await admin.create(NODES, {'metadata': {'name': 'n1'}})
+    room = {'cpu': '4', 'memory': '8Gi', 'pods': '110'}
+    ready = {'type': 'Ready', 'status': 'True', 'lastHeartbeatTime': '2026-01-01T00:00:00Z'}
+    status = {'capacity': room, 'allocatable': room, 'conditions': [ready]}
+    await admin.patch(NODES, 'n1', {'status': status}, subresource='status')
+    await start('one', scheduler=True, scheduler_kubeconfig=kubeconfig(SCHEDULER))
+    template = {'metadata': {'labels': {'app': 'web'}}, 'spec': {'containers': [{'name': 'c', 'image': 'x'}]}}
+    spec = {'replicas': 5, 'selector': {'matchLabels': {'app': 'web'}}, 'template': template}
+    await admin.create(DEPLOYMENTS, {'metadata': {'name': 'web', 'namespace': 'default'}, 'spec': spec})
 
-    config = ControlConfig(
-        kubeconfig=kubeconfig('manager'), scheduler_kubeconfig=kubeconfig('scheduler'), identity='one',
-    )  # fmt: skip
-    async with Client(kapi('admin'), env, user_agent='admin') as admin:
-        await admin.create(NODES, {'metadata': {'name': 'n1'}})
-        room = {'cpu': '4', 'memory': '8Gi', 'pods': '110'}
-        ready = {'type': 'Ready', 'status': 'True', 'lastHeartbeatTime': '2026-01-01T00:00:00Z'}
-        status = {'capacity': room, 'allocatable': room, 'conditions': [ready]}
-        await admin.patch(NODES, 'n1', {'status': status}, subresource='status')
-        background(run(config, env, lambda: None))
-        template = {'metadata': {'labels': {'app': 'web'}}, 'spec': {'containers': [{'name': 'c', 'image': 'x'}]}}
-        spec = {'replicas': 5, 'selector': {'matchLabels': {'app': 'web'}}, 'template': template}
-        await admin.create(DEPLOYMENTS, {'metadata': {'name': 'web', 'namespace': 'default'}, 'spec': spec})
+    async def scheduled() -> bool:
+        pods = (await admin.list(PODS, 'default')).items
+        return len(pods) == 5 and all(p['spec'].get('nodeName') == 'n1' for p in pods)
 
-        async def scheduled() -> bool:
-            pods = (await admin.list(PODS, 'default')).items
-            return len(pods) == 5 and all(p['spec'].get('nodeName') == 'n1' for p in pods)
-
-        await until(scheduled)
-        assert (await admin.get(NODES, 'n1'))['spec']['podCIDR'] == '127.64.0.0/24'
+    await until(scheduled)
+    assert (await admin.get(NODES, 'n1'))['spec']['podCIDR'] == '127.64.0.0/24'

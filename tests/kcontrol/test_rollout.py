@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
+import asyncio
+
 import pytest
 
 from kcontrol.controller import Controller
 from kcore.meta.gvk import DEPLOYMENTS, EVENTS, PODS, REPLICASETS
 from kcore.meta.objects import deleting
+from tests.support.plane import Nodes
 
 NAMES = ('deployment', 'replicaset', 'gc')
+SETTLE_S = 5.0
 
 
 def deployment(replicas: int = 3, image: str = 'one', **spec) -> dict:
@@ -227,20 +231,19 @@ async def test_an_owner_that_never_existed_takes_its_dependent_along(admin, cont
     await until(collected)
 
 
-@pytest.mark.parametrize('config_of', ['fake'], indirect=True)
-@pytest.mark.usefixtures('agent')
-async def test_writes_settle_to_zero(admin, controllers, until, done, fake):
+async def test_writes_settle_to_zero(admin, controllers, until, done, plane):
+    await Nodes(plane).start('node-1')
     runner = await controllers()
     await admin.create(DEPLOYMENTS, deployment(3))
     await until(lambda: done('one', 3))
     await until(lambda: runner.idle)
-    before = None
-    while before != (before := (fake.revision, sum(fake.writes.values()))):
-        await until(lambda: runner.idle)
+    await asyncio.sleep(SETTLE_S)
+    before = len(plane.written)
     # Waking every controller for every object must write nothing.
     for declared, ctx in runner._running:
         if isinstance(declared, Controller):
             for key in ctx.informer(declared.primary).store:
                 ctx.queue.add(key)
     await until(lambda: runner.idle)
-    assert (fake.revision, sum(fake.writes.values())) == before
+    await asyncio.sleep(SETTLE_S)
+    assert [write for write in plane.written[before:] if write[0] == 'manager'] == []

@@ -13,8 +13,8 @@ from kcontrol.kinds import (
 )
 from kcore.meta.gvk import DEPLOYMENTS, EVENTS
 from kcore.meta.objects import get_path
-from tests.kcontrol.plane import Nodes, Plane, run_virtually
 from tests.kcontrol.test_settling import CONTAINERS, template, workload
+from tests.support.plane import Nodes, Plane, run_virtually
 
 EXPECTED = {
     ('node-controller', 'Node', 'RegisteredNode', 'Node a event: Registered Node a in Controller'),

@@ -43,7 +43,7 @@ from kcore.meta.gvk import (
 from kcore.meta.objects import get_path
 from kcore.meta.times import format_time
 from tests.hush import MARK
-from tests.kcontrol.plane import Nodes, Plane, run_virtually
+from tests.support.plane import Nodes, Plane, run_virtually
 
 CONTAINERS = [{'name': 'c', 'image': 'x', 'resources': {'requests': {'cpu': '100m'}}}]
 CLAIM = {'accessModes': ['ReadWriteOnce'], 'resources': {'requests': {'storage': '1Gi'}}, 'storageClassName': 'none'}

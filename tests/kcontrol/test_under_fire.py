@@ -16,7 +16,7 @@ from kcontrol.manager import MANAGER_LEASE, Manager
 from kcore.meta.gvk import DEPLOYMENTS, LEASES, PODS, REPLICASETS, Resource
 from kcore.meta.objects import Obj, deleting, is_pod_ready, name_of
 from kcore.meta.times import parse_time
-from tests.kcontrol.plane import Nodes, Plane, run_virtually
+from tests.support.plane import Nodes, Plane, run_virtually
 
 ROLLS = 10
 CRASH_EVERY_S = (1.0, 8.0)

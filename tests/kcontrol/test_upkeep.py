@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import base64
 import contextlib
-from datetime import UTC, datetime, timedelta
+from datetime import timedelta
 
 import pytest
 from cryptography import x509
@@ -12,7 +12,6 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 
-from kclient.api import Client
 from kclient.errors import AlreadyExists
 from kcontrol.controllers.attachdetach.plan import attachment_name
 from kcontrol.controllers.bootstrap.reconcile import detached_signature
@@ -34,9 +33,9 @@ from kcore.meta.gvk import (
 )
 from kcore.meta.objects import annotations_of, get_condition, get_path, labels_of, name_of
 from kcore.meta.times import format_time
+from kctl.testing.site import SCHEDULER
 from tests.hush import MARK
 
-pytestmark = pytest.mark.parametrize('config_of', ['kapi'], indirect=True)
 VOLUMES = (
     'persistentvolumeclaimbinder', 'persistentvolumebinder', 'pvcprotection', 'pvprotection', 'ephemeralvolume',
     'attachdetach',
@@ -124,11 +123,10 @@ async def test_a_class_may_wait_for_a_consumer_and_asks_its_provisioner(admin, c
 
 
 async def test_a_local_volume_of_a_node_is_bound_before_the_pod_that_waits_for_it(
-    config_of, env, admin, *, background, controllers, until
+    plane, admin, background, controllers, until
 ):
     await controllers(*VOLUMES)
-    scheduler = Client(config_of('scheduler'), env, user_agent='scheduler')
-    background(run_scheduler(scheduler, env))
+    background(run_scheduler(plane.client('scheduler', user=SCHEDULER), plane.env))
     local = {
         'metadata': {'name': 'local'}, 'provisioner': 'kubernetes.io/no-provisioner',
         'volumeBindingMode': 'WaitForFirstConsumer',
@@ -161,7 +159,6 @@ async def test_a_local_volume_of_a_node_is_bound_before_the_pod_that_waits_for_i
     await until(placed)
     held = await admin.get(PERSISTENTVOLUMECLAIMS, 'data', 'default')
     assert (held['spec']['volumeName'], held['status']['phase']) == ('disk', 'Bound')
-    await scheduler.close()
 
 
 async def told(admin, reason: str, message: str) -> bool:
@@ -220,10 +217,10 @@ def request(common: str, *groups: str, usages: tuple[str, ...], signer: str) -> 
 
 
 @pytest.fixture
-def signing(tmp_path):
+def signing(admin, tmp_path):
     """An authority of its own: certificate and key files."""
     key, name = ec.generate_private_key(ec.SECP256R1()), x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, 'signer')])
-    start = datetime.now(UTC) - timedelta(hours=1)
+    start = admin.env.clock.wall() - timedelta(hours=1)
     cert = (
         x509.CertificateBuilder().subject_name(name).issuer_name(name).public_key(key.public_key()).serial_number(1)
         .not_valid_before(start).not_valid_after(start + timedelta(days=30))
@@ -263,7 +260,7 @@ async def test_requests_are_approved_signed_refused_and_cleared(admin, controlle
     cert = x509.load_pem_x509_certificate(base64.b64decode(await until(lambda: issued('node'))))
     cert.verify_directly_issued_by(authority)
     assert cert.public_key() == key.public_key()
-    assert cert.not_valid_after_utc - datetime.now(UTC) < timedelta(seconds=3700)
+    assert cert.not_valid_after_utc - admin.env.clock.wall() < timedelta(seconds=3700)
     await until(lambda: issued('jane'))
     await until(refused)
 
@@ -311,7 +308,7 @@ async def test_bootstrap_tokens_sign_the_cluster_and_expire(admin, controllers, 
     await admin.create(CONFIGMAPS, info)
     for number, left_s in (('aaaaaa', 3600), ('bbbbbb', -1)):
         data = {'token-id': number, 'token-secret': f'{MARK}000000', 'usage-bootstrap-signing': 'true',
-                'expiration': format_time(datetime.now(UTC) + timedelta(seconds=left_s))}  # fmt: skip
+                'expiration': format_time(admin.env.clock.wall() + timedelta(seconds=left_s))}  # fmt: skip
         meta = {'name': f'bootstrap-token-{number}', 'namespace': 'kube-system'}
         await admin.create(SECRETS, {'metadata': meta, 'type': 'bootstrap.kubernetes.io/token', 'stringData': data})
 

@@ -17,7 +17,7 @@ from kcore.meta.gvk import DEPLOYMENTS, NODES, PERSISTENTVOLUMECLAIMS, PERSISTEN
 from kcore.meta.objects import condition_is, deleting, get_condition, labels_of, name_of
 from kcore.meta.times import format_time, parse_time
 from kcore.meta.tokensecrets import ACCOUNT, INVALID_SINCE, LAST_USED, TYPE
-from tests.kcontrol.plane import Nodes, Plane, run_virtually
+from tests.support.plane import Nodes, Plane, run_virtually
 
 EVICTS = 'node.kubernetes.io/unreachable'
 DAY_S = 86400.0

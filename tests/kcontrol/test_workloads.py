@@ -16,8 +16,6 @@ from kcontrol.kinds import (
 from kcore.meta.gvk import CONFIGMAPS, DEPLOYMENTS, NODES, PERSISTENTVOLUMECLAIMS, PODS
 from kcore.meta.objects import condition_is, deleting, get_condition, name_of
 
-pytestmark = pytest.mark.parametrize('config_of', ['kapi'], indirect=True)
-
 
 def template(image: str = 'one') -> dict:
     return {'metadata': {'labels': {'app': 'web'}}, 'spec': {'containers': [{'name': 'c', 'image': image}]}}

@@ -1,23 +1,13 @@
-"""What conformance tests of controllers share: the real API server, a clock of the test's, a pretended node agent."""
+"""What conformance tests of controllers share: the real API server and a pretended node agent, in virtual time."""
 # ruff: noqa: F401, F811 — fixtures are imported and are parameters
 
 from __future__ import annotations
 
-from dataclasses import replace
-from datetime import datetime, timedelta
-
 import pytest
 
-from kcore.env import Env
 from kcore.meta.gvk import PODS
 from kcore.meta.objects import Obj, deleting, name_of
-from tests.kcontrol.conftest import admin, agent, background, controllers, exists, kapi, pki, settings, until
-
-
-@pytest.fixture
-def config_of(kapi):
-    """User name → how to reach the API server."""
-    return kapi
+from tests.support.controllers import admin, agent, background, controllers, exists, plane, until
 
 
 @pytest.fixture
@@ -46,29 +36,6 @@ def count(admin):
         return same
 
     return ask
-
-
-class Shifted:
-    """A clock that runs as the machine's and can be put forward; timers that run already stay with the machine."""
-
-    def __init__(self, real) -> None:
-        self._real, self.ahead_s = real, 0.0
-
-    def monotonic(self) -> float:
-        return self._real.monotonic() + self.ahead_s
-
-    def wall(self) -> datetime:
-        return self._real.wall() + timedelta(seconds=self.ahead_s)
-
-
-@pytest.fixture
-def clock() -> Shifted:
-    return Shifted(Env.real(1).clock)
-
-
-@pytest.fixture
-def env(clock) -> Env:
-    return replace(Env.real(1), clock=clock)
 
 
 @pytest.fixture

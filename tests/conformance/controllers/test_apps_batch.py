@@ -6,6 +6,8 @@ Bodies are our own: what a test of upstream demands, said shorter. `scripts/conf
 
 from __future__ import annotations
 
+import asyncio
+
 import pytest
 
 from kcontrol.kinds import CRONJOBS, JOBS, PODDISRUPTIONBUDGETS
@@ -32,18 +34,12 @@ def budget(name: str = 'web', **spec) -> dict:
 @conformance('[sig-apps] CronJob should schedule multiple jobs concurrently [Conformance]')
 @conformance('[sig-apps] CronJob should not schedule new jobs when ForbidConcurrent [Slow] [Conformance]')
 @conformance('[sig-apps] CronJob should replace jobs when ReplaceConcurrent [Conformance]')
-async def test_three_ways_to_treat_a_job_that_still_runs(admin, clock, controllers, until):
+async def test_three_ways_to_treat_a_job_that_still_runs(admin, controllers, until):
     await controllers('cronjob', 'gc')
     for policy in ('Allow', 'Forbid', 'Replace'):
         spec = {'schedule': '*/1 * * * *', 'concurrencyPolicy': policy, 'jobTemplate': {'spec': job()['spec']}}
         await admin.create(CRONJOBS, {'metadata': {'name': policy.lower(), 'namespace': 'default'}, 'spec': spec})
     started: dict[str, list[str]] = {'allow': [], 'forbid': [], 'replace': []}
-
-    async def a_minute_later() -> None:
-        """The controller's timers run on the machine's time: a change of the object has it looked at."""
-        clock.ahead_s += 60
-        for name in started:
-            await admin.patch(CRONJOBS, name, {'metadata': {'annotations': {'at': str(clock.ahead_s)}}}, 'default')
 
     async def look() -> None:
         found = (await admin.list(JOBS, 'default')).items
@@ -54,10 +50,10 @@ async def test_three_ways_to_treat_a_job_that_still_runs(admin, clock, controlle
         await look()
         return len(started['allow']) == allowed and all(started.values())
 
-    await a_minute_later()
+    await asyncio.sleep(60)
     await until(lambda: begun(1))
     first = dict(started)
-    await a_minute_later()
+    await asyncio.sleep(60)
     await until(lambda: begun(2))
 
     async def replaced() -> bool:

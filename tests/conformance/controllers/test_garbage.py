@@ -6,6 +6,8 @@ Bodies are our own: what a test of upstream demands, said shorter. `scripts/conf
 
 from __future__ import annotations
 
+import asyncio
+
 import pytest
 
 from kcontrol.kinds import REPLICATIONCONTROLLERS
@@ -108,9 +110,7 @@ EVICTS = {'key': 'kubernetes.io/e2e-evict-taint-key', 'value': 'evictTaintVal', 
 @conformance(
     '[sig-node] NoExecuteTaintManager Single Pod [Serial] removing taint cancels eviction [Disruptive] [Conformance]'
 )
-async def test_a_taint_evicts_after_the_tolerated_seconds_unless_it_goes_before(
-    admin, agent, controllers, until, clock
-):
+async def test_a_taint_evicts_after_the_tolerated_seconds_unless_it_goes_before(admin, agent, controllers, until):
     agent.alive = False
     await agent.join('node-2')
     runner = await controllers('tainteviction')
@@ -132,11 +132,7 @@ async def test_a_taint_evicts_after_the_tolerated_seconds_unless_it_goes_before(
         return any(e.get('message') == 'Cancelling deletion of Pod default/spared' for e in told)
 
     await until(cancelled)
-    clock.ahead_s = 61
-    for name in ('later', 'spared'):  # timers run on the real clock: a new toleration makes the manager look again
-        found = await admin.get(PODS, name, 'default')
-        tolerations = [*found['spec']['tolerations'], {'key': 'look-again', 'operator': 'Exists'}]
-        await admin.patch(PODS, name, {'spec': {'tolerations': tolerations}}, 'default')
+    await asyncio.sleep(61)
     await until(lambda: evicted('soon', 'later'))
     await until(lambda: runner.idle)
     assert await evicted('soon', 'later')

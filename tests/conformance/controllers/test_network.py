@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from kcore.meta.gvk import CONFIGMAPS, ENDPOINTS, ENDPOINTSLICES, NAMESPACES, SERVICES
+from kctl.testing.site import API
 
 conformance = pytest.mark.conformance
 
@@ -31,8 +32,8 @@ async def test_endpoints_and_slices_point_to_the_api_server(admin, until, exists
 
     [subset] = await until(published)
     port = int(admin.config.servers[0].rpartition(':')[2])
-    assert ([a['ip'] for a in subset['addresses']], [p['port'] for p in subset['ports']]) == (['127.0.0.1'], [port])
-    await until(lambda: _is(slices_of('kubernetes'), (['127.0.0.1'], [('https', port)])))
+    assert ([a['ip'] for a in subset['addresses']], [p['port'] for p in subset['ports']]) == ([API[0]], [port])
+    await until(lambda: _is(slices_of('kubernetes'), ([API[0]], [('https', port)])))
 
 
 async def _is(asked, wanted) -> bool:

@@ -8,10 +8,10 @@ from __future__ import annotations
 
 import pytest
 
-from kclient.api import Client
 from kcontrol.scheduler.cycle import run_scheduler
 from kcore.meta.gvk import EVENTS, NODES, PODS, REPLICASETS, Resource
 from kcore.meta.objects import condition_is, deleting, get_condition, name_of
+from kctl.testing.site import SCHEDULER
 from tests.conformance.controllers.workloads import bare_pod, workload
 
 conformance = pytest.mark.conformance
@@ -21,7 +21,7 @@ NODE_NAMES = ('node-1', 'node-2')
 
 
 @pytest.fixture
-async def scheduler(admin, agent, config_of, env, background):
+async def scheduler(admin, agent, plane):
     """The scheduler at work on two nodes that hold ten things each."""
     agent.binds = False
     await agent.join('node-2')
@@ -29,9 +29,7 @@ async def scheduler(admin, agent, config_of, env, background):
         amounts = {'cpu': '8', 'memory': '8Gi', 'pods': '110', THING: '10'}
         await admin.patch(NODES, name, {'metadata': {'labels': {'kubernetes.io/hostname': name}}})
         await admin.patch(NODES, name, {'status': {'allocatable': amounts, 'capacity': amounts}}, subresource='status')
-    async with Client(config_of('scheduler'), env, user_agent='scheduler') as client:
-        background(run_scheduler(client, env))
-        yield
+    plane.start(run_scheduler(plane.client('scheduler', user=SCHEDULER), plane.env))
 
 
 def wanting(name: str, things: int = 0, namespace: str = 'default', **spec) -> dict:

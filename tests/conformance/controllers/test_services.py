@@ -125,8 +125,8 @@ async def test_an_empty_service_has_endpoints_and_a_slice_until_it_goes(admin, c
 @conformance(
     '[sig-network] EndpointSlice should have Endpoints and EndpointSlices pointing to API Server [Conformance]'
 )
-async def test_the_servers_own_service_has_endpoints_and_a_slice(admin, kapi, until):
-    at = kapi('admin').servers[0].removeprefix('https://')
+async def test_the_servers_own_service_has_endpoints_and_a_slice(admin):
+    at = admin.config.servers[0].removeprefix('http://')
     held = await admin.get(ENDPOINTS, 'kubernetes', 'default')
     subset = held['subsets'][0]
     assert f'{subset["addresses"][0]["ip"]}:{subset["ports"][0]["port"]}' == at

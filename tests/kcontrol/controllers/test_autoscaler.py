@@ -196,12 +196,11 @@ def test_bounds_zero_and_missing_metrics(golden):
     golden('hpa-status', [down.status, up.status])
 
 
-@pytest.mark.parametrize('config_of', ['kapi'], indirect=True)
 async def test_load_scales_a_deployment_up(admin, agent, controllers, until, monkeypatch):
     async def usage(client, path, selector, metric=None):
         assert selector == 'app=web'
         found = (await admin.list(PODS, 'default', label_selector=selector)).items
-        stamp = format_time(datetime.now(UTC) + timedelta(seconds=60))
+        stamp = format_time(admin.env.clock.wall() + timedelta(seconds=60))
         item = {'timestamp': stamp, 'window': '30s', 'containers': [{'name': 'c', 'usage': {'cpu': '150m'}}]}
         return {'items': [{'metadata': {'name': name_of(p)}, **item} for p in found]}
 
