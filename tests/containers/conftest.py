@@ -53,7 +53,9 @@ class Pods(World):
         return (await self.logs(name)).splitlines()
 
     async def ready(self, name):
-        return await self.until(name, lambda p: condition(p, 'Ready') == 'True')
+        pod = await self.until(name, lambda p: condition(p, 'Ready') == 'True' or p['status'].get('phase') == 'Failed')
+        assert pod['status']['phase'] != 'Failed', (pod['status'], await self.logs(name))
+        return pod
 
     async def idle(self, name='p', **spec):
         await self.create(name, 'sh', '-c', 'trap exit TERM; sleep 600 & wait', **spec)

@@ -61,8 +61,9 @@ async def test_replicas_on_one_port_all_serve_and_a_silent_pod_stays_unready(pod
 async def test_probes_reach_a_low_port_and_port_forward_the_localhost_of_the_pod(pods):
     probes = probed(httpGet={'port': 80}) | {'startupProbe': {'tcpSocket': {'port': 80}, 'periodSeconds': 1}}
     script = """
-import http.server, os, pathlib, socketserver, threading
-pathlib.Path('index.html').write_text('here\\n')
+import http.server, os, socketserver, threading
+with open('index.html', 'w') as page:
+    print('here', file=page)
 for address in (('127.0.0.1', 81), (os.environ['POD_IP'], 80)):
     server = socketserver.ThreadingTCPServer(address, http.server.SimpleHTTPRequestHandler)
     threading.Thread(target=server.serve_forever).start()

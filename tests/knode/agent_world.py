@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import os
 import sys
 from collections.abc import AsyncIterator
 from pathlib import Path
@@ -19,7 +20,8 @@ from tests.support.ports import free_port
 
 ROOT = Path(__file__).parents[2]
 NODE = 'n1'
-CIDR = '127.64.201.0/24'
+CIDR = f'127.64.{200 + os.getpid() % 50}.0/24'
+"""The machine's network sees these addresses, so two test workers must not have the same."""
 START_S = 90.0
 
 

@@ -6,6 +6,7 @@ import asyncio
 import os
 import sys
 from collections.abc import AsyncIterator
+from ipaddress import ip_address, ip_network
 from pathlib import Path
 
 import aiohttp
@@ -18,7 +19,7 @@ from kcore.env import Env
 from kcore.meta.gvk import CONFIGMAPS, EVENTS, NODES, PODS, SECRETS
 from tests.hush import hushed
 from tests.knode import kills
-from tests.knode.agent_world import NODE, START_S, World, connected, pod
+from tests.knode.agent_world import CIDR, NODE, START_S, World, connected, pod
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.e2e, pytest.mark.timeout(300)]
@@ -70,7 +71,7 @@ async def test_a_pod_serves_on_its_own_address_and_leaves_nothing(client, world,
             client, name, lambda p: (((p or {}).get('status') or {}).get('containerStatuses') or [{}])[0].get('ready')
         )
         address = p['status']['podIP']
-        assert address.startswith('127.64.201.')
+        assert ip_address(address) in ip_network(CIDR)
         async with aiohttp.ClientSession() as http, http.get(f'http://{address}:8080/') as answer:
             assert f'Hello from {name}' in await answer.text()
 
@@ -102,8 +103,9 @@ async def test_the_outcome_of_a_finished_pod_is_reported(client):
 
 
 @pytest.mark.needs('userns')
-async def test_status_converges_to_the_truth_whatever_is_killed(tmp_path, remaining):
-    await kills.storm(tmp_path, steps=16, seed=7)
+@pytest.mark.parametrize('steps', [5, pytest.param(16, marks=pytest.mark.needs('minutes'))])
+async def test_status_converges_to_the_truth_whatever_is_killed(tmp_path, remaining, steps):
+    await kills.storm(tmp_path, steps=steps, seed=7)
     assert remaining(tmp_path) == []
 
 
@@ -194,7 +196,7 @@ async def test_a_node_short_of_its_budget_evicts_and_recovers(world, client):
     await world.kill('knode')
     await world.start_agent(
         '--memory', '300Mi', '--eviction-hard', 'memory.available<100Mi', '--stats-period-s', '0.2',
-        '--eviction-pressure-transition-period-s', '2',
+        '--eviction-pressure-transition-period-s', '5',
     )  # fmt: skip
     grow = 'x = bytearray(160 << 20); import time; time.sleep(1000)'
     await client.create(PODS, pod('greedy', sys.executable, '-c', grow))

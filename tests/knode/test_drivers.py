@@ -18,7 +18,7 @@ from knode.runtime.registry import features, make_drivers
 from knode.runtime.scripts import PREFIX
 from knode.runtime.shim.contract import MARK
 from knode.runtime.simulated import SimulatedDriver
-from tests.support.waiting import until
+from tests.support.waiting import WITHIN_S, until
 
 COMMANDS = {
     'lasts': ('sleep', '1000'),
@@ -62,7 +62,7 @@ class Subject:
 
     async def ended(self, handle: Handle, container_id: str) -> Record:
         """Woken by the driver's own notices: one that gives none fails here."""
-        async with asyncio.timeout(20):
+        async with asyncio.timeout(WITHIN_S):
             while not self.record(handle, container_id).finished_ns:
                 self._changed.clear()
                 await self._changed.wait()

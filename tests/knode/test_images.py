@@ -24,6 +24,7 @@ from knode.images.collector import GcPolicy, ImageCollector, excess
 from knode.images.environments import ENTRY_PY
 from knode.images.store import ImageStore
 from knode.pods.metrics import KubeletMetrics
+from tests.support.waiting import WITHIN_S
 
 WHEEL = {
     'demo.py': 'WORD = "hello"\n',
@@ -154,7 +155,7 @@ async def test_a_named_server_answers_as_people_expect(store, env, tmp_path, *, 
         env={**host_environment(), 'POD_IP': address, 'HOSTNAME': 'p', 'WEB_ROOT': str(tmp_path)},
     )  # fmt: skip
     try:
-        async with asyncio.timeout(30), aiohttp.ClientSession() as http:
+        async with asyncio.timeout(WITHIN_S), aiohttp.ClientSession() as http:
             while True:
                 try:
                     async with http.get(f'http://{address}:{port}/') as answer:

@@ -12,6 +12,7 @@ from knode.logs.container import GAP, read_log
 from knode.logs.records import LogOptions
 from knode.runtime.shim import logs
 from knode.runtime.shim.logs import LINE_BYTES_MAX, LineSplitter, LogFile
+from tests.support.waiting import WITHIN_S
 
 NS = 1_700_000_000_123_456_789
 
@@ -101,7 +102,7 @@ async def test_following_ends_with_the_container_and_survives_rotation(log):
         async for piece in read_log(log, options, over.is_set, changed):
             got.append(piece)  # noqa: PERF401 — the other task looks at it meanwhile
 
-    async with asyncio.timeout(10), asyncio.TaskGroup() as group:
+    async with asyncio.timeout(WITHIN_S), asyncio.TaskGroup() as group:
         group.create_task(read())
         await asyncio.sleep(0)
         writer = LogFile(str(log), file_bytes_max=150)
@@ -128,7 +129,7 @@ async def test_a_log_that_nobody_has_written_to_is_followed_from_its_first_line(
             over.set()
             changed.set()
 
-    async with asyncio.timeout(10), asyncio.TaskGroup() as group:
+    async with asyncio.timeout(WITHIN_S), asyncio.TaskGroup() as group:
         group.create_task(read())
         while not path.exists():
             await asyncio.sleep(0)

@@ -14,6 +14,7 @@ from knode.addresses import AddressPool
 from knode.config import NodeConfig
 from knode.node import NodeKeeper
 from knode.node_status import PRESSURES, transitions
+from tests.support.waiting import WITHIN_S
 
 CALM = {**dict.fromkeys(PRESSURES, 'False'), 'Ready': 'True'}
 
@@ -78,7 +79,7 @@ def node(env, tmp_path):
             config, api, env, pool, emit=lambda *event: said.append(event), details=lambda: {'images': []}
         )
         task = start_detached('status', keeper.run_status())
-        async with asyncio.timeout(10):
+        async with asyncio.timeout(WITHIN_S):
             await keeper.registered.wait()
             if shuts_down:
                 await keeper.close()

@@ -40,10 +40,11 @@ def below(pid):
 
 
 @pytest.mark.parametrize(('share', 'others'), [(False, 0), (True, 2)])
-async def test_a_container_sees_the_processes_of_another_only_if_it_shares_them(rig, share, others):
+async def test_a_container_sees_the_processes_of_another_only_if_it_shares_them(rig, eventually, share, others):
     handle = await rig.open()
     one = await rig.start(handle, 'sleep', '1000', name='a', share_pids=share)
     await rig.start(handle, 'sh', '-c', 'sleep 1000 & wait', name='b', share_pids=share)
+    await eventually(lambda: [*map(name_of, below(handle.pid))].count('sleep') == 2)
     seen = int((await ask(rig, handle, one, COUNT))[0])
     # The first process of the namespace, the container's own, and the shell that counts.
     assert seen == 3 + others

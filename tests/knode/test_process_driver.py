@@ -16,6 +16,7 @@ from knode.errors import ShimError
 from knode.runtime.driver import Handle, Streams
 from knode.runtime.process import ProcessDriver
 from knode.runtime.shim.state import STATE_BYTES_MAX, latest
+from tests.support.waiting import WITHIN_S
 
 pytestmark = pytest.mark.parametrize('rig', ['own', 'machine'], indirect=True)
 """Pods with PID namespaces, and those of a kernel that gives none."""
@@ -53,10 +54,11 @@ async def test_a_missing_working_directory_is_named(rig):
 
 async def test_stop_terminates_the_group_and_kills_it_after_the_grace(rig, eventually):
     handle = await rig.open()
-    stubborn = await rig.start(handle, 'sh', '-c', 'trap "" TERM; while :; do sleep 0.05; done', name='a')
+    stubborn = await rig.start(handle, 'sh', '-c', 'trap "" TERM; echo deaf; while :; do sleep 0.05; done', name='a')
     polite = await rig.start(handle, 'sleep', '1000', name='b')
-    for r in (stubborn, polite):
-        await rig.driver.stop(handle, r.id, grace_s=0.3)
+    await eventually(lambda: (log := Path(stubborn.log)).exists() and 'deaf' in log.read_text())
+    await rig.driver.stop(handle, stubborn.id, grace_s=0.3)
+    await rig.driver.stop(handle, polite.id, grace_s=WITHIN_S)
     await eventually(lambda: all(rig.record(handle, r.id).finished_ns for r in (stubborn, polite)))
     assert rig.record(handle, polite.id).exit_code == 128 + signal.SIGTERM
     assert rig.record(handle, stubborn.id).exit_code == 128 + signal.SIGKILL
@@ -230,6 +232,6 @@ async def test_an_exec_session_ends_with_its_container(rig, eventually):
     session = asyncio.create_task(rig.driver.exec(handle, r.id, ['sleep', '1001'], Streams(null, null, null)))
     await eventually(lambda: len(marked(r.id)) == 2)
     await rig.driver.stop(handle, r.id, grace_s=5.0)
-    async with asyncio.timeout(10):
+    async with asyncio.timeout(WITHIN_S):
         assert await session == 137
     os.close(null)

@@ -28,6 +28,7 @@ from knode.pods.workers import Workers
 from knode.server import NodeServer
 from knode.streams import portforward, remote, spdy_remote
 from knode.streams.spdy import DATA, PING, RST_STREAM, SYN_REPLY, SYN_STREAM, Frame, Spdy, control, data_frame
+from tests.support.waiting import WITHIN_S
 
 V4 = 'v4.channel.k8s.io'
 MIB = 1 << 20
@@ -55,7 +56,7 @@ class Client:
     _replied = 0
 
     async def until(self, done: Any) -> None:
-        async with asyncio.timeout(20):
+        async with asyncio.timeout(WITHIN_S):
             while not done():
                 data = await self.duplex.receive()
                 if not data:

@@ -9,6 +9,7 @@ import pytest
 
 from knode.static.manifest import MANIFEST_BYTES_MAX, ManifestError, is_mirror, is_static, mirror_of, static_pod
 from knode.static.source import StaticSource
+from tests.support.waiting import WITHIN_S
 
 NOW = datetime(2026, 1, 2, tzinfo=UTC)
 WEB = b"""
@@ -86,7 +87,7 @@ class Told:
         self._changed.set()
 
     async def next(self) -> list[str]:
-        async with asyncio.timeout(10):
+        async with asyncio.timeout(WITHIN_S):
             await self._changed.wait()
         self._changed.clear()
         return self.names

@@ -8,13 +8,13 @@ from __future__ import annotations
 import json
 import os
 import subprocess
-import time
 from pathlib import Path
 
 import pytest
 
 from tests.containers.conftest import ORDINARY
 from tests.e2e.conftest import LocalCluster, port_bases  # noqa: F401 — fixture
+from tests.support.waiting import until_sync
 
 pytestmark = [
     pytest.mark.e2e,
@@ -47,12 +47,16 @@ def site(registry, tmp_path_factory, port_bases):  # noqa: F811
 
 def expect(site, text, *argv):
     """Repeat a kubectl command until it prints the text."""
-    deadline = time.monotonic() + WITHIN_S
-    while text not in (done := site.kubectl(*argv, check=False)).stdout + done.stderr:
-        assert time.monotonic() < deadline, (
-            f'{done}\n{site.kubectl("get", "events", "--field-selector=type=Warning").stdout}'
-        )
-        time.sleep(0.5)
+
+    def printed():
+        done = site.kubectl(*argv, check=False)
+        return done.stdout + done.stderr
+
+    try:
+        until_sync(printed, lambda found: text in found, within_s=WITHIN_S, every_s=0.5)
+    except AssertionError as error:
+        error.add_note(site.kubectl('get', 'events', '--field-selector=type=Warning').stdout)
+        raise
 
 
 def holds(site, pod, value):
