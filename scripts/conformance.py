@@ -83,7 +83,8 @@ class _Marks:
         for item in session.items:
             xfail = item.get_closest_marker('xfail')
             fails = str(xfail.kwargs.get('reason') or 'expected to fail') if xfail else ''
-            test = Test(item.nodeid.partition('[')[0], fails, item.get_closest_marker('as_root') is not None)
+            root = any('root' in mark.args for mark in item.iter_markers('needs'))
+            test = Test(item.nodeid.partition('[')[0], fails, root)
             for kind, found in self.found.items():
                 found.update({name: test for mark in item.iter_markers(kind) for name in mark.args})
 
@@ -107,7 +108,7 @@ def run_with_images() -> bool:
     """Whether all passed."""
     os.environ['CONFORMANCE_RUNTIME'] = 'oci'
     outcomes = _Outcomes()
-    code = pytest.main([f'--rootdir={ROOT}', str(NAMES.parent)], [outcomes])
+    code = pytest.main(['--full', f'--rootdir={ROOT}', str(NAMES.parent)], [outcomes])
     WITH_IMAGES.write_text(''.join(f'{place}\t{outcome}\n' for place, outcome in sorted(outcomes.found.items())))
     return code == 0
 
@@ -117,8 +118,9 @@ def marked() -> dict[str, dict[str, Test]]:
     """Our test by mark and name. Raises RuntimeError when the tests cannot be collected."""
     marks, output = _Marks(), io.StringIO()
     files = [str(p) for p in sorted((ROOT / 'tests').rglob('test_*.py')) if 'conformance' in p.read_text()]
+    options = ['--full', '--collect-only', '-q', '-p', 'no:cacheprovider', f'--rootdir={ROOT}']
     with contextlib.redirect_stdout(output):
-        code = pytest.main(['--collect-only', '-q', '-p', 'no:cacheprovider', f'--rootdir={ROOT}', *files], [marks])
+        code = pytest.main([*options, *files], [marks])
     if code != 0:
         raise RuntimeError(f'tests cannot be collected:\n{output.getvalue()}')
     return marks.found

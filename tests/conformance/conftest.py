@@ -14,9 +14,10 @@ import orjson
 import pytest
 
 from tests.conformance.pods import WITH_IMAGES
-from tests.e2e.conftest import LocalCluster, is_free, kubectls
+from tests.e2e.conftest import LocalCluster
 from tests.kapi.crd.conftest import custom, define  # noqa: F401 — fixtures
-from tests.registry.fixture import LocalRegistry
+from tests.support.kubectl import KUBECTL
+from tests.support.ports import port_base
 
 _SPEC = importlib.util.spec_from_file_location('kapi_fixtures', Path(__file__).parent.parent / 'kapi' / 'conftest.py')
 assert _SPEC is not None
@@ -32,20 +33,14 @@ IMAGES = {
 }  # fmt: skip
 
 
-def pytest_runtest_setup(item: pytest.Item) -> None:
-    if item.get_closest_marker('as_root') and os.geteuid() != 0:
-        pytest.skip('only root can run containers as other users')
-
-
 class Kubectl:
-    """The newest kubectl of this machine, on the API server in this process."""
+    """kubectl on the API server in this process."""
 
-    def __init__(self, program: str, home: Path, kubeconfig: Path) -> None:
-        self._program = program
+    def __init__(self, home: Path, kubeconfig: Path) -> None:
         self._env = {**os.environ, 'KUBECONFIG': str(kubeconfig), 'HOME': str(home)}
 
     async def start(self, *words: str, **kw: Any) -> asyncio.subprocess.Process:
-        return await asyncio.create_subprocess_exec(self._program, *words, env=self._env, **kw)
+        return await asyncio.create_subprocess_exec(KUBECTL, *words, env=self._env, **kw)
 
     async def __call__(self, *words: str, stdin: Any = None, fails: bool = False) -> str:
         """What it says, both streams; its exit code must be as expected. `stdin` is text, or an object sent as JSON."""
@@ -60,9 +55,6 @@ class Kubectl:
 
 @pytest.fixture
 async def kubectl(world: SimpleNamespace, authority: Any, tmp_path: Path) -> Kubectl:
-    program = next(iter(kubectls().values()), None)
-    if program is None:
-        pytest.skip('no kubectl from 1.27 on this machine')
     cert, key = authority.issue('user-admin-system-masters', 'admin', 'system:masters')
     cluster = {'server': world.base, 'certificate-authority': str(authority.directory / 'ca.crt')}
     config = {
@@ -73,19 +65,16 @@ async def kubectl(world: SimpleNamespace, authority: Any, tmp_path: Path) -> Kub
     }  # fmt: skip
     path = tmp_path / 'kubeconfig'
     path.write_bytes(orjson.dumps(config))
-    return Kubectl(program, tmp_path, path)
+    return Kubectl(tmp_path, path)
 
 
 @pytest.fixture(scope='session')
-def cluster(
-    tmp_path_factory: pytest.TempPathFactory, worker_id: str, registry: LocalRegistry
-) -> Iterator[LocalCluster]:
-    worker = int(worker_id.removeprefix('gw')) if worker_id.startswith('gw') else 9
-    base = next(b for b in range(11_000 + worker * 500, 19_000, 100) if is_free(b))
-    made = LocalCluster(tmp_path_factory.mktemp('conformance') / 'cluster', base)
-    made.settings['KNODE_SYNC_FREQUENCY_S'] = '1'
-    if WITH_IMAGES:
-        made.settings |= registry.as_mirror(IMAGES)
-    made.up('--stores', '1', '--nodes', '1')
-    yield made
-    made.down()
+def cluster(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalCluster]:
+    with port_base() as base:
+        made = LocalCluster(tmp_path_factory.mktemp('conformance') / 'cluster', base)
+        made.settings['KNODE_SYNC_FREQUENCY_S'] = '1'
+        if WITH_IMAGES:
+            made.settings |= request.getfixturevalue('registry').as_mirror(IMAGES)
+        made.up('--stores', '1', '--nodes', '1')
+        yield made
+        made.down()

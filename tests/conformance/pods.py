@@ -6,18 +6,21 @@ import asyncio
 import contextlib
 import os
 from collections.abc import AsyncIterator, Callable
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 from kclient.api import Client
-from kclient.errors import NotFound
 from kclient.kubeconfig import load
 from kcore.env import Env
 from kcore.meta.gvk import NAMESPACES, PODS
 from kcore.meta.objects import Obj
 from tests.e2e.conftest import LocalCluster
+from tests.support.waiting import until
 
 WITHIN_S = 90.0
+PATIENTLY = {'within_s': WITHIN_S, 'every_s': 0.2}
+"""For `until`: many scenarios ask one API server at once."""
 WITH_IMAGES = os.environ.get('CONFORMANCE_RUNTIME') == 'oci'
 """Set by `scripts/conformance.py --runtime oci`: pods run images of a registry, and no stand-ins."""
 
@@ -38,8 +41,8 @@ class World:
 
     async def until(self, name: str, condition: Callable[[Obj], Any]) -> Obj:
         """The first state of the pod in which `condition` holds; every state on the way is looked at."""
-        async with asyncio.timeout(WITHIN_S):
-            async for pod in self.states(name):
+        async with asyncio.timeout(WITHIN_S), contextlib.aclosing(self.states(name)) as states:
+            async for pod in states:
                 if condition(pod):
                     return pod
         raise AssertionError('the watch ended')
@@ -51,10 +54,11 @@ class World:
         selector = f'metadata.name={name}'
         while True:
             stream = self.client.watch(PODS, self.namespace, resource_version=version, field_selector=selector)
-            async for event in stream:
-                version = event.object['metadata']['resourceVersion']
-                if event.type in {'ADDED', 'MODIFIED'}:
-                    yield event.object
+            async with contextlib.aclosing(stream):
+                async for event in stream:
+                    version = event.object['metadata']['resourceVersion']
+                    if event.type in {'ADDED', 'MODIFIED'}:
+                        yield event.object
 
     async def phase(self, name: str, phase: str) -> Obj:
         pod = await self.until(name, lambda p: p['status'].get('phase') in {phase, 'Succeeded', 'Failed'})
@@ -76,13 +80,8 @@ class World:
 
     async def delete(self, name: str) -> None:
         await self.client.delete(PODS, name, self.namespace)
-        async with asyncio.timeout(WITHIN_S):
-            while True:
-                try:
-                    await self.client.get(PODS, name, self.namespace)
-                except NotFound:
-                    return
-                await asyncio.sleep(0.1)
+        ask = partial(self.client.list, PODS, self.namespace, field_selector=f'metadata.name={name}')
+        await until(ask, lambda found: not found.items, **PATIENTLY)
 
     async def make(self, resource: Any, name: str, **rest: Any) -> Obj:
         return await self.client.create(resource, {'metadata': {'name': name, 'namespace': self.namespace}, **rest})
@@ -114,12 +113,4 @@ async def open_world(cluster: LocalCluster) -> AsyncIterator[World]:
 
 async def says(world: World, pod: str, text: str, **query: str) -> str:
     """The pod's log, once it holds `text`."""
-    log = ''
-    try:
-        async with asyncio.timeout(WITHIN_S):
-            while text not in log:
-                log = await world.logs(pod, **query)
-                await asyncio.sleep(0 if text in log else 0.2)
-    except TimeoutError:
-        raise AssertionError(f'{pod} never said {text!r}: {log[-2000:]}') from None
-    return log
+    return await until(lambda: world.logs(pod, **query), lambda log: text in log, **PATIENTLY)

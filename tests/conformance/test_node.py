@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import base64
 import json
-from collections.abc import AsyncIterator
+from contextlib import aclosing
 from pathlib import Path
 
 import aiohttp
@@ -18,21 +18,23 @@ import pytest
 from kclient.errors import Invalid
 from kcore.meta.gvk import CONFIGMAPS, NODES, PODS, SECRETS, SERVICES
 from kcore.meta.objects import Obj
-from tests.conformance.pods import WITHIN_S, World, condition, ended, first, open_world
+from tests.conformance.pods import PATIENTLY, WITHIN_S, World, condition, ended, first, says
+from tests.conformance.scenarios import Ends, run_together, together
 from tests.e2e.conftest import LocalCluster
 from tests.hush import hushed
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.e2e, pytest.mark.timeout(180)]
 conformance = pytest.mark.conformance
 
 
-@pytest.fixture
-async def world(cluster: LocalCluster) -> AsyncIterator[World]:
-    async with open_world(cluster) as made:
-        yield made
+@pytest.fixture(scope='module')
+def ends(request: pytest.FixtureRequest, cluster: LocalCluster) -> Ends:
+    return run_together(request, cluster)
 
 
 @conformance('[sig-node] Pods should get a host IP [NodeConformance] [Conformance]')
+@together
 async def test_a_running_pod_says_where_its_host_is(world: World) -> None:
     await world.create('p', 'sleep', '1000')
     pod = await world.running('p')
@@ -44,6 +46,7 @@ async def test_a_running_pod_says_where_its_host_is(world: World) -> None:
 
 
 @conformance('[sig-node] ConfigMap should be consumable via environment variable [NodeConformance] [Conformance]')
+@together
 async def test_an_environment_variable_comes_from_a_key_of_a_config_map(world: World) -> None:
     await world.make(CONFIGMAPS, 'm', data={'data-1': 'value-1'})
     env = [{'name': 'X', 'valueFrom': {'configMapKeyRef': {'name': 'm', 'key': 'data-1'}}}]
@@ -51,6 +54,7 @@ async def test_an_environment_variable_comes_from_a_key_of_a_config_map(world: W
 
 
 @conformance('[sig-node] ConfigMap should be consumable via the environment [NodeConformance] [Conformance]')
+@together
 async def test_a_whole_config_map_becomes_the_environment(world: World) -> None:
     await world.make(CONFIGMAPS, 'm', data={'data_1': 'value-1', 'data_2': 'value-2'})
     sources = [{'configMapRef': {'name': 'm'}}, {'prefix': 'p_', 'configMapRef': {'name': 'm'}}]
@@ -59,6 +63,7 @@ async def test_a_whole_config_map_becomes_the_environment(world: World) -> None:
 
 
 @conformance('[sig-node] Secrets should be consumable from pods in env vars [NodeConformance] [Conformance]')
+@together
 async def test_an_environment_variable_comes_from_a_key_of_a_secret(world: World) -> None:
     await world.make(SECRETS, 's', data={'k': base64.b64encode(hushed('hidden').encode()).decode()})
     env = [{'name': 'X', 'valueFrom': {'secretKeyRef': {'name': 's', 'key': 'k'}}}]
@@ -66,6 +71,7 @@ async def test_an_environment_variable_comes_from_a_key_of_a_secret(world: World
 
 
 @conformance('[sig-node] Secrets should be consumable via the environment [NodeConformance] [Conformance]')
+@together
 async def test_a_whole_secret_becomes_the_environment(world: World) -> None:
     await world.make(SECRETS, 's', data={'k_1': base64.b64encode(hushed('v').encode()).decode()})
     sources = [{'secretRef': {'name': 's'}}, {'prefix': 'p_', 'secretRef': {'name': 's'}}]
@@ -100,6 +106,7 @@ DOWNWARD = '[sig-node] Downward API should provide '
         ('status.podIP', ('status', 'podIP')),
     ],
 )  # fmt: skip
+@together
 async def test_a_pod_is_told_about_itself(world: World, field: str, path: tuple[str, str]) -> None:
     env = [{'name': 'X', 'valueFrom': {'fieldRef': {'fieldPath': field}}}]
     text = await world.output('p', 'env', container={'env': env})
@@ -125,6 +132,7 @@ async def test_a_pod_is_told_about_itself(world: World, field: str, path: tuple[
         ),
     ],
 )  # fmt: skip
+@together
 async def test_a_container_is_told_its_resources(world: World, resources: Obj, expected: dict[str, str]) -> None:
     env = [{'name': r.replace('.', '_').upper(), 'valueFrom': {'resourceFieldRef': {'resource': r}}} for r in expected]
     text = await world.output('p', 'env', container={'env': env, 'resources': resources})
@@ -143,6 +151,7 @@ async def test_a_container_is_told_its_resources(world: World, resources: Obj, e
 @conformance(
     "[sig-node] Variable Expansion should allow substituting values in a container's args [NodeConformance] [Conformance]"
 )
+@together
 async def test_variables_are_expanded_in_env_command_and_args(world: World) -> None:
     env = [{'name': 'A', 'value': 'a'}, {'name': 'B', 'value': 'b'}, {'name': 'AB', 'value': '$(A);;$(B)'}]
     container = {'env': env, 'args': ["echo 'args $(B) $(AB) $$(A)'"]}
@@ -156,6 +165,7 @@ async def test_variables_are_expanded_in_env_command_and_args(world: World) -> N
 @conformance(
     "[sig-node] Containers should be able to override the image's default command and arguments [NodeConformance] [Conformance]"
 )
+@together
 async def test_command_and_args_replace_what_the_image_would_run(world: World) -> None:
     assert await world.output('p', image='agnhost', container={'args': ['entrypoint-tester', 'x']}) == (
         '[/agnhost entrypoint-tester x]\n'
@@ -165,6 +175,7 @@ async def test_command_and_args_replace_what_the_image_would_run(world: World) -
 
 
 @conformance('[sig-node] Pods should contain environment variables for services [NodeConformance] [Conformance]')
+@together
 async def test_services_are_announced_in_the_environment(world: World) -> None:
     service = await world.make(SERVICES, 'foo-svc', spec={'ports': [{'port': 8765, 'targetPort': 8080}]})
     ip = service['spec']['clusterIP']
@@ -196,9 +207,9 @@ BLACKBOX = '[sig-node] Container Runtime blackbox test on terminated container s
         ),
         pytest.param(
             'printf OK > /dev/termination-log', 'FallbackToLogsOnError', 'Succeeded', 'OK',
-            marks=conformance(
+            marks=[pytest.mark.needs('userns'), conformance(
                 BLACKBOX + 'from file when pod succeeds and TerminationMessagePolicy FallbackToLogsOnError is set [NodeConformance] [Conformance]'
-            ),
+            )],
         ),
         pytest.param(
             'printf OK > $KUBELING_TERMINATION_LOG', 'File', 'Succeeded', 'OK',
@@ -211,6 +222,7 @@ BLACKBOX = '[sig-node] Container Runtime blackbox test on terminated container s
         ),
     ],
 )  # fmt: skip
+@together
 async def test_a_container_leaves_its_last_words(
     world: World, script: str, policy: str, phase: str, message: str | None
 ) -> None:
@@ -224,6 +236,8 @@ async def test_a_container_leaves_its_last_words(
 @pytest.mark.parametrize(
     ('policy', 'phase', 'restarts'), [('Always', 'Running', 2), ('OnFailure', 'Succeeded', 1), ('Never', 'Failed', 0)]
 )
+@pytest.mark.needs('userns')
+@together
 async def test_restart_policies_lead_to_their_phases(world: World, policy: str, phase: str, restarts: int) -> None:
     mounts = {'volumeMounts': [{'name': 'v', 'mountPath': '/restart-count'}]}
     script = (  # fails once; under Always it then runs on after a second failure
@@ -241,6 +255,7 @@ async def test_restart_policies_lead_to_their_phases(world: World, policy: str, 
 @conformance(
     '[sig-node] Kubelet when scheduling a busybox command in a pod should print the output to logs [NodeConformance] [Conformance]'
 )
+@together
 async def test_output_is_in_the_log(world: World) -> None:
     assert await world.output('p', 'echo', 'Hello World') == 'Hello World\n'
 
@@ -251,6 +266,7 @@ async def test_output_is_in_the_log(world: World) -> None:
 @conformance(
     '[sig-node] Kubelet when scheduling a busybox command that always fails in a pod should be possible to delete [NodeConformance] [Conformance]'
 )
+@together
 async def test_a_failing_pod_has_a_reason_and_can_be_deleted(world: World) -> None:
     await world.create('p', 'false', restartPolicy='Always')
     pod = await world.until('p', lambda p: ended(p) or (first(p).get('lastState') or {}).get('terminated'))
@@ -260,16 +276,17 @@ async def test_a_failing_pod_has_a_reason_and_can_be_deleted(world: World) -> No
 
 
 @conformance('[sig-node] Pods should be submitted and removed [NodeConformance] [Conformance]')
+@together
 async def test_a_pod_comes_and_goes(world: World) -> None:
     await world.create('p', 'sleep', '1000', terminationGracePeriodSeconds=30)
     await world.running('p')
-    await world.client.delete(PODS, 'p', world.namespace, grace_period_s=30)
-    pod = await world.client.get(PODS, 'p', world.namespace)
+    pod = await world.client.delete(PODS, 'p', world.namespace, grace_period_s=30)
     assert pod['metadata']['deletionGracePeriodSeconds'] == 30
     await world.delete('p')
 
 
 @conformance('[sig-node] Pods should allow activeDeadlineSeconds to be updated [NodeConformance] [Conformance]')
+@together
 async def test_a_deadline_that_is_moved_closer_ends_the_pod(world: World) -> None:
     await world.create('p', 'sleep', '1000', activeDeadlineSeconds=1000)
     await world.running('p')
@@ -297,6 +314,7 @@ def inits(*scripts: str) -> list[Obj]:
         ),
     ],
 )  # fmt: skip
+@together
 async def test_init_containers_run_to_their_end_first(world: World, policy: str) -> None:
     await world.create('p', 'sleep', '0.2', restartPolicy=policy, initContainers=inits('true', 'true'))
     pod = await world.until('p', lambda p: condition(p, 'Initialized') == 'True' and first(p).get('containerID'))
@@ -308,6 +326,7 @@ async def test_init_containers_run_to_their_end_first(world: World, policy: str)
 @conformance(
     '[sig-node] InitContainer [NodeConformance] should not start app containers and fail the pod if init containers fail on a RestartNever pod [Conformance]'
 )
+@together
 async def test_a_failing_init_container_fails_a_pod_that_never_restarts(world: World) -> None:
     await world.create('p', 'sleep', '1000', initContainers=inits('true', 'false'))
     pod = await world.phase('p', 'Failed')
@@ -318,6 +337,7 @@ async def test_a_failing_init_container_fails_a_pod_that_never_restarts(world: W
 @conformance(
     '[sig-node] InitContainer [NodeConformance] should not start app containers if init containers fail on a RestartAlways pod [Conformance]'
 )
+@together
 async def test_a_failing_init_container_is_tried_again(world: World) -> None:
     await world.create('p', 'sleep', '1000', restartPolicy='Always', initContainers=inits('false', 'true'))
     pod = await world.until('p', lambda p: (p['status'].get('initContainerStatuses') or [{}])[0].get('restartCount'))
@@ -348,6 +368,8 @@ HOOKS = '[sig-node] Container Lifecycle Hook when create a pod with lifecycle ho
         for h in ('exec', 'http')
     ],
 )
+@pytest.mark.needs('userns')
+@together
 async def test_lifecycle_hooks_run(world: World, when: str, how: str, tmp_path: Path) -> None:
     await world.create('listener', container=LISTENER)
     address = (await world.running('listener'))['status']['podIP']
@@ -363,18 +385,22 @@ async def test_lifecycle_hooks_run(world: World, when: str, how: str, tmp_path: 
     if when == 'preStop':
         assert not told.exists()
         await world.delete('p')
-    async with asyncio.timeout(WITHIN_S):
-        while not (told.exists() if how == 'exec' else f'msg={when}' in await world.logs('listener')):
-            await asyncio.sleep(0.05)
+    if how == 'exec':
+        await until(told.exists, **PATIENTLY)
+    else:
+        await says(world, 'listener', f'msg={when}')
 
 
 @conformance('[sig-node] PreStop should call prestop when killing a pod [Conformance]')
+@pytest.mark.needs('userns')
+@together
 async def test_prestop_comes_before_the_signal(world: World, tmp_path: Path) -> None:
     order = tmp_path / 'order'
-    script = f'trap "echo signal >> {order}; exit 0" TERM; sleep 1000 & wait'
+    script = f'trap "echo signal >> {order}; exit 0" TERM; echo trapped; sleep 1000 & wait'
     hook = {'preStop': {'exec': {'command': ['sh', '-c', f'echo hook >> {order}']}}}
     await world.create('p', 'sh', '-c', script, terminationGracePeriodSeconds=20, **sharing(tmp_path, lifecycle=hook))
     await world.running('p')
+    await says(world, 'p', 'trapped')
     await world.delete('p')
     assert order.read_text() == 'hook\nsignal\n'
 
@@ -416,6 +442,8 @@ def live(kind: str, *, fails: bool) -> Obj:
         'livenessProbe': {**probe, **QUICK, 'initialDelaySeconds': 1, 'failureThreshold': 3 if not fails else 1},
         **rest,
     }
+    if not fails:  # a busy machine may take longer to start the program than three probes do
+        container['startupProbe'] = {**probe, **QUICK, 'failureThreshold': int(WITHIN_S)}
     if command:
         container['command'] = [fill(a) for a in command]
     if rest:
@@ -431,6 +459,8 @@ def live(kind: str, *, fails: bool) -> Obj:
         pytest.param('exec "cat /tmp/health"', marks=conformance(PROBING + 'should be restarted with a exec "cat /tmp/health" liveness probe [NodeConformance] [Conformance]')),
     ],
 )  # fmt: skip
+@pytest.mark.needs('userns')
+@together
 async def test_a_failed_liveness_probe_restarts(world: World, kind: str) -> None:
     await world.create('p', container=live(kind, fails=True), restartPolicy='Always')
     pod = await world.until('p', lambda p: first(p).get('restartCount', 0) >= 1)
@@ -444,9 +474,11 @@ async def test_a_failed_liveness_probe_restarts(world: World, kind: str) -> None
         for kind in LIVE
     ],
 )  # fmt: skip
+@pytest.mark.needs('userns')
+@together
 async def test_a_passing_liveness_probe_restarts_nothing(world: World, kind: str) -> None:
     await world.create('p', container=live(kind, fails=False), restartPolicy='Always')
-    await world.running('p')
+    await world.until('p', lambda p: first(p).get('started'))
     # A second container of the same kind that is condemned after the first proves that time enough has passed.
     condemned = {'exec': {'command': ['false']}, **QUICK, 'initialDelaySeconds': 4}
     await world.create('q', 'sleep', '1000', container={'livenessProbe': condemned}, restartPolicy='Always')
@@ -455,13 +487,14 @@ async def test_a_passing_liveness_probe_restarts_nothing(world: World, kind: str
 
 
 @conformance(PROBING + 'should have monotonically increasing restart count [NodeConformance] [Conformance]')
+@together
 async def test_restarts_are_counted_upwards(world: World) -> None:
     await world.create(
         'p', 'sleep', '1000', container={'livenessProbe': {'exec': {'command': ['false']}, **QUICK}}, restartPolicy='Always'
     )  # fmt: skip
     counts = [0]
-    async with asyncio.timeout(WITHIN_S):
-        async for pod in world.states('p'):
+    async with asyncio.timeout(WITHIN_S), aclosing(world.states('p')) as states:
+        async for pod in states:
             counts.append(first(pod).get('restartCount', 0))
             assert counts[-1] >= counts[-2]
             if counts[-1] >= 2:
@@ -472,6 +505,7 @@ async def test_restarts_are_counted_upwards(world: World) -> None:
     PROBING
     + 'with readiness probe should not be ready before initial delay and never restart [NodeConformance] [Conformance]'
 )
+@together
 async def test_a_container_is_not_ready_before_its_delay(world: World) -> None:
     probe = {'exec': {'command': ['true']}, 'initialDelaySeconds': 3, **QUICK}
     await world.create('p', 'sleep', '1000', container={'readinessProbe': probe}, restartPolicy='Always')
@@ -485,6 +519,7 @@ async def test_a_container_is_not_ready_before_its_delay(world: World) -> None:
 @conformance(
     PROBING + 'with readiness probe that fails should never be ready and never restart [NodeConformance] [Conformance]'
 )
+@together
 async def test_a_failing_readiness_probe_restarts_nothing(world: World) -> None:
     failing = {'readinessProbe': {'exec': {'command': ['false']}, **QUICK}}
     await world.create('p', 'sleep', '1000', container=failing, restartPolicy='Always')
@@ -506,6 +541,7 @@ async def test_a_failing_readiness_probe_restarts_nothing(world: World) -> None:
 @conformance(
     '[sig-node] Ephemeral Containers [NodeConformance] should update the ephemeral containers in an existing pod [Conformance]'
 )
+@together
 async def test_a_debugger_is_put_into_a_running_pod(world: World) -> None:
     await world.create('p', 'sleep', '1000')
     await world.running('p')
@@ -516,7 +552,7 @@ async def test_a_debugger_is_put_into_a_running_pod(world: World) -> None:
         'p', lambda p: 'running' in ((p['status'].get('ephemeralContainerStatuses') or [{}])[0].get('state') or {})
     )
     assert first(pod)['restartCount'] == 0
-    assert 'polo' in await world.logs('p', container='debugger')
+    await says(world, 'p', 'polo', container='debugger')
 
 
 async def channels(world: World, path: str, query: list[tuple[str, str]], protocol: str) -> tuple[str, bytes]:
@@ -534,6 +570,7 @@ async def channels(world: World, path: str, query: list[tuple[str, str]], protoc
 
 
 @conformance('[sig-node] Pods should support remote command execution over websockets [NodeConformance] [Conformance]')
+@together
 async def test_commands_run_over_websockets(world: World) -> None:
     await world.create('p', 'sleep', '1000')
     await world.running('p')
@@ -550,6 +587,7 @@ async def test_commands_run_over_websockets(world: World) -> None:
 @conformance(
     '[sig-node] Pods should support retrieving logs from the container over websockets [NodeConformance] [Conformance]'
 )
+@together
 async def test_logs_come_over_websockets(world: World) -> None:
     await world.output('p', 'echo', 'container is alive')
     got = await channels(world, 'p/log', [('container', 'c')], 'binary.k8s.io')
@@ -559,6 +597,7 @@ async def test_logs_come_over_websockets(world: World) -> None:
 @conformance(
     '[sig-node] Security Context When creating a pod with readOnlyRootFilesystem should run the container with writable rootfs when readOnlyRootFilesystem=false [NodeConformance] [Conformance]'
 )
+@together
 async def test_the_root_file_system_is_writable_unless_it_is_said_otherwise(world: World) -> None:
     script = 'touch here && echo written'
     security = {'securityContext': {'readOnlyRootFilesystem': False}}
@@ -568,6 +607,8 @@ async def test_the_root_file_system_is_writable_unless_it_is_said_otherwise(worl
 @conformance(
     '[sig-node] Kubelet when scheduling a read only busybox container should not write to root filesystem [LinuxOnly] [NodeConformance] [Conformance]'
 )
+@pytest.mark.needs('userns')
+@together
 async def test_a_read_only_root_file_system_is_read_only(world: World) -> None:
     security = {'securityContext': {'readOnlyRootFilesystem': True}}
     script = 'echo hello > /kubeling-probe-file; echo checked'
@@ -578,6 +619,7 @@ async def test_a_read_only_root_file_system_is_read_only(world: World) -> None:
 @conformance(
     '[sig-node] Sysctls [LinuxOnly] [NodeConformance] should reject invalid sysctls [MinimumKubeletVersion:1.21] [Conformance]'
 )
+@together
 async def test_sysctls_that_are_no_names_are_refused(world: World) -> None:
     sysctls = [
         {'name': 'foo-', 'value': 'bar'},
@@ -603,7 +645,8 @@ USERS = '[sig-node] Security Context '
             USERS + 'should support container.SecurityContext.RunAsUser And container.SecurityContext.RunAsGroup [LinuxOnly] [Conformance]')),
     ],
 )  # fmt: skip
-@pytest.mark.as_root
+@pytest.mark.needs('root')
+@together
 async def test_a_container_runs_as_the_user_it_names(world: World, pod: Obj, container: Obj, expected: str) -> None:
     spec = {'securityContext': pod, 'container': {'securityContext': container}}
     text = await world.output('p', 'sh', '-c', 'echo $(id -u) $(id -g)', **spec)
@@ -611,6 +654,8 @@ async def test_a_container_runs_as_the_user_it_names(world: World, pod: Obj, con
 
 
 @pytest.mark.conformance('Sysctls should support sysctls')
+@pytest.mark.needs('userns')
+@together
 async def test_safe_sysctls_are_set_for_the_pod_alone(world: World) -> None:
     wanted = {'kernel.shm_rmid_forced': '1', 'net.ipv4.tcp_fin_timeout': '17'}
     files = [f'/proc/sys/{name.replace(".", "/")}' for name in wanted]

@@ -13,12 +13,13 @@ import pytest
 
 from kcore.meta.gvk import CONFIGMAPS, ENDPOINTS, PODS, SECRETS, SERVICEACCOUNTS, SERVICES
 from kcore.meta.objects import Obj
-from tests.conformance.pods import WITHIN_S, World, condition, ended, first, says
+from tests.conformance.pods import PATIENTLY, World, condition, ended, first, says
 from tests.conformance.scenarios import Ends, Scenario, Scenarios
 from tests.e2e.conftest import LocalCluster
 from tests.hush import hushed
+from tests.support.waiting import until
 
-pytestmark = [pytest.mark.e2e, pytest.mark.timeout(180)]
+pytestmark = [pytest.mark.e2e, pytest.mark.timeout(180), pytest.mark.needs('userns')]
 scenarios = Scenarios()
 scenario = scenarios.add
 
@@ -178,7 +179,7 @@ async def an_expansion_is_mended(world: World, name: str) -> None:
 
 @scenario(
     'Container Runtime blackbox test on terminated container should report termination message if TerminationMessagePath is set as non-root user and at a non-default path',
-    root=True,
+    needs=('root',),
 )
 async def last_words_of_a_user(world: World, name: str) -> None:
     container = {'terminationMessagePath': '/dev/termination-custom-log', 'securityContext': {'runAsUser': 10000}}
@@ -188,19 +189,20 @@ async def last_words_of_a_user(world: World, name: str) -> None:
 
 @scenario(
     'Security Context When creating a pod with privileged should run the container as unprivileged when false',
-    root=True,
+    needs=('root',),
 )
 async def an_unprivileged_container(world: World, name: str) -> None:
     script = 'mkdir m; mount -t tmpfs none m 2>&1 || echo refused; grep -c "CapBnd.*ffffffff" /proc/self/status'
     done = {'securityContext': {'privileged': False}}
     await world.create(name, 'sh', '-c', script, container=done)
+    await world.until(name, ended)
     text = await says(world, name, 'refused')
     assert text.endswith('0\n')
 
 
 @scenario(
     'Security Context when creating containers with AllowPrivilegeEscalation should not allow privilege escalation when false',
-    root=True,
+    needs=('root',),
 )
 async def no_escalation(world: World, name: str) -> None:
     shared = {'volumeMounts': [{'name': 'v', 'mountPath': '/v'}], 'image': 'python'}
@@ -347,7 +349,7 @@ async def a_token_is_declined(world: World, name: str) -> None:
         assert mounted is (pod if pod is not None else account is not False), (account, pod)
 
 
-@scenario('ServiceAccounts should mount projected service account token', root=True)
+@scenario('ServiceAccounts should mount projected service account token', needs=('root',))
 async def a_projected_token(world: World, name: str) -> None:
     token = {'serviceAccountToken': {'path': 'token', 'expirationSeconds': 600, 'audience': 'vault'}}
     volumes = [{'name': 'v', 'projected': {'sources': [token]}}]
@@ -389,9 +391,11 @@ async def proxies(world: World, name: str) -> None:
         f'{base}/services/{name}:http/proxy/': 'foo', f'{base}/services/{name}:second/proxy/some/path': 'bar',
         f'{base}/services/{name}:80/proxy/': 'foo', f'{base}/services/{name}:81/proxy/': 'bar',
     }  # fmt: skip
-    async with asyncio.timeout(WITHIN_S):
-        while not (await world.client.get(ENDPOINTS, name, world.namespace)).get('subsets'):
-            await asyncio.sleep(0.05)
+    await until(
+        lambda: world.client.list(ENDPOINTS, world.namespace, field_selector=f'metadata.name={name}'),
+        lambda found: any(subset.get('addresses') for held in found.items for subset in held.get('subsets') or ()),
+        **PATIENTLY,
+    )
     for path, said in expected.items():
         for method in ('GET', 'POST', 'PUT', 'PATCH', 'DELETE', 'OPTIONS'):
             answer = await world.client.request(method, path)
@@ -400,8 +404,8 @@ async def proxies(world: World, name: str) -> None:
 
 
 @pytest.fixture(scope='module')
-def ends(cluster: LocalCluster) -> Ends:
-    return scenarios.run(cluster)
+def ends(request: pytest.FixtureRequest, cluster: LocalCluster) -> Ends:
+    return scenarios.run(request, cluster)
 
 
 @pytest.mark.parametrize('name', scenarios.rows())

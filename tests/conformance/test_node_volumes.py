@@ -12,19 +12,20 @@ import base64
 import os
 from collections.abc import Iterator
 from dataclasses import dataclass, field
+from functools import partial
 
 import pytest
 
 from kcore.meta.gvk import CONFIGMAPS, SECRETS
 from kcore.meta.objects import Obj
 from tests.conformance.pods import WITH_IMAGES, World, first, open_world
+from tests.conformance.scenarios import at_once, judge, selected
 from tests.e2e.conftest import LocalCluster
 from tests.hush import MARK, hushed
 
-pytestmark = [pytest.mark.e2e, pytest.mark.timeout(180)]
+pytestmark = [pytest.mark.e2e, pytest.mark.timeout(180), pytest.mark.needs('userns')]
 conformance = pytest.mark.conformance
 
-AT_ONCE = 24
 USER = 1000
 DATA = {'data-1': 'value-1', 'data-2': 'value-2', 'data-3': 'value-3'}
 CPU, MEMORY = {'requests': {'cpu': '250m', 'memory': '32Mi'}, 'limits': {'cpu': '1250m', 'memory': '64Mi'}}, None
@@ -195,13 +196,7 @@ async def outcome(world: World, row: Row, pod: str) -> str:
     return text
 
 
-async def run_all(cluster: LocalCluster) -> dict[str, str | BaseException]:
-    limit = asyncio.Semaphore(AT_ONCE)
-
-    async def one(world: World, n: int, row: Row) -> str:
-        async with limit:
-            return await outcome(world, row, f'p{n}')
-
+async def run_all(cluster: LocalCluster, rows: list[Row]) -> dict[str, str | BaseException]:
     async with open_world(cluster) as world, open_world(cluster) as other:
         secret = {k: base64.b64encode(hushed(v).encode()).decode() for k, v in DATA.items()}
         await world.make(CONFIGMAPS, 'o', data=DATA)
@@ -209,24 +204,22 @@ async def run_all(cluster: LocalCluster) -> dict[str, str | BaseException]:
         await world.make(CONFIGMAPS, 'binary', data={'text': 'value'}, binaryData={'dump.bin': '3sr+utD+/w=='})
         await world.make(SECRETS, 'twin', stringData={'k': hushed('mine')})
         await other.make(SECRETS, 'twin', stringData={'k': hushed('theirs')})
-        rows = [r for r in ROWS if not r.needs_root or os.geteuid() == 0]
-        ends = await asyncio.gather(*(one(world, n, r) for n, r in enumerate(rows)), return_exceptions=True)
+        ends = await at_once({n: partial(outcome, world, row, f'p{n}') for n, row in enumerate(rows)})
         return {r.name: e.replace(f'p{n}', '{pod}').replace(MARK, '') if isinstance(e, str) else e
-                for n, (r, e) in enumerate(zip(rows, ends, strict=True))}  # fmt: skip
+                for n, (r, e) in enumerate(zip(rows, ends.values(), strict=True))}  # fmt: skip
 
 
 @pytest.fixture(scope='module')
-def outcomes(cluster: LocalCluster) -> dict[str, str | BaseException]:
-    return asyncio.run(run_all(cluster))
+def outcomes(request: pytest.FixtureRequest, cluster: LocalCluster) -> dict[str, str | BaseException]:
+    return asyncio.run(run_all(cluster, [item.callspec.params['row'] for item in selected(request)]))
 
 
 def marks(row: Row) -> list[pytest.MarkDecorator]:
-    return [conformance(f'[sig-storage] {row.name}'), *([pytest.mark.as_root] if row.needs_root else ())]
+    return [conformance(f'[sig-storage] {row.name}'), *([pytest.mark.needs('root')] if row.needs_root else ())]
 
 
 @pytest.mark.parametrize('row', [pytest.param(r, id=r.name, marks=marks(r)) for r in ROWS])
 def test_a_pod_finds_its_volumes_as_described(outcomes: dict[str, str | BaseException], row: Row) -> None:
     found = outcomes[row.name]
-    if isinstance(found, BaseException):
-        raise AssertionError(f'{type(found).__name__}: {found}') from found
+    judge(found)
     assert found.rstrip('\n') == row.prints.rstrip('\n')

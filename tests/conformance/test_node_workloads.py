@@ -3,7 +3,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import sys
 from collections.abc import Callable
 from typing import Any
@@ -13,9 +12,10 @@ import pytest
 from kcontrol.kinds import JOBS, REPLICATIONCONTROLLERS
 from kcore.meta.gvk import CONFIGMAPS, PODS, REPLICASETS, Resource
 from kcore.meta.objects import Obj
-from tests.conformance.pods import WITHIN_S, World, condition, first, open_world, says
+from tests.conformance.pods import PATIENTLY, World, condition, first, open_world, says
 from tests.conformance.scenarios import Ends, Scenario, Scenarios
 from tests.e2e.conftest import LocalCluster
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.e2e, pytest.mark.timeout(180)]
 scenarios = Scenarios()
@@ -29,27 +29,23 @@ def template(name: str, *command: str, policy: str = 'Never', **container: Any) 
 
 
 async def job_until(world: World, name: str, holds: Callable[[Obj], Any]) -> Obj:
-    async with asyncio.timeout(WITHIN_S):
-        while not holds(job := await world.client.get(JOBS, name, world.namespace)):
-            await asyncio.sleep(0.1)
-    return job
+    return await until(lambda: world.client.get(JOBS, name, world.namespace), holds, **PATIENTLY)
 
 
 async def pods_of(world: World, name: str, count: int, holds: Callable[[Obj], Any]) -> list[Obj]:
     """The workload's pods, once there are so many for which `holds`."""
-    async with asyncio.timeout(WITHIN_S):
-        while True:
-            listed = await world.client.list(PODS, world.namespace, label_selector=f'app={name}')
-            found = [p for p in listed.items if holds(p)]
-            if len(found) >= count:
-                return found
-            await asyncio.sleep(0.1)
+
+    async def matching() -> list[Obj]:
+        listed = await world.client.list(PODS, world.namespace, label_selector=f'app={name}')
+        return [p for p in listed.items if holds(p)]
+
+    return await until(matching, lambda found: len(found) >= count, **PATIENTLY)
 
 
 # --- Jobs
 
 
-@scenario('Job should run a job to completion when tasks sometimes fail and are locally restarted')
+@scenario('Job should run a job to completion when tasks sometimes fail and are locally restarted', needs=('userns',))
 async def tasks_are_restarted(world: World, name: str) -> None:
     script = 'if [ -e /d/once ]; then exit 0; else touch /d/once; exit 1; fi'
     pod = template(name, 'sh', '-c', script, policy='OnFailure', volumeMounts=[{'name': 'd', 'mountPath': '/d'}])
@@ -62,7 +58,7 @@ async def tasks_are_restarted(world: World, name: str) -> None:
     assert restarts == [1, 1, 1, 1]
 
 
-@scenario('Job should create pods for an Indexed job with completion indexes and specified hostname')
+@scenario('Job should create pods for an Indexed job with completion indexes and specified hostname', needs=('userns',))
 async def an_indexed_job(world: World, name: str) -> None:
     pod = template(name, 'sh', '-c', 'echo "$JOB_COMPLETION_INDEX $(hostname)"')
     await world.make(
@@ -122,8 +118,10 @@ def serving(resource: Resource) -> Scenario:
     return run
 
 
-scenario('ReplicaSet should serve a basic image on each replica with a public image')(serving(REPLICASETS))
-scenario('ReplicationController should serve a basic image on each replica with a public image')(
+scenario('ReplicaSet should serve a basic image on each replica with a public image', needs=('userns',))(
+    serving(REPLICASETS)
+)
+scenario('ReplicationController should serve a basic image on each replica with a public image', needs=('userns',))(
     serving(REPLICATIONCONTROLLERS)
 )
 
@@ -148,7 +146,10 @@ print('verified', claims['sub'])
 """
 
 
-@scenario('ServiceAccounts ServiceAccountIssuerDiscovery should support OIDC discovery of service account issuer')
+@scenario(
+    'ServiceAccounts ServiceAccountIssuerDiscovery should support OIDC discovery of service account issuer',
+    needs=('userns',),
+)
 async def the_issuer_is_discovered(world: World, name: str) -> None:
     token = {'serviceAccountToken': {'path': 'token', 'audience': 'oidc-discovery-test'}}
     volumes = [{'name': 't', 'projected': {'sources': [token]}}]
@@ -168,6 +169,7 @@ except client.ApiException as e:
 """
 
 
+@pytest.mark.needs('userns')
 async def test_an_official_client_configures_itself_in_a_pod(cluster: LocalCluster) -> None:
     async with open_world(cluster) as world:
         await world.create('p', sys.executable, '-c', IN_CLUSTER)
@@ -177,8 +179,8 @@ async def test_an_official_client_configures_itself_in_a_pod(cluster: LocalClust
 
 
 @pytest.fixture(scope='module')
-def ends(cluster: LocalCluster) -> Ends:
-    return scenarios.run(cluster)
+def ends(request: pytest.FixtureRequest, cluster: LocalCluster) -> Ends:
+    return scenarios.run(request, cluster)
 
 
 @pytest.mark.parametrize('name', scenarios.rows())

@@ -9,7 +9,8 @@ from __future__ import annotations
 import asyncio
 import json
 import sys
-from collections.abc import Awaitable, Callable
+from contextlib import closing
+from functools import partial
 from typing import Any
 from urllib.parse import urlencode
 
@@ -18,29 +19,34 @@ import pytest
 from kclient.errors import ApiError
 from kcore.meta.gvk import DEPLOYMENTS, NODES, PODS, SERVICES
 from kcore.meta.objects import Obj
-from tests.conformance.pods import WITHIN_S, World, condition, says
+from tests.conformance.pods import PATIENTLY, WITHIN_S, World, condition, says
 from tests.conformance.scenarios import Ends, Scenarios
 from tests.e2e.conftest import LocalCluster
+from tests.support import waiting
+from tests.support.ports import free_port
 
-pytestmark = [pytest.mark.e2e, pytest.mark.timeout(180)]
+pytestmark = [pytest.mark.e2e, pytest.mark.timeout(180), pytest.mark.needs('userns')]
 scenarios = Scenarios()
 scenario = scenarios.add
 HTTP, UDP = 8080, 8081
 OFTEN = 15
+until = partial(waiting.until, **PATIENTLY)
 
 
 # --- who answers at an address
 
 
-async def serve(world: World, app: str, count: int = 1, ports: Any = (), **spec: Any) -> list[str]:
+async def serve(
+    world: World, app: str, count: int = 1, ports: Any = (), *, http: int = HTTP, udp: int = UDP, **spec: Any
+) -> list[str]:
     """Addresses of pods that say their names; they are ready."""
     names = [f'{app}-{n}' for n in range(count)]
-    args = ['netexec', f'--http-port={HTTP}', f'--udp-port={UDP}']
+    args = ['netexec', f'--http-port={http}', f'--udp-port={udp}']
     for name in names:
         meta = {'name': name, 'namespace': world.namespace, 'labels': {'app': app}}
         container = {
             'name': 'c', 'image': 'agnhost', 'args': args, 'ports': [*ports],
-            'readinessProbe': {'httpGet': {'path': '/healthz', 'port': HTTP}, 'periodSeconds': 1},
+            'readinessProbe': {'httpGet': {'path': '/healthz', 'port': http}, 'periodSeconds': 1},
         }  # fmt: skip
         body = {'terminationGracePeriodSeconds': 1, 'containers': [container], **spec}
         await world.client.create(PODS, {'metadata': meta, 'spec': body})
@@ -65,25 +71,14 @@ async def node_address(world: World) -> str:
     return next(a['address'] for a in node['status']['addresses'] if a['type'] == 'InternalIP')
 
 
-async def dial(by: str, host: str, port: int, tries: int = 1, protocol: str = 'http') -> list[str]:
+async def dial(by: str, host: str, port: int, tries: int = 1, protocol: str = 'http', *, at: int = HTTP) -> list[str]:
     """Who answers the pod at `by`; empty where nobody does."""
     query = {'host': host, 'port': port, 'tries': tries, 'protocol': protocol, 'request': 'hostname'}
-    reader, writer = await asyncio.open_connection(by, HTTP)
-    writer.write(f'GET /dial?{urlencode(query)} HTTP/1.1\r\nHost: x\r\n\r\n'.encode())
-    async with asyncio.timeout(WITHIN_S):
-        body = (await reader.read()).partition(b'\r\n\r\n')[2]
-    writer.close()
+    reader, writer = await asyncio.open_connection(by, at)
+    with closing(writer):
+        writer.write(f'GET /dial?{urlencode(query)} HTTP/1.1\r\nHost: x\r\n\r\n'.encode())
+        body = (await asyncio.wait_for(reader.read(), WITHIN_S)).partition(b'\r\n\r\n')[2]
     return list(json.loads(body)['responses'])
-
-
-async def until(ask: Callable[[], Awaitable[Any]], wanted: Callable[[Any], bool]) -> None:
-    found = None
-    try:
-        async with asyncio.timeout(WITHIN_S):
-            while not wanted(found := await ask()):
-                await asyncio.sleep(0.05)
-    except TimeoutError:
-        raise AssertionError(f'the last answer was {found!r}') from None
 
 
 async def reaches(by: str, host: str, port: int, *pods: str, protocol: str = 'http') -> None:
@@ -162,16 +157,16 @@ async def one_port_of_two_protocols(world: World, name: str) -> None:
     'HostPort validates that there is no conflict between pods with same hostPort but different hostIP and protocol [LinuxOnly]'
 )
 async def one_host_port_of_three_pods(world: World, name: str) -> None:
-    number, node = 54323, await node_address(world)
+    number, own, node = free_port(), free_port(), await node_address(world)
     places = (('127.0.0.1', 'TCP', HTTP), (node, 'TCP', HTTP), (node, 'UDP', UDP))
     pods = [f'{name}{n}' for n in range(len(places))]
     for pod, (ip, protocol, to) in zip(pods, places, strict=True):
         ports = [{'containerPort': to, 'hostPort': number, 'hostIP': ip, 'protocol': protocol}]
         await serve(world, pod, ports=ports)
-    [by] = await serve(world, name, hostNetwork=True)  # as upstream: 127.0.0.1 is the node's
+    [by] = await serve(world, name, http=own, udp=own, hostNetwork=True)  # as upstream: 127.0.0.1 is the node's
     for pod, (ip, protocol, _) in zip(pods, places, strict=True):
         way = 'udp' if protocol == 'UDP' else 'http'
-        await until(lambda i=ip, w=way: dial(by, i, number, 1, w), lambda found, pod=pod: found == [f'{pod}-0'])
+        await until(lambda i=ip, w=way: dial(by, i, number, 1, w, at=own), lambda found, pod=pod: found == [f'{pod}-0'])
 
 
 # --- Services that become others
@@ -358,8 +353,8 @@ async def _name(world: World, full: str, pod: str) -> str:
 
 
 @pytest.fixture(scope='module')
-def ends(cluster: LocalCluster) -> Ends:
-    return scenarios.run(cluster)
+def ends(request: pytest.FixtureRequest, cluster: LocalCluster) -> Ends:
+    return scenarios.run(request, cluster)
 
 
 @pytest.mark.parametrize('name', scenarios.rows())

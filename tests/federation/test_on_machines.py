@@ -13,7 +13,7 @@ import dns.query
 import pytest
 
 from kcore.meta.clusterset import moved, prefix_of
-from scripts.lab import Lab, unavailable
+from scripts.lab import Lab
 from scripts.labcluster import LabCluster, until
 from tests.containers import prober
 from tests.containers.test_network import settled
@@ -21,7 +21,7 @@ from tests.federation.objects import export, policy, service, weighted
 from tests.knode.mesh.test_mixed import PROTOCOLS, ask
 from tests.testing.objects import deployment, obj, pod_spec
 
-pytestmark = [pytest.mark.e2e, pytest.mark.timeout(500), pytest.mark.skipif(bool(unavailable()), reason=unavailable())]
+pytestmark = [pytest.mark.e2e, pytest.mark.timeout(500), pytest.mark.needs('lab')]
 CORE = '/api/v1/namespaces/default'
 FEDERATION = '/apis/federation.kubeling.dev/v1alpha1'
 

@@ -35,6 +35,7 @@ from kcore.meta.objects import annotations_of, get_condition, get_path, labels_o
 from kcore.meta.times import format_time
 from kctl.testing.site import SCHEDULER
 from tests.hush import MARK
+from tests.support import certificates
 
 VOLUMES = (
     'persistentvolumeclaimbinder', 'persistentvolumebinder', 'pvcprotection', 'pvprotection', 'ephemeralvolume',
@@ -219,16 +220,15 @@ def request(common: str, *groups: str, usages: tuple[str, ...], signer: str) -> 
 @pytest.fixture
 def signing(admin, tmp_path):
     """An authority of its own: certificate and key files."""
-    key, name = ec.generate_private_key(ec.SECP256R1()), x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, 'signer')])
-    start = admin.env.clock.wall() - timedelta(hours=1)
-    cert = (
-        x509.CertificateBuilder().subject_name(name).issuer_name(name).public_key(key.public_key()).serial_number(1)
-        .not_valid_before(start).not_valid_after(start + timedelta(days=30))
-        .add_extension(x509.BasicConstraints(ca=True, path_length=None), critical=True).sign(key, hashes.SHA256())
-    )  # fmt: skip
-    (tmp_path / 's.crt').write_bytes(cert.public_bytes(serialization.Encoding.PEM))
-    pem = serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
-    (tmp_path / 's.key').write_bytes(key.private_bytes(*pem))
+    key, now = certificates.new_key(), admin.env.clock.wall()
+    subject = certificates.subject_of('signer')
+    span = {'start': now - timedelta(hours=1), 'end': now + timedelta(days=30)}
+        certificates.subject_of('signer'),
+        {'start': now - timedelta(hours=1), 'end': now + timedelta(days=30)},
+    )
+    cert = certificates.certificate(subject, key, critical=[certificates.IS_CA], **span)
+    (tmp_path / 's.crt').write_bytes(certificates.pem(cert))
+    (tmp_path / 's.key').write_bytes(certificates.pem(key))
     paths = {'cluster_signing_cert_file': tmp_path / 's.crt', 'cluster_signing_key_file': tmp_path / 's.key'}
     return cert, paths
 
