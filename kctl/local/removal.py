@@ -11,7 +11,7 @@ from knode.removal import remove_tree
 LAYOUT_FILE = 'cluster.json'
 OWN = re.compile(
     r'\.lock|\.?((cluster|roster)\.json|kubeconfig|retired|mover-id)(\.[\w.]*tmp)?'
-    r'|pki(\.\d+)?|persistent-volumes|(api|store|node)-\d+(\.\w+)*'
+    r'|pki(\.\d+)?|persistent-volumes|(api|node)-\d+|store-\d+(\.\d+)?'
 )
 COMMON = frozenset({'images', 'logs', 'run'})
 """Folders of a cluster whose names other programs use, too. They stay in a directory that has other files."""

@@ -25,7 +25,12 @@ def test_a_process_has_ended_before_its_parent_reaps_it() -> None:
 
 
 @pytest.mark.parametrize(
-    ('others', 'kept'), [((), []), (('thesis.tex', 'images/cat.png'), ['images', 'logs', 'thesis.tex'])]
+    ('others', 'kept'),
+    [
+        ((), []),
+        (('thesis.tex', 'images/cat.png'), ['images', 'logs', 'thesis.tex']),
+        (('api-2.yaml', 'node-18.tar.gz', 'store-1.bak'), ['api-2.yaml', 'logs', 'node-18.tar.gz', 'store-1.bak']),
+    ],
 )
 def test_only_the_files_of_the_cluster_are_deleted(tmp_path: Path, others: tuple[str, ...], kept: list[str]) -> None:
     data = tmp_path / 'data'
