@@ -19,7 +19,7 @@ NODES_MAX = 1_000
 """Expressions in one template."""
 
 _STEP = re.compile(
-    r"""(?P<deep>\.\.)?\.?(?:(?P<name>(?:\\.|[\w$@-])+)|(?P<star>\*)|\[(?P<bracket>(?:'[^']*'|"[^"]*"|[^\]\[]|\[[^\]]*\])*)\])"""
+    r"""(?P<deep>\.\.)?\.?(?:(?P<name>(?:\\.|[\w$@/-])+)|(?P<star>\*)|\[(?P<bracket>(?:'[^']*'|"[^"]*"|[^\]\[]|\[[^\]]*\])*)\])"""
 )
 _FILTER = re.compile(r'\?\(\s*(?P<left>@[^=!<>]*?)\s*(?:(?P<op>==|!=|<=|>=|<|>)\s*(?P<right>.+?))?\s*\)\Z')
 _SLICE = re.compile(r'(-?\d*):(-?\d*)(?::(-?\d+))?\Z')
@@ -173,7 +173,7 @@ def _holds(bracket: str, root: Any, item: Any) -> bool:
     if not parsed['op']:
         return bool(left)
     if not left:
-        return parsed['op'] == '!='
+        return False
     right_text = parsed['right'].strip()
     if right_text[:1] in ('@', '$'):
         right = (find(right_text, root, item) or [None])[0]

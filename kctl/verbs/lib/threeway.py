@@ -72,6 +72,8 @@ class _Diff:
             if inner:
                 changes.append({by: item[by], **inner})
         changes += [{'$patch': 'delete', by: name} for name in before if name not in names and name in known]
-        if not changes:
-            return {}
-        return {key: changes, f'$setElementOrder/{key}': [{by: name} for name in names]}
+        order = {f'$setElementOrder/{key}': [{by: name} for name in names]}
+        if changes:
+            return {key: changes, **order}
+        asked = dict.fromkeys(names)
+        return {} if [name for name in known if name in asked] == list(asked) else order

@@ -47,9 +47,7 @@ LIST = {
     ],
 )
 def test_a_template_prints(template, text):
-    assert (
-        jsonpath.render(template.replace(r'\.io/x', r'\.io\/x') if 'labels.app' in template else template, LIST) == text
-    )
+    assert jsonpath.render(template, LIST) == text
 
 
 @pytest.mark.parametrize('template', ['{.items', '{range .items[*]}', '{end}', '{.items[x]}', '{.a b}', '{.items[?(]}'])
