@@ -10,16 +10,17 @@ import asyncio
 import copy
 from collections.abc import AsyncGenerator, Callable, Mapping
 from typing import Any, Self
+from urllib.parse import quote
 
 import aiohttp
 import orjson
 
-from kclient.errors import ApiError, Timeout, Unavailable, failure, from_status
+from kclient.errors import ApiError, BadRequest, Timeout, Unavailable, failure, from_status
 from kclient.kubeconfig import ClientConfig
 from kclient.model import ObjectList, PatchKind, Propagation, WatchEvent
 from kclient.transport import READS, WATCHES, Call, HttpTransport, Observer
 from kcore.env import Env
-from kcore.meta.gvk import Resource
+from kcore.meta.gvk import BadNameError, Resource
 from kcore.meta.objects import Obj
 from kcore.turns import Turns
 
@@ -106,7 +107,7 @@ class Client:
 
     async def get(self, r: Resource, name: str, namespace: str | None = None, *, subresource: str | None = None) -> Obj:
         """Raises NotFound."""
-        return await self._json('GET', r.path(namespace, name, subresource))
+        return await self._json('GET', _path(r, namespace, name or '', subresource))
 
     async def list(
         self,
@@ -132,7 +133,7 @@ class Client:
         )
         params.update({'continue': continue_} if continue_ else {})
         headers = {'Accept': _PARTIAL_LIST} if metadata_only else None
-        body = await self._json('GET', r.path(namespace), params=params, headers=headers)
+        body = await self._json('GET', _path(r, namespace), params=params, headers=headers)
         meta = body.get('metadata') or {}
         items = body.get('items') or []
         for item in items:
@@ -146,13 +147,13 @@ class Client:
         Raises AlreadyExists, Forbidden (also for a namespace that is terminating), Invalid.
         """
         meta = obj.get('metadata') or {}
-        target = name or meta.get('name') if subresource else None
-        return await self._json('POST', r.path(meta.get('namespace'), target, subresource), body=_typed(r, obj))
+        target = name or meta.get('name') or '' if subresource else None
+        return await self._json('POST', _path(r, meta.get('namespace'), target, subresource), body=_typed(r, obj))
 
     async def update(self, r: Resource, obj: Obj, *, subresource: str | None = None) -> Obj:
         """Replace; with metadata.resourceVersion only that revision. Raises Conflict, NotFound, Invalid."""
         meta = obj['metadata']
-        path = r.path(meta.get('namespace'), meta['name'], subresource)
+        path = _path(r, meta.get('namespace'), meta['name'] or '', subresource)
         return await self._json('PUT', path, body=_typed(r, obj))
 
     async def patch(
@@ -170,7 +171,7 @@ class Client:
         """A merge patch with metadata.resourceVersion inside is conditional. Raises Conflict, NotFound, Invalid."""
         params = _params(fieldManager=field_manager, force='true' if force else '')
         headers = {'Content-Type': _PATCH_TYPES[kind]}
-        path = r.path(namespace, name, subresource)
+        path = _path(r, namespace, name or '', subresource)
         return await self._json('PATCH', path, params=params, body=patch, headers=headers)
 
     async def delete(
@@ -189,7 +190,9 @@ class Client:
         Raises NotFound, and Conflict when `uid` or `resource_version` do not match.
         """
         return await self._json(
-            'DELETE', r.path(namespace, name), body=_delete_options(grace_period_s, propagation, uid, resource_version)
+            'DELETE',
+            _path(r, namespace, name or ''),
+            body=_delete_options(grace_period_s, propagation, uid, resource_version),
         )
 
     async def delete_collection(
@@ -207,7 +210,7 @@ class Client:
         params = _params(labelSelector=label_selector, fieldSelector=field_selector, limit=str(limit) if limit else '')
         params.update({'continue': continue_} if continue_ else {})
         options = _delete_options(None, propagation, None, None)
-        return await self._json('DELETE', r.path(namespace), params=params, body=options)
+        return await self._json('DELETE', _path(r, namespace), params=params, body=options)
 
     async def watch(
         self,
@@ -240,7 +243,7 @@ class Client:
         params |= {'watch': 'true', 'timeoutSeconds': str(max(1, int(lasting)))}
         params |= {'sendInitialEvents': 'true', 'resourceVersionMatch': 'NotOlderThan'} if initial_events else {}
         headers = {'Accept': _PARTIAL} if metadata_only else {}
-        call = Call('GET', r.path(namespace), params, headers=headers, deadline_s=REQUEST_DEADLINE_S, lane=WATCHES)
+        call = Call('GET', _path(r, namespace), params, headers=headers, deadline_s=REQUEST_DEADLINE_S, lane=WATCHES)
         response = await self._transport.send(call)
         silence = asyncio.get_running_loop().call_later(lasting + WATCH_SILENCE_S, _give_up, response)
         try:
@@ -306,6 +309,15 @@ class Client:
         except orjson.JSONDecodeError as e:
             raise Unavailable(failure(503, 'ServiceUnavailable', f'{method} {path}: answer is not JSON: {e}')) from e
         return decoded if isinstance(decoded, dict) else {'items': decoded}
+
+
+def _path(r: Resource, namespace: str | None, name: str | None = None, subresource: str | None = None) -> str:
+    """Raises BadRequest for a name that would address the collection or another object."""
+    try:
+        path = r.path(namespace, name)
+    except BadNameError as e:
+        raise BadRequest(failure(400, 'BadRequest', str(e))) from e
+    return quote(path, safe='/:@') + (f'/{subresource}' if subresource else '')
 
 
 def _params(**named: str) -> dict[str, str]:

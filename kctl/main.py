@@ -16,6 +16,7 @@ from typing import Any
 import click
 
 from kcore import KUBERNETES, __version__, imports
+from kcore.meta.gvk import BadNameError
 from kctl.verbs.lib.errors import CliError, Refused, Unreachable
 from kctl.verbs.lib.session import Flags
 
@@ -119,7 +120,7 @@ def main(args: Sequence[str] | None = None) -> int:
         return _fail(f"error: {e.format_message()}\nSee '{name} --help' for usage.")
     except click.ClickException as e:
         return _fail(f'error: {e.format_message()}')
-    except CliError as e:
+    except (CliError, BadNameError) as e:
         return _fail(f'error: {e}')
     except Refused as e:
         return _fail(e.text())

@@ -5,6 +5,21 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 
 
+class BadNameError(ValueError):
+    """A name that would make a URL path address something else than the named object."""
+
+
+def path_segment(name: str, what: str = 'resource name') -> str:
+    """Returns `name`, or raises BadNameError. Source of the rules: client-go, rest.IsValidPathSegmentName."""
+    if not name:
+        raise BadNameError(f'{what} may not be empty')
+    if name in ('.', '..'):
+        raise BadNameError(f'invalid {what} "{name}": may not be {name!r}')
+    if '/' in name or '%' in name:
+        raise BadNameError(f"invalid {what} \"{name}\": may not contain '/' or '%'")
+    return name
+
+
 @dataclass(frozen=True, slots=True)
 class Resource:
     """One REST resource: enough to build its URLs and to fill in apiVersion and kind."""
@@ -28,12 +43,18 @@ class Resource:
         return f'{self.plural}.{self.group}' if self.group else self.plural
 
     def path(self, namespace: str | None = None, name: str | None = None, subresource: str | None = None) -> str:
-        """URL path; without `namespace` a namespaced resource is addressed across all namespaces."""
+        """URL path, not yet quoted. Without `namespace` a namespaced resource is addressed across all namespaces.
+
+        Only `name=None` means the collection. Raises BadNameError, also for an empty name.
+        """
         parts = ['/apis', self.group, self.version] if self.group else ['/api', self.version]
         if self.namespaced and namespace:
-            parts += ['namespaces', namespace]
+            parts += ['namespaces', path_segment(namespace, 'namespace')]
         parts.append(self.plural)
-        parts += [p for p in (name, subresource) if p]
+        if name is not None:
+            parts.append(path_segment(name))
+        if subresource:
+            parts.append(subresource)
         return '/'.join(parts)
 
     def __str__(self) -> str:

@@ -14,7 +14,7 @@ from kctl.verbs.lib import manifests
 from kctl.verbs.lib.durations import seconds
 from kctl.verbs.lib.errors import CliError, Refused
 from kctl.verbs.lib.session import Session, Verb, say, warn, with_session
-from kctl.verbs.lib.targets import Target, expand, parse
+from kctl.verbs.lib.targets import Target, expand, in_files, parse
 
 POLL_S = 0.1
 """First pause between looks whether an object is gone; it doubles up to a second."""
@@ -47,7 +47,7 @@ def command(session: Session, **options: Any) -> int:
     """Delete objects: `delete pod x`, `delete -f file`, `delete pods -l app=x`."""
     deadline = seconds(options['timeout'])
     body = _options(options)
-    targets, code = _targets(session, options)
+    targets, code = _targets(session, options), 0
     deleted: list[tuple[Target, str]] = []
     for target in targets:
         try:
@@ -59,7 +59,7 @@ def command(session: Session, **options: Any) -> int:
             continue
         say(_sentence(target, options))
         deleted.append((target, _uid(answer)))
-    if not targets and not code:
+    if not targets:
         say('No resources found')
     if options['wait'] and not (options['force'] and body.get('gracePeriodSeconds') == 0):
         _await_gone(session, deleted, deadline)
@@ -81,13 +81,10 @@ def _options(options: dict[str, Any]) -> Obj:
     return body | ({'gracePeriodSeconds': grace} if grace >= 0 else {})
 
 
-def _targets(session: Session, options: dict[str, Any]) -> tuple[Sequence[Target], int]:
-    """What to delete, and the exit code so far."""
+def _targets(session: Session, options: dict[str, Any]) -> Sequence[Target]:
+    """The objects to delete. Each has a name."""
     if options['files']:
-        found = [
-            manifests.resolve(session, m) for m in manifests.read(options['files'], recursive=options['recursive'])
-        ]
-        return [Target(k, o['metadata'].get('name'), o['metadata'].get('namespace')) for k, o in found], 0
+        return in_files(session, options)
     given = parse(session, options['args'])
     chosen = options['selector'] or options['field_selector'] or options['all_']
     if any(t.name is None for t in given) and not chosen:
@@ -97,7 +94,7 @@ def _targets(session: Session, options: dict[str, Any]) -> tuple[Sequence[Target
     if chosen and any(t.name is not None for t in given):
         raise CliError('name cannot be provided when a selector is specified')
     if not chosen:
-        return given, 0
+        return given
     found_objects = expand(
         session,
         given,
@@ -105,7 +102,7 @@ def _targets(session: Session, options: dict[str, Any]) -> tuple[Sequence[Target
         fields=options['field_selector'],
         all_namespaces=options['all_namespaces'],
     )
-    return [t for t, _ in found_objects], 0
+    return [t for t, _ in found_objects]
 
 
 def _sentence(target: Target, options: dict[str, Any]) -> str:

@@ -12,7 +12,7 @@ from kctl.verbs.lib.describers import DESCRIBERS, GENERIC
 from kctl.verbs.lib.describers.page import Page
 from kctl.verbs.lib.errors import Refused
 from kctl.verbs.lib.session import Session, Verb, say, warn, with_session
-from kctl.verbs.lib.targets import Target, expand, parse
+from kctl.verbs.lib.targets import Target, expand, in_files, parse
 
 
 @click.command('describe', cls=Verb)
@@ -24,11 +24,7 @@ from kctl.verbs.lib.targets import Target, expand, parse
 @click.option('-A', '--all-namespaces', is_flag=True)
 def command(session: Session, **options: Any) -> int:
     """Show details: `describe pod x`, `describe nodes`, `describe -l app=x pods`."""
-    if options['files']:
-        resolved = [manifests.resolve(session, m) for m in manifests.read(options['files'])]
-        targets = [Target(k, o['metadata'].get('name'), o['metadata'].get('namespace')) for k, o in resolved]
-    else:
-        targets = parse(session, options['args'])
+    targets = in_files(session, options) if options['files'] else parse(session, options['args'])
     found: list[tuple[Target, Obj]] = []
     code = 0
     for target in targets:

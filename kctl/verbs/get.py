@@ -13,7 +13,7 @@ from kctl import printers
 from kctl.verbs.lib import history, manifests
 from kctl.verbs.lib.errors import CliError, Refused
 from kctl.verbs.lib.session import Session, Verb, say, warn, with_session
-from kctl.verbs.lib.targets import Target, parse
+from kctl.verbs.lib.targets import Target, in_files, parse
 
 T = TypeVar('T')
 
@@ -46,13 +46,7 @@ def command(session: Session, **options: Any) -> int | None:
     if form not in FORMATS:
         raise CliError(f'unable to match a printer suitable for the output format "{form}"')
     request = Getting(session, options)
-    if options['files']:
-        found = [
-            manifests.resolve(session, m) for m in manifests.read(options['files'], recursive=options['recursive'])
-        ]
-        targets = [Target(k, o['metadata'].get('name'), o['metadata'].get('namespace')) for k, o in found]
-    else:
-        targets = parse(session, options['args'])
+    targets = in_files(session, options) if options['files'] else parse(session, options['args'])
     if options['watch'] or options['watch_only']:
         return request.watch(targets)
     if form in ('', 'wide'):

@@ -10,7 +10,7 @@ from kcore.meta.objects import spec_of
 from kctl.verbs.lib import manifests
 from kctl.verbs.lib.errors import CliError, Refused
 from kctl.verbs.lib.session import Session, Verb, say, warn, with_session
-from kctl.verbs.lib.targets import Target, expand, parse
+from kctl.verbs.lib.targets import Target, expand, in_files, parse
 
 MERGE = {'Content-Type': 'application/merge-patch+json'}
 
@@ -26,13 +26,7 @@ MERGE = {'Content-Type': 'application/merge-patch+json'}
 @click.option('--all', 'all_', is_flag=True)
 def command(session: Session, **options: Any) -> int:
     """Set a new size: `scale deployment hello --replicas=3`."""
-    if options['files']:
-        found = [
-            manifests.resolve(session, m) for m in manifests.read(options['files'], recursive=options['recursive'])
-        ]
-        targets = [Target(k, o['metadata'].get('name'), o['metadata'].get('namespace')) for k, o in found]
-    else:
-        targets = parse(session, options['args'])
+    targets = in_files(session, options) if options['files'] else parse(session, options['args'])
     if any(t.name is None for t in targets) and not (options['selector'] or options['all_']):
         raise CliError('resource(s) were provided, but no name was specified')
     code = 0

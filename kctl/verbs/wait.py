@@ -11,7 +11,7 @@ from kctl.verbs.lib.conditions import predicate
 from kctl.verbs.lib.durations import seconds
 from kctl.verbs.lib.errors import CliError, Refused
 from kctl.verbs.lib.session import Session, Verb, say, warn, with_session
-from kctl.verbs.lib.targets import Target, expand, parse
+from kctl.verbs.lib.targets import Target, expand, in_files, parse
 from kctl.verbs.lib.watching import states
 
 WEEK_S = 7 * 24 * 3600.0
@@ -53,10 +53,7 @@ def command(session: Session, **options: Any) -> int:
 
 def _targets(session: Session, options: dict[str, Any]) -> list[Target]:
     if options['files']:
-        found = [
-            manifests.resolve(session, m) for m in manifests.read(options['files'], recursive=options['recursive'])
-        ]
-        return [Target(k, o['metadata'].get('name'), o['metadata'].get('namespace')) for k, o in found]
+        return in_files(session, options)
     given = parse(session, options['args'])
     if options['what'] == 'create' or (options['what'] != 'delete' and all(t.name for t in given)):
         if options['what'] != 'create':

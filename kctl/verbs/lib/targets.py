@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
+from kcore.meta.gvk import path_segment
 from kcore.meta.objects import Obj
 from kctl.verbs.lib.errors import CliError
 
@@ -22,6 +23,10 @@ class Target:
     name: str | None = None
     namespace: str | None = None
     """None for a cluster-scoped object."""
+
+    def __post_init__(self) -> None:
+        if self.name is not None:
+            path_segment(self.name)  # a bad name ends the command before it has acted on the good ones
 
     @property
     def label(self) -> str:
@@ -42,6 +47,30 @@ def parse(session: Session, args: Sequence[str]) -> list[Target]:
     kinds = _kinds(session, args[0])
     names: Sequence[str | None] = args[1:] or [None]
     return [Target(k, n, session.namespace_for(k)) for k in kinds for n in names]
+
+
+def in_files(session: Session, options: Mapping[str, Any]) -> list[Target]:
+    """The objects that the manifests of `-f` name, as far as their labels there match `-l`. Raises CliError."""
+    from kcore.meta.selectors import SelectorError, parse_label_selector  # noqa: PLC0415 — most commands have no -f
+    from kctl.verbs.lib import manifests  # noqa: PLC0415
+
+    if options['args']:
+        raise CliError(
+            'when paths, URLs, or stdin is provided as input, you may not specify resource arguments as well'
+        )
+    if options.get('field_selector'):
+        raise CliError('--field-selector cannot be used with -f')
+    try:
+        selector = parse_label_selector(options['selector'])
+    except SelectorError as e:
+        raise CliError(f'the provided selector "{options["selector"]}" is not valid: {e}') from e
+    found = []
+    for manifest in manifests.read(options['files'], recursive=options['recursive']):
+        known, obj = manifests.resolve(session, manifest)
+        meta = obj['metadata']
+        if selector.matches(meta.get('labels')):
+            found.append(Target(known, str(meta.get('name') or ''), meta.get('namespace')))
+    return found
 
 
 def named(session: Session, args: Sequence[str], *, default_kind: str = '') -> list[Target]:
