@@ -223,9 +223,6 @@ def signing(admin, tmp_path):
     key, now = certificates.new_key(), admin.env.clock.wall()
     subject = certificates.subject_of('signer')
     span = {'start': now - timedelta(hours=1), 'end': now + timedelta(days=30)}
-        certificates.subject_of('signer'),
-        {'start': now - timedelta(hours=1), 'end': now + timedelta(days=30)},
-    )
     cert = certificates.certificate(subject, key, critical=[certificates.IS_CA], **span)
     (tmp_path / 's.crt').write_bytes(certificates.pem(cert))
     (tmp_path / 's.key').write_bytes(certificates.pem(key))
