@@ -44,6 +44,7 @@ for _verb in (cluster_end.list_, cluster_end.down, cluster_end.delete, cluster_r
 def up(data_dir: Path, example: str | None, *, with_parent: bool, merge_kubeconfig: bool, **wishes: Any) -> None:
     """Start the cluster and wait until it serves; does nothing when it already runs."""
     with imports.quickly():
+        from kcore import linux  # noqa: PLC0415
         from kctl.local import cluster, clusters, hints, launch, lock, merging  # noqa: PLC0415 — few verbs pay
         from kctl.local import up as starting  # noqa: PLC0415
         from kctl.local.example import run_example  # noqa: PLC0415
@@ -52,7 +53,7 @@ def up(data_dir: Path, example: str | None, *, with_parent: bool, merge_kubeconf
     env = Env.real()
     progress = Progress(env)
     layout = cluster.shape(data_dir.resolve(), env, **wishes)
-    owner = os.pidfd_open(os.getppid()) if with_parent else None
+    owner = linux.open_process(os.getppid()) if with_parent else None
     with lock.exclusive(layout, env, progress.say) as held:
         layout = cluster.shape(layout.data, env, **wishes)  # the holder of the lock may have changed it
         running = clusters.of(layout, env).get(clusters.SUPERVISOR)

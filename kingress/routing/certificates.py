@@ -13,6 +13,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 
 from kclient.certificates import alternative_names, key_pem, new_key, subject
+from kcore import linux
 
 Pair = tuple[bytes, bytes]
 """A certificate chain and its key, as PEM."""
@@ -31,7 +32,7 @@ def load(pair: Pair) -> ssl.SSLContext:
     """Raises ValueError."""
     if context := _loaded.get(pair):
         return context
-    context, descriptor = server_context(), os.memfd_create('certificate')
+    context, descriptor = server_context(), linux.memory_file('certificate')
     try:
         os.write(descriptor, b'\n'.join(pair))
         context.load_cert_chain(f'/proc/self/fd/{descriptor}', password='')  # without one OpenSSL would prompt

@@ -5,12 +5,14 @@ from __future__ import annotations
 import asyncio
 import os
 import signal
+import sys
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from tempfile import TemporaryFile
 from typing import IO
 
+from kcore import linux
 from kcore.env import Env
 from kcore.tasks import start_detached
 
@@ -50,8 +52,8 @@ async def run(env: Env, argv: Sequence[str], *, stdin: bytes = b'', pass_fds: Se
 
 
 def _buffer() -> IO[bytes]:
-    """A file in memory, where Python has them: it works on a full disk and keeps credentials off the disk."""
-    return os.fdopen(os.memfd_create('output'), 'r+b') if hasattr(os, 'memfd_create') else TemporaryFile()
+    """A file in memory, where the system has them: it works on a full disk and keeps credentials off the disk."""
+    return os.fdopen(linux.memory_file('output'), 'r+b') if sys.platform == 'linux' else TemporaryFile()
 
 
 def _tail(file: IO[bytes]) -> str:

@@ -13,6 +13,7 @@ import socket
 from collections.abc import Callable
 from typing import Any
 
+from kcore import linux
 from knode.netns import wire
 from knode.netns.netlink import NETLINK_SOCK_DIAG
 from knode.netns.router import PROBE_ADDRESS, Router
@@ -54,7 +55,7 @@ class Holder:
         """Whether processes of pods are there without an agent; their ends wake us."""
         for pid in keepers(self._name, self._machine):
             with contextlib.suppress(ProcessLookupError):
-                process = os.pidfd_open(pid)
+                process = linux.open_process(pid)
                 self._keepers.add(process)
                 self._selector.register(process, selectors.EVENT_READ, self._ended)
         return bool(self._keepers)

@@ -8,6 +8,7 @@ import signal
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
+from kcore import linux
 from knode.runtime.shim import host
 from knode.runtime.shim.contract import MARK
 
@@ -28,13 +29,13 @@ def _end_shim(state: State) -> int:
     if not state['start_ticks'] or host.start_ticks(state['pid']) != state['start_ticks']:
         return 0
     try:
-        process = os.pidfd_open(state['pid'])
+        process = linux.open_process(state['pid'])
     except ProcessLookupError:  # it ended by itself just now, and its zygote left no zombie
         return 0
     try:
         if host.start_ticks(state['pid']) != state['start_ticks']:
             return 0
-        signal.pidfd_send_signal(process, signal.SIGKILL)
+        linux.signal_process(process, signal.SIGKILL)
         ended = select.poll()
         ended.register(process, select.POLLIN)
         ended.poll()  # the first of a namespace ends after all others

@@ -1,0 +1,42 @@
+"""Calls of Linux that some builds of Python lack: those of conda-forge and uv are compiled against old headers.
+
+All builds take the same way, through the C library, so the way that is tested is the way that users take.
+Source: the manual pages memfd_create(2), pidfd_open(2) and pidfd_send_signal(2).
+"""
+
+from __future__ import annotations
+
+import ctypes
+import errno
+import os
+import sys
+
+_PIDFD_SEND_SIGNAL, _PIDFD_OPEN = 424, 434
+"""The numbers are the same on x86-64 and aarch64. glibc has had functions for these calls only since 2.36."""
+_MFD_CLOEXEC = 1
+_libc = ctypes.CDLL(None, use_errno=True)
+
+
+def memory_file(name: str) -> int:
+    """The descriptor of a new file that is on no disk. Raises OSError."""
+    return _call('memfd_create', name.encode(), _MFD_CLOEXEC)
+
+
+def open_process(pid: int) -> int:
+    """A descriptor that becomes readable when the process ends. Raises OSError, such as ProcessLookupError."""
+    return _call('syscall', *map(ctypes.c_long, (_PIDFD_OPEN, pid, 0)))
+
+
+def signal_process(descriptor: int, number: int) -> None:
+    """Send a signal to the process of `open_process`, never to a later one with its pid. Raises OSError."""
+    _call('syscall', *map(ctypes.c_long, (_PIDFD_SEND_SIGNAL, descriptor, number, 0, 0)))
+
+
+def _call(function: str, *arguments: object) -> int:
+    if sys.platform != 'linux' or not hasattr(_libc, function):
+        raise OSError(errno.ENOSYS, 'this needs Linux with glibc 2.27 or newer')
+    result: int = getattr(_libc, function)(*arguments)
+    if result < 0:
+        number = ctypes.get_errno()
+        raise OSError(number, os.strerror(number))
+    return result
