@@ -2,6 +2,8 @@
 
     bootstrap.py [--dev] ARGUMENTS-OF-PYTHON…
 
+KUBELING_VENV names another directory than `.venv`, absolute or relative to the checkout.
+
 Needs nothing but Python's standard library, and says in one sentence what is wrong when even that is not enough:
 it must therefore parse under any Python 3. The checkout is put on the path by a `.pth` file instead of an editable
 install: nothing has to be built, so nothing unlocked has to be fetched.
@@ -11,15 +13,20 @@ import fcntl
 import glob
 import hashlib
 import os
+import platform
 import subprocess
 import sys
 import time
 
 ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
-VENV = os.path.join(ROOT, '.venv')
+VENV = os.path.normpath(os.path.join(ROOT, os.environ.get('KUBELING_VENV') or '.venv'))
 BIN = os.path.join(VENV, 'bin')
 PYTHON = os.path.join(BIN, 'python')
-OLDEST = (3, 11)
+OLDEST, NEWEST, OLDEST_GLIBC = (3, 11), (3, 14), (2, 28)
+SUPPORTED = 'CPython %d.%d to %d.%d on Linux with glibc %d.%d or newer, on x86_64 or aarch64' % (
+    OLDEST + NEWEST + OLDEST_GLIBC
+)
+SELDOM_IMPORTED = r'site-packages/(.*/tests/|(fontTools|matplotlib|mpl_toolkits|mypyc?|numpy|PIL|setuptools)/)'
 KCTL = """#!/bin/sh
 '''exec' "$(dirname "$(readlink -f "$0")")/python" "$0" "$@"
 ' '''
@@ -37,7 +44,7 @@ def fail(sentence):
 
 
 def digest(lock):
-    """Of the lock file and the interpreter that .venv has, whoever runs this."""
+    """Of the lock file and the interpreter that the environment has, whoever runs this."""
     with open(lock, 'rb') as f:
         text = f.read()
     try:
@@ -63,10 +70,28 @@ def run(argv, step):
         fail(step + ' failed; what the command printed stands above.')
 
 
+def unsupported():
+    """What is different here from the systems for which every locked package has a wheel, or None."""
+    libc, version = platform.libc_ver()
+    if platform.python_implementation() != 'CPython':
+        return platform.python_implementation()
+    if sys.version_info[:2] > NEWEST:
+        return 'Python %d.%d' % sys.version_info[:2]
+    if 't' in getattr(sys, 'abiflags', ''):
+        return 'a free-threaded Python'
+    if platform.system() != 'Linux' or platform.machine() not in ('x86_64', 'aarch64'):
+        return platform.system() + ' on ' + platform.machine()
+    if libc != 'glibc':
+        return 'a Linux without glibc'
+    if tuple(map(int, version.split('.')[:2])) < OLDEST_GLIBC:
+        return 'glibc ' + version
+    return None
+
+
 def link(site):
     """Put the checkout on the interpreter's path, and `kctl` beside the interpreter."""
     with open(os.path.join(site, 'kubeling.pth'), 'w') as f:
-        f.write(os.path.relpath(ROOT, site) + '\n')
+        f.write(os.path.relpath(os.path.realpath(ROOT), os.path.realpath(site)) + '\n')
     kctl = os.path.join(BIN, 'kctl')
     with open(kctl, 'w') as f:
         f.write(KCTL)
@@ -74,28 +99,35 @@ def link(site):
 
 
 def install(lock, stamp):
-    name = os.path.basename(lock)
-    sys.stderr.write('· installing what ' + name + ' lists into .venv (first time only, about 20 s) … ')
+    name, folder, other = os.path.basename(lock), os.path.basename(VENV), unsupported()
+    if other:
+        sys.stderr.write('! Kubeling supports %s, and this is %s.\n' % (SUPPORTED, other))
+        sys.stderr.write('! pip may need compilers for C++ and Rust; see docs/install.md.\n')
+    sys.stderr.write('· installing what %s lists into %s (first time only, about 20 s) … ' % (name, folder))
     sys.stderr.flush()
     began = time.time()
     if not os.path.exists(PYTHON) or subprocess.call([PYTHON, '-c', 'import pip'], stderr=subprocess.DEVNULL):
         for stale in os.listdir(BIN) if os.path.isdir(BIN) else ():  # links to an interpreter that has gone
             if stale.startswith('python'):
                 os.remove(os.path.join(BIN, stale))
-        run([sys.executable, '-m', 'venv', VENV], 'making .venv (on Debian, is the package python3-venv installed?)')
+        run(
+            [sys.executable, '-m', 'venv', VENV],
+            'making %s (on Debian, is the package python3-venv installed?)' % folder,
+        )
     run(
         # The lock is complete. Without --no-deps pip also resolves requirements with extras (`httpx2[http2]`) on its
         # own, picks a newer release than the locked one and refuses it, since the lock has no hash of it.
         [PYTHON, '-m', 'pip', 'install', '--quiet', '--disable-pip-version-check', '--no-deps', '--require-hashes']
-        + ['-r', lock],
+        + ([] if other else ['--only-binary', ':all:'])
+        + ['--no-compile', '-r', lock],
         'installing ' + name,
     )
     site = subprocess.check_output([PYTHON, '-c', 'import sysconfig; print(sysconfig.get_path("purelib"))'])
-    link(site.decode().strip())
-    # As pip does for the libraries. With PYTHONDONTWRITEBYTECODE set, every start would compile our modules again.
+    site = os.fsdecode(site).strip()
+    link(site)
+    # pip would compile on one core. With PYTHONDONTWRITEBYTECODE set, every start would compile what is left out here.
     packages = [os.path.dirname(found) for found in glob.glob(os.path.join(glob.escape(ROOT), 'k*', '__init__.py'))]
-    if packages:
-        subprocess.call([PYTHON, '-m', 'compileall', '-qq', '-j0'] + packages)
+    subprocess.call([PYTHON, '-m', 'compileall', '-qq', '-j0', '-x', SELDOM_IMPORTED, site] + packages)
     with open(stamp, 'w') as f:
         f.write(digest(lock))
     sys.stderr.write('%.1f s\n' % (time.time() - began))
@@ -109,7 +141,8 @@ def ensure(dev):
     wanted = locks[:1] if dev else locks
     if any(installed(stamp) == digest(lock) != '' for lock, stamp in wanted):
         return
-    with open(os.path.join(ROOT, '.venv.lock'), 'w') as guard:  # three terminals may start at once
+    os.makedirs(os.path.dirname(VENV), exist_ok=True)
+    with open(VENV + '.lock', 'w') as guard:  # three terminals may start at once
         fcntl.flock(guard, fcntl.LOCK_EX)
         if not any(installed(stamp) == digest(lock) != '' for lock, stamp in wanted):
             install(*wanted[-1])
