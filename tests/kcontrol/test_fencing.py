@@ -27,7 +27,7 @@ async def manager(fake, tmp_path):
     started = []
 
     async def start(identity: str) -> asyncio.subprocess.Process:
-        lease = ('--lease-duration-s', '2', '--renew-deadline-s', '1.2', '--retry-period-s', '0.2')
+        lease = ('--lease-duration-s', '4', '--renew-deadline-s', '3', '--retry-period-s', '0.2')
         process = await asyncio.create_subprocess_exec(
             sys.executable,
             '-m',

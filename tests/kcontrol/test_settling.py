@@ -7,6 +7,7 @@ import base64
 import contextlib
 from collections import Counter
 
+import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
@@ -166,6 +167,7 @@ async def pretended_usage(client, path, selector, metric=None):
     return {'items': [{'metadata': {'name': p['metadata']['name']}, **item} for p in pods]}
 
 
+@pytest.mark.needs('minutes')
 def test_when_every_controller_has_converged_an_hour_passes_without_a_write(monkeypatch):
     monkeypatch.setattr(metrics, '_get', pretended_usage)
 

@@ -7,6 +7,8 @@ from collections.abc import Awaitable, Callable
 from pathlib import Path
 from typing import Any
 
+import pytest
+
 from kclient.errors import NotFound
 from kclient.informer import Informer
 from kcontrol.config import ControlConfig
@@ -167,6 +169,7 @@ class Fire:
         return ask
 
 
+@pytest.mark.needs('minutes')
 def test_a_deployment_rolls_ten_times_under_fire(tmp_path):
     total, unavailable, surge = 20, 5, 5
 
