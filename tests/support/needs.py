@@ -111,7 +111,9 @@ NEEDS: dict[str, Need] = {
     'cgroups-v1': Need(lambda: os.access('/sys/fs/cgroup/pids', os.W_OK), 'boot with control groups of version 1'),
     'linux-headers': debian('linux-libc-dev', '/usr/include/x86_64-linux-gnu/asm/unistd_64.h'),
     'history': Need(_history, 'git fetch --unshallow'),
-    'lab': Need(_lab, 'sudo apt-get install iproute2, and allow network namespaces', packages=('iproute2',)),
+    'lab': Need(
+        _lab, 'sudo apt-get install iproute2, and allow network namespaces', program=True, packages=('iproute2',)
+    ),
     'busybox': debian('busybox-static', 'busybox'),
     'chromium': Need(_chromium, 'sudo apt-get install chromium', program=True, packages=('chromium',)),
     'docker-registry': debian('docker-registry', 'docker-registry'),
