@@ -6,6 +6,7 @@ import os
 import subprocess
 import sys
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -62,8 +63,9 @@ userns.main()
     assert run(program) == 'none'
 
 
-def test_ranges_are_found_by_name_and_by_number(tmp_path: Path) -> None:
-    own, name = os.getuid(), userns.pwd.getpwuid(os.getuid()).pw_name
+def test_ranges_are_found_by_name_and_by_number(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    own, name = os.getuid(), 'ann'
+    monkeypatch.setattr('pwd.getpwuid', {own: SimpleNamespace(pw_name=name)}.get)
     file = tmp_path / 'subuid'
     file.write_text(f'{name}:100000:65536\nsomebody:1:2\n{own}:300000:10\nbroken\n{name}:x:1\n')
     assert userns.subordinate(str(file)) == [(100000, 65536), (300000, 10)]

@@ -187,6 +187,8 @@ async def test_mode_0_of_an_item_is_not_the_default_mode(volumes, make_pod):
     ]
     await volumes.set_up(make_pod(volumes=[{'name': 'v', 'projected': {'sources': sources}}]))
     assert [(volumes.path('v') / name).stat().st_mode & 0o777 for name in 'ab'] == [0, 0]
+    for name in 'ab':  # The search for secrets after the run reads every file, also as an ordinary user.
+        (volumes.path('v') / name).chmod(0o400)
 
 
 async def test_the_volume_type_of_the_manual_works(volumes, make_pod, monkeypatch):

@@ -24,7 +24,7 @@ from tests.registry.packages import files, without
 ROOT = Path(__file__).parent.parent.parent
 PATH = 'PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin'
 POSTGRES = '/usr/lib/postgresql/15'
-PYTHON = os.path.realpath(sys.executable)
+PYTHON = os.path.realpath(sys._base_executable)
 """Images have the interpreter where the machine has it, because it finds its library from there."""
 TOOLS = (
     'cat', 'chmod', 'chown', 'dd', 'env', 'grep', 'head', 'id', 'ls', 'mkdir', 'mkfifo', 'mknod', 'mount', 'readlink',
@@ -34,6 +34,7 @@ MODULE_FILES = """
 import asyncio, concurrent.futures.thread, encodings.ascii, encodings.idna, http.server, json, ssl, sys, urllib.request
 for module in list(sys.modules.values()):
     print(getattr(module, '__file__', None) or '', getattr(module, '__cached__', None) or '', sep='\\n')
+print(*sys.modules['collections'].__path__)  # In 3.13, `collections.abc` puts another module in its own place.
 """
 """Prints the part of the standard library that `small-python` has."""
 Layers = Sequence[Sequence[Entry]]
