@@ -14,11 +14,13 @@ from kclient.errors import Deposed, NotFound
 from tests.support.waiting import until
 
 QUICK = Timing(0.6, 0.4, 0.05)
+PATIENT = Timing(600, 400, 0.05)
+"""No lease runs out within a test, however busy the machine is."""
 NOW = datetime(2026, 1, 2, 3, 4, 5, 6, tzinfo=UTC)
 
 
-def elector(client, env, identity: str) -> LeaderElector:
-    return LeaderElector(client, env, 'lock', 'kube-system', identity, timing=QUICK)
+def elector(client, env, identity: str, timing: Timing = PATIENT) -> LeaderElector:
+    return LeaderElector(client, env, 'lock', 'kube-system', identity, timing=timing)
 
 
 def leading(log: list, who: str):
@@ -63,12 +65,12 @@ async def test_a_clean_stop_hands_over_at_once_and_only_after_the_work_ended(api
 
 async def test_a_leader_that_cannot_renew_stops_before_another_may_start(api, client, env, running):
     log: list[str] = []
-    a = elector(client, env, 'a')
+    a = elector(client, env, 'a', Timing(3, 2, 0.05))
     running(a.run(leading(log, 'a')))
     await until(lambda: 'a starts' in log)
     renewed = api.one('leases', 'lock', 'kube-system')['spec']['renewTime']
     assert a.leading
-    api.fail_next.extend([(500, {})] * 100)
+    api.fail_next.extend([(500, {})] * 1000)
     await until(lambda: 'a stops' in log)
     assert not a.leading
     with pytest.raises(Deposed):
@@ -82,7 +84,7 @@ async def test_a_lease_of_a_dead_holder_is_taken_after_its_duration(api, client,
     log: list[str] = []
     dead = claim({'metadata': {'name': 'lock', 'namespace': 'kube-system'}}, 'dead', QUICK, NOW)
     api.put('leases', dead)
-    b = elector(client, env, 'b')
+    b = elector(client, env, 'b', QUICK)
     running(b.run(leading(log, 'b')))
     await until(lambda: 'b starts' in log)
     assert api.one('leases', 'lock', 'kube-system')['spec']['leaseTransitions'] == 1

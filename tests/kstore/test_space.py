@@ -124,8 +124,7 @@ async def test_all_members_hash_alike_and_one_that_differs_stops_serving(
     monkeypatch.setattr(server, 'Member', Recorded)
     store = await stores(3, hash_check_s=0)
     client = await store.client()
-    for n in range(600):
-        await client.put(b'/%03d' % n, b'x')
+    await asyncio.gather(*(client.put(b'/%03d' % n, b'x') for n in range(600)))
     revision = await client.revision()
     await client.delete(b'/000')  # the hash is of a revision, not of now
     hashes = set()

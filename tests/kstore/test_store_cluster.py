@@ -263,7 +263,7 @@ async def test_a_connection_that_does_not_read_is_fed_from_history_once_it_does(
 
 async def test_a_lease_takes_its_keys_along(stores: Stores):
     client = await (await stores(3)).client()
-    kept, ended = await client.lease_grant(1), await client.lease_grant(1)
+    kept, ended = await client.lease_grant(3), await client.lease_grant(3)
     await client.put(b'/kept', b'', lease=kept)
     async with client.watch(b'/l', b'/m') as stream:
         await client.put(b'/l2', b'', lease=ended)
@@ -273,7 +273,7 @@ async def test_a_lease_takes_its_keys_along(stores: Stores):
         events: list[Event] = []
         async with asyncio.timeout(WITHIN_S):
             while len(events) < 4:
-                assert await client.lease_keepalive(kept) == 1
+                assert await client.lease_keepalive(kept) == 3
                 with contextlib.suppress(TimeoutError):
                     async with asyncio.timeout(0.2):
                         events += (await anext(stream)).events

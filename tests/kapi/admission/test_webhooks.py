@@ -59,7 +59,7 @@ def configuration(authority: Any, port: int, name: str = 'w', **more: Any) -> di
     client = {'url': f'https://localhost:{port}/hook', 'caBundle': bundle}
     hook = {
         'name': f'{name}.example.com', 'clientConfig': client, 'rules': [RULE], 'sideEffects': 'None',
-        'admissionReviewVersions': ['v1'], 'timeoutSeconds': 1, **more,
+        'admissionReviewVersions': ['v1'], 'timeoutSeconds': 30, **more,
     }  # fmt: skip
     return {'metadata': {'name': name}, 'webhooks': [hook]}
 
@@ -126,7 +126,7 @@ async def test_a_webhook_that_is_down_refuses_or_not(
 
 async def test_a_webhook_that_hangs_is_given_up_in_time(api: Any, authority: Any, hook: Hook) -> None:
     hook.hold = asyncio.Event()
-    await install(api, 'validating', configuration(authority, hook.port))
+    await install(api, 'validating', configuration(authority, hook.port, timeoutSeconds=1))
     refused = await api.post(f'{CORE}/configmaps', configmap())
     assert refused.status == 500
     assert 'context deadline exceeded' in refused.json['message']

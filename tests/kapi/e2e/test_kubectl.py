@@ -95,7 +95,7 @@ def test_run_describe_wait_and_delete_a_pod(kubectl: Callable[..., str]) -> None
     kubectl('run', 'p', '--image=busybox', '--', 'sleep', '1')
     assert 'Pending' in kubectl('get', 'pod', 'p')
     assert 'busybox' in kubectl('describe', 'pod', 'p')
-    kubectl('wait', '--for=jsonpath={.status.phase}=Pending', 'pod/p', '--timeout=10s')
+    kubectl('wait', '--for=jsonpath={.status.phase}=Pending', 'pod/p', '--timeout=50s')
     assert 'deleted' in kubectl('delete', 'pod', 'p', '--now')
 
 

@@ -11,6 +11,8 @@ import structlog
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from tests.support.waiting import WITHIN_S
+
 HEAD = b'POST /api/v1/namespaces/default/configmaps HTTP/1.1\r\nHost: x\r\n'
 JSON = HEAD + b'Content-Type: application/json\r\n'
 PROTOBUF = HEAD + b'Content-Type: application/vnd.kubernetes.protobuf\r\n'
@@ -31,7 +33,7 @@ async def said(world, authority):
     tls.load_cert_chain(*authority.issue('user-admin-system-masters', 'admin', 'system:masters'))
     port = int(world.base.rsplit(':', 1)[1])
 
-    async def ask(*parts: bytes, patience_s: float = 10) -> bytes:
+    async def ask(*parts: bytes, patience_s: float = WITHIN_S) -> bytes:
         reader, writer = await asyncio.open_connection('127.0.0.1', port, ssl=tls, server_hostname='localhost')
         try:
             for part in parts:
@@ -84,7 +86,7 @@ async def test_what_cannot_be_read_is_the_senders_fault(said, api, request_, wan
 
 async def test_a_body_whose_chunks_go_wrong_later_is_the_senders_fault(said, api):
     begun = JSON + b'Transfer-Encoding: chunked\r\n\r\n5\r\n{"met\r\n'
-    answer = await said(begun, b'zz\r\n\r\n')
+    answer = await said(begun, b'zz\r\n\r\n', patience_s=1)  # the server may wait for the request's deadline
     assert not answer or status(answer) == 400
     assert (await api.get('/livez')).text == 'ok'
 

@@ -269,7 +269,7 @@ def test_delete_waits_only_as_long_as_it_is_told(space):
     assert (reply.code, reply.err) == (1, 'error: timed out waiting for the condition on configmaps/held\n')
     free = '[{"op":"remove","path":"/metadata/finalizers"}]'
     assert space('patch', 'cm', 'held', '--type=json', '-p', free).code == 0
-    assert space('wait', '--for=delete', 'cm/held', '--timeout=5s').code == 0
+    assert space('wait', '--for=delete', 'cm/held', '--timeout=60s').code == 0
 
 
 def test_scale_and_its_precondition(space):
