@@ -26,7 +26,10 @@ OLDEST, NEWEST, OLDEST_GLIBC = (3, 11), (3, 14), (2, 28)
 SUPPORTED = 'CPython %d.%d to %d.%d on Linux with glibc %d.%d or newer, on x86_64 or aarch64' % (
     OLDEST + NEWEST + OLDEST_GLIBC
 )
-SELDOM_IMPORTED = r'site-packages/(.*/tests/|(fontTools|matplotlib|mpl_toolkits|mypyc?|numpy|PIL|setuptools)/)'
+SELDOM_IMPORTED = (
+    'site-packages/(.*/tests|fontTools|kubernetes(_asyncio)?|matplotlib|mypyc?|numpy|PIL|playwright|setuptools)/'
+)
+# Only development needs these, and they are most of the source code that it installs.
 KCTL = """#!/bin/sh
 '''exec' "$(dirname "$(readlink -f "$0")")/python" "$0" "$@"
 ' '''
