@@ -21,6 +21,8 @@ async def test_a_request_without_a_deadline_fails_after_the_cable_is_pulled(tmp_
         machine, trace = lab.machine(), aiohttp.TraceConfig()
 
         async def pull(*_):
+            # Once an ARP request has failed, the kernel reports that instead of the timeout.
+            lab.outside.ip(f'neigh change {machine.address} dev br0 nud permanent')
             machine.pull_cable()
 
         trace.on_connection_create_end.append(pull)
