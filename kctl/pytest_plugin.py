@@ -2,6 +2,7 @@
 
 It runs the async tests and fixtures that use a cluster on Kubeling's event loop, and leaves all others to
 pytest-asyncio or anyio. pytest loads this module in every run, so the cluster is imported at its first use.
+With an old pytest or pluggy it leaves out its hooks around tests, and its fixtures say what to upgrade.
 """
 
 from __future__ import annotations
@@ -20,11 +21,20 @@ import pytest
 from kctl.seeds import SEEDS
 
 _RUNNER = '_kubeling_runner'
-_TEST = pytest.StashKey[Callable[..., Any]]()
+_NEW_ENOUGH = hasattr(pytest, 'StashKey') and 'wrapper' in inspect.signature(pytest.hookimpl).parameters
+_TEST: Any = pytest.StashKey[Callable[..., Any]]() if _NEW_ENOUGH else None
+
+
+def _hook(**options: Any) -> Callable[[Callable[..., Any]], Any]:
+    """`pytest.hookimpl`, or no hook at all where pytest or pluggy would refuse it."""
+    return pytest.hookimpl(**options) if _NEW_ENOUGH else lambda _: None
 
 
 @cache
 def _testing() -> Any:
+    if not _NEW_ENOUGH:
+        needs = "Kubeling's fixtures need pytest 7 and pluggy 1.2, or newer ones"
+        pytest.fail(f'{needs}. Run: pip install --upgrade pytest pluggy', pytrace=False)
     import kctl.testing  # noqa: PLC0415
 
     return kctl.testing
@@ -39,6 +49,25 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 def pytest_configure(config: pytest.Config) -> None:
     config.addinivalue_line('markers', 'kubeling(**options): options of the fixture `cluster`; runs an async test')
     SEEDS.choose(config.getoption('kubeling_seed'))
+
+
+@pytest.hookimpl(trylast=True)
+def pytest_sessionstart(session: pytest.Session) -> None:
+    """Let other plugins' fixtures override ours. Otherwise the plugin that happens to be loaded last would win.
+
+    pytest has no public way to do this. Where it keeps fixtures in neither of these places, the order stays.
+    """
+
+    def is_ours(definition: Any) -> bool:
+        return getattr(definition.func, '__module__', None) == __name__
+
+    manager = getattr(session, '_fixturemanager', None)
+    for name in ('kubeling', 'cluster_options', 'cluster', 'shared_cluster'):
+        last_wins = getattr(manager, '_arg2fixturedefs', {}).get(name)
+        first_wins = getattr(manager, '_arg2node2fixturedefs', {}).get(name, {}).get(session)
+        for definitions, reverse in ((last_wins, True), (first_wins, False)):
+            if isinstance(definitions, list):
+                definitions.sort(key=is_ours, reverse=reverse)
 
 
 # --- fixtures
@@ -107,7 +136,7 @@ def _makes_cluster(function: Any) -> bool:
     return any(function.__globals__.get(name) is getattr(module, 'Cluster', ...) for name in names)
 
 
-@pytest.hookimpl(tryfirst=True)
+@_hook(tryfirst=True)
 def pytest_runtest_setup(item: pytest.Item) -> None:
     SEEDS.rewind()
     if not isinstance(item, pytest.Function):
@@ -122,7 +151,7 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
             item.stash[_TEST] = item.obj
 
 
-@pytest.hookimpl(wrapper=True, tryfirst=True)
+@_hook(wrapper=True, tryfirst=True)
 def pytest_pyfunc_call(pyfuncitem: pytest.Function) -> Generator[None, object, object]:
     __tracebackhide__ = True
     if (test := pyfuncitem.stash.get(_TEST, None)) is None:
@@ -133,7 +162,7 @@ def pytest_pyfunc_call(pyfuncitem: pytest.Function) -> Generator[None, object, o
         return (yield)
 
 
-@pytest.hookimpl(wrapper=True, tryfirst=True)
+@_hook(wrapper=True, tryfirst=True)
 def pytest_fixture_setup(fixturedef: pytest.FixtureDef[Any], request: Any) -> Generator[None, object, object]:
     __tracebackhide__ = True
     function: Any = fixturedef.func
@@ -161,7 +190,7 @@ def pytest_fixture_setup(fixturedef: pytest.FixtureDef[Any], request: Any) -> Ge
 # --- seeds
 
 
-@pytest.hookimpl(wrapper=True)
+@_hook(wrapper=True)
 def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestReport, pytest.TestReport]:
     report = yield
     if report.failed and (SEEDS.drawn or '_kubeling_shared_runner' in getattr(item, 'fixturenames', ())):
