@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import os
 import signal
-from collections.abc import Callable
+from collections.abc import Iterator
 from typing import Any
 
 import psutil
@@ -16,11 +16,13 @@ from tests.e2e.conftest import ROOT, LocalCluster
 pytestmark = pytest.mark.e2e
 
 
-@pytest.fixture
-def hello(new_cluster: Callable[[], LocalCluster]) -> LocalCluster:
-    cluster = new_cluster()
+@pytest.fixture(scope='module')
+def hello(tmp_path_factory: pytest.TempPathFactory, port_bases: Iterator[int]) -> Iterator[LocalCluster]:
+    """Each test leaves it working, with all its pods ready."""
+    cluster = LocalCluster(tmp_path_factory.mktemp('faults') / 'cluster', next(port_bases))
     cluster.up('--example', 'hello')
-    return cluster
+    yield cluster
+    cluster.down()
 
 
 def pods(cluster: LocalCluster) -> list[dict[str, Any]]:
@@ -41,11 +43,20 @@ def until(cluster: LocalCluster, name: str, jsonpath: str) -> None:
     cluster.kubectl('wait', f'pod/{name}', f'--for=jsonpath={jsonpath}', '--timeout=60s')
 
 
+def restarts(pod: dict[str, Any]) -> int:
+    return int(pod['status']['containerStatuses'][0]['restartCount'])
+
+
+def add_pods(cluster: LocalCluster) -> None:
+    cluster.kubectl('scale', 'deployment', 'hello', f'--replicas={len(pods(cluster)) + 2}')
+    cluster.kubectl('rollout', 'status', 'deployment/hello', '--timeout=80s')
+
+
 def test_a_killed_container_is_restarted_and_counted(hello: LocalCluster) -> None:
     pod = pods(hello)[0]
     (process,) = container_processes(hello, pod['status']['podIP'])
     os.kill(process.pid, signal.SIGKILL)
-    until(hello, pod['metadata']['name'], '{.status.containerStatuses[0].restartCount}=1')
+    until(hello, pod['metadata']['name'], f'{{.status.containerStatuses[0].restartCount}}={restarts(pod) + 1}')
     until(hello, pod['metadata']['name'], '{.status.containerStatuses[0].ready}=true')
     last = hello.get('pod', pod['metadata']['name'])['status']['containerStatuses'][0]['lastState']
     assert last['terminated']['exitCode'] == 137
@@ -54,16 +65,15 @@ def test_a_killed_container_is_restarted_and_counted(hello: LocalCluster) -> Non
 
 
 def test_pods_outlive_their_agent_and_are_adopted(hello: LocalCluster) -> None:
-    before = {p['metadata']['name']: container_processes(hello, p['status']['podIP'])[0].pid for p in pods(hello)}
+    def state(pod: dict[str, Any]) -> tuple[int, int]:
+        return container_processes(hello, pod['status']['podIP'])[0].pid, restarts(pod)
+
+    before = {p['metadata']['name']: state(p) for p in pods(hello)}
     hello.kill('node-1')
     hello.kill('node-2')
     # A new pod proves that the agents are back; the old processes must be the same ones.
-    hello.kubectl('scale', 'deployment', 'hello', '--replicas=4')
-    hello.kubectl('rollout', 'status', 'deployment/hello', '--timeout=80s')
-    after = {p['metadata']['name']: p for p in pods(hello)}
-    for name, pid in before.items():
-        assert container_processes(hello, after[name]['status']['podIP'])[0].pid == pid
-        assert after[name]['status']['containerStatuses'][0]['restartCount'] == 0
+    add_pods(hello)
+    assert {name: state(p) for p in pods(hello) if (name := p['metadata']['name']) in before} == before
 
 
 def test_writes_resume_after_the_store_leader_was_killed(hello: LocalCluster) -> None:
@@ -75,8 +85,7 @@ def test_writes_resume_after_the_store_leader_was_killed(hello: LocalCluster) ->
 
 def test_another_manager_acts_after_the_leader_was_killed(hello: LocalCluster) -> None:
     hello.kill('manager-leader')
-    hello.kubectl('scale', 'deployment', 'hello', '--replicas=4')
-    hello.kubectl('rollout', 'status', 'deployment/hello', '--timeout=80s')
+    add_pods(hello)
 
 
 def test_everything_killed_at_once_comes_back(hello: LocalCluster) -> None:

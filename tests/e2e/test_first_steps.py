@@ -12,6 +12,7 @@ import pytest
 import yaml
 
 from tests.e2e.conftest import ROOT, LocalCluster
+from tests.support.waiting import until_sync
 
 pytestmark = pytest.mark.e2e
 Run = Callable[..., 'subprocess.CompletedProcess[str]']
@@ -84,9 +85,10 @@ def test_scale_logs_and_delete_work(cluster: LocalCluster, each_kubectl: Run, he
 
 
 def test_describe_shows_the_events_of_a_pod(each_kubectl: Run, hello: str) -> None:
-    text = each_kubectl('describe', 'pods', '-n', hello).stdout
-    for reason in ('Scheduled', 'Pulled', 'Created', 'Started'):
-        assert reason in text
+    until_sync(  # events may arrive after the pod is ready
+        lambda: each_kubectl('describe', 'pods', '-n', hello).stdout.partition('\nEvents:')[2],
+        lambda events: all(reason in events for reason in ('Scheduled', 'Pulled', 'Created', 'Started')),
+    )
 
 
 def test_an_applied_change_rolls_out_and_can_be_undone(each_kubectl: Run, hello: str) -> None:

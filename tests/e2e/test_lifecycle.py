@@ -16,6 +16,7 @@ import psutil
 import pytest
 
 from tests.e2e.conftest import ROOT, LocalCluster
+from tests.support.waiting import until_sync
 
 pytestmark = pytest.mark.e2e
 SMALL = ('--stores', '1', '--nodes', '1')
@@ -31,8 +32,9 @@ def begin(cluster: LocalCluster, *flags: str) -> subprocess.Popen[str]:
     argv = ['env', '--default-signal=INT', *command(cluster, *flags)]  # a background job ignores it
     starting = subprocess.Popen(argv, cwd=ROOT, env=cluster.environment, stderr=subprocess.PIPE, text=True)
     log = cluster.data / 'logs' / 'supervisor.log'
-    while starting.poll() is None and not (log.exists() and 'started store-1' in log.read_text()):
-        pass
+    until_sync(
+        lambda: starting.poll() is not None or (log.exists() and 'started store-1' in log.read_text()), every_s=0.001
+    )
     return starting
 
 
