@@ -60,6 +60,8 @@ def leaks(root: Path) -> list[str]:
             inner = f'/{path.relative_to(root)}'
             if HOMES.search(inner) or path.is_symlink() or not path.is_file():
                 continue
+            if not os.access(path, os.R_OK):  # it belongs to a user of a container
+                continue
             hit = WANTED.search(path.read_bytes())
             if hit is not None:
                 found.append(f'{inner[1:]}: {hit[0][:24]!r}…')

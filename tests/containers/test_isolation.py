@@ -138,6 +138,7 @@ async def test_a_restricted_security_context_holds_for_exec_too(pods):
     ]  # fmt: skip
 
 
+@pytest.mark.needs('mount')
 async def test_a_privileged_container_may_mount(pods):
     assert await pods.script('mount -t tmpfs x /home && echo mounted', **secured(privileged=True)) == ['mounted']
 

@@ -27,7 +27,7 @@ POSTGRES = '/usr/lib/postgresql/15'
 PYTHON = os.path.realpath(sys._base_executable)
 """Images have the interpreter where the machine has it, because it finds its library from there."""
 TOOLS = (
-    'cat', 'chmod', 'chown', 'dd', 'env', 'grep', 'head', 'id', 'ls', 'mkdir', 'mkfifo', 'mknod', 'mount', 'readlink',
+    'cat', 'chmod', 'chown', 'dd', 'env', 'grep', 'head', 'id', 'ls', 'mkdir', 'mkfifo', 'mknod', 'readlink',
     'rm', 'setsid', 'sh', 'sleep', 'tar', 'test', 'touch', 'tr', 'true', 'tty', 'uname', 'unshare', 'wc',
 )  # fmt: skip
 MODULE_FILES = """
@@ -62,7 +62,8 @@ def _skeleton() -> tuple[Entry, ...]:
 @functools.cache
 def _tools() -> tuple[Entry, ...]:
     """Several names may lead to one program, so each is a link."""
-    places = {f'bin/{name}': os.path.realpath(shutil.which(name) or name) for name in TOOLS}
+    names = (*TOOLS, 'mount') if shutil.which('mount') else TOOLS  # its tests declare that need
+    places = {f'bin/{name}': os.path.realpath(shutil.which(name) or name) for name in names}
     programs = (replace(entry, mode=0o755) for entry in files(*places.values()))
     return *_skeleton(), *programs, *(link(name, place) for name, place in places.items() if place != f'/{name}')
 

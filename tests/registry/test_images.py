@@ -168,6 +168,7 @@ async def test_an_agent_that_is_killed_at_any_moment_leaves_no_part_of_a_layer(t
 
 
 @pytest.mark.e2e
+@pytest.mark.needs('mount')
 def test_a_pull_onto_a_full_disk_fails_frees_its_space_and_works_later(tmp_path):
     script = 'mount -t tmpfs -o size=2m none "$1" && exec "$0" -m tests.registry.full_disk "$1"'
     argv = ['unshare', '--map-root-user', '--mount', 'sh', '-c', script, sys.executable, tmp_path]

@@ -24,7 +24,7 @@ from knode.config import NodeConfig
 from knode.storage import keeper, operations, trees
 from knode.storage.__main__ import call
 from tests.kcontrol.conftest import pki  # noqa: F401 — fixture
-from tests.kcontrol.plane import run_virtually
+from tests.support.plane import run_virtually
 
 RUNNING = [c.name for c in CONTROLLERS if any(word in c.name for word in ('volume', 'storage', 'protection'))]
 FROM_CLAIM = {'kind': 'PersistentVolumeClaim', 'name': 'c'}

@@ -13,6 +13,11 @@ from collections.abc import Generator
 import pytest
 
 
+def pytest_configure(config: pytest.Config) -> None:
+    # Hypothesis asks gc.get_referrers whether its own generator is kept alive, and that does not see frozen objects.
+    config.addinivalue_line('filterwarnings', 'ignore:It looks like `register_random` was passed an object')
+
+
 def pytest_collection_finish() -> None:
     _freeze()
 

@@ -12,7 +12,7 @@ import shutil
 import subprocess
 import sys
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 SUPPORTED_PYTHONS = ('3.11', '3.14')
@@ -110,6 +110,7 @@ NEEDS: dict[str, Need] = {
     'cgroups': Need(_control_groups, 'run as root where /sys/fs/cgroup is writable'),
     'cgroups-v1': Need(lambda: os.access('/sys/fs/cgroup/pids', os.W_OK), 'boot with control groups of version 1'),
     'linux-headers': debian('linux-libc-dev', '/usr/include/x86_64-linux-gnu/asm/unistd_64.h'),
+    'mount': replace(debian('mount', 'mount'), full=False),
     'history': Need(_history, 'git fetch --unshallow'),
     'lab': Need(
         _lab, 'sudo apt-get install iproute2, and allow network namespaces', program=True, packages=('iproute2',)

@@ -30,7 +30,7 @@ from knode.fleet.simulator import simulate
 from knode.pods.statuses import _Reported
 from knode.proxy.plan import usable_addresses
 from scripts.localcluster import workload
-from tests.kcontrol.plane import Plane, run_virtually
+from tests.support.plane import Plane, run_virtually
 
 PROBE = {'tcpSocket': {'port': 80}, 'periodSeconds': 2}
 CONTROLLERS = ('serviceaccount', 'nodelifecycle', 'tainteviction', 'deployment', 'replicaset', 'ttl', 'nodeipam')

@@ -182,7 +182,7 @@ async def on_a_full_disk(root: Path, restart: bool) -> None:
 
 @pytest.mark.e2e
 @pytest.mark.parametrize('restart', [False, True])
-@pytest.mark.needs('userns')
+@pytest.mark.needs('userns', 'mount')
 def test_a_full_disk_drops_the_oldest_lines_and_says_so(tmp_path: Path, restart: bool):
     (tmp_path / 'logstore').mkdir()
     mounted = ['unshare', '-rm', 'sh', '-c', 'mount -t tmpfs -o size=32m none "$0" && "$@"', tmp_path / 'logstore']
