@@ -3,6 +3,6 @@
 Imports no component of the cluster. Shared HTTP code is in `http`, `serving` and `upgrade`.
 """
 
-__version__ = '0.2.0'
+__version__ = '0.2.1'
 KUBERNETES = '1.33.1'
 """The release of Kubernetes whose API is served and spoken."""
