@@ -45,8 +45,8 @@ def bounding(security: Obj, can: Capabilities) -> tuple[int, ...] | None:
     if not can.change_user:
         if security.get('privileged'):
             raise RunError('privileged: this node agent has no privilege to give')
-        if add:
-            raise RunError(f'capabilities {", ".join(sorted(add))} cannot be added: this node agent is not privileged')
+        if lacking := ', '.join(sorted(add - {'SYS_PTRACE'})):  # `kubectl debug` asks for it, and works without
+            raise RunError(f'capabilities {lacking} cannot be added: this node agent is not privileged')
         return None  # an unprivileged process has none that could be dropped
     if security.get('privileged'):
         return None

@@ -46,6 +46,10 @@ def test_an_agent_without_privilege_refuses_to_pretend(wishes, words):
         security.bounding(wishes, USER)
 
 
+def test_the_default_profile_of_kubectl_debug_runs_without_privilege():
+    assert security.bounding({'capabilities': {'add': ['SYS_PTRACE']}}, USER) is None
+
+
 def test_an_agent_without_privilege_has_nothing_to_drop():
     assert security.bounding({'capabilities': {'drop': ['ALL']}}, USER) is None
 
