@@ -13,7 +13,8 @@ from tests.support.needs import SUPPORTED_PYTHONS, complaint, is_fatal, is_met
 ROOT = Path(__file__).resolve().parent.parent
 MOST_WORKERS = 8
 """Each worker runs up to three clusters at a time, and a machine has 31 blocks of addresses for them."""
-WORKERS = min(max(2, len(os.sched_getaffinity(0))), MOST_WORKERS)
+WORKERS = min(len(os.sched_getaffinity(0)) + 1, MOST_WORKERS)
+"""Tests of real processes wait for a fifth of their time, which one more worker fills."""
 PYTEST = (sys.executable, '-m', 'pytest', '-n', str(WORKERS), '--no-loadscope-reorder')
 ENVIRONMENT = {**os.environ, 'PYTHONDONTWRITEBYTECODE': ''}
 """Each worker collects all tests, and compiling them takes longer than the rest of that."""

@@ -23,7 +23,7 @@ pytest_plugins = ['tests.support.garbage', 'tests.support.selection']
 WHOLE_ROOMS = ('tests/conformance/', 'tests/bench/', 'tests/testing/')
 WHOLE_FIXTURES = frozenset({'_kubeling_runner', 'shared_cluster', 'authority', 'pki', 'stores', 'config_of[kapi]'})
 """Who asks for certificates, or for members of a store, runs whole servers with them."""
-LONGEST = ('tests/e2e/test_machines.py', 'tests/bench/', 'tests/testing/test_plugin.py', 'tests/ui/')
+LONGEST = ('tests/e2e/test_machines.py', 'tests/bench/', 'tests/storage/', 'tests/testing/', 'tests/ui/')
 """These start early, so that no worker runs one of them alone at the end."""
 
 settings.register_profile(

@@ -68,7 +68,7 @@ async def kubectl(world: SimpleNamespace, authority: Any, tmp_path: Path) -> Kub
     return Kubectl(tmp_path, path)
 
 
-@pytest.fixture(scope='session')
+@pytest.fixture(scope='package')
 def cluster(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalCluster]:
     with port_base() as base:
         made = LocalCluster(tmp_path_factory.mktemp('conformance') / 'cluster', base)

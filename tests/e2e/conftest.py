@@ -137,7 +137,7 @@ def new_cluster(tmp_path: Path) -> Iterator[Callable[[], LocalCluster]]:
         yield make
 
 
-@pytest.fixture(scope='session')
+@pytest.fixture(scope='package')
 def cluster(tmp_path_factory: pytest.TempPathFactory, port_bases: Iterator[int]) -> Iterator[LocalCluster]:
     """One cluster that the tests of a worker share; each test works in a namespace of its own."""
     shared = LocalCluster(tmp_path_factory.mktemp('shared') / 'cluster', next(port_bases))

@@ -15,7 +15,7 @@ import pytest
 
 from tests.e2e.conftest import ROOT, LocalCluster
 
-pytestmark = pytest.mark.e2e
+pytestmark = [pytest.mark.e2e, pytest.mark.needs('minutes')]  # it waits for several renewals of the nodes' leases
 
 CONNECTIONS = 100
 RENEWALS = 2

@@ -86,7 +86,7 @@ def test_scale_logs_and_delete_work(cluster: LocalCluster, each_kubectl: Run, he
 
 def test_describe_shows_the_events_of_a_pod(each_kubectl: Run, hello: str) -> None:
     until_sync(  # events may arrive after the pod is ready
-        lambda: each_kubectl('describe', 'pods', '-n', hello).stdout.partition('\nEvents:')[2],
+        lambda: each_kubectl('describe', 'pods', '-n', hello, '--show-events').stdout.partition('\nEvents:')[2],
         lambda events: all(reason in events for reason in ('Scheduled', 'Pulled', 'Created', 'Started')),
     )
 

@@ -14,7 +14,7 @@ from kcore.meta import quantity
 from knode.runtime.shim.contract import MARK
 from tests.e2e.conftest import LocalCluster
 
-pytestmark = pytest.mark.e2e
+pytestmark = [pytest.mark.e2e, pytest.mark.needs('minutes')]  # it waits for samples and for the autoscaler's period
 Run = Callable[..., 'subprocess.CompletedProcess[str]']
 
 NAMESPACE = 'figures'

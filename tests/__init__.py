@@ -1,0 +1,1 @@
+"""Kubeling's own tests. See docs/testing.md."""
