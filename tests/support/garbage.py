@@ -12,6 +12,9 @@ from collections.abc import Generator
 
 import pytest
 
+MOST_SURVIVORS = 20_000
+"""More objects than these are imports and caches. They are frozen, or each later test would pay for walking them."""
+
 
 def pytest_configure(config: pytest.Config) -> None:
     # Hypothesis asks gc.get_referrers whether its own generator is kept alive, and that does not see frozen objects.
@@ -23,11 +26,11 @@ def pytest_collection_finish() -> None:
 
 
 @pytest.hookimpl(wrapper=True)
-def pytest_runtest_teardown(item: pytest.Item, nextitem: pytest.Item | None) -> Generator[None, object, object]:
+def pytest_runtest_teardown(item: pytest.Item) -> Generator[None, object, object]:
     result = yield
     getattr(item, 'funcargs', {}).clear()  # pytest keeps the values of fixtures until after the report
     leaks = _collect()
-    if nextitem is not None and nextitem.path != item.path:
+    if len(gc.get_objects()) > MOST_SURVIVORS:
         gc.freeze()
     if leaks:
         pytest.fail('\n'.join(['The test leaked:', *leaks]), pytrace=False)
