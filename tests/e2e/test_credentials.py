@@ -210,6 +210,7 @@ class Later:
         return self._clock.monotonic()
 
 
+@pytest.mark.needs('minutes')
 async def test_a_joined_node_renews_its_certificates_by_itself_and_follows_a_new_authority(
     cluster: LocalCluster, tmp_path: Path
 ):

@@ -13,7 +13,7 @@ import pytest
 from scripts.localcluster import OFFLINE
 from tests.e2e.conftest import ROOT
 
-pytestmark = pytest.mark.e2e
+pytestmark = [pytest.mark.e2e, pytest.mark.needs('minutes')]
 THEIRS = """
 import os, signal
 

@@ -18,7 +18,7 @@ import pytest
 from tests.e2e.conftest import ROOT, LocalCluster
 from tests.support.waiting import until_sync
 
-pytestmark = pytest.mark.e2e
+pytestmark = [pytest.mark.e2e, pytest.mark.needs('minutes')]
 SMALL = ('--stores', '1', '--nodes', '1')
 
 

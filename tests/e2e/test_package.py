@@ -18,7 +18,7 @@ from packaging.requirements import Requirement
 from kcore import __version__
 from tests.e2e.conftest import PACKAGED, ROOT, LocalCluster
 
-pytestmark = pytest.mark.e2e
+pytestmark = [pytest.mark.e2e, pytest.mark.needs('minutes')]
 BUILD = 'import sys; from setuptools import build_meta; getattr(build_meta, sys.argv[1])(sys.argv[2])'
 
 

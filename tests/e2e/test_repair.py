@@ -9,7 +9,7 @@ import pytest
 
 from tests.e2e.conftest import LocalCluster
 
-pytestmark = pytest.mark.e2e
+pytestmark = [pytest.mark.e2e, pytest.mark.needs('minutes')]
 
 
 def ids(cluster: LocalCluster) -> list[int]:

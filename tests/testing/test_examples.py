@@ -15,6 +15,7 @@ AS_A_USER = ('-q', '-p', 'no:asyncio', '-p', 'no:kubeling', '-p', 'kctl.pytest_p
 
 
 @pytest.mark.timeout(400)
+@pytest.mark.needs('minutes')
 def test_the_suites_of_the_example_operators_pass():
     env = {name: value for name, value in os.environ.items() if not name.startswith('PYTEST_')} | OFFLINE
     argv = [sys.executable, '-m', 'pytest', 'examples/operators', '--timeout=120', *AS_A_USER]

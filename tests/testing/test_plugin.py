@@ -136,6 +136,7 @@ def test_beside_other_async_plugins_a_failure_prints_the_command_that_replays_it
     assert re.search(r'ValueError: drawn-\w+', first)[0] in again
 
 
+@pytest.mark.needs('minutes')
 def test_four_workers_have_four_clusters_and_each_test_a_namespace(run_pytest):
     places = set(re.findall(r'at (https\S+) (\S+)', run_pytest(SHARED, '-p xdist.plugin -n 4 -rP')))
     assert (len(places), len({url for url, _ in places})) == (8, 4)
