@@ -33,6 +33,7 @@ settings.load_profile('kubeling')
 
 
 def pytest_configure() -> None:
+    os.environ.pop('KUBELING_VENV', None)  # tests of the installation would change the environment that runs them
     os.environ['PATH'] = f'{Path(KUBECTL).parent}:{os.environ.get("PATH", os.defpath)}:{ADMINISTRATORS_PATH}'
 
 
