@@ -84,7 +84,8 @@ def _sources(files: Iterable[str], recursive: bool) -> Iterator[tuple[str, bytes
 
 def _fetched(url: str) -> bytes:
     """Raises CliError."""
-    from urllib.request import urlopen  # noqa: PLC0415 — few manifests come from afar
+    from urllib.error import HTTPError  # noqa: PLC0415 — few manifests come from afar
+    from urllib.request import urlopen  # noqa: PLC0415
 
     from kcore.trust import foreign_client  # noqa: PLC0415
 
@@ -93,6 +94,8 @@ def _fetched(url: str) -> bytes:
             found: bytes = answer.read(MANIFEST_BYTES_MAX + 1)
             return found
     except (OSError, HTTPException) as e:
+        if isinstance(e, HTTPError):
+            e.close()  # it is also the open answer
         raise CliError(f'unable to read URL "{url}": {e}') from None
 
 
