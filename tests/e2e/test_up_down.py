@@ -6,6 +6,7 @@ import contextlib
 import http.client
 import json
 import socket
+import sys
 from collections.abc import Callable
 
 import psutil
@@ -19,8 +20,11 @@ from tests.e2e.conftest import LocalCluster
 
 pytestmark = pytest.mark.e2e
 
-AGENT_RSS_BYTES_MAX = 64 * 2**20
-"""Forked after the imports of the API server and the manager, an agent would take over 10 MiB more."""
+AGENT_RSS_BYTES_MAX = (64 if sys.version_info < (3, 12) else 78) * 2**20
+"""Forked after the imports of the API server and the manager, an agent would take over 10 MiB more.
+
+Later Pythons are larger: the same agent takes 72 MiB on 3.14.
+"""
 
 
 def listening(host: str, port: int) -> bool:
