@@ -60,7 +60,11 @@ async def by_kubernetes_asyncio():
         return [node.metadata.name for node in (await client.CoreV1Api(api).list_node()).items]
 
 
-@pytest.mark.parametrize('nodes', [by_kr8s, by_lightkube, by_kubernetes_asyncio])
+KR8S_LEAKS = pytest.mark.filterwarnings('ignore:Implicitly cleaning up <_TemporaryFileWrapper:ResourceWarning')
+"""kr8s never closes the files into which it copies certificates, and Python 3.14 warns about that."""
+
+
+@pytest.mark.parametrize('nodes', [pytest.param(by_kr8s, marks=KR8S_LEAKS), by_lightkube, by_kubernetes_asyncio])
 async def test_time_stands_still_during_a_request_on_a_real_socket(shared_cluster, nodes, monkeypatch):
     monkeypatch.setattr('kcore.sim.outside.JOB_S', 60)
     before = shared_cluster.clock.now()
