@@ -83,6 +83,7 @@ def worker(cluster: LocalCluster, tmp_path: Path) -> Iterator[Path]:
         cluster.kctl('delete', 'node', 'worker', check=False)
 
 
+@pytest.mark.needs('userns')  # the pod asks the cluster's name server
 def test_a_machine_joins_with_a_token_and_runs_pods_with_credentials_of_its_own(cluster: LocalCluster, worker: Path):
     cluster.kctl('wait', 'node/worker', '--for=create', '--timeout=60s')
     cluster.kctl('wait', 'node/worker', '--for=condition=Ready', '--timeout=60s')

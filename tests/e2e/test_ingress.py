@@ -17,7 +17,7 @@ from tests.e2e.conftest import LocalCluster
 from tests.kingress.lab import fetch
 from tests.support.waiting import until_sync
 
-pytestmark = pytest.mark.e2e
+pytestmark = [pytest.mark.e2e, pytest.mark.needs('userns')]  # the pod listens at port 80
 until = functools.partial(until_sync, every_s=0.2)
 
 FETCH = 'import sys, urllib.request; print(urllib.request.urlopen(sys.argv[1]).read().decode())'
