@@ -1,4 +1,4 @@
-"""Ports that nobody takes between the moment a test chooses them and the moment its server binds them.
+"""Ports that no other process takes between the moment a test chooses them and the moment its server binds them.
 
 They lie below the kernel's ephemeral range, so no outgoing connection gets one. Test processes share them out by
 binding abstract Unix sockets, which every user of the network namespace sees and which end with their process.
