@@ -8,3 +8,13 @@ NETWORK_ANNOTATION = 'kubeling.dev/machine-network'
 """The mode in effect: carrier, routes or vxlan."""
 ROLE_LABEL = 'node-role.kubernetes.io/control-plane'
 """On the Nodes of servers."""
+NO_PODS_TAINT = 'kubeling.dev/no-pods:NoExecute'
+"""Of a server with `--disable-agent`."""
+TAINT_EFFECTS = ('NoSchedule', 'PreferNoSchedule', 'NoExecute')
+
+
+def taint_of(text: str) -> dict[str, str]:
+    """`KEY[=VALUE]:EFFECT` as an entry of a Node's taints. Source: the kubelet's --register-with-taints."""
+    pair, _, effect = text.partition(':')
+    key, _, value = pair.partition('=')
+    return {'key': key, **({'value': value} if value else {}), 'effect': effect}
