@@ -32,6 +32,8 @@ class Checkpoint:
     start_time: str = ''
     handle: Handle | None = None
     verdict: Verdict | None = None
+    level: str = ''
+    """The Pod Security level that the pod's namespace enforced when it was last read; empty: not known."""
 
     @property
     def uid(self) -> str:
@@ -46,6 +48,7 @@ class Checkpoint:
                 'start_time': self.start_time,
                 'handle': self.handle.to_json() if self.handle else None,
                 'verdict': astuple(self.verdict) if self.verdict else None,
+                'level': self.level,
             }
         )
 
@@ -59,6 +62,7 @@ class Checkpoint:
             raw['start_time'],
             handle,
             Verdict(*raw['verdict']) if raw['verdict'] else None,
+            raw.get('level', ''),
         )
 
 
