@@ -114,6 +114,8 @@ class Http:
         params: Mapping[str, Any] | None = None,
         headers: Mapping[str, str] | None = None,
         body: Any = None,
+        *,
+        silence_s: float | None = None,
     ) -> Iterator[bytes]:
         """Chunks as they arrive, until the server ends the answer. With a body the request is a POST."""
         connection, method = self._open(), 'GET' if body is None else 'POST'
@@ -122,7 +124,7 @@ class Http:
             if response.status >= 400:
                 raise Refused(_status(response, response.read()))
             if connection.sock is not None:
-                connection.sock.settimeout(None)
+                connection.sock.settimeout(silence_s)
             while chunk := response.read1(65_536):
                 yield chunk
         except (http.client.HTTPException, ConnectionError, TimeoutError, ssl.SSLError) as e:
