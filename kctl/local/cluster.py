@@ -9,6 +9,7 @@ import socket
 from collections.abc import Iterable
 from dataclasses import replace
 from pathlib import Path
+from typing import Any
 
 import psutil
 
@@ -52,13 +53,14 @@ def shape(
     name: str | None = None,
     storage: str | None = None,
     image_sources: str | None = None,
-    registry_mirrors: tuple[str, ...] | None = None,
-    insecure_registries: tuple[str, ...] | None = None,
+    **saved: Any,
 ) -> Layout:
     """The layout to start: what the flags say, else what ran here before, else the defaults.
 
     The number of members and the ports are part of the data (a store's membership, the nodes' addresses), so a
     directory keeps them; the number of nodes may change. Raises ClusterError.
+
+    saved: further fields of the layout, which may change at each start; None: not given.
     """
     before = Layout.load(data, env)
     if isinstance(before, MachineLayout):
@@ -92,8 +94,7 @@ def shape(
         base, stores=stores or base.stores, port_base=port_base or base.port_base, name=name or base.name,
         simulated_nodes=base.simulated_nodes if simulated_nodes is None else simulated_nodes,
         image_sources=base.image_sources if image_sources is None else parse_sources(image_sources),
-        registry_mirrors=base.registry_mirrors if registry_mirrors is None else registry_mirrors,
-        insecure_registries=base.insecure_registries if insecure_registries is None else insecure_registries,
+        **{field: value for field, value in saved.items() if value is not None},
     )  # fmt: skip
     if storage is not None:
         if stores is not None:

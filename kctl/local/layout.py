@@ -25,7 +25,7 @@ repeat every 3,200 ports: `claims.py` keeps two clusters with the same block fro
 from __future__ import annotations
 
 import re
-from dataclasses import asdict, dataclass, fields, replace
+from dataclasses import MISSING, asdict, dataclass, fields, replace
 from ipaddress import IPv4Address, IPv4Network
 from pathlib import Path
 from typing import Any, Literal, Self
@@ -34,6 +34,7 @@ import orjson
 
 from kcore.env import Env
 from kcore.meta.simulation import simulator_of
+from kcore.statefile import seal, unseal
 
 PORT_BASE = 6440
 """API server 1 then listens on 6443, the conventional port."""
@@ -89,6 +90,14 @@ class Layout:
     shared_api_port: bool = False
     """Whether all API servers listen on the port of the first."""
     simulated_nodes: int = 0
+    machine_programs: str = 'allow'
+    """Whether pods may run programs of the machine: allow or refuse."""
+    backup_schedule: str = ''
+    backup_dir: str = ''
+    backup_keep: int = 7
+    backup_passphrase_file: str = ''
+    backup_copy_dir: str = ''
+    backup_command: str = ''
 
     @property
     def simulators(self) -> int:
@@ -213,7 +222,7 @@ class Layout:
 
     def save(self, env: Env) -> None:
         shape = {name: value for name, value in asdict(self).items() if name != 'data'}
-        env.disk.replace(self.data / 'cluster.json', orjson.dumps(shape, option=orjson.OPT_INDENT_2))
+        env.disk.replace(self.data / 'cluster.json', seal(orjson.dumps(shape, option=orjson.OPT_INDENT_2)))
 
     @staticmethod
     def load(data: Path, env: Env) -> Layout | None:
@@ -226,16 +235,22 @@ class Layout:
             return Layout.parse(data, text)
         except (ValueError, TypeError) as e:
             raise ClusterError(
-                f'{data / "cluster.json"} is damaged ({e}); mend it, or move it away and restore a backup.'
+                f'{data / "cluster.json"} is damaged ({e}); mend it and delete its "checksum-crc32", '
+                'or restore a backup with `kctl restore FILE --force`.'
             ) from e
 
     @staticmethod
     def parse(data: Path, text: bytes) -> Layout:
         """Raises ValueError, TypeError; ClusterError for unknown keys."""
-        shape: dict[str, Any] = {'image_sources': OLD_SOURCES} | orjson.loads(text)
+        shape: dict[str, Any] = {'image_sources': OLD_SOURCES} | unseal(text)
         shape |= {name: tuple(value) for name, value in shape.items() if isinstance(value, list)}
         if unknown := ', '.join(sorted(shape.keys() - {field.name for field in fields(MachineLayout)})):
             raise ClusterError(f'cluster.json was written by a newer release (unknown keys: {unknown}); use that one.')
+        for field in fields(MachineLayout):
+            if field.default is not MISSING and not isinstance(
+                shape.get(field.name, field.default), type(field.default)
+            ):
+                raise ValueError(f'{field.name} cannot be {shape[field.name]!r}')
         return (MachineLayout if 'machine' in shape else Layout)(data, **shape)
 
 
@@ -251,6 +266,9 @@ class MachineLayout(Layout):
     tls_sans: tuple[str, ...] = ()
     network: str = ''
     labels: str = ''
+    taints: tuple[str, ...] = ()
+    disable_agent: bool = False
+    """Its node takes no pods. The node agent still runs, because API server and ingress reach pods through it."""
 
     @property
     def is_server(self) -> bool:

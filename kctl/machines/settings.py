@@ -38,6 +38,12 @@ class Options:
     image_sources: str | None = None
     registry_mirrors: tuple[str, ...] | None = None
     insecure_registries: tuple[str, ...] | None = None
+    backup_schedule: str | None = None
+    backup_dir: str | None = None
+    backup_keep: int | None = None
+    backup_passphrase_file: str | None = None
+    backup_copy_dir: str | None = None
+    backup_command: str | None = None
 
     def new_machine(
         self, base: Layout, env: Env, *, server: bool, peer: tuple[str, int] | None = None

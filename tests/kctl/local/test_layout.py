@@ -155,8 +155,9 @@ def test_a_senseless_number_is_refused_by_the_name_of_its_flag(tmp_path: Path, f
         start(tmp_path, **{flag: value})
 
 
-def test_a_damaged_cluster_file_is_named(tmp_path: Path) -> None:
-    (tmp_path / 'cluster.json').write_text('{"stores":')
+@pytest.mark.parametrize('text', ['{"stores":', '', '[]', '{"stores": "3"}', '{"members": 3}'])
+def test_a_damaged_cluster_file_is_named(tmp_path: Path, text: str) -> None:
+    (tmp_path / 'cluster.json').write_text(text)
     with pytest.raises(ClusterError, match=r'cluster\.json is damaged'):
         start(tmp_path)
 
@@ -244,6 +245,14 @@ def test_an_outdated_store_is_not_started_when_the_cluster_file_is_lost(tmp_path
         start(tmp_path)
 
 
+def test_every_flipped_bit_of_the_cluster_file_is_detected(tmp_path: Path) -> None:
+    Layout(tmp_path).save(ENV)
+    whole = (tmp_path / 'cluster.json').read_bytes()
+    for at, byte in enumerate(whole):
+        with pytest.raises(ValueError, match='checksum'):
+            Layout.parse(tmp_path, whole[:at] + bytes([byte ^ 1]) + whole[at + 1 :])
+
+
 def test_unknown_keys_are_reported_as_those_of_a_newer_release(tmp_path: Path) -> None:
     (tmp_path / 'cluster.json').write_text('{"stores": 3, "zones": 2}')
     with pytest.raises(ClusterError, match=r'newer release \(unknown keys: zones\)'):
@@ -262,6 +271,8 @@ def test_every_version_of_the_cluster_file_opens(tmp_path: Path) -> None:
         {'storage': '', 'machine': 'm', 'uid': 'u', 'ip': '10.0.0.1', 'tls_sans': (), 'network': '', 'labels': ''},
         {'shared_api_port': True},
         {'simulated_nodes': 5000},
+        {'machine_programs': 'refuse', 'taints': ('a:NoSchedule',), 'disable_agent': True, 'backup_keep': 3}
+        | {f'backup_{name}': name for name in ('schedule', 'dir', 'passphrase_file', 'copy_dir', 'command')},
     ):
         written |= added
         read = asdict(Layout.parse(tmp_path, json.dumps(written).encode()))
