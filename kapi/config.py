@@ -11,6 +11,7 @@ from pydantic_settings import SettingsConfigDict
 
 from kapi.addons import names as addon_names
 from kcore.config import Address, Config
+from kcore.meta.programs import MachinePrograms
 
 OIDC_ALGORITHMS = ('RS256', 'RS384', 'RS512', 'ES256', 'ES384', 'ES512', 'PS256', 'PS384', 'PS512')
 
@@ -76,6 +77,9 @@ class ApiConfig(Config):
         (), description='Admission plugins to enable in addition to the defaults.'
     )
     disable_admission_plugins: tuple[str, ...] = Field((), description='Default admission plugins to disable.')
+    machine_programs: MachinePrograms = Field(
+        'allow', description='Whether pods may have host:, py:// and venv: images.'
+    )
     addons: bool = Field(False, description='Install the built-in add-ons, such as the default StorageClass.')
     disable_addons: tuple[str, ...] = Field((), description='Add-ons that --addons leaves out.')
     admission_modules: tuple[str, ...] = Field((), description='Python modules with admission plugins.')

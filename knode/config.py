@@ -11,6 +11,7 @@ from pydantic_settings import SettingsConfigDict
 
 from kcore.config import Address, Config, IpAddress
 from kcore.meta import quantity
+from kcore.meta.programs import MachinePrograms
 from knode.eviction.thresholds import thresholds
 
 
@@ -57,13 +58,19 @@ class NodeConfig(Config):
     cpu: str = Field('', description='CPU capacity in cores; default: that of the machine.')
     memory: str = Field('', description='Memory capacity; default: that of the machine.')
     ephemeral_storage: str = Field('', description='Local storage capacity; default: that of the disk.')
-    pods: int = Field(110, ge=1, le=10_000, description='Maximum number of pods.')
+    pods: int = Field(110, ge=0, le=10_000, description='Maximum number of pods.')
     labels: dict[str, str] = Field(default_factory=dict, description='Additional node labels: a=b,c=d.')
+    register_with_taints: tuple[str, ...] = Field(
+        (), description='Taints of a Node that the agent creates: KEY[=VALUE]:EFFECT,...'
+    )
     cgroup_root: str = Field(
         '', description='Control group for all containers, e.g. /kubeling; empty: image containers use a delegated one.'
     )
     pod_network: Literal['auto', 'own', 'host'] = Field(
         'auto', description='Whether pods get a network of their own; auto: not with host:, py:// or venv: images.'
+    )
+    machine_programs: MachinePrograms = Field(
+        'allow', description="Whether host:, py:// and venv: images run, and stand-ins see the machine's files."
     )
     pod_pids_limit: int = Field(0, ge=0, description='Maximum processes per pod; 0: no limit. Needs control groups.')
     heartbeat_s: float = Field(10.0, gt=0, description='Seconds between renewals of the node lease.')
@@ -85,6 +92,9 @@ class NodeConfig(Config):
     )
     dns_listen: Address | None = Field(
         None, description='HOST:PORT where this node answers queries sent to --cluster-dns; default: off.'
+    )
+    reserved_addresses: tuple[Address, ...] = Field(
+        (), description='HOST:PORT of other components of this machine, where no Service or host port is served.'
     )
     eviction_hard: str = Field(
         'memory.available<100Mi,nodefs.available<128Mi,nodefs.inodesFree<1%,pid.available<5%',
