@@ -95,6 +95,8 @@ class Access:
             if user is None:
                 return web.Response(status=401, text='Unauthorized\n')
             wanted, verb = subresources(request.path), VERBS.get(request.method, 'get')
+            if 'Upgrade' in request.headers:  # a WebSocket for exec begins with GET
+                verb = 'create'
             if await self._allowed(user, verb, wanted):
                 return None
         except ClientError as e:

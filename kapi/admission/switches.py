@@ -9,11 +9,12 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from kapi.admission.chain import Plugin
+from kcore.meta.programs import MachinePrograms
 from kcore.tasks import BadSetting
 
-OFF = frozenset({'OwnerReferencesPermissionEnforcement'})
+OFF = frozenset({'AlwaysPullImages', 'DenyServiceExternalIPs', 'OwnerReferencesPermissionEnforcement'})
 """Plugins that judge only where --enable-admission-plugins names them, as upstream's do."""
-OWN = frozenset({'CertificateRequests', 'FaultRules', 'InProcess', 'RbacEscalation', 'TokenSecret'})
+OWN = frozenset({'CertificateRequests', 'FaultRules', 'InProcess', 'MachinePrograms', 'RbacEscalation', 'TokenSecret'})
 """Parts of the server that upstream has outside of admission, or under other names: nobody turns them off."""
 
 
@@ -25,6 +26,7 @@ class Switches:
     off: tuple[str, ...] = ()
     modules: tuple[str, ...] = ()
     """Python modules with plugins of the operator's own."""
+    machine_programs: MachinePrograms = 'allow'
 
     def chosen(self, plugins: Sequence[Plugin]) -> list[Plugin]:
         """Raises BadSetting: a name that is unknown, or in both lists."""
@@ -36,4 +38,6 @@ class Switches:
         if both := set(self.on) & set(self.off):
             raise BadSetting(f'--enable-admission-plugins and --disable-admission-plugins both name {", ".join(both)}')
         off = (OFF - set(self.on)) | set(self.off)
+        if self.machine_programs == 'allow':
+            off |= {'MachinePrograms'}
         return [p for p in plugins if p.name not in off]

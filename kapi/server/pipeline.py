@@ -166,13 +166,22 @@ async def authorize(ctx: Context) -> None:
             raise Forbidden(f'forbidden: User "{user.name}" cannot {info.verb} path "{info.path}"', details={})
         return
     question = Attributes(
-        user, info.verb, info.group, info.version, info.plural, info.subresource, info.namespace,
+        user, _needed_verb(ctx), info.group, info.version, info.plural, info.subresource, info.namespace,
         info.name or _selected_name(info), '', text(info.query, 'fieldSelector') if info.query else '',
     )  # fmt: skip
     decision = await ctx.server.authz.decide(question)
     _note(ctx, decision)
     if decision.verdict != 'allow':
         raise forbidden(question, decision.reason)
+
+
+def _needed_verb(ctx: Context) -> str:
+    """A WebSocket begins with GET, but the right to read must not run commands, also not through a node's proxy."""
+    info = ctx.info
+    if info.verb != 'get' or not info.long_running or info.group:
+        return info.verb
+    to_node = (info.plural, info.subresource) == ('nodes', 'proxy') and 'Upgrade' in ctx.raw.headers
+    return 'create' if to_node or info.subresource in {'exec', 'attach', 'portforward'} else 'get'
 
 
 def _note(ctx: Context, decision: Decision) -> None:

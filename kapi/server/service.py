@@ -88,7 +88,12 @@ class ApiServer(Services):
             self.catalog.equivalents, lambda: env.disk.read(config.client_ca), self.webhooks,
             lambda body, obj: self.schemas.conform(body, obj, 'Ignore')[0], self.schemas.node, self.catalog,
         )  # fmt: skip
-        switches = Switches(config.enable_admission_plugins, config.disable_admission_plugins, config.admission_modules)
+        switches = Switches(
+            config.enable_admission_plugins,
+            config.disable_admission_plugins,
+            config.admission_modules,
+            config.machine_programs,
+        )
         self.admission = plugins.chain(needs, switches)
         self.registry = Registry(self.cache, env, self.admission, self.schemas.node)
         self.own: OwnWrites = OwnWrites(self.registry, env.clock)

@@ -7,13 +7,16 @@ from dataclasses import dataclass
 
 from kapi.admission.chain import Chain
 from kapi.admission.matching import Equivalents, Selection
+from kapi.admission.plugins.always_pull_images import AlwaysPullImages
 from kapi.admission.plugins.certificates import CertificateRequests
 from kapi.admission.plugins.claim_resize import ClaimResize
 from kapi.admission.plugins.default_classes import DefaultIngressClass, DefaultStorageClass
 from kapi.admission.plugins.default_toleration_seconds import DefaultTolerationSeconds
+from kapi.admission.plugins.deny_external_ips import DenyServiceExternalIPs
 from kapi.admission.plugins.fault_rules import FaultRules
 from kapi.admission.plugins.in_process import InProcess
 from kapi.admission.plugins.limit_ranger import LimitRanger
+from kapi.admission.plugins.machine_programs import MachinePrograms
 from kapi.admission.plugins.mutating_policy import MutatingPolicies
 from kapi.admission.plugins.namespace_lifecycle import NamespaceLifecycle
 from kapi.admission.plugins.node_restriction import NodeRestriction
@@ -76,13 +79,16 @@ def chain(needs: Needs, switches: Switches) -> Chain:
         TokenSecret(cache, needs.tokens, needs.authority),
         NodeRestriction(cache, authz),
         TaintNodesByCondition(),
+        AlwaysPullImages(),
         PodSecurity(cache),
+        MachinePrograms(),
         Priority(cache),
         DefaultTolerationSeconds(),
         DefaultStorageClass(cache),
         DefaultIngressClass(cache),
         ClaimResize(cache),
         RuntimeClass(cache),
+        DenyServiceExternalIPs(),
         FaultRules(cache, needs.kinds),
         CertificateRequests(authz, needs.env),
         RbacEscalation(authz, needs.rbac),

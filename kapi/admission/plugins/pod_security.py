@@ -11,6 +11,7 @@ from itertools import islice
 
 from kapi.admission.chain import Attributes, Operation, Plugin
 from kapi.admission.podsecurity.checks import LATEST, LEVELS, Level, Violation, version_of, violations
+from kapi.admission.podsecurity.templates import TEMPLATES, template_of
 from kapi.errors import Forbidden, InvalidObject
 from kapi.registry.strategy import Invalid
 from kapi.storage.cache import Cache
@@ -21,16 +22,12 @@ PREFIX = 'pod-security.kubernetes.io/'
 MODES = ('enforce', 'audit', 'warn')
 PODS_MAX = 3_000
 """Pods of a namespace that are looked at when its level is raised (upstream's figure)."""
-_TEMPLATES = {
-    ('apps', 'deployments'), ('apps', 'replicasets'), ('apps', 'statefulsets'), ('apps', 'daemonsets'),
-    ('batch', 'jobs'), ('batch', 'cronjobs'), ('', 'replicationcontrollers'), ('', 'podtemplates'),
-}  # fmt: skip
 
 
 class PodSecurity(Plugin):
     name = 'PodSecurity'
     operations: frozenset[Operation] = frozenset({'CREATE', 'UPDATE'})
-    about = frozenset({('', 'namespaces'), ('', 'pods'), *_TEMPLATES})
+    about = frozenset({('', 'namespaces'), ('', 'pods'), *TEMPLATES})
     subresources = frozenset({'', 'ephemeralcontainers', 'resize'})
 
     def __init__(self, cache: Cache) -> None:
@@ -46,14 +43,14 @@ class PodSecurity(Plugin):
             return
         pod = a.is_for('', 'pods') or a.is_for('', 'pods', 'ephemeralcontainers') or a.is_for('', 'pods', 'resize')
         r = a.kind.resource
-        if not a.namespace or not (pod or ((r.group, r.plural) in _TEMPLATES and not a.subresource)):
+        if not a.namespace or not (pod or ((r.group, r.plural) in TEMPLATES and not a.subresource)):
             return
         if pod and a.old is not None and _same(a.obj, a.old):
             return
         labels = self._labels(a.namespace)
         if not any(k.startswith(PREFIX) for k in labels):
             return
-        template = a.obj if pod else _template(a.obj)
+        template = a.obj if pod else template_of(a.obj)
         self._judge(a, labels, template, pod=pod)
 
     def _judge(self, a: Attributes, labels: Obj, template: Obj, *, pod: bool) -> None:
@@ -119,15 +116,6 @@ def _same(new: Obj, old: Obj) -> bool:
     return new.get('spec') == old.get('spec') and new['metadata'].get('annotations') == old['metadata'].get(
         'annotations'
     )
-
-
-def _template(obj: Obj) -> Obj:
-    if 'template' in obj:
-        return obj.get('template') or {}
-    spec = spec_of(obj)
-    if 'jobTemplate' in spec:
-        spec = spec_of(spec.get('jobTemplate') or {})
-    return spec.get('template') or {}
 
 
 def _check_labels(namespace: Obj, old: Obj | None) -> None:

@@ -1,5 +1,6 @@
 """The checks of the levels baseline and restricted. Pure; one function a rule, upstream's sentences.
 
+Two more rules refuse what only Kubeling offers: programs of the machine, and its network by an annotation.
 Source: k8s.io/pod-security-admission/policy/check_*.go, Pod Security Standards.
 """
 
@@ -11,6 +12,7 @@ from dataclasses import dataclass
 from typing import Literal
 
 from kcore.meta.objects import Obj
+from kcore.meta.programs import NETWORK, is_machine_program
 
 Level = Literal['privileged', 'baseline', 'restricted']
 LEVELS: tuple[Level, ...] = ('privileged', 'baseline', 'restricted')
@@ -80,6 +82,12 @@ def containers(spec: Obj) -> Iterator[Obj]:
         yield from spec.get(field) or ()
 
 
+def with_new_images(spec: Obj, before: Obj) -> list[Obj]:
+    """The containers that an update adds, or gives another image."""
+    had = {(c.get('name'), c.get('image')) for c in containers(before)}
+    return [c for c in containers(spec) if (c.get('name'), c.get('image')) not in had]
+
+
 def context(thing: Obj) -> Obj:
     return thing.get('securityContext') or {}
 
@@ -102,6 +110,18 @@ def quoted(values: set[str] | Sequence[str]) -> str:
 def host_namespaces(_: Obj, spec: Obj, __: Version) -> Violation | None:
     used = [f'{field}=true' for field in ('hostNetwork', 'hostPID', 'hostIPC') if spec.get(field)]
     return Violation('host namespaces', ', '.join(used)) if used else None
+
+
+def machine_programs(_: Obj, spec: Obj, __: Version) -> Violation | None:
+    found = [c for c in containers(spec) if is_machine_program(c.get('image') or '')]
+    detail = f'{named(found)} must not use a host:, py:// or venv: image'
+    return Violation('programs of the machine', detail) if found else None
+
+
+def machine_network(meta: Obj, _: Obj, __: Version) -> Violation | None:
+    if (meta.get('annotations') or {}).get(NETWORK) != 'host':
+        return None
+    return Violation('network of the machine', f'annotation {NETWORK} must not be "host"')
 
 
 def host_process(_: Obj, spec: Obj, __: Version) -> Violation | None:
@@ -349,7 +369,7 @@ def drop_all(_: Obj, spec: Obj, version: Version) -> Violation | None:
 BASELINE: dict[Check, Version] = {
     apparmor: (1, 0), capabilities: (1, 0), host_namespaces: (1, 0), host_path: (1, 0), host_ports: (1, 0),
     host_probes: (1, 34), host_process: (1, 0), privileged: (1, 0), proc_mount: (1, 0), seccomp_baseline: (1, 0),
-    selinux: (1, 0), sysctls: (1, 0),
+    selinux: (1, 0), sysctls: (1, 0), machine_programs: (1, 0), machine_network: (1, 0),
 }  # fmt: skip
 """Each check, and the version of the standards that brought it."""
 RESTRICTED: dict[Check, Version] = {

@@ -1,0 +1,31 @@
+"""AlwaysPullImages: each new container asks the registry, so a pod cannot use an image that only others may pull.
+
+An update is judged by its new images. Source: plugin/pkg/admission/alwayspullimages/admission.go.
+"""
+
+from __future__ import annotations
+
+from kapi.admission.chain import Attributes, Operation, Plugin
+from kapi.admission.podsecurity.checks import named, with_new_images
+from kapi.errors import Forbidden
+from kcore.meta.objects import Obj, spec_of
+
+
+class AlwaysPullImages(Plugin):
+    name = 'AlwaysPullImages'
+    operations: frozenset[Operation] = frozenset({'CREATE', 'UPDATE'})
+    about = frozenset({('', 'pods')})
+    subresources = frozenset({'', 'ephemeralcontainers'})
+    keeps_defaults = True
+
+    async def mutate(self, a: Attributes) -> None:
+        for c in _with_new_images(a):
+            c['imagePullPolicy'] = 'Always'
+
+    async def validate(self, a: Attributes) -> None:
+        if found := [c for c in _with_new_images(a) if c.get('imagePullPolicy') != 'Always']:
+            raise Forbidden.on(a.kind.resource, a.name, f'{named(found)} must set imagePullPolicy to "Always"')
+
+
+def _with_new_images(a: Attributes) -> list[Obj]:
+    return with_new_images(spec_of(a.obj or {}), spec_of(a.old or {}))

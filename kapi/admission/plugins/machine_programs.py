@@ -1,0 +1,39 @@
+"""MachinePrograms: with `--machine-programs refuse`, no pod of any namespace may name a program of the machine.
+
+Workloads get a warning. A pod keeps the images that it had before, so it can still be changed and deleted. A node's
+mirror pod only shows what that machine's administrator runs.
+"""
+
+from __future__ import annotations
+
+from kapi.admission.chain import Attributes, Operation, Plugin
+from kapi.admission.podsecurity.checks import named, with_new_images
+from kapi.admission.podsecurity.templates import TEMPLATES, template_of
+from kapi.authz.node import node_of
+from kapi.errors import Forbidden
+from kcore.meta.objects import spec_of
+from kcore.meta.programs import needs_machine
+
+
+class MachinePrograms(Plugin):
+    name = 'MachinePrograms'
+    operations: frozenset[Operation] = frozenset({'CREATE', 'UPDATE'})
+    about = frozenset({('', 'pods'), *TEMPLATES})
+    subresources = frozenset({'', 'ephemeralcontainers'})
+
+    async def validate(self, a: Attributes) -> None:
+        if a.obj is None or node_of(a.user.groups, a.user.name):
+            return
+        is_pod = a.kind.resource.plural == 'pods'
+        spec = spec_of(a.obj if is_pod else template_of(a.obj))
+        new = with_new_images(spec, spec_of(a.old) if is_pod and a.old else {})
+        found = [c for c in new if needs_machine(c.get('image') or '')]
+        if not found:
+            return
+        text = (
+            f'{named(found)} must not use a host:, py:// or venv: image: this cluster runs no programs of the machine '
+            '(--machine-programs refuse); use a container image'
+        )
+        if is_pod:
+            raise Forbidden.on(a.kind.resource, a.name, text)
+        a.warnings.append(f'its pods will be refused: {text}')
