@@ -185,7 +185,7 @@ class Agent:
             metrics=metrics, sync_frequency_s=config.sync_frequency_s, pod_pids=config.pod_pids_limit,
             memory=Memory.open(config.memory_dir, config.data_dir), cluster_dns=cluster_dns, name_server=name_server,
             pod_dns=config.cluster_dns, pod_network=config.pod_network, store=self._volumes.store,
-            logs=self._logs.collector, root=platform.root,
+            logs=self._logs.collector, root=platform.root, machine_programs=config.machine_programs,
         )  # fmt: skip
         self._manager = PodManager(
             host, self._pods, self._statuses, self._mirrors, workers=workers, refusal=self._eviction.verdict

@@ -14,11 +14,11 @@ from typing import Any
 from kcore.env import Clock, Env
 from kcore.meta.localvolumes import SIMULATED, STORE
 from kcore.meta.objects import Obj
+from kcore.meta.programs import is_machine_program
 from knode.config import NodeConfig
 from knode.errors import ImageError
 from knode.eviction.thresholds import Level
-from knode.images.catalogue import Image, is_program
-from knode.images.environments import SCHEME
+from knode.images.catalogue import Image
 from knode.images.registry.reference import parse
 from knode.images.store import ImageStore
 from knode.node_status import SIMULATED_DISK_BYTES, simulated_machine
@@ -107,7 +107,7 @@ class _Images(ImageStore):
         self._programs = programs
 
     def find(self, reference: str) -> Image:
-        if not (is_program(reference) or reference.startswith(SCHEME)):
+        if not is_machine_program(reference):
             parse(reference)
         if problem := program_of(self._programs, reference).pull_error:
             raise ImageError(problem)

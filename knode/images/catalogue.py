@@ -51,6 +51,8 @@ class Image:
     """Paths of its VOLUME instructions."""
     digest: str = ''
     """Digest of the manifest or index in the registry."""
+    borrowed: tuple[str, ...] = ()
+    """Paths of the machine that are mounted read-only into its layers."""
 
 
 def _python(target: str) -> tuple[str, ...]:

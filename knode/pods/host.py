@@ -11,6 +11,7 @@ from kclient.events import EventRecorder
 from kcore.env import Env
 from kcore.meta.gvk import CONFIGMAPS, RUNTIMECLASSES, SECRETS, Resource
 from kcore.meta.objects import Obj
+from kcore.meta.programs import MachinePrograms
 from kcore.turns import Turns
 from knode.addresses import AddressPool
 from knode.errors import ShimError
@@ -84,6 +85,7 @@ class Host:
     pod_dns: str = ''
     """The same for pods with their own network, where port 53 takes no privilege."""
     pod_network: Network = 'auto'
+    machine_programs: MachinePrograms = 'allow'
     name_server: str = ''
     """HOST:PORT of a name server of the cluster, for pods whose resolv.conf cannot name it; empty: there is none."""
     store: Store | None = None

@@ -8,14 +8,11 @@ from __future__ import annotations
 from typing import Literal
 
 from kcore.meta.objects import Obj
+from kcore.meta.programs import NETWORK, is_machine_program
 from knode.errors import ShimError
-from knode.images.catalogue import is_program
-from knode.images.environments import SCHEME
 from knode.pods.model import Verdict, containers_of
 
 Network = Literal['auto', 'own', 'host']
-NETWORK = 'kubeling.dev/network'
-"""Annotation by which a pod overrides the node's `--pod-network`."""
 SAFE_SYSCTLS = frozenset({
     'kernel.shm_rmid_forced', 'net.ipv4.ip_local_port_range', 'net.ipv4.ip_local_reserved_ports',
     'net.ipv4.ip_unprivileged_port_start', 'net.ipv4.ping_group_range', 'net.ipv4.tcp_fin_timeout',
@@ -27,7 +24,7 @@ SAFE_SYSCTLS = frozenset({
 def _has_host_program(pod: Obj) -> bool:
     """Programs of the machine talk to others on it, by localhost and by System V IPC."""
     images = (c['image'] for c, kind in containers_of(pod['spec']) if kind != 'ephemeral')
-    return any(is_program(image) or image.startswith(SCHEME) for image in images)
+    return any(is_machine_program(image) for image in images)
 
 
 def wants_own_network(pod: Obj, default: Network) -> bool:

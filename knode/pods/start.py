@@ -6,6 +6,7 @@ from dataclasses import replace
 
 from kclient.errors import ClientError
 from knode.errors import ContainerConfigError, NodeError, RunError
+from knode.pods.confinement import Confinement
 from knode.pods.host import Host
 from knode.pods.logs import collect_log, finish_logs
 from knode.pods.model import WHERE, Start, Wait
@@ -22,21 +23,23 @@ RETRY_S = 5.0
 
 
 class Starter:
-    def __init__(self, host: Host, state: PodState, pulls: Pulls) -> None:
-        self._host, self._state, self._pulls = host, state, pulls
+    def __init__(self, host: Host, state: PodState, pulls: Pulls, confinement: Confinement) -> None:
+        self._host, self._state, self._pulls, self._confinement = host, state, pulls, confinement
         self._steps = steps(host)
 
     async def start(self, action: Start) -> Record | None:
         """The attempt, which may have failed; None: the container waits for what `PodState.waits` says."""
         state, name = self._state, action.container['name']
-        found = self._pulls.image(state.pod, action, self._now())
-        if isinstance(found, Wait):
-            state.waits[name] = found
-            return None
-        if state.handle is None:
-            return None
         try:
-            spec, notes = await self._describe(action, Container(action.container, action.kind, found))
+            self._confinement.check(action.container['image'])
+            found = self._pulls.image(state.pod, action, self._now())
+            if isinstance(found, Wait):
+                state.waits[name] = found
+                return None
+            if state.handle is None:
+                return None
+            container = Container(action.container, action.kind, self._confinement.image(found))
+            spec, notes = await self._describe(action, container)
         except ClientError as e:
             self._wait(name, 'CreateContainerConfigError', f'cannot read configuration: {e}')
             return None

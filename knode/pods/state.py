@@ -64,6 +64,11 @@ class PodState:
         return self.handle is not None and self.handle.own_network
 
     @property
+    def confined(self) -> bool:
+        """Its namespace enforces a Pod Security level, or may do so: the level is not known yet."""
+        return self.checkpoint.level != 'privileged'
+
+    @property
     def sandbox(self) -> str:
         """Identity of the living sandbox; empty: there is none."""
         handle = self.handle

@@ -20,6 +20,7 @@ from kcore.meta.objects import Obj, deleting, is_pod_finished
 from kcore.tasks import start
 from knode.errors import NodeError
 from knode.pods.checkpoint import Checkpoint
+from knode.pods.confinement import Confinement
 from knode.pods.deadline import EXCEEDED, deadline, is_overdue
 from knode.pods.host import Host
 from knode.pods.lifecycle import Lifecycle
@@ -56,7 +57,8 @@ class PodWorker:
         self._pulls = Pulls(host, self._pulled)
         self._volumes = Volumes(host, state)
         self._sandboxes = Sandboxes(host, state, self._volumes, self._pulls, self.wake)
-        self._starter = Starter(host, state, self._pulls)
+        self._confinement = Confinement(host, state)
+        self._starter = Starter(host, state, self._pulls, self._confinement)
         self._lifecycle = Lifecycle(host, state, self.wake)
         self._prober = Prober(host, state, self.wake)
         self.resizer = Resizer(state, host.pod_pids, self.wake)
@@ -159,6 +161,8 @@ class PodWorker:
             collect_log(self._host, state, record.log)
         if alive:
             self._volumes.resume()
+        if not state.checkpoint.level:  # release 0.2 saved none
+            await self._confinement.read_level()
         # Reported before anything is started again: the API's last word may be from before a power cut.
         self._prober.adjust(self.view())
         self.reporter.report(self.view(), done=False)
@@ -199,6 +203,8 @@ class PodWorker:
         await self._look_after_sandbox()
         decision = decide(self.view())
         starting = any(isinstance(a, OpenSandbox | Start) for a in decision.actions)
+        if starting:
+            await self._confinement.read_level()
         async with self._host.turns.turn() if starting else contextlib.nullcontext():
             await self._perform(decision.actions)
             if OpenSandbox() in decision.actions:  # its first containers follow at once

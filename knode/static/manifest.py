@@ -40,8 +40,9 @@ class ManifestError(ValueError):
 
 
 def is_static(pod: Obj) -> bool:
-    """Whether the pod comes from a source other than the API."""
-    return _annotations(pod).get(SOURCE, 'api') != 'api' and MIRROR not in _annotations(pod)
+    """Whether the pod is not from the API. The annotation alone proves nothing, since any user can set it."""
+    from_api = 'resourceVersion' in pod['metadata'] or is_mirror(pod)
+    return not from_api and _annotations(pod).get(SOURCE, 'api') != 'api'
 
 
 def is_mirror(pod: Obj) -> bool:

@@ -11,7 +11,7 @@ from knode.pods.host import Host
 from knode.pods.state import PodState
 from knode.pods.steps.step import Container, Described
 from knode.removal import remove_tree
-from knode.runtime.driver import ContainerSpec, Root
+from knode.runtime.driver import ContainerSpec, Mount, Root
 
 
 class FromImage:
@@ -30,7 +30,9 @@ class FromImage:
         if spec.attempt:  # each attempt begins with the image's files
             await self._disk.offload(remove_tree, upper)
         root = Root(image.layers, str(upper), str(work), image.user, volumes=image.volumes)
-        return replace(spec, root=root, cwd=image.cwd or '/', env={'PATH': DEFAULT_PATH, **image.env}, facts=facts), ()
+        mounts = tuple(Mount(path, path, read_only=True, recursive=True) for path in image.borrowed)
+        env = {'PATH': DEFAULT_PATH, **image.env}
+        return replace(spec, root=root, cwd=image.cwd or '/', env=env, mounts=mounts, facts=facts), ()
 
 
 def signal_number(text: str) -> int:

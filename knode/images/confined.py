@@ -1,0 +1,66 @@
+"""A stand-in that does not see the machine's files.
+
+It runs as an image does, in a root of its own. Its one layer is nearly empty, and the machine's installed programs and
+libraries are mounted into it read-only.
+"""
+
+from __future__ import annotations
+
+import os
+import sys
+from dataclasses import replace
+from pathlib import Path
+
+from kcore.env import Disk
+from knode.images.catalogue import Image
+
+PYTHON = os.path.realpath(getattr(sys, '_base_executable', sys.executable))
+"""The interpreter without the agent's virtual environment."""
+WORK = '/work'
+_SYSTEM = (
+    *(f'{top}/{name}' for top in ('', '/usr') for name in ('bin', 'sbin', 'lib', 'lib64', 'libexec')),
+    *(f'/usr/share/{name}' for name in ('ca-certificates', 'perl', 'perl5', 'terminfo', 'zoneinfo')),
+    '/etc/alternatives', '/etc/ld.so.cache', '/etc/pki/ca-trust/extracted', '/etc/pki/tls/certs', '/etc/ssl/certs',
+)  # fmt: skip
+"""Not all of /usr/share: pods mount volumes there, which needs room for a mount point."""
+_FILES = {
+    'etc/passwd': b'root:x:0:0:root:/root:/bin/sh\nnobody:x:65534:65534:nobody:/:/bin/false\n',
+    'etc/group': b'root:x:0:\nnobody:x:65534:\n',
+}
+_USERS = {'catalogue://pause': '65535', 'catalogue://nginx-unprivileged': '101'}
+"""As in the real images. The others run as root."""
+
+
+def installed() -> list[str]:
+    """All that such a container sees of the machine."""
+    libraries = (
+        f'{prefix}/{name}' for prefix in {sys.base_prefix, Path(PYTHON).parents[1]} for name in ('lib', 'lib64')
+    )
+    return sorted(filter(os.path.exists, {*_SYSTEM, *libraries, PYTHON, str(Path(__file__).parents[1])}))
+
+
+def confined(image: Image, layer: Path, disk: Disk) -> Image:
+    """layer: a directory of the pod, which is filled if it is not complete. Raises OSError."""
+    if not disk.exists(layer / 'etc/group'):
+        _fill(layer, disk)
+    entrypoint, cmd = (
+        tuple(PYTHON if a == sys.executable else a for a in argv) for argv in (image.entrypoint, image.cmd)
+    )
+    return replace(
+        image, entrypoint=entrypoint, cmd=cmd, layers=(str(layer),), borrowed=tuple(installed()), cwd=WORK,
+        volumes=(WORK,), user=_USERS.get(image.id, ''),
+    )  # fmt: skip
+
+
+def _fill(layer: Path, disk: Disk) -> None:
+    for name in ('etc', 'root', 'usr/local/bin'):
+        (layer / name).mkdir(parents=True, exist_ok=True)
+    for name in ('tmp', 'var/tmp', WORK.lstrip('/')):
+        (layer / name).mkdir(parents=True, exist_ok=True)
+        (layer / name).chmod(0o1777)
+    for link in {'/usr/local/bin/python', '/usr/local/bin/python3'} - {PYTHON}:
+        (layer / link[1:]).unlink(missing_ok=True)
+        (layer / link[1:]).symlink_to(PYTHON)
+    for name, content in _FILES.items():
+        disk.replace(layer / name, content, sync=False)
+        (layer / name).chmod(0o644)

@@ -1,0 +1,112 @@
+"""What only the node can enforce of `--machine-programs refuse` and of the Pod Security levels baseline and restricted.
+
+The API server judges a pod's spec. But the node decides whether an image becomes a stand-in, and whether a container
+shares the machine's network or processes for lack of namespaces. It reads the level from the pod's namespace, which a
+tenant cannot change, before each start of a container. Without the API it uses the level that it read last. While it
+knows none, a container that needs the level `privileged` waits.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from dataclasses import replace
+from pathlib import Path
+
+import structlog
+
+from kclient.errors import ClientError
+from kcore.meta.gvk import NAMESPACES
+from kcore.meta.programs import is_machine_program, needs_machine
+from knode.errors import ContainerConfigError, RunError, os_text
+from knode.images.catalogue import Image
+from knode.images.confined import confined, installed
+from knode.pods.host import Host
+from knode.pods.state import PodState
+from knode.static.manifest import is_static
+
+log = structlog.get_logger('knode.pods')
+
+ENFORCE = 'pod-security.kubernetes.io/enforce'
+RESTART_PATIENCE_S = 2.0
+"""How long a pod that has run here waits for the API."""
+
+
+class Confinement:
+    def __init__(self, host: Host, state: PodState) -> None:
+        self._host, self._state = host, state
+        self._exempt = is_static(state.pod) or host.default_driver.capabilities.simulated
+        """The machine's administrator writes the static pods, and a simulated machine runs nothing."""
+
+    async def read_level(self) -> None:
+        state = self._state
+        level = 'privileged' if self._exempt else await self._enforced()
+        if level and level != state.checkpoint.level:
+            state.checkpoint = replace(state.checkpoint, level=level)
+            state.unsaved |= state.handle is not None
+
+    async def _enforced(self) -> str:
+        """Empty if the API does not tell."""
+        try:
+            async with asyncio.timeout(RESTART_PATIENCE_S if self._state.handle else None):
+                found = await self._host.objects.read(NAMESPACES, self._state.pod['metadata']['namespace'], '')
+        except (ClientError, TimeoutError) as e:
+            log.warning('namespace not read', err=f'{type(e).__name__}: {e}')
+            return ''
+        return '' if found is None else (found['metadata'].get('labels') or {}).get(ENFORCE) or 'privileged'
+
+    @property
+    def _programs_refused(self) -> bool:
+        return self._host.machine_programs == 'refuse' and not self._exempt
+
+    def check(self, reference: str) -> None:
+        """Before anything is done for a container of this image. Raises ContainerConfigError."""
+        state = self._state
+        if self._programs_refused and needs_machine(reference):
+            raise ContainerConfigError(
+                f'image "{reference}" is a program of the machine, and this node runs none '
+                '(--machine-programs refuse); use a container image'
+            )
+        if not state.confined:
+            return
+        if is_machine_program(reference):
+            raise self._refusal(f'image "{reference}" is a program of the machine', 'Use a container image')
+        can, spec = state.driver.capabilities, state.pod['spec']
+        if can.simulated:
+            return
+        status = 'Run it on a node that has namespaces (`kctl cluster status` shows how to get them)'
+        if not can.isolates_pids and not spec.get('hostPID'):
+            raise self._refusal("the container would see the machine's processes", status)
+        if not state.own_network and not spec.get('hostNetwork'):
+            remedy = 'Create the pod again with the annotation kubeling.dev/network=own'
+            raise self._refusal("the pod has the machine's network", remedy if can.isolates_network else status)
+
+    def image(self, image: Image) -> Image:
+        """As the container may have it: a stand-in may lose the machine's files. Raises NodeError."""
+        state, can = self._state, self._state.driver.capabilities
+        if image.layers or can.simulated or not (state.confined or self._programs_refused):
+            return image
+        problem = f'the stand-in for image "{image.reference}" would see the machine\'s files'
+        if not state.checkpoint.level and not self._programs_refused:
+            raise self._refusal(problem, '')
+        if not can.isolates_fs:
+            raise RunError(
+                f'{problem}: this node has no mount namespaces (`kctl cluster status` shows how to get them)'
+            )
+        if seen := [path for path in installed() if state.paths.root.resolve().is_relative_to(Path(path).resolve())]:
+            raise RunError(f'{problem}: move the data directory out of {seen[0]}')
+        try:
+            return confined(image, state.paths.root / 'stand-in', self._host.env.disk)
+        except OSError as e:
+            raise RunError(os_text(e)) from e
+
+    def _refusal(self, problem: str, remedy: str) -> ContainerConfigError:
+        namespace, level = self._state.pod['metadata']['namespace'], self._state.checkpoint.level
+        if not level:
+            return ContainerConfigError(
+                f'{problem}, and this node has not read the Pod Security level of namespace "{namespace}" yet; '
+                'it tries again until an API server answers'
+            )
+        return ContainerConfigError(
+            f'{problem}, which the Pod Security level "{level}" of namespace "{namespace}" forbids. '
+            f'{remedy}, or have the namespace labelled {ENFORCE}=privileged'
+        )
