@@ -1,0 +1,1 @@
+"""Backups of a cluster's objects, keys and volumes: by hand and on a schedule, and their restore (docs/backup.md)."""
