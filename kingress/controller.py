@@ -20,6 +20,7 @@ from kingress.plan.addresses import release_unused
 from kingress.plan.ingress import plan_ingresses
 from kingress.plan.model import NAMESPACE_INDEX, SECRET_KEYS, Plan, machine_of
 from kingress.plan.routes import plan_gateways
+from kingress.plan.shares import Shares
 from kingress.proxy.pool import Dial, Pool
 from kingress.proxy.server import CONNECTIONS_MAX, Server
 from kingress.routing.table import Address
@@ -30,7 +31,7 @@ ROUTING = (
     ingress.GRPCROUTES, ingress.REFERENCEGRANTS,
 )  # fmt: skip
 REFERENCED = SERVICES, SECRETS, NAMESPACES
-"""A change of these matters only if the last plan has looked the object up."""
+"""A change of these matters only if the latest plan has looked the object up."""
 REST_FACTOR = 4
 """Between two plans the proxy serves this many times as long as the first took."""
 REBIND_S = 2.0
@@ -55,7 +56,8 @@ class Controller:
         self._stores = {resource: informer.store for resource, informer in watched.items()}
         self._stores[ingress.REFERENCEGRANTS].add_indexer(NAMESPACE_INDEX, by_namespace)
         self._unbound: dict[Address, OSError] = {}
-        self._plan = self._new_plan()
+        self._plan = self._next = self._empty_plan(Shares({}))
+        """The plan in use serves until the next one is complete."""
         self._writer: Writer | None = None
         self._stale = asyncio.Event()
         for resource, informer in watched.items():
@@ -63,7 +65,7 @@ class Controller:
 
     def _on_change(self, resource: Resource, old: Obj | None, new: Obj | None) -> None:
         obj = new or old or {}
-        if resource in ROUTING or (resource, key_of(obj)) in self._plan.read or ingress.is_managed(obj):
+        if resource in ROUTING or (resource, key_of(obj)) in self._next.read or ingress.is_managed(obj):
             self._stale.set()
         if resource == NODES and machine_of(old or {}) != machine_of(new or {}):
             self._stale.set()
@@ -88,25 +90,30 @@ class Controller:
         finally:
             self._writer = None
 
-    def _new_plan(self) -> Plan:
-        plan = Plan(self._stores, self._env.clock.wall(), self._env.new_uid, self._unbound)
-        plan_ingresses(plan)
-        plan_gateways(plan)
+    def _empty_plan(self, shares: Shares) -> Plan:
+        clock = self._env.clock
+        return Plan(self._stores, clock.wall(), self._env.new_uid, self._unbound, shares, clock.monotonic)
+
+    async def _new_plan(self) -> Plan:
+        plan = self._next = self._empty_plan(Shares(self._plan.shares.compiled))
+        await plan_ingresses(plan)
+        await plan_gateways(plan)
         release_unused(plan)
         return plan
 
-    def _bind(self) -> None:
+    def _bind(self) -> bool:
+        """Whether the plan knew which addresses cannot be bound."""
         before, self._unbound = self._unbound, self.server.serve(self._plan.sites)
         if before.keys() != self._unbound.keys():
             self._stale.set()
+        return before.keys() == self._unbound.keys()
 
     async def _follow(self) -> NoReturn:
         while True:
             self._stale.clear()
             began = self._env.clock.monotonic()
-            self._plan = self._new_plan()
-            self._bind()
-            if self._writer is not None and not self._stale.is_set():
+            self._plan = await self._new_plan()
+            if self._bind() and self._writer is not None:
                 self._writer.follow(self._plan)
             await asyncio.sleep(min(REST_FACTOR * (self._env.clock.monotonic() - began), 2.0))
             while not self._stale.is_set():

@@ -20,6 +20,8 @@ GATEWAYS = Resource(GROUP, 'v1', 'gateways', 'Gateway', optional=True)
 HTTPROUTES = Resource(GROUP, 'v1', 'httproutes', 'HTTPRoute', optional=True)
 GRPCROUTES = Resource(GROUP, 'v1', 'grpcroutes', 'GRPCRoute', optional=True)
 REFERENCEGRANTS = Resource(GROUP, 'v1beta1', 'referencegrants', 'ReferenceGrant', optional=True)
+EXTERNAL_NAMES_ANNOTATION = 'kubeling.dev/ingress-external-names'
+"""With the value `true` on a Namespace, its ExternalName Services may be backends."""
 LABELS = {'app.kubernetes.io/managed-by': 'kubeling-ingress'}
 """Of the Services that hold the proxy's addresses."""
 

@@ -14,10 +14,12 @@ from ipaddress import ip_network
 from kcore.meta.balancer import CONDITION, entries_of, served_port
 from kcore.meta.gvk import SERVICES
 from kcore.meta.ingress import LABELS, is_managed
-from kcore.meta.objects import Obj, controller_of, get_condition, key_of, spec_of
+from kcore.meta.objects import Obj, annotations_of, controller_of, get_condition, key_of, spec_of
 from kcore.meta.patch import merge_patch
 from kingress.plan.model import Plan, Write
 from kingress.routing.table import Site
+
+RANGES = 'service.beta.kubernetes.io/load-balancer-source-ranges'
 
 
 class Frontend:
@@ -51,7 +53,8 @@ class Frontend:
         spec, port = spec_of(self._service), self.port(port)
         if not self.entries:
             return ''
-        site.sources = [ip_network(text.strip(), strict=False) for text in spec.get('loadBalancerSourceRanges', ())]
+        ranges = spec.get('loadBalancerSourceRanges') or annotations_of(self._service).get(RANGES, '').split(',')
+        site.sources = [ip_network(text.strip(), strict=False) for text in ranges if text.strip()]
         addresses = [(entry['ip'], port) for entry in self.entries]
         for address in (*addresses, (spec['clusterIP'], port)):
             self._plan.sites.setdefault(address, site)
@@ -66,5 +69,6 @@ def release_unused(plan: Plan) -> None:
     """The ingress's Service stays if the user has restricted it, so that the next Ingress is restricted too."""
     for service in filter(is_managed, plan.stores[SERVICES].list()):
         customised = not spec_of(service).keys().isdisjoint({'loadBalancerSourceRanges', 'loadBalancerIP'})
+        customised |= RANGES in annotations_of(service)
         if (controller_of(service) or not customised) and key_of(service) not in plan.services:
             plan.write(Write('delete', SERVICES, service, service))

@@ -1,7 +1,7 @@
 """The annotations of ingress-nginx as limits and filters.
 
 Source: kubernetes/ingress-nginx, docs/user-guide/nginx-configuration/annotations.md.
-An annotation that restricts access fails closed: if it is invalid or unsupported, the Ingress answers 503.
+An annotation that decides who reaches what fails closed: if it is invalid or unsupported, the Ingress answers 503.
 """
 
 from __future__ import annotations
@@ -13,6 +13,7 @@ from ipaddress import ip_network
 from typing import TypeVar
 
 from kcore.meta.objects import Obj, annotations_of, namespace_of
+from kingress.plan import guards
 from kingress.plan.model import WIRES, Plan
 from kingress.routing import filters
 from kingress.routing.messages import Filter
@@ -20,7 +21,6 @@ from kingress.routing.table import Limits, Wire
 
 T = TypeVar('T')
 PREFIX = 'nginx.ingress.kubernetes.io/'
-UNSUPPORTED_GUARDS = 'auth-url', 'auth-tls-secret'
 CORS_METHODS = 'GET, PUT, POST, DELETE, PATCH, OPTIONS'
 CORS_HEADERS = (
     'DNT,Keep-Alive,User-Agent,X-Requested-With,If-Modified-Since,Cache-Control,Content-Type,Range,Authorization'
@@ -33,14 +33,17 @@ class Annotations:
     def __init__(self, plan: Plan, ingress: Obj, *, redirects_to_tls: bool) -> None:
         self._plan, self._ingress = plan, ingress
         self._left = {k.removeprefix(PREFIX): v for k, v in annotations_of(ingress).items() if k.startswith(PREFIX)}
+        self.has_variables = any('$' in value for value in self._left.values())
+        self.has_groups = any(re.search(r'\$\{?\d', value) for value in self._left.values())
         read = self._read
         self.canary = read('canary', _flag, False)
-        self.rewrite = read('rewrite-target', str, '')
-        self.regex = read('use-regex', _flag, False) or bool(self.rewrite)
-        self.to_tls = read('ssl-redirect', _flag, redirects_to_tls)
-        self.always_to_tls = read('force-ssl-redirect', _flag, False)
+        self.rewrite = self._left.get('rewrite-target', '').strip()
+        self.rewriting = self._text('rewrite-target', filters.substitution)
+        self._regex = 'use-regex' in self._left and self._guard('use-regex', _flag) is not False
+        self.to_tls = self._guard('ssl-redirect', _flag) if 'ssl-redirect' in self._left else redirects_to_tls
+        self.always_to_tls = self._guard('force-ssl-redirect', _flag)
         self.www = read('from-to-www-redirect', _flag, False)
-        self.app_root = read('app-root', lambda path: filters.redirect_to(302, path) if path else None, None)
+        self.app_root = self._text('app-root', partial(filters.redirect_to, 302))
         self.wire = read('backend-protocol', _wire, None)
         self.limits = Limits(
             read('proxy-body-size', _size, 0),
@@ -48,28 +51,52 @@ class Annotations:
             read('proxy-send-timeout', _seconds, 60),
             read('proxy-read-timeout', _seconds, 60),
         )
-        self.filters = tuple(filter(None, self._filters()))
+        self.filters: tuple[Filter, ...] = ()
+        with plan.alone(ingress):
+            self.filters = tuple(filter(None, self._filters()))
+        self.closes_hosts = False
+        self._judge_the_rest()
+
+    def is_regex(self, path: str) -> bool:
+        return self._regex or self.rewrites(path)
+
+    def rewrites(self, path: str) -> bool:
+        """As in ingress-nginx, `/` to `/` keeps the whole path."""
+        return self.rewrite not in {'', path}
+
+    def _judge_the_rest(self) -> None:
         for name in ('proxy-buffering', 'proxy-request-buffering'):
             if self._left.get(name) == 'off':  # the proxy never buffers
                 del self._left[name]
+        for key, value in annotations_of(self._ingress).items():
+            if (not key.startswith(PREFIX) or key.removeprefix(PREFIX) in self._left) and guards.protects(key, value):
+                self._left.pop(key.removeprefix(PREFIX), None)
+                self.closes_hosts |= key.rpartition('/')[2] in guards.OF_HOST
+                self._close(key, 'the built-in ingress cannot apply it, and it may restrict access')
         if self._left:
             ignored = ', '.join(PREFIX + name for name in sorted(self._left))
-            plan.warn(ingress, 'IgnoredAnnotation', f'the built-in ingress ignores {ignored}')
+            self._plan.warn(self._ingress, 'IgnoredAnnotation', f'the built-in ingress ignores {ignored}')
 
-    def _read(self, name: str, parse: Callable[[str], T], default: T, outcome: str = 'It is ignored') -> T:
-        if name not in self._left:
-            return default
+    def _close(self, key: str, why: object) -> None:
+        self._plan.close(self._ingress, 'InvalidAnnotation', f'{key}: {why}. All requests get 503')
+
+    def _read(self, name: str, parse: Callable[[str], T], default: T) -> T:
         try:
-            return parse(self._left.pop(name).strip())
+            return parse(self._left.pop(name).strip()) if name in self._left else default
         except ValueError as e:
-            self._plan.warn(self._ingress, 'InvalidAnnotation', f'{PREFIX}{name}: {e}. {outcome}')
+            self._plan.warn(self._ingress, 'InvalidAnnotation', f'{PREFIX}{name}: {e}. It is ignored')
             return default
 
-    def _guard(self, name: str, parse: Callable[[str], Filter]) -> Filter | None:
-        if name not in self._left:
+    def _guard(self, name: str, parse: Callable[[str], T]) -> T | None:
+        """As `_read`, but a mistake closes the Ingress."""
+        try:
+            return parse(self._left.pop(name).strip()) if name in self._left else None
+        except ValueError as e:
+            self._close(PREFIX + name, e)
             return None
-        closed = filters.refuse(503, 'the access control of this Ingress cannot be applied; see its events')
-        return self._read(name, parse, closed, 'All requests get 503')
+
+    def _text(self, name: str, parse: Callable[[str], Filter]) -> Filter | None:
+        return self._guard(name, lambda text: parse(text) if text else None)
 
     def _filters(self) -> Iterator[Filter | None]:
         read = self._read
@@ -78,13 +105,11 @@ class Annotations:
             yield self._guard(name, partial(_sources, allowed=True))
         yield read('enable-cors', self._cors, None)
         yield self._guard('auth-type', self._basic_auth)
-        for name in UNSUPPORTED_GUARDS:
-            yield self._guard(name, _unsupported)
         for name, status in (('temporal-redirect', 302), ('permanent-redirect', 301)):
-            yield read(name, partial(filters.redirect_to, read(f'{name}-code', _redirect_code, status)), None)
+            yield self._text(name, partial(filters.redirect_to, read(f'{name}-code', _redirect_code, status)))
         yield read('affinity', self._affinity, None)
-        yield read('upstream-vhost', partial(_header, 'Host'), None)
-        yield read('x-forwarded-prefix', partial(_header, 'X-Forwarded-Prefix'), None)
+        yield self._text('upstream-vhost', partial(filters.expanded_header, 'Host'))
+        yield self._text('x-forwarded-prefix', partial(filters.expanded_header, 'X-Forwarded-Prefix'))
 
     def _basic_auth(self, kind: str) -> Filter:
         from kingress.routing.passwords import basic_auth  # noqa: PLC0415 — slow to import and rarely needed
@@ -95,7 +120,7 @@ class Annotations:
             raise ValueError('only basic with an auth-file is supported')
         if not name or '/' in name:
             raise ValueError(f'auth-secret must name a Secret in namespace {own}')
-        return basic_auth(self._plan.secret(f'{own}/{name}', 'auth'), realm)
+        return basic_auth(self._plan.secret(f'{own}/{name}', 'auth'), realm, own)
 
     def _cors(self, enabled: str) -> Filter | None:
         if not _flag(enabled):
@@ -107,7 +132,7 @@ class Annotations:
             headers=self._left.pop('cors-allow-headers', CORS_HEADERS),
             expose=self._left.pop('cors-expose-headers', ''),
             # nginx sends a literal `*`, with which browsers refuse credentials.
-            credentials=self._read('cors-allow-credentials', _flag, True) and '*' not in origins,
+            credentials=self._guard('cors-allow-credentials', _flag) is not False and '*' not in origins,
             max_age_s=self._read('cors-max-age', _seconds, 1_728_000),
         )
 
@@ -131,7 +156,7 @@ def _matching(pattern: str, text: str, what: str) -> re.Match[str]:
 
 
 def _flag(text: str) -> bool:
-    return bool(_matching('(true|1)|false|0', text, 'true or false')[1])
+    return bool(_matching('(true|t|1)|false|f|0', text, 'true or false')[1])
 
 
 def _seconds(text: str) -> int:
@@ -155,15 +180,7 @@ def _list(text: str) -> list[str]:
     return text.replace(',', ' ').split()
 
 
-def _header(name: str, value: str) -> Filter:
-    return filters.edit_headers([filters.header(name, value)])
-
-
 def _sources(text: str, *, allowed: bool) -> Filter:
     networks = [ip_network(one, strict=False) for one in _list(text)]
     refusal = filters.refuse(403, 'this client address is not allowed')
     return filters.only(lambda request: filters.within(request.client, networks) != allowed, refusal)
-
-
-def _unsupported(_: str) -> Filter:
-    raise ValueError('the built-in ingress does not support this access control')

@@ -65,7 +65,7 @@ class Listener:
             raise Unusable('UnsupportedValue', f'allowedRoutes.namespaces.selector: {e}') from None
         if 'tls' in spec and not self.tls:
             raise Unusable('UnsupportedValue', 'tls needs the protocol HTTPS')
-        if self.tls and get_path(self._gateway, 'spec.tls.frontend'):
+        if self.tls and (get_path(self._gateway, 'spec.tls.frontend') or get_path(spec, 'tls.frontendValidation')):
             raise Unusable('UnsupportedValue', 'client certificates (spec.tls.frontend) are not supported')
         for other in self._gateway['spec']['listeners']:
             if other['name'] != spec['name'] and other['port'] == self.port and other['protocol'] in PROTOCOLS:
@@ -105,9 +105,10 @@ class Listener:
         narrower = {host for host in hosts if self.host in patterns(host)}
         return narrower | {self.host for host in hosts if host in patterns(self.host)}
 
-    def table(self) -> dict[bytes, Paths]:
+    async def table(self) -> dict[bytes, Paths]:
         hosts: dict[bytes, Paths] = defaultdict(Paths)
         for host, entry in sorted(self.entries, key=lambda one: one[1].rank, reverse=True):
+            await self._plan.pause()
             hosts[host].add(entry.kind, entry.path, entry.rule)
         return dict(hosts)
 
@@ -136,8 +137,13 @@ class Gateway:
         self.listeners = [Listener(plan, obj, spec) for spec in obj['spec']['listeners']]
         self._frontend: Frontend | None = None
         self._asked: str | None = next((a.get('value') or None for a in spec_of(obj).get('addresses') or ()), None)
+        ports = {listener.port for listener in self.listeners if listener.accepted.holds}
+        try:
+            plan.shares.take(obj, 'ports', len(ports))
+        except ValueError as e:
+            for listener in self.listeners:
+                listener.accepted = Verdict(False, 'PortUnavailable', str(e))
         if self._accepted().holds:
-            ports = {listener.port for listener in self.listeners if listener.accepted.holds}
             self._frontend = Frontend(plan, obj, _service_metadata(obj), ports, loadBalancerIP=self._asked)
 
     def _accepted(self) -> Verdict:
@@ -149,7 +155,7 @@ class Gateway:
         bad = [f'{one.spec["name"]}: {one.accepted.message}' for one in self.listeners if not one.accepted.holds]
         return Verdict(len(bad) < len(self.listeners), 'ListenersNotValid', '; '.join(bad)) if bad else Verdict()
 
-    def _serve(self, frontend: Frontend) -> Verdict:
+    async def _serve(self, frontend: Frontend) -> Verdict:
         by_port: dict[int, list[Listener]] = defaultdict(list)
         for listener in self.listeners:
             if listener.usable:
@@ -159,7 +165,10 @@ class Gateway:
             listeners.sort(key=lambda one: len(one.host))  # the certificates of more specific listeners win
             contexts = {name: context for one in listeners for name, context in one.certificates.items()}
             origin = Origin('https' if contexts else 'http', port, frontend.port)
-            site = Site({one.host: one.table() for one in listeners}, contexts or None, origin=origin)
+            # An unusable listener keeps its host name, so that a wider one does not get its requests.
+            tables: dict[bytes, dict[bytes, Paths]] = {one.host: {} for one in self.listeners if one.port == port}
+            tables |= {one.host: await one.table() for one in listeners}
+            site = Site(tables, contexts or None, origin=origin)
             if problem := frontend.serve(port, site):
                 for listener in listeners:
                     listener.accepted = Verdict(False, 'PortUnavailable', problem)
@@ -172,10 +181,12 @@ class Gateway:
             return Verdict(False, 'Invalid', 'no listener can be served; see their conditions')
         return Verdict(message=f'listening at {", ".join(served)}')
 
-    def finish(self) -> None:
+    async def finish(self) -> None:
         """Call after all routes are attached."""
         obj, frontend = self.obj, self._frontend
-        programmed = self._serve(frontend) if frontend else Verdict(False, 'Invalid', 'the Gateway is not accepted')
+        programmed = (
+            await self._serve(frontend) if frontend else Verdict(False, 'Invalid', 'the Gateway is not accepted')
+        )
         verdicts = {'Accepted': self._accepted(), 'Programmed': programmed}
         status = {
             'conditions': conditions(obj, status_of(obj).get('conditions'), verdicts, self._plan.now),

@@ -2,20 +2,22 @@
 
 from __future__ import annotations
 
-import ssl
 from collections import defaultdict
 from dataclasses import replace
+from typing import Any
 
 from kcore.meta.balancer import INGRESS_ANNOTATION, entries_of
 from kcore.meta.gvk import SERVICES
 from kcore.meta.ingress import CONTROLLER, INGRESSCLASSES, INGRESSES
-from kcore.meta.objects import Obj, annotations_of, get_path, key_of, name_of, namespace_of, spec_of
+from kcore.meta.objects import Obj, annotations_of, get_path, key_of, name_of, namespace_of, spec_of, uid_of
 from kingress.plan.addresses import Frontend
 from kingress.plan.annotations import Annotations
 from kingress.plan.model import Plan, Unusable
-from kingress.routing import certificates, filters
+from kingress.plan.tls import Certificates, Contexts, hosts_of
+from kingress.routing import certificates, filters, variables
 from kingress.routing.messages import Filter, Request
 from kingress.routing.paths import decoded
+from kingress.routing.patterns import any_case, metered, outline
 from kingress.routing.table import Backend, PathKind, Paths, Rule, Site, patterns
 
 SERVICE = {'namespace': 'kube-system', 'name': 'kubeling-ingress', 'annotations': {INGRESS_ANNOTATION: 'true'}}
@@ -23,23 +25,26 @@ NGINX = 'nginx'
 """Served as long as no IngressClass of this name belongs to another controller."""
 DEFAULT_MARK = 'ingressclass.kubernetes.io/is-default-class'
 KINDS: dict[str, PathKind] = {'Exact': 'exact', 'Prefix': 'prefix', 'ImplementationSpecific': 'start'}
+SPECIAL = frozenset('*+?()[]{}|^$\\')
+CLOSED = Rule((Backend(filters=(filters.refuse(503, 'the Ingress cannot be served as written; see its events'),)),))
 
 
-def plan_ingresses(plan: Plan) -> None:
+async def plan_ingresses(plan: Plan) -> None:
     ours = _select(plan)
     if ours:
         with plan.alone(ours[0]):
-            _serve(plan, ours)
+            await _serve(plan, ours)
 
 
-def _serve(plan: Plan, ours: list[Obj]) -> None:
+async def _serve(plan: Plan, ours: list[Obj]) -> None:
     frontend = Frontend(plan, ours[0], SERVICE, (80, 443))
-    table = _Table(plan, frontend, ours)
+    table = _Table(plan, frontend)
+    contexts = await table.fill(ours)
     listeners = {b'': dict(table.hosts)}
     problems = (
         frontend.refusal,
         frontend.serve(80, Site(listeners, deep=False)),
-        frontend.serve(443, Site(listeners, {b'': certificates.fallback()} | table.certificates, deep=False)),
+        frontend.serve(443, Site(listeners, {b'': certificates.fallback()} | contexts, deep=False)),
     )
     entries = [] if all(problems[1:]) else _status_entries(frontend.entries)
     for ingress in ours:
@@ -82,8 +87,9 @@ def _publish(plan: Plan, ingress: Obj, entries: list[Obj]) -> None:
         plan.set_status(INGRESSES, ingress, {'loadBalancer': {'ingress': entries}})
 
 
-def _hosts_of(ingress: Obj) -> list[bytes]:
-    return [*dict.fromkeys(rule.get('host', '').encode() for rule in spec_of(ingress).get('rules') or ())]
+def _paths_of(ingress: Obj) -> list[tuple[bytes, Obj]]:
+    rules = spec_of(ingress).get('rules') or ()
+    return [(rule.get('host', '').encode(), path) for rule in rules for path in get_path(rule, 'http.paths') or ()]
 
 
 def _answering(*respond: Filter) -> Rule:
@@ -91,67 +97,88 @@ def _answering(*respond: Filter) -> Rule:
 
 
 class _Table:
-    def __init__(self, plan: Plan, frontend: Frontend, ingresses: list[Obj]) -> None:
-        self._plan, self._frontend = plan, frontend
+    """What ingress-nginx applies to a whole host applies here to the Ingresses of the same namespace."""
+
+    def __init__(self, plan: Plan, frontend: Frontend) -> None:
+        self._plan, self._frontend, self._tls = plan, frontend, Certificates(plan)
         self.hosts: dict[bytes, Paths] = defaultdict(Paths)
-        self.certificates: dict[bytes, ssl.SSLContext] = {}
-        self._secure: set[bytes] = set()
-        self._owners: dict[tuple[bytes, PathKind, bytes], Obj] = {}
-        served = []
+        self._owners: dict[tuple[bytes, str, bytes], Obj] = {}
+        self._with_regex: set[tuple[str, bytes]] = set()
+        self._closed_by: dict[tuple[str, bytes], Obj] = {}
+
+    async def fill(self, ingresses: list[Obj]) -> Contexts:
+        plan, served = self._plan, []
         for ingress in ingresses:
+            await plan.pause()
             with plan.alone(ingress):
                 notes = Annotations(plan, ingress, redirects_to_tls=_class_of(ingress) == NGINX)
                 if notes.canary:
                     plan.warn(ingress, 'NotServed', 'a canary Ingress gets no traffic; use the weights of an HTTPRoute')
                 else:
-                    self._add_certificates(ingress)
                     served.append((ingress, notes))
-        for ingress, notes in served:
+                    self._survey(ingress, notes)
+        contexts = await self._tls.choose([ingress for ingress, _ in served])
+        for exact in (False, True):  # as an expression, an exact path must not take the place of a prefix
+            for ingress, notes in served:
+                for host, entry in _paths_of(ingress):
+                    if (entry['pathType'] == 'Exact') == exact:
+                        await plan.pause()
+                        self._add_path(ingress, notes, host, entry)
+        for ingress, notes in sorted(served, key=lambda one: any(hosts_of(one[0]))):
             with plan.alone(ingress):
-                for rule in spec_of(ingress).get('rules') or ():
-                    for path in get_path(rule, 'http.paths') or ():
-                        self._add_path(ingress, notes, rule.get('host', '').encode(), path)
-        for ingress, notes in sorted(served, key=lambda one: any(_hosts_of(one[0]))):
-            with plan.alone(ingress):
-                self._add_fallbacks(ingress, notes)
+                await self._add_fallbacks(ingress, notes)
+        return contexts
 
-    def _add_certificates(self, ingress: Obj) -> None:
-        for entry in spec_of(ingress).get('tls') or ():
-            hosts = [host.encode() for host in entry.get('hosts') or ()] or _hosts_of(ingress) or [b'']
-            self._secure.update(filter(None, hosts))
-            if not entry.get('secretName'):
-                continue
-            try:
-                context = self._plan.certificate(f'{namespace_of(ingress)}/{entry["secretName"]}')
-            except ValueError as e:
-                self._plan.warn(ingress, 'InvalidCertificate', f'{e}. The default certificate is served')
-                continue
-            for host in hosts:
-                self.certificates.setdefault(host, context)
+    def _survey(self, ingress: Obj, notes: Annotations) -> None:
+        namespace, paths, hosts = namespace_of(ingress), _paths_of(ingress), hosts_of(ingress)
+        self._with_regex |= {(namespace, host) for host, entry in paths if notes.is_regex(entry.get('path') or '/')}
+        if notes.closes_hosts:
+            self._closed_by |= {(namespace, host): ingress for host in hosts}
+        try:
+            self._plan.shares.take(ingress, 'paths', max(len(paths), len(hosts)))
+        except ValueError as e:
+            self._plan.close(ingress, 'NotServed', f'{e}. All requests get 503')
+
+    def _is_closed(self, ingress: Obj, host: bytes) -> bool:
+        cause = self._closed_by.get((namespace_of(ingress), host), ingress)
+        if cause is not ingress:
+            text = f'an annotation of Ingress {key_of(cause)} closes the host {host.decode() or "*"}'
+            self._plan.warn(ingress, 'NotServed', text)
+        return uid_of(cause) in self._plan.closed
 
     def _add_path(self, ingress: Obj, notes: Annotations, host: bytes, entry: Obj) -> None:
-        text, kind = entry.get('path') or '/', KINDS[entry['pathType']]
-        path = decoded(text)
-        pattern = text.encode()
-        if notes.regex and kind != 'exact' and not set(text).isdisjoint('*+?()[]{}|^$\\'):
-            kind, path = 'start regex', pattern
-        owner = self._owners.setdefault((host, kind, path), ingress)
-        if owner is not ingress:
-            self._plan.warn(ingress, 'Conflict', f'Ingress {key_of(owner)} already serves {host.decode()}{text}')
-        try:
-            rewrites = notes.rewrite not in {'', text}  # as in ingress-nginx: `/` to `/` keeps the whole path
-            last = [filters.rewrite(filters.substitution(pattern, notes.rewrite))] if rewrites else []
-            self.hosts[host].add(kind, path, self._rule(ingress, notes, host, entry['backend'], *last))
-        except ValueError as e:
-            self._plan.warn(ingress, 'InvalidPath', f'{text}: {e}')
+        """Source of the matching: kubernetes/ingress-nginx, docs/user-guide/ingress-path-matching.md."""
+        plan, text, kind = self._plan, entry.get('path') or '/', KINDS[entry['pathType']]
+        path, regex, expression = decoded(text), notes.is_regex(text), b'(?i)' + text.encode()
+        special = regex and not SPECIAL.isdisjoint(text)
+        key = (host, 'pattern', expression) if special and kind != 'exact' else (host, kind, path)
+        if (owner := self._owners.setdefault(key, ingress)) is not ingress:
+            plan.warn(ingress, 'Conflict', f'Ingress {key_of(owner)} already serves {host.decode()}{text[:200]}')
+        rule, pattern = CLOSED, outline(text.encode()) if special else None
+        with plan.alone(ingress):
+            try:
+                if pattern:
+                    pattern = pattern._replace(matches=metered(plan.shares.regex(ingress, expression), whole=False))
+                groups = plan.shares.regex(ingress, expression, capture=True) if special and notes.has_groups else None
+                rule = self._rule(ingress, notes, host, entry, groups)
+            except ValueError as e:
+                plan.warn(ingress, 'InvalidPath', f'{text[:200]}: {e}. Its requests get 503')
+        if not special or kind == 'exact':
+            self.hosts[host].add(kind, path, rule)
+        if regex or (kind != 'exact' and (namespace_of(ingress), host) in self._with_regex):
+            self.hosts[host].add('pattern', pattern or any_case(path), rule)
 
-    def _add_fallbacks(self, ingress: Obj, notes: Annotations) -> None:
+    async def _add_fallbacks(self, ingress: Obj, notes: Annotations) -> None:
         """They come after all paths. For unknown hosts, the default backend of an Ingress without hosts wins."""
-        hosts = _hosts_of(ingress)
+        hosts = hosts_of(ingress)
         if default := spec_of(ingress).get('defaultBackend'):
             for host in {*hosts, b''}:
-                self.hosts[host].add('prefix', b'/', self._rule(ingress, notes, host, default))
+                await self._plan.pause()
+                self.hosts[host].add('prefix', b'/', self._rule(ingress, notes, host, {'backend': default}))
         for host in hosts:
+            await self._plan.pause()
+            if notes.closes_hosts:
+                self.hosts[host].add('prefix', b'/', CLOSED)
             if notes.app_root:
                 self.hosts[host].add('exact', b'/', _answering(notes.app_root))
             other = host[4:] if host.startswith(b'www.') else b'www.' + host
@@ -162,19 +189,29 @@ class _Table:
     def _redirect(self, scheme: str, host: bytes = b'') -> Filter:
         return filters.redirect(308, scheme, self._frontend.port(filters.USUAL_PORTS[scheme]), host.decode())
 
-    def _rule(self, ingress: Obj, notes: Annotations, host: bytes, ref: Obj, *last: Filter) -> Rule:
-        chain = [*notes.filters, *last]
-        if notes.always_to_tls or (notes.to_tls and not self._secure.isdisjoint(patterns(host, deep=False))):
+    def _rule(self, ingress: Obj, notes: Annotations, host: bytes, entry: Obj, groups: Any = None) -> Rule:
+        """entry: a path with its backend, or only a backend."""
+        if self._is_closed(ingress, host):
+            return CLOSED
+        ref, chain = entry['backend'], [*notes.filters]
+        if notes.rewriting and 'pathType' in entry and notes.rewrites(entry.get('path') or '/'):
+            chain.append(notes.rewriting)
+        if notes.always_to_tls or (notes.to_tls and not self._tls.secure.isdisjoint(patterns(host, deep=False))):
             chain.insert(0, filters.only(_wants_tls, self._redirect('https')))
         try:
             if 'service' not in ref:
                 raise Unusable('InvalidKind', 'only Services can be backends')
             name, port = ref['service']['name'], ref['service']['port']
-            backend = self._plan.backend(f'{namespace_of(ingress)}/{name}', port.get('number') or port['name'])
+            port = port.get('number') or port['name']
+            if notes.has_variables:
+                values = namespace_of(ingress), name_of(ingress), name, str(port), entry.get('path') or '/'
+                named = dict(zip(variables.OF_RULES, map(str.encode, values), strict=True))
+                chain.insert(0, filters.define(named, groups))
+            backend = self._plan.backend(f'{namespace_of(ingress)}/{name}', port)
         except Unusable as e:
             self._plan.warn(ingress, e.reason, str(e))
             backend = Backend()
-            chain.append(filters.refuse(503, 'the backend does not exist; see the events of the Ingress'))
+            chain.append(filters.refuse(503, 'the backend cannot be used; see the events of the Ingress'))
         return Rule((replace(backend, wire=notes.wire or backend.wire, filters=tuple(chain)),), notes.limits)
 
 

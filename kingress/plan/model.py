@@ -2,29 +2,37 @@
 
 from __future__ import annotations
 
+import asyncio
 import base64
 import re
 import ssl
+from collections import Counter
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from datetime import datetime
 from functools import cached_property
+from itertools import islice
 from typing import Literal, NamedTuple
 
 from kclient.informer import Store
 from kcore.meta.balancer import entries_of
 from kcore.meta.clusterdns import DOMAIN
-from kcore.meta.gvk import NODES, SECRETS, SERVICES, Resource
-from kcore.meta.ingress import GROUP, REFERENCEGRANTS, Verdict
+from kcore.meta.gvk import NAMESPACES, NODES, SECRETS, SERVICES, Resource
+from kcore.meta.ingress import EXTERNAL_NAMES_ANNOTATION, GROUP, REFERENCEGRANTS, Verdict
 from kcore.meta.machines import ROLE_LABEL
-from kcore.meta.objects import Obj, key_of, labels_of, namespace_of, spec_of, status_of
+from kcore.meta.objects import Obj, annotations_of, key_of, labels_of, namespace_of, spec_of, status_of, uid_of
+from kingress.plan.shares import Shares
 from kingress.routing import certificates
 from kingress.routing.table import Address, Backend, Site, Wire
 
 SECRET_KEYS = 'tls.crt', 'tls.key', 'auth'
 """The cache keeps no other data of Secrets."""
 NAMESPACE_INDEX = 'namespace'
+SLICE_S = 0.005
+"""Planning lets the proxy serve after this long."""
+WARNINGS_MAX = 10
+"""Of one object with one reason."""
 WIRES = {
     'http': Wire(), 'https': Wire(tls=True), 'grpc': Wire(http2=True), 'grpcs': Wire(http2=True, tls=True),
     'kubernetes.io/h2c': Wire(http2=True), 'kubernetes.io/wss': Wire(tls=True),
@@ -61,6 +69,8 @@ class Plan:
     new_id: Callable[[], str]
     unbound: Mapping[Address, OSError]
     """Where this process failed to listen."""
+    shares: Shares
+    clock: Callable[[], float]
 
     sites: dict[Address, Site] = field(default_factory=dict)
     writes: dict[str, Write] = field(default_factory=dict)
@@ -70,6 +80,18 @@ class Plan:
     """Objects that were looked up by key, whether they exist or not."""
     services: set[str] = field(default_factory=set)
     """The Services that hold the proxy's addresses."""
+    closed: set[str] = field(default_factory=set)
+    """The uids of objects that cannot be served as written. Their requests get an error, and no other rule."""
+    _warned: Counter[tuple[str, str]] = field(default_factory=Counter)
+    _ports: dict[str, dict[int | str, Obj]] = field(default_factory=dict)
+    _grants: dict[tuple[str, str, str], set[tuple[str, str | None]]] = field(default_factory=dict)
+    _resumed: float = 0
+
+    async def pause(self) -> None:
+        """The stores may change here. Such a change causes another plan."""
+        if self.clock() - self._resumed > SLICE_S:
+            await asyncio.sleep(0)
+            self._resumed = self.clock()
 
     @cached_property
     def agents(self) -> set[str]:
@@ -98,7 +120,14 @@ class Plan:
             self.write(Write('status', resource, {**obj, 'status': status}, obj))
 
     def warn(self, obj: Obj, reason: str, message: str) -> None:
-        self.warnings[obj['metadata']['uid'], reason, message] = obj
+        key = uid_of(obj), reason, message
+        if key not in self.warnings and self._warned[key[:2]] < WARNINGS_MAX:
+            self._warned[key[:2]] += 1
+            self.warnings[key] = obj
+
+    def close(self, obj: Obj, reason: str, message: str) -> None:
+        self.closed.add(uid_of(obj))
+        self.warn(obj, reason, message)
 
     @contextmanager
     def alone(self, obj: Obj) -> Iterator[None]:
@@ -106,25 +135,36 @@ class Plan:
         try:
             yield
         except Exception as e:
-            self.warn(obj, 'NotServed', f'the object has an unexpected shape ({type(e).__name__}: {e})')
+            self.close(obj, 'NotServed', f'the object has an unexpected shape ({type(e).__name__}: {e})')
 
     def backend(self, key: str, port: int | str, *, alias: bool = True) -> Backend:
         """A Service's port by number or name. alias: follow an ExternalName to another Service. Raises Unusable."""
         service = self.get(SERVICES, key)
         if service is None:
             raise Unusable('BackendNotFound', f'Service {key} does not exist')
-        ports = [p for p in spec_of(service).get('ports') or () if p.get('protocol', 'TCP') == 'TCP']
-        found: Obj = next((p for p in ports if port in {p['port'], p.get('name')}), {})
+        if key not in self._ports:
+            tcp = [p for p in spec_of(service).get('ports') or () if p.get('protocol', 'TCP') == 'TCP']
+            self._ports[key] = {p['port']: p for p in tcp} | {p['name']: p for p in tcp if 'name' in p}
+        found = self._ports[key].get(port, {})
         wire, number = WIRES.get(found.get('appProtocol', '').lower(), Wire()), found.get('port', port)
         if spec_of(service).get('type') == 'ExternalName' and isinstance(number, int):
             name = service['spec']['externalName']
+            self._check_external(service)
             if alias and (inside := _SERVICE_NAME.fullmatch(name)):
                 return self.backend(f'{inside[2]}/{inside[1]}', number, alias=False)
             return Backend(key, external=(name, number), wire=wire)
         if not found:
-            has = ', '.join(str(p['port']) for p in ports) or 'none'
+            has = ', '.join(str(p) for p in islice(self._ports[key], 20) if isinstance(p, int)) or 'none'
             raise Unusable('BackendNotFound', f'Service {key} has no TCP port {port} (it has {has})')
         return Backend(key, found.get('name', ''), wire=wire)
+
+    def _check_external(self, service: Obj) -> None:
+        """The name may lead to any pod that admits the proxy, past the rules of that pod's own Ingress."""
+        namespace = namespace_of(service)
+        if annotations_of(self.get(NAMESPACES, namespace) or {}).get(EXTERNAL_NAMES_ANNOTATION) != 'true':
+            command = f'kubectl annotate namespace {namespace} {EXTERNAL_NAMES_ANNOTATION}=true'
+            text = f'Service {key_of(service)} has the type ExternalName; an administrator allows that with `{command}`'
+            raise Unusable('RefNotPermitted', text)
 
     def secret(self, key: str, name: str) -> bytes:
         """Raises ValueError."""
@@ -147,10 +187,16 @@ class Plan:
         """The key of a core object that a Gateway or route refers to. Raises Unusable without a ReferenceGrant."""
         own = namespace_of(source)
         namespace, name = ref.get('namespace') or own, ref['name']
-        asking = {'group': GROUP, 'kind': source['kind'], 'namespace': own}
-        grants = map(spec_of, self.stores[REFERENCEGRANTS].by_index(NAMESPACE_INDEX, namespace))
-        targets = (to for grant in grants if asking in grant['from'] for to in grant['to'])
-        if namespace != own and ('', kind, name) not in ((t['group'], t['kind'], t.get('name', name)) for t in targets):
+        if namespace != own and self._granted(namespace, source['kind'], own).isdisjoint({(kind, name), (kind, None)}):
             text = f'no ReferenceGrant in namespace {namespace} lets {source["kind"]}s of {own} use {kind} {name}'
             raise Unusable('RefNotPermitted', text)
         return f'{namespace}/{name}'
+
+    def _granted(self, namespace: str, kind: str, own: str) -> set[tuple[str, str | None]]:
+        """Kind and name of the core objects of a namespace that objects of this kind in `own` may use."""
+        if (key := (namespace, kind, own)) not in self._grants:
+            asking = {'group': GROUP, 'kind': kind, 'namespace': own}
+            grants = map(spec_of, self.stores[REFERENCEGRANTS].by_index(NAMESPACE_INDEX, namespace))
+            targets = (to for grant in grants if asking in grant['from'] for to in grant['to'])
+            self._grants[key] = {(to['kind'], to.get('name')) for to in targets if not to['group']}
+        return self._grants[key]

@@ -10,9 +10,10 @@ from kingress.plan.model import Plan
 from kingress.plan.rules import Rules
 
 
-def plan_gateways(plan: Plan) -> None:
+async def plan_gateways(plan: Plan) -> None:
     gateways: dict[str, Gateway] = {}
     for obj in plan.oldest_first(GATEWAYS):
+        await plan.pause()
         with plan.alone(obj):
             name = obj['spec']['gatewayClassName']
             found = spec_of(plan.get(GATEWAYCLASSES, name) or {})
@@ -23,24 +24,25 @@ def plan_gateways(plan: Plan) -> None:
     for resource in (HTTPROUTES, GRPCROUTES):
         for route in plan.oldest_first(resource):
             with plan.alone(route):
-                _plan_route(plan, resource, route, gateways)
+                await _plan_route(plan, resource, route, gateways)
     for gateway in gateways.values():
         with plan.alone(gateway.obj):
-            gateway.finish()
+            await gateway.finish()
 
 
-def _plan_route(plan: Plan, resource: Resource, route: Obj, gateways: dict[str, Gateway]) -> None:
+async def _plan_route(plan: Plan, resource: Resource, route: Obj, gateways: dict[str, Gateway]) -> None:
     old = status_of(route).get('parents') or []
     before = [entry for entry in old if entry['controllerName'] == CONTROLLER]
     ours, rules = [], None
     attached: dict[Listener, bool] = {}
     for ref in spec_of(route).get('parentRefs') or ():
+        await plan.pause()
         if (ref.get('group', GROUP), ref.get('kind', 'Gateway')) != (GROUP, 'Gateway'):
             continue
         key = f'{ref.get("namespace") or namespace_of(route)}/{ref["name"]}'
         if key in gateways:
             known = next((entry['conditions'] for entry in before if entry['parentRef'] == ref), None)
-            rules = rules or Rules(plan, route)
+            rules = rules or await Rules(plan, route).build()
             new = conditions(route, known, _attach(route, rules, ref, gateways[key], attached), plan.now)
             ours.append({'parentRef': ref, 'controllerName': CONTROLLER, 'conditions': new})
         elif plan.get(GATEWAYS, key) is None:
@@ -62,7 +64,7 @@ def _attach(route: Obj, rules: Rules, ref: Obj, gateway: Gateway, attached: dict
         if listener not in attached:
             hosts = listener.common_hosts(route)
             attached[listener] = bool(hosts)
-            listener.entries += [(host, entry) for host in hosts for entry in rules.entries]
+            listener.entries += [(host, entry) for entry in rules.for_hosts(len(hosts)) for host in hosts]
             if hosts and not rules.all_invalid:
                 listener.routes.add(uid_of(route))
     if not named:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
+from os.path import commonprefix
 from typing import NamedTuple
 from urllib.parse import unquote_to_bytes
 
@@ -15,7 +16,8 @@ from kingress.plan.model import Plan, Unusable
 from kingress.routing import filters
 from kingress.routing.messages import Filter, Message, Request
 from kingress.routing.paths import decoded
-from kingress.routing.table import Backend, Condition, Limits, PathKind, Rule, regex
+from kingress.routing.patterns import Matcher, Pattern, metered, outline
+from kingress.routing.table import Backend, Condition, Limits, PathKind, Rule
 
 MATCHES_MAX = 128
 """Of all rules together. Source: kubernetes-sigs/gateway-api, apis/v1/httproute_types.go."""
@@ -23,14 +25,14 @@ MATCHES_MAX = 128
 
 class Entry(NamedTuple):
     kind: PathKind
-    path: bytes
+    path: bytes | Pattern
     rank: tuple[int, ...]
     """Of entries with the same path, the highest is tried first."""
     rule: Rule
 
 
 class Rules:
-    """An invalid rule or backend answers with an error, so that its requests do not fall through to another rule."""
+    """An invalid rule, match or backend answers with an error, so that its requests do not get another rule."""
 
     def __init__(self, plan: Plan, route: Obj) -> None:
         self._plan, self._route = plan, route
@@ -39,37 +41,112 @@ class Rules:
         self.resolved = Verdict()
         self.invalid: dict[int, str] = {}
         """By the index of the rule."""
-        rules = spec_of(route).get('rules') or ()
+        self.all_invalid = False
+        self._invalid_rule = Rule((self._failing('the rule is invalid'),))
+        self._mistakes: list[object] = []
+        """In the rule that is being built."""
+
+    async def build(self) -> Rules:
+        rules = spec_of(self._route).get('rules') or ()
         count = sum(len(rule.get('matches') or [{}]) for rule in rules)
         if count > MATCHES_MAX:
-            self.invalid[0] = f'the rules have {count} matches, the limit is {MATCHES_MAX}'
-        else:
-            for number, rule in enumerate(rules):
-                self._add(number, rule)
-        self.all_invalid = count > MATCHES_MAX or 0 < len(self.invalid) == len(rules)
+            self._refuse(f'the rules have {count} matches, the limit is {MATCHES_MAX}')
+        for number, spec in enumerate(rules):
+            built, needs_prefix = self._invalid_rule, False
+            with self._checking(number):
+                if not self.all_invalid:
+                    built, needs_prefix = self._rule(spec), _replaces_prefix(spec)
+            for match in spec.get('matches') or [{}]:
+                await self._plan.pause()
+                with self._checking(number):
+                    self._add(match, built, needs_prefix=needs_prefix)
+        self.all_invalid |= 0 < len(self.invalid) == len(rules)
+        return self
+
+    def for_hosts(self, count: int) -> list[Entry]:
+        """Beyond the limit on paths, one entry refuses all that begins as the route's paths do."""
+        try:
+            self._plan.shares.take(self._route, 'paths', count * len(self.entries))
+        except ValueError as e:
+            self._refuse(f'{e}, counting each match for each listener and host')
+            outlines = [Pattern(p.lower(), len(p)) if isinstance(p, bytes) else p for _, p, _, _ in self.entries]
+            start = commonprefix([one.start for one in outlines]) or b''  # noqa: RUF071 — a start is no whole segment
+            whole = Pattern(start, max(one.length for one in outlines))
+            self.entries = [Entry('pattern', whole, (), self._invalid_rule)]
+        return self.entries
+
+    def _refuse(self, why: str) -> None:
+        self.invalid[-1], self.all_invalid = why, True
 
     @contextmanager
     def _checking(self, number: int) -> Iterator[None]:
-        try:
-            yield
-        except ValueError as e:
-            self.invalid[number] = f'rules[{number}]: {e}'
+        self._mistakes = []
+        with self._plan.alone(self._route):
+            try:
+                yield
+            except ValueError as e:
+                self._mistakes.append(e)
+        if self._mistakes:
+            self.invalid[number] = f'rules[{number}]: {self._mistakes[0]}'
 
-    def _add(self, number: int, spec: Obj) -> None:
-        built = failing = Rule((self._failing('the rule is invalid'),))
-        needs_prefix = False
-        with self._checking(number):
-            built, needs_prefix = self._rule(spec), _replaces_prefix(spec)
-        for match in spec.get('matches') or [{}]:
-            with self._checking(number):
-                grpc = self._grpc
-                kind, path = _grpc_path(match.get('method') or {}) if grpc else _http_path(match.get('path') or {})
-                groups, fits = _conditions(match, grpc=grpc), kind == 'prefix' or not needs_prefix
-                conditions = tuple(condition for group in groups for condition in group)
-                rule = replace(built if fits else failing, conditions=conditions, prefix=path)
-                self.entries.append(Entry(kind, path, tuple(map(len, groups)), rule))
-                if not fits:
-                    raise ValueError('ReplacePrefixMatch needs a match of type PathPrefix')
+    def _add(self, match: Obj, built: Rule, *, needs_prefix: bool) -> None:
+        kind, path = self._grpc_path(match.get('method') or {}) if self._grpc else self._path(match.get('path') or {})
+        groups = self._conditions(match)
+        if needs_prefix and kind != 'prefix':
+            self._mistakes.append('ReplacePrefixMatch needs a match of type PathPrefix')
+        rule = replace(
+            self._invalid_rule if self._mistakes else built, prefix=path if isinstance(path, bytes) else b'',
+            conditions=tuple(condition for group in groups for condition in group),
+        )  # fmt: skip
+        self.entries.append(Entry(kind, path, tuple(map(len, groups)), rule))
+
+    def _matcher(self, expression: str) -> Matcher | None:
+        """None: it is refused, and any text may be meant."""
+        try:
+            return metered(self._plan.shares.regex(self._route, expression.encode()), whole=True)
+        except ValueError as e:
+            self._mistakes.append(e)
+            return None
+
+    def _whole(self, expression: str) -> tuple[PathKind, Pattern]:
+        return 'pattern', outline(expression.encode())._replace(matches=self._matcher(expression))
+
+    def _path(self, match: Obj) -> tuple[PathKind, bytes | Pattern]:
+        kind, value = match.get('type'), match.get('value', '/')
+        if kind == 'RegularExpression':
+            return self._whole(value)
+        if not value.startswith('/'):
+            self._mistakes.append(f'the path {value!r} must start with a slash')
+        return 'exact' if kind == 'Exact' else 'prefix', decoded(f'/{value}')
+
+    def _grpc_path(self, match: Obj) -> tuple[PathKind, bytes | Pattern]:
+        service, method = match.get('service', ''), match.get('method', '')
+        if match.get('type') == 'RegularExpression':
+            return self._whole(f'/(?:{service or "[^/]+"})/(?:{method or "[^/]+"})')
+        return ('exact', f'/{service}/{method}'.encode()) if service and method else ('prefix', f'/{service}'.encode())
+
+    def _conditions(self, match: Obj) -> tuple[list[Condition], ...]:
+        """On method, headers and query, in their order of precedence. Of equal names the first counts."""
+        methods: list[Condition] = []
+        if not self._grpc and 'method' in match:
+            methods.append(self._comparison(lambda request, _: request.method, '', {'value': match['method']}))
+        elif self._grpc and (name := get_path(match, 'method.method')):
+            last = {**match['method'], 'value': name}
+            methods.append(self._comparison(lambda request, _: request.path.rpartition(b'/')[2], '', last))
+        headers = {one['name'].lower(): one for one in reversed(match.get('headers', ()))}
+        parameters = {one['name']: one for one in reversed(match.get('queryParams', ()))}
+        return (
+            methods,
+            [self._comparison(_header, *one) for one in headers.items()],
+            [self._comparison(_parameter, *one) for one in parameters.items()],
+        )
+
+    def _comparison(self, read: Callable[[Request, bytes], bytes | None], name: str, spec: Obj) -> Condition:
+        key, wanted = name.encode(), spec['value'].encode()
+        if spec.get('type') != 'RegularExpression':
+            return lambda request: read(request, key) == wanted
+        fits = self._matcher(spec['value'])
+        return lambda request: (value := read(request, key)) is not None and (not fits or bool(fits(value, request)))
 
     def _failing(self, why: str, chain: Sequence[Filter] = ()) -> Backend:
         refusal = filters.refuse(503 if self._grpc else 500, f'{why}; see the {self._route["kind"]}')
@@ -172,53 +249,12 @@ def _share(mirror: Obj) -> float:
     return float(numerator / (get_path(mirror, 'fraction.denominator') or 100))
 
 
-def _whole(pattern: str) -> tuple[PathKind, bytes]:
-    return 'regex', regex(pattern.encode()).pattern
-
-
-def _http_path(match: Obj) -> tuple[PathKind, bytes]:
-    kind, value = match.get('type'), match.get('value', '/')
-    if kind == 'RegularExpression':
-        return _whole(value)
-    if not value.startswith('/'):
-        raise ValueError(f'the path {value!r} must start with a slash')
-    return 'exact' if kind == 'Exact' else 'prefix', decoded(value)
-
-
-def _grpc_path(match: Obj) -> tuple[PathKind, bytes]:
-    service, method = match.get('service', ''), match.get('method', '')
-    if match.get('type') == 'RegularExpression':
-        return _whole(f'/(?:{service or "[^/]+"})/(?:{method or "[^/]+"})')
-    return ('exact', f'/{service}/{method}'.encode()) if service and method else ('prefix', f'/{service}'.encode())
-
-
-def _conditions(match: Obj, *, grpc: bool) -> tuple[list[Condition], ...]:
-    """On method, headers and query, in their order of precedence. Of equal names the first counts."""
-    methods: list[Condition] = []
-    if not grpc and 'method' in match:
-        methods.append(_comparison(lambda request, _: request.method, '', {'value': match['method']}))
-    elif grpc and (name := get_path(match, 'method.method')):
-        last = {**match['method'], 'value': name}
-        methods.append(_comparison(lambda request, _: request.path.rpartition(b'/')[2], '', last))
-    headers = {one['name'].lower(): one for one in reversed(match.get('headers', ()))}
-    parameters = {one['name']: one for one in reversed(match.get('queryParams', ()))}
-    return (
-        methods,
-        [_comparison(_header, *one) for one in headers.items()],
-        [_comparison(_parameter, *one) for one in parameters.items()],
-    )
-
-
-def _comparison(read: Callable[[Request, bytes], bytes | None], name: str, spec: Obj) -> Condition:
-    key, wanted = name.encode(), spec['value'].encode()
-    fits = regex(wanted).fullmatch if spec.get('type') == 'RegularExpression' else wanted.__eq__
-    return lambda request: (value := read(request, key)) is not None and bool(fits(value))
-
-
 def _header(request: Request, name: bytes) -> bytes | None:
+    request.spend(100 + 10 * len(request.headers))
     return request.authority if name == b'host' else request.header(name)
 
 
 def _parameter(request: Request, name: bytes) -> bytes | None:
+    request.spend(100 + 100 * request.target.count(b'&') + 10 * len(request.target))
     pairs = (pair.partition(b'=') for pair in request.query[1:].replace(b'+', b' ').split(b'&'))
     return next((unquote_to_bytes(value) for key, _, value in pairs if unquote_to_bytes(key) == name), None)

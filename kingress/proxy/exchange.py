@@ -16,7 +16,7 @@ from kingress.proxy.http1 import tunnel
 from kingress.proxy.http1_backend import Http1Backend
 from kingress.proxy.peers import Downstream, Upstream
 from kingress.proxy.pool import Pool
-from kingress.routing.messages import UNKNOWN, Filter, Header, Malformed, Request, Response, answer
+from kingress.routing.messages import METHODS, UNKNOWN, Filter, Header, Malformed, Request, Response, answer
 from kingress.routing.paths import normalise
 from kingress.routing.table import Address, Backend, Limits, Rule, Site
 
@@ -51,6 +51,9 @@ class Door:
     rng: Random
     connections: set[Connection] = field(default_factory=set)
     mirrors: int = 0
+
+    def request_id(self) -> bytes:
+        return b'%032x' % self.rng.getrandbits(128)
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,6 +90,8 @@ class Exchange:
         try:
             if request.method == b'CONNECT':
                 raise Malformed('this is no forward proxy', 405)
+            if request.method not in METHODS and request.method.upper() in METHODS:  # some backends ignore case
+                raise Malformed('the method must be in upper case')
             normalise(request)
             self._add_forwarding()
             rule = session.door.site.find(request.authority, session.server_name, request.path, request)
@@ -110,8 +115,13 @@ class Exchange:
             connection.take_over(self, self._request)
 
     def _add_forwarding(self) -> None:
-        self._request.headers += self._session.forwarded
-        self._request.headers.append((b'X-Forwarded-Host', self._request.authority))
+        request = self._request
+        if not (own := request.header(b'x-request-id')):
+            if own is not None:
+                request.remove({b'x-request-id'})
+            request.headers.append((b'X-Request-ID', self._session.door.request_id()))
+        request.headers += self._session.forwarded
+        request.headers.append((b'X-Forwarded-Host', request.authority))
 
     def follow(self, rule: Rule) -> None:
         self._rule, backends, limits = rule, rule.backends, rule.limits

@@ -8,13 +8,14 @@ from http import HTTPStatus
 
 from httptools import HttpParserError, HttpParserUpgrade, HttpRequestParser
 
+from kingress.proxy import request_line
 from kingress.proxy.exchange import IDLE_S, Exchange, Session, Started
 from kingress.proxy.http1 import CHUNKED, Http1, chunk, lines, malformed, too_large
 from kingress.proxy.peers import HEAD_BYTES_MAX, NOT_FROM_CLIENTS
+from kingress.proxy.request_line import TARGET_BYTES_MAX
 from kingress.proxy.shortcut import Shortcut
 from kingress.routing.messages import UNKNOWN, Malformed, Request, Response, answer
 
-TARGET_BYTES_MAX = 16 * 1024
 LINGER_S = 5
 """A refused request is read and discarded for this long, since a reset could destroy the response."""
 _STATUS_LINES = {status.value: f'HTTP/1.1 {status.value} {status.phrase}\r\n'.encode() for status in HTTPStatus}
@@ -27,7 +28,12 @@ class Http1Client(Http1):
         self._session, self.transport = session, transport
         self._parser = HttpRequestParser(self)
         self._shortcut = Shortcut(session, transport, self._take_over)
-        self._target = b''
+        self._target = self._held = b''
+        """`_held`: an unfinished request line, which the parser has not seen."""
+        self._line: tuple[bytes, bytes] | None = None
+        """The method and target for which the parser got a substitute."""
+        self._due = 0
+        """Bytes of a body with a length that the parser has not seen."""
         self._incoming: Request | None = None
         """The request whose body is being parsed."""
         self._waiting: deque[Request | Malformed] = deque()
@@ -50,6 +56,9 @@ class Http1Client(Http1):
         if self._incoming is not None:  # the head that `_after_upgrade` feeds
             return
         request.method, request.keep_alive = parser.get_method(), parser.should_keep_alive()
+        if self._line:
+            (request.method, request.target), self._line = self._line, None
+        self._due = max(request.length, 0)
         request.authority = special.pop(b'host', b'').rstrip()
         if (version := parser.get_http_version()) != '1.1':
             request.version = version
@@ -81,19 +90,14 @@ class Http1Client(Http1):
             return
         if self._shortcut.started:
             self._shortcut.leave()
-        busy = self._exchange or self._waiting or self._full or self._last
+        busy = self._exchange or self._waiting or self._full or self._last or self._held
         if not busy and self._between and self._shortcut.send(data):
             self._left_s = IDLE_S
             return
         exchange = self._exchange if self._incoming is self._request else None
         self._unparsed += len(data)
         try:
-            while data:
-                try:
-                    self._parser.feed_data(data)
-                    break
-                except HttpParserUpgrade as e:
-                    data = self._after_upgrade(data[e.args[0] :])
+            self._parse(self._held + data)
             if self._pieces and self._incoming is not None:
                 self._take_body(self._incoming)
             if self._unparsed > HEAD_BYTES_MAX:
@@ -104,6 +108,32 @@ class Http1Client(Http1):
             exchange.on_request_body()
         self._advance()
 
+    def _parse(self, data: bytes) -> None:
+        """Feeds the parser piece by piece; see `request_line`."""
+        at, self._held = 0, b''
+        while at < len(data) and self._parsing:
+            if self._due:
+                piece = data[at : at + self._due]
+                at, self._due = at + len(piece), self._due - len(piece)
+            elif self._between and data[at] in b'\r\n':
+                start, at = at, request_line.after_blanks(data, at)
+                piece = data[start:at]
+            elif self._between and request_line.is_unfinished(data, at):
+                self._held = data[at:]
+                return
+            else:
+                start, at = at, request_line.after_empty_line(data, at)
+                if self._incoming is not None:  # empty lines after a chunked body are ignored
+                    at = request_line.after_blanks(data, at)
+                piece = data[start:at]
+                if self._between:
+                    piece, self._line = request_line.substitute(piece)
+            try:
+                self._parser.feed_data(piece)
+            except HttpParserUpgrade as e:
+                at -= len(piece) - e.args[0]
+                self._after_upgrade(data, at)
+
     def _take_over(self, data: bytes, started: Started) -> None:
         self._parser.feed_data(data)
         request = self._waiting.pop()
@@ -111,17 +141,17 @@ class Http1Client(Http1):
         self._request, self._exchange = request, Exchange(self._session, self, request)
         self._exchange.take_over(started)
 
-    def _after_upgrade(self, rest: bytes) -> bytes:
-        """What to parse next. httptools stops at the head of a request with `Upgrade`, even if a body follows."""
+    def _after_upgrade(self, data: bytes, at: int) -> None:
+        """httptools stops at the head of a request with `Upgrade`, even if a body follows."""
         request, self._parser = self._incoming, HttpRequestParser(self)
         assert request is not None
         if not request.ended:
             framing = CHUNKED if request.length == UNKNOWN else b'Content-Length: %d\r\n' % request.length
-            return b'POST / HTTP/1.1\r\n%b\r\n%b' % (framing, rest)
-        self._incoming = None
+            self._parser.feed_data(b'POST / HTTP/1.1\r\n%b\r\n' % framing)
+            return
+        self._incoming, self._between = None, True
         if request.upgrade:
-            self.rest, rest, self._parsing, request.keep_alive = rest, b'', False, False
-        return rest
+            self.rest, self._parsing, request.keep_alive = data[at:], False, False
 
     def _reject(self, error: Malformed) -> None:
         self._parsing = False

@@ -10,7 +10,7 @@ from kingress.routing.messages import HOP_BY_HOP, Message, Request, Response
 HEAD_BYTES_MAX = 64 * 1024
 FORWARDING = frozenset(
     b'forwarded x-forwarded-for x-forwarded-host x-forwarded-port x-forwarded-proto x-forwarded-scheme x-real-ip '
-    b'proxy'.split()
+    b'x-scheme proxy'.split()
 )
 """A client may not send these to a backend. `Proxy` would become a CGI program's HTTP_PROXY."""
 NOT_FROM_CLIENTS = frozenset(

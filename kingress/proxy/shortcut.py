@@ -28,7 +28,7 @@ def _headers(without: Collection[bytes]) -> bytes:
     return rb'(?>(?:(?!(?:%b):)[-0-9A-Za-z]++: [ -~]*+\r\n|%b)*)' % (excluded, keep_alive)
 
 
-_OF_CLIENT, _OF_BACKEND = _headers(NOT_FROM_CLIENTS), _headers(HOP_BY_HOP)
+_OF_CLIENT, _OF_BACKEND = _headers(NOT_FROM_CLIENTS | {b'x-request-id'}), _headers(HOP_BY_HOP)
 _REQUEST_LINE = re.compile(rb'GET (/[-./0-9A-Za-z_~,;=:@+]*+)(?:\?[!$-~]*+)? HTTP/1\.1').fullmatch
 _REQUEST_HEADERS = re.compile(rb'(%b[Hh]ost: ([-.:\w]++)\r\n%b)\r\n' % (_OF_CLIENT, _OF_CLIENT)).fullmatch
 _NOT_NORMAL = re.compile(rb'/[/.]').search
@@ -74,14 +74,14 @@ class Shortcut:
             self._general(data, (rule, address, None))
             return True
         connection.shortcut, self._data, self.started = self, data, (rule, address, connection)
-        connection.transport.write(line + self._outgoing)
+        connection.transport.write(b'%b%b%b\r\n\r\n' % (line, self._outgoing, self._door.request_id()))
         return True
 
     def _learn(self, headers: bytes) -> bool:
         """A client often repeats its headers, so the last ones are remembered."""
         if found := _REQUEST_HEADERS(headers):
             self._headers, self._authority = headers, found[2]
-            self._outgoing = b''.join((b'\r\n', found[1], self._ending, self._authority, b'\r\n\r\n'))
+            self._outgoing = b''.join((b'\r\n', found[1], self._ending, self._authority, b'\r\nX-Request-ID: '))
         return found is not None
 
     def answer(self, data: bytes) -> bool:

@@ -5,18 +5,16 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from ipaddress import ip_address
+from typing import Any
 
-from kcore import regexes
-from kingress.routing import paths
+from kingress.routing import paths, variables
 from kingress.routing.messages import HOP_BY_HOP, TOKEN, VALUE, Filter, Header, Message, Request, Response, answer
-from kingress.routing.table import Networks, regex
+from kingress.routing.table import AUTHORITY, Networks
 
 NewTarget = Callable[[Request], bytes]
 USUAL_PORTS = {'http': 80, 'https': 443}
-PLACEHOLDERS_MAX = 16
 ORIGIN_BYTES_MAX = 300
 """Enough for a scheme, the longest host name and a port."""
-_GROUP = re.compile(rb'\$\{?(\d)\}?')
 
 
 def header(name: str, value: str) -> Header:
@@ -70,24 +68,45 @@ def other_prefix(replacement: str) -> NewTarget:
     return target
 
 
-def substitution(pattern: bytes, template: str) -> NewTarget:
-    """nginx's `rewrite`: `$1` is a group of the pattern, and the request's query follows the template's."""
-    compiled = regex(b'(?i)' + pattern, capture=True)
-    path, mark, query = paths.url(template).partition(b'?')
-    regexes.within(len(_GROUP.findall(path + mark + query)), PLACEHOLDERS_MAX, 'placeholders')
+def define(values: Mapping[bytes, bytes], groups: Any = None) -> Filter:
+    """Sets the variables of a rule. groups: an expression for `$1` to `$9`."""
+
+    def assign(request: Request) -> None:
+        found = groups and groups.match(request.path)
+        numbered = {b'%d' % n: text or b'' for n, text in enumerate(found.groups() if found else (), 1)}
+        request.variables = {**values, **numbered}
+
+    return assign
+
+
+def substitution(text: str) -> Filter:
+    """nginx's `rewrite`: the request's query follows the template's, and an absolute URL makes it a redirect."""
+    variables.check_count(whole := paths.url(text))
+    absolute = whole.startswith((b'http://', b'https://', b'$scheme'))
+    first, mark, second = whole.partition(b'?')
+    path, query = variables.template(first, 'url' if absolute else 'path'), variables.template(second, 'query')
 
     def target(request: Request) -> bytes:
-        found = compiled.match(request.path)
-        if found is None:
-            return request.target
-        groups = {b'%d' % n: text or b'' for n, text in enumerate(found.groups(), 1)}
-        new = b'/' + _GROUP.sub(lambda m: paths.encoded(groups.get(m[1], b'')), path).removeprefix(b'/')
-        if not query:
+        new = path(request) if absolute else b'/' + path(request).removeprefix(b'/')
+        if not second:
             return new if mark else new + request.query
-        own = _GROUP.sub(lambda m: paths.encoded(groups.get(m[1], b''), '/'), query)
-        return new + b'?' + own + request.query.replace(b'?', b'&', 1)
+        return new + b'?' + query(request) + request.query.replace(b'?', b'&', 1)
 
-    return target
+    return _located(302, target) if absolute else rewrite(target)
+
+
+def expanded_header(name: str, text: str) -> Filter:
+    key, template = header(name, text)
+    value = variables.template(template)
+
+    def put(request: Request) -> Response | None:
+        new = value(request)
+        if key == b'Host' and not AUTHORITY.fullmatch(new):
+            return answer(400, 'the Host header for the backend is invalid')
+        edit_headers([(key, new)])(request)
+        return None
+
+    return put
 
 
 def rewrite(target: NewTarget) -> Filter:
@@ -101,9 +120,11 @@ def rewrite(target: NewTarget) -> Filter:
 
 
 def redirect_to(status: int, location: str) -> Filter:
-    template = paths.url(location)
-    regexes.within(template.count(b'$request_uri'), PLACEHOLDERS_MAX, 'placeholders')
-    return lambda request: answer(status, headers=[(b'location', template.replace(b'$request_uri', request.target))])
+    return _located(status, variables.template(paths.url(location)))
+
+
+def _located(status: int, location: NewTarget) -> Filter:
+    return lambda request: answer(status, headers=[(b'location', location(request))])
 
 
 def redirect(status: int, scheme: str, port: int, host: str = '', target: NewTarget | None = None) -> Filter:

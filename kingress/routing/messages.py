@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Collection, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from http import HTTPStatus
 from typing import NamedTuple
@@ -16,6 +16,9 @@ HOP_BY_HOP = frozenset(
 """Headers about one connection or its framing (RFC 9110, 7.6.1). They are never in `Message.headers`."""
 TOKEN = rb"[!#$%&'*+.^_`|~0-9A-Za-z-]+"
 VALUE = rb'[^\x00-\x08\x0a-\x1f\x7f]*'
+METHODS = frozenset(b'GET HEAD POST PUT DELETE CONNECT OPTIONS TRACE PATCH'.split())
+STEPS_MAX = 5_000_000
+"""The work of finding one request's rule. A step is one instruction of RE2 for one byte, about 6 ns."""
 
 
 class Origin(NamedTuple):
@@ -78,6 +81,15 @@ class Request(Message):
     origin: Origin = NO_ORIGIN
     prefix: bytes = b''
     """The path prefix of the route that matched."""
+    variables: Mapping[bytes, bytes] = field(default_factory=dict)
+    """Of the rule that matched, and the groups of its expression."""
+    steps: int = 0
+
+    def spend(self, steps: int) -> None:
+        """Raises Malformed, so that a request too costly for one rule does not get another."""
+        self.steps += steps
+        if self.steps > STEPS_MAX:
+            raise Malformed('the request is too long to be matched against the rules of this host')
 
     @property
     def host(self) -> bytes:

@@ -8,6 +8,7 @@ import hashlib
 from collections.abc import Awaitable
 from concurrent.futures import ThreadPoolExecutor
 from functools import lru_cache
+from weakref import WeakValueDictionary
 
 import bcrypt
 from passlib.context import CryptContext
@@ -20,13 +21,15 @@ CREDENTIALS_BYTES_MAX = 1024
 BCRYPT_BYTES = 72
 """htpasswd ignores the rest of a password."""
 ROUNDS_MAX = {'bcrypt': 14, 'sha256_crypt': 1_000_000, 'sha512_crypt': 1_000_000}
-"""About a second. A dearer hash would block the log-ins of all other Ingresses."""
+"""About a second. A dearer hash would hold one of the two threads for too long."""
 _HASHES = CryptContext(['apr_md5_crypt', 'md5_crypt', 'ldap_sha1', 'ldap_salted_sha1', 'des_crypt', *ROUNDS_MAX])
 _THREADS = ThreadPoolExecutor(2, 'passwords')
+_turns: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
+"""A namespace verifies one password at a time, so a flood of its log-ins does not queue before those of others."""
 
 
 @lru_cache(1024)
-def basic_auth(htpasswd: bytes, realm: str) -> Filter:
+def basic_auth(htpasswd: bytes, realm: str, namespace: str) -> Filter:
     """Hashes are slow by design: they run on a thread, and correct credentials are remembered. Raises ValueError."""
     users = _users(htpasswd)
     challenge = header('www-authenticate', 'Basic realm="{}"'.format(realm.replace('"', "'")))
@@ -36,8 +39,9 @@ def basic_auth(htpasswd: bytes, realm: str) -> Filter:
         return answer(401, 'a valid user name and password are required', [challenge])
 
     async def verify(credentials: bytes, digest: bytes) -> Response | None:
-        if not await asyncio.get_running_loop().run_in_executor(_THREADS, _matches, users, credentials):
-            return refusal()
+        async with _turns.setdefault(namespace, asyncio.Lock()):
+            if not await asyncio.get_running_loop().run_in_executor(_THREADS, _matches, users, credentials):
+                return refusal()
         if len(correct) >= REMEMBERED_MAX:
             correct.clear()
         correct.add(digest)

@@ -11,6 +11,8 @@ from urllib.parse import quote_from_bytes, unquote_to_bytes
 
 from kingress.routing.messages import Malformed, Request
 
+SAFE = "/!$&'()*+,;=:@"
+"""Stays as it is in a path."""
 _PLAIN = re.compile(rb'((?=/)(?:/[^/%.?#][^/%?#]*+)*/?)(?:\?|\Z)').match
 _ABSOLUTE = re.compile(rb'(?i)https?://([^/?#]+)/?(.*)')
 _SLASHES = re.compile(rb'//+')
@@ -45,13 +47,13 @@ def decoded(path: bytes | str) -> bytes:
     return _SLASHES.sub(b'/', unquote_to_bytes(path))
 
 
-def encoded(path: bytes, safe: str = "/!$&'()*+,;=:@") -> bytes:
+def encoded(path: bytes, safe: str = SAFE) -> bytes:
     return quote_from_bytes(path, safe).encode()
 
 
 def url(text: str) -> bytes:
     """A URL from a manifest, or a part of one, with spaces and control characters encoded."""
-    return encoded(text.encode(), "/!$&'()*+,;=:@%?#[]{}")
+    return encoded(text.encode(), SAFE + '%?#[]{}')
 
 
 def without_segments(target: bytes, count: int) -> bytes:

@@ -5,28 +5,25 @@ A table is built anew for each change and then swapped in. A request in flight k
 
 from __future__ import annotations
 
+import heapq
 import re
 import ssl
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
-from functools import lru_cache
 from ipaddress import IPv4Network, IPv6Network
-from typing import Any, Literal, NamedTuple
+from typing import Literal, NamedTuple
 
-import re2
-
-from kcore.regexes import Budget, within
 from kingress.routing.messages import NO_ORIGIN, Filter, Malformed, Origin, Request, host_of
+from kingress.routing.patterns import Matcher, Pattern
 
 Address = tuple[str, int]
 Networks = Sequence[IPv4Network | IPv6Network]
 Condition = Callable[[Request], bool]
-PathKind = Literal['exact', 'prefix', 'start', 'regex', 'start regex']
-"""A prefix consists of whole segments; a start may end inside one. A start regex ignores case, as in nginx."""
+PathKind = Literal['exact', 'prefix', 'start', 'pattern']
+"""A prefix consists of whole segments; a start may end inside one."""
 CACHED_HOSTS_MAX = 4096
-PATTERN_BYTES_MAX, PROGRAM_MAX, CAPTURING_PROGRAM_MAX, GROUPS_MAX = 4096, 2000, 500, 32
 _SLASH = ord('/')
-_AUTHORITY = re.compile(rb'(?:[\w.~-]{0,254}|\[[0-9A-Fa-f:.]{2,45}\])(?::\d{0,5})?')
+AUTHORITY = re.compile(rb'(?:[\w.~-]{0,254}|\[[0-9A-Fa-f:.]{2,45}\])(?::\d{0,5})?')
 
 
 class Wire(NamedTuple):
@@ -80,25 +77,11 @@ class Rule:
             self.plain = None if only.filters or only.wire.http2 else only
 
 
-@lru_cache(4096)
-def regex(pattern: bytes, *, capture: bool = False) -> Any:
-    """At worst, the time of a match is the product of text, instructions and groups. Raises ValueError."""
-    options = re2.Options()
-    options.log_errors, options.dot_nl, options.encoding = False, True, re2.Options.Encoding.LATIN1
-    options.never_capture = not capture
-    try:
-        within(len(pattern), PATTERN_BYTES_MAX, 'bytes')
-        within(Budget(PROGRAM_MAX).admit(pattern, options.encoding), GROUPS_MAX, 'groups')
-    except ValueError as e:
-        raise ValueError(f'invalid RE2 expression: {e}') from None
-    compiled = re2.compile(pattern, options)
-    if compiled.groups:  # named groups always capture
-        within(compiled.programsize, CAPTURING_PROGRAM_MAX, 'instructions in an expression that captures groups')
-    return compiled
-
-
-Step = tuple[int, Any, Rule | None]
-"""A length, and for a pattern its matcher and rule."""
+class _Candidate(NamedTuple):
+    order: tuple[float, int]
+    """The pattern's negated length, and its number."""
+    matches: Matcher | None
+    rule: Rule
 
 
 class Paths:
@@ -107,46 +90,58 @@ class Paths:
     def __init__(self) -> None:
         self._exact: dict[bytes, list[Rule]] = {}
         self._prefixes: dict[bytes, list[tuple[bool, Rule]]] = {}
-        self._patterns: list[Step] = []
-        self._steps: list[Step] = []
-        self._starts = False
+        self._patterns: dict[bytes, list[_Candidate]] = {}
+        """By their starts."""
+        self._lengths: list[int] = []
+        self._start_lengths: list[int] = []
+        self._count, self._starts, self._ordered = 0, False, False
 
-    def add(self, kind: PathKind, path: bytes, rule: Rule) -> None:
-        """Raises ValueError."""
-        if kind == 'exact':
+    def add(self, kind: PathKind, path: bytes | Pattern, rule: Rule) -> None:
+        self._count += 1
+        if isinstance(path, Pattern):
+            candidate = _Candidate((-path.length, self._count), path.matches, rule)
+            self._patterns.setdefault(path.start, []).append(candidate)
+        elif kind == 'exact':
             self._exact.setdefault(path, []).append(rule)
-        elif kind == 'regex':
-            self._patterns.append((len(path), regex(path).fullmatch, rule))
-        elif kind == 'start regex':
-            self._patterns.append((len(path), regex(b'(?i)' + path).match, rule))
         else:
             whole = kind == 'prefix'
             self._starts |= not whole
             self._prefixes.setdefault(path.rstrip(b'/') if whole else path, []).append((whole, rule))
 
-    def _order(self) -> list[Step]:
-        """One step for each pattern, and one look-up for all prefixes of the same length."""
-        lengths = [(length, None, None) for length in set(map(len, self._prefixes))]
-        self._steps = sorted([*self._patterns, *lengths], key=lambda step: -step[0])
-        return self._steps
+    def _order(self) -> None:
+        """One look-up serves all prefixes of the same length."""
+        self._lengths = sorted(set(map(len, self._prefixes)), reverse=True)
+        self._start_lengths, self._ordered = sorted(set(map(len, self._patterns))), True
+        for candidates in self._patterns.values():
+            candidates.sort()
 
     def find(self, path: bytes, request: Request | None) -> Rule | None:
-        """Call after the last `add`. Without a request, all conditions count as met."""
+        """Call after the last `add`. Without a request, all conditions count as met. Raises Malformed."""
         if path in self._exact:
             for rule in self._exact[path]:
                 if _holds(rule, request):
                     return rule
+        if not self._ordered:
+            self._order()
         prefixes, size = self._prefixes, len(path)
-        for length, matches, only in self._steps or self._order():
-            if only is not None:
-                if matches(path) and _holds(only, request):
-                    return only
-            elif length <= size:
+        for length in self._lengths:
+            if length <= size:
                 boundary = length == size or path[length] == _SLASH
                 if boundary or self._starts:
                     for whole, rule in prefixes.get(path[:length], ()):
                         if (boundary or not whole) and (not rule.conditions or _holds(rule, request)):
-                            return rule
+                            return (self._match(path, request, length) or rule) if self._patterns else rule
+        return self._match(path, request, 0)
+
+    def _match(self, path: bytes, request: Request | None, shortest: int) -> Rule | None:
+        """Only patterns with the path's start are tried."""
+        lower, payer = path.lower(), request or Request()
+        fitting = [found for n in self._start_lengths if n <= len(path) and (found := self._patterns.get(lower[:n]))]
+        for (negated, _), matches, rule in heapq.merge(*fitting):
+            if -negated < shortest:
+                break
+            if (matches is None or matches(path, payer)) and _holds(rule, request):
+                return rule
         return None
 
 
@@ -199,7 +194,7 @@ class Site:
         return None
 
     def _hosts(self, authority: bytes, server_name: bytes) -> list[Paths]:
-        if not _AUTHORITY.fullmatch(authority):
+        if not AUTHORITY.fullmatch(authority):
             raise Malformed('the Host header is invalid')
         host = host_of(authority)
         listener = self._listener(host)

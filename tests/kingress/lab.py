@@ -212,6 +212,11 @@ class Lab:
         gone, store = self._made.pop((resource, key)), self.controller._informers.get(resource).store
         until_sync(lambda: uid_of(store.get(key_of(gone)) or {}) != uid_of(gone))  # the controller may take the name
 
+    def keep(self, resource, key: str) -> None:
+        """Do not delete it after the test. No controller would finish the deletion of a namespace."""
+        self.settle()
+        del self._made[resource, key]
+
     def clear(self) -> None:
         for made in [*self._made]:
             self.delete(*made)
@@ -229,7 +234,7 @@ class Lab:
                     informer(r).seen_revision >= int(o['metadata']['resourceVersion'])
                     for (r, _), o in self._made.items()
                 )
-                and not (self.controller._stale.is_set() or plan.writes)
+                and not (self.controller._stale.is_set() or self.controller._next is not plan or plan.writes)
                 and all(get_condition(s, CONDITION) for s in services if s['spec']['type'] == 'LoadBalancer')
             )
 

@@ -43,6 +43,10 @@ REFUSED = {
     'LF in chunk extension': (POST + CHUNKED + b'\r\n1;\nx\r\n0\r\n\r\n', 400),
     'chunk too long': (POST + CHUNKED + b'\r\n1\r\nxyz0\r\n\r\n', 400),
     'chunk size with 0x': (POST + CHUNKED + b'\r\n0x0\r\n\r\n', 400),
+    'method in other case': (b'head / HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n', 400),
+    'method that is no token': (b'LI(ST / HTTP/1.1\r\nHost: x\r\n\r\n', 400),
+    'other method with two lengths': (b'LIST / HTTP/1.1\r\nHost: x\r\nContent-Length: 0, 5\r\n\r\n', 400),
+    'DEL in the target': (b'LIST /\xc3\x7f HTTP/1.1\r\nHost: x\r\n\r\n', 400),
     'garbage': (b'\x16\x03\x01\x02\x00', 400),
     'long target': (b'GET /' + b'x' * 20_000 + b' HTTP/1.1\r\nHost: x\r\n\r\n', 414),
     'many headers': (GET + b'X: 0123456789\r\n' * 5000 + b'\r\n', 431),
@@ -88,6 +92,17 @@ def test_a_body_stays_a_body_beside_upgrade_and_connection_headers(lab: Lab):
 def test_pipelined_requests_are_answered_in_order(lab: Lab):
     lab.ingress('/smuggled a')
     assert statuses(SMUGGLED + (GET + b'\r\n') * 2000 + SMUGGLED + b'?\r\n') == [200, *[404] * 2000, 200, 400]
+
+
+def test_other_methods_and_bytes_above_127_reach_the_backend_unchanged(lab: Lab, raw):
+    lab.ingress('/ü raw')
+    line = 'LIST /ü?q=ü HTTP/1.1\r\n'.encode()
+    with connect() as client:
+        client.sendall(line + b'Host: x\r\n\r\n')
+        backend = raw()
+        assert read(backend).startswith(line)
+        backend.sendall(DONE)
+        assert reply(client).body == b'ok'
 
 
 def test_old_clients_and_absolute_targets_work(lab: Lab):

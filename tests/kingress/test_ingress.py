@@ -143,7 +143,7 @@ def test_the_source_ranges_of_the_service_are_enforced(lab: Lab):
 
 def test_mistakes_become_events_and_spare_the_other_rules(lab: Lab):
     lab.ingress('/one a', '/late late', defaultBackend=to('a', 81), nginx={'proxy-body-size': 'big', 'limit-rps': '1'})
-    lab.ingress('/one b', '/(?=x) b ImplementationSpecific', name='second', nginx={'use-regex': 'true'})
+    lab.ingress('/one b', '/x(?=x) b ImplementationSpecific', name='second', nginx={'use-regex': 'true'})
     assert outcomes({'/one': 0, '/late': 0}) == {'/one': 'a', '/late': 503}
     assert lab.warned('BackendNotFound', 'Service default/a has no TCP port 81 (it has 80)')
     assert lab.warned('InvalidAnnotation', "proxy-body-size: 'big' is not a size")
@@ -153,17 +153,6 @@ def test_mistakes_become_events_and_spare_the_other_rules(lab: Lab):
     lab.service('late', lab.ports['c'])
     lab.settle()
     assert fetch('/late').outcome == 'c'
-
-
-def test_external_names_work_but_not_for_the_machines_own_loopback(lab: Lab):
-    with socket.create_server(('127.0.0.1', 0)) as private:
-        for name, port, expected in (
-            (PODS, lab.ports['a'], 'a'), ('b.other.svc.cluster.local', 80, 'b'),
-            ('localhost', private.getsockname()[1], 502),
-        ):  # fmt: skip
-            lab.put(SERVICES, 'outside', {'type': 'ExternalName', 'externalName': name})
-            lab.ingress(defaultBackend=to('outside', port))
-            assert fetch().outcome == expected
 
 
 def test_the_certificate_follows_the_server_name(lab: Lab):
@@ -181,12 +170,15 @@ def test_the_certificate_follows_the_server_name(lab: Lab):
 def test_a_client_cannot_forge_or_remove_forwarding_headers(lab: Lab):
     lab.ingress('/ a')
     forged = {'X-Forwarded-For': 'x', 'X_Real_IP': 'x', 'Connection': 'x-hop, x-real-ip', 'X-Hop': '1'}
+    forged |= {'X-Scheme': 'https', 'X-Request-ID': 'mine'}
     seen = fetch('site:81/', forged, source=PODS).seen
     assert seen['client'] == INGRESS_CLIENT
     assert {key: value for key, value in seen.items() if key.startswith('x')} == {
         'x-forwarded-for': PODS, 'x-real-ip': PODS, 'x-forwarded-host': 'site:81', 'x-forwarded-proto': 'http',
-        'x-forwarded-port': str(HTTP),
+        'x-forwarded-port': str(HTTP), 'x-forwarded-scheme': 'http', 'x-scheme': 'http', 'x-request-id': 'mine',
     }  # fmt: skip
+    ids = {fetch('/', headers).seen['x-request-id'] for headers in ({}, {}, {'X-Request-ID': ''})}
+    assert [len(bytes.fromhex(one)) for one in ids] == [16] * 3
 
 
 def test_rewrite_target_works_as_in_nginx(lab: Lab):
@@ -199,6 +191,54 @@ def test_rewrite_target_works_as_in_nginx(lab: Lab):
         lab.ingress(f'{path} a ImplementationSpecific', nginx={'rewrite-target': template})
         assert fetch(asked).seen['target'] == expected
     assert fetch('/files../private').status == 400
+
+
+def test_a_rewrite_to_an_absolute_url_is_a_redirect(lab: Lab):
+    """The expected values here and in the next test are those of nginx 1.22, except that it leaves `$uri` decoded."""
+    for template, expected in (
+        ('https://new.test/$1', 'https://new.test/a%20b?q=1'), ('http://new.test$uri?', 'http://new.test/app/a%20b'),
+        ('$scheme://$host/n/$1?a=$1', 'http://h.test/n/a%20b?a=a%20b&q=1'),
+    ):  # fmt: skip
+        lab.ingress('/app/(.*) a ImplementationSpecific', nginx={'rewrite-target': template})
+        found = fetch('H.test:81/app/a%20b?q=1')
+        assert (found.status, found.headers['location']) == (302, expected)
+
+
+def test_variables_expand_and_the_text_of_a_client_stays_text(lab: Lab):
+    notes = {
+        'rewrite-target': '/$host/$arg_x/$http_x_y/${1}?', 'x-forwarded-prefix': '/$1',
+        'upstream-vhost': '$service_name.$namespace.svc:$service_port',
+    }  # fmt: skip
+    lab.ingress('/var/(.*) a ImplementationSpecific', nginx=notes)
+    seen = fetch('H.test:81/var/a?x=%41%20', {'X-Y': 'a b?'}).seen
+    assert (seen['target'], seen['host']) == ('/h.test/%2541%2520/a%20b%3F/a', 'a.default.svc:80')
+    assert fetch('/var/a%0D%0Ax:%20$host').seen['x-forwarded-prefix'] == '/a%0D%0Ax:%20$host'
+    assert fetch('/var/a', {'X-Y': '..'}).status == 400
+    lab.ingress('/ a', nginx={'temporal-redirect': 'https://y.test$uri?from=$cookie_k&$args'})
+    found = fetch('/a%0D%0Ab?q=%31', {'Cookie': 'j=1; k=a&b'})
+    assert found.headers['location'] == 'https://y.test/a%0D%0Ab?from=a%26b&q=%31'
+    lab.ingress('/ a', nginx={'upstream-vhost': '$http_x_site.inner'})
+    assert fetch('/', {'X-Site': 'one'}).seen['host'] == 'one.inner'
+    assert fetch('/', {'X-Site': 'a@b/c'}).status == 400
+
+
+def test_on_a_host_with_expressions_all_paths_of_the_namespace_match_as_in_nginx(lab: Lab):
+    lab.ingress('x.test/admin/ b', 'x.test/only b Exact', 'y.test/admin b', name='plain')
+    lab.ingress('x.test/theirs b', name='other/front')
+    lab.ingress('x.test/api a', 'x.test/v1 a Exact', 'x.test/ c', nginx={'use-regex': 'true'})
+    expected = {
+        'x.test/Api': 'a', 'x.test/apix': 'a', 'x.test/V1/x': 'a', 'x.test/Admin/x': 'b', 'x.test/admin': 'b',
+        'x.test/only/x': 'c', 'x.test/Theirs': 'c', 'y.test/Admin': 404,
+    }  # fmt: skip
+    assert outcomes(expected) == expected
+
+
+def test_a_host_gets_a_certificate_of_its_ingress_that_covers_it(lab: Lab):
+    trust = lab.certificate('shop', 'shop.test', '*.shop.test')
+    tls = [{'hosts': ['shop.test'], 'secretName': 'shop'}]
+    lab.ingress('api.shop.test/ a', 'deep.api.shop.test/ b', ingressClassName='nginx', tls=tls)
+    assert fetch('api.shop.test/', tls='api.shop.test', trust=trust).outcome == 'a'
+    assert (fetch('api.shop.test/').status, fetch('deep.api.shop.test/').outcome) == (308, 'b')
 
 
 def test_redirects(lab: Lab):

@@ -1,0 +1,32 @@
+"""Which of the annotations that the proxy does not implement protect a backend. Ignoring one would open it.
+
+Source: kubernetes/ingress-nginx, docs/user-guide/nginx-configuration/annotations-risk.md, which lists all of its
+annotations. They are recognised by their words, so that misspellings and the names of other controllers count too.
+"""
+
+from __future__ import annotations
+
+import re
+
+OF_HOST = frozenset({'server-snippet', 'server-snippets', 'auth-tls-secret', 'ssl-passthrough'})
+"""These apply to all paths of a host, also to those of other Ingresses."""
+_CONTROLLERS = re.compile(
+    r'(.*\.)?ingress\.kubernetes\.io|nginx\.(org|com)|haproxy\.(org|com)|haproxy-ingress\.github\.io|konghq\.com'
+).fullmatch
+_PROTECTS = re.compile(
+    r'auth|snippet|(allow|deny|white|black|block)-?list|source-range|cidrs|modsecurity|owasp|waf|jwt|passthrough'
+    r'|ssl-verify|middlewares|tls\.options|plugins|policies'
+).search
+_INERT = frozenset({
+    'auth-realm', 'enable-global-auth', 'limit-allowlist', 'limit-whitelist', 'modsecurity-transaction-id',
+    'proxy-ssl-verify-depth',
+})  # fmt: skip
+
+
+def protects(key: str, value: str) -> bool:
+    prefix, _, name = key.lower().rpartition('/')
+    if not _CONTROLLERS(prefix) or not _PROTECTS(name) or name in _INERT:
+        return False
+    if name.endswith(('-url', '-secret')):
+        return True
+    return value.strip().lower() not in {'', 'false', 'off', 'none'}

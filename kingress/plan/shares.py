@@ -1,0 +1,56 @@
+"""How much of the proxy one object and one namespace may use. Older objects take their share first."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Mapping
+from typing import Any
+
+from kcore.meta.objects import Obj, namespace_of, uid_of
+from kingress.routing import patterns
+
+LIMITS = {'paths': (5_000, 20_000), 'instructions': (100_000, 200_000), 'ports': (64, 256)}
+"""Of an object, and of a namespace."""
+INSTRUCTIONS_MIN = 50
+"""The least that an expression counts as."""
+Expression = tuple[bytes, bool]
+"""Its text, and whether it captures groups."""
+
+
+class Shares:
+    def __init__(self, earlier: Mapping[Expression, Any]) -> None:
+        """earlier: `compiled` of the previous plan."""
+        self._earlier = earlier
+        self.compiled: dict[Expression, Any] = {}
+        """Or the reason why it cannot be."""
+        self._used: Counter[tuple[str, str]] = Counter()
+        self._paid: set[tuple[str, Expression]] = set()
+
+    def take(self, obj: Obj, what: str, count: int) -> None:
+        """Raises ValueError, and then takes nothing."""
+        accounts = (uid_of(obj), what), (namespace_of(obj), what)
+        for account, limit, owner in zip(accounts, LIMITS[what], (obj['kind'], 'namespace'), strict=True):
+            if self._used[account] + count > limit:
+                raise ValueError(f'the {owner} exceeds the limit of {limit:,} {what}')
+        for account in accounts:
+            self._used[account] += count
+
+    def regex(self, obj: Obj, text: bytes, *, capture: bool = False) -> Any:
+        """A namespace pays once for each expression. One that is refused counts as the largest. Raises ValueError."""
+        key = text, capture
+        if (namespace_of(obj), key) not in self._paid:
+            self.take(obj, 'instructions', patterns.PROGRAM_MAX)
+            self._paid.add((namespace_of(obj), key))
+            found = self.compiled[key] = self.compiled.get(key) or self._earlier.get(key) or _compile(*key)
+            if not isinstance(found, str):
+                self.take(obj, 'instructions', min(max(found.programsize, INSTRUCTIONS_MIN) - patterns.PROGRAM_MAX, 0))
+        if isinstance(found := self.compiled[key], str):
+            raise ValueError(found)
+        return found
+
+
+def _compile(text: bytes, capture: bool) -> Any:
+    try:
+        return patterns.regex(text, capture=capture)
+    except ValueError as e:
+        return str(e)

@@ -1,0 +1,76 @@
+"""The certificates of Ingresses by server name.
+
+A namespace that has a rule for a name supplies its certificate. Names that an Ingress merely lists come last.
+Source of the choice within an Ingress: kubernetes/ingress-nginx, controller.go, extractTLSSecretName.
+"""
+
+from __future__ import annotations
+
+import ssl
+from collections.abc import Sequence
+
+from kcore.meta.objects import Obj, namespace_of, spec_of
+from kingress.plan.model import Plan
+from kingress.routing import certificates
+from kingress.routing.table import patterns
+
+Contexts = dict[bytes, ssl.SSLContext]
+ROUTED, COVERED, LISTED = range(3)
+
+
+def hosts_of(ingress: Obj) -> list[bytes]:
+    return [*dict.fromkeys(rule.get('host', '').encode() for rule in spec_of(ingress).get('rules') or ())]
+
+
+class Certificates:
+    def __init__(self, plan: Plan) -> None:
+        self._plan = plan
+        self.secure: set[bytes] = set()
+        """The names that are meant to have TLS."""
+        self._offers: list[tuple[int, bytes, str, ssl.SSLContext]] = []
+
+    async def choose(self, ingresses: Sequence[Obj]) -> Contexts:
+        routed = {(namespace_of(ingress), host) for ingress in ingresses for host in hosts_of(ingress)}
+        for ingress in ingresses:
+            with self._plan.alone(ingress):
+                await self._offer(ingress, routed)
+        chosen: Contexts = {}
+        owners: dict[bytes, str] = {}
+        for rank, name, namespace, context in sorted(self._offers, key=lambda offer: offer[0]):
+            if rank != LISTED:
+                owners.setdefault(name, namespace)
+            elif owners.get(b'*.' + name.partition(b'.')[2], namespace) != namespace:
+                continue
+            chosen.setdefault(name, context)
+        return chosen
+
+    async def _offer(self, ingress: Obj, routed: set[tuple[str, bytes]]) -> None:
+        plan, namespace, hosts = self._plan, namespace_of(ingress), hosts_of(ingress)
+        listed: Contexts = {}
+        covered: Contexts = {}
+        rest: Contexts = {}
+        for entry in spec_of(ingress).get('tls') or ():
+            await plan.pause()
+            names = [host.encode() for host in entry.get('hosts') or ()]
+            self.secure.update(names)
+            key = f'{namespace}/{entry.get("secretName")}'
+            try:
+                if entry.get('secretName'):
+                    context = plan.certificate(key)
+                    for name in names:
+                        listed.setdefault(name, context)
+                    if not names:
+                        rest.setdefault(b'', context)
+                    for text in certificates.names(plan.secret(key, 'tls.crt')) if hosts else ():
+                        covered.setdefault(text.lower().encode(), context)
+            except ValueError as e:
+                plan.warn(ingress, 'InvalidCertificate', f'{e}. The default certificate is served')
+        if not all(entry.get('hosts') for entry in spec_of(ingress).get('tls') or ()):
+            self.secure.update(filter(None, hosts))
+        for name, context in listed.items():
+            self._offers.append((ROUTED if (namespace, name) in routed else LISTED, name, namespace, context))
+        for host in hosts or [b'']:
+            fitting = (known[n] for known in (listed, covered, rest) for n in patterns(host, deep=False) if n in known)
+            if found := next(fitting, None):
+                self._offers.append((COVERED, host, namespace, found))
+                self.secure.update([host] if host else [])

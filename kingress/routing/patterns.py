@@ -1,0 +1,75 @@
+"""Regular expressions of users, with bounds on the time that compiling and matching take."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable
+from typing import Any, NamedTuple
+
+import re2
+
+from kcore.regexes import Budget, within
+from kingress.routing.messages import Request
+
+PATTERN_BYTES_MAX, PROGRAM_MAX, CAPTURING_PROGRAM_MAX, GROUPS_MAX = 4096, 2000, 500, 32
+MEMORY_BYTES = 1 << 19
+"""For one expression. RE2 would let the cache of its automaton grow to 8 MiB."""
+CALL_STEPS = 500
+_START = re.compile(rb'\^?((?:[-/\w~%,;=:@](?![*+?{]|\\[QE]|\(\?[-a-zA-Z]*\)))*)').match
+_TOKENS = re.compile(rb'\\Q.*?(?:\\E|\Z)|\\.|\[\^?\]?(?:\[:\^?\w{1,9}:\]|\\.|[^\]])*+\]?|([()|])', re.DOTALL).findall
+
+
+def regex(pattern: bytes, *, capture: bool = False) -> Any:
+    """At worst, the time of a match is the product of text, instructions and groups. Raises ValueError."""
+    options = re2.Options()
+    options.log_errors, options.dot_nl, options.encoding = False, True, re2.Options.Encoding.LATIN1
+    options.never_capture, options.max_mem = not capture, MEMORY_BYTES
+    try:
+        within(len(pattern), PATTERN_BYTES_MAX, 'bytes')
+        within(Budget(PROGRAM_MAX).admit(pattern, options.encoding), GROUPS_MAX, 'groups')
+    except ValueError as e:
+        raise ValueError(f'invalid RE2 expression: {e}') from None
+    compiled = re2.compile(pattern, options)
+    if compiled.groups:  # named groups always capture
+        within(compiled.programsize, CAPTURING_PROGRAM_MAX, 'instructions in an expression that captures groups')
+    return compiled
+
+
+Matcher = Callable[[bytes, Request], Any]
+
+
+def metered(compiled: Any, *, whole: bool) -> Matcher:
+    """Charges the request for the worst case of each match."""
+    match, size = compiled.fullmatch if whole else compiled.match, compiled.programsize
+
+    def matches(text: bytes, request: Request) -> Any:
+        request.spend(CALL_STEPS + size * len(text))
+        return match(text)
+
+    return matches
+
+
+class Pattern(NamedTuple):
+    """A set of paths."""
+
+    start: bytes
+    """All of them begin with this, in any case."""
+    length: float
+    """The longer of two patterns wins."""
+    matches: Matcher | None = None
+    """None: every path with this start."""
+
+
+def any_case(start: bytes) -> Pattern:
+    """It comes after a prefix of the same length, which has the right case."""
+    return Pattern(start.lower(), len(start) - 0.5)
+
+
+def outline(expression: bytes) -> Pattern:
+    """At least the paths that an expression matches, also if it cannot be compiled."""
+    depth, start = 0, _START(expression)
+    for token in _TOKENS(expression) if b'|' in expression else ():
+        depth += (token == b'(') - (token == b')')
+        if token == b'|' and depth <= 0:
+            start = None
+    return Pattern(start[1].lower() if start and not depth else b'', len(expression))
