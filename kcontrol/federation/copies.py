@@ -16,6 +16,8 @@ from kcore.meta.federation import GROUP, HUB_LABEL, POLICY_ANNOTATION
 from kcore.meta.objects import Obj, annotations_of, labels_of
 
 COPY_OF, FIELDS, DIGEST = f'{GROUP}/copy-of', f'{GROUP}/fields', f'{GROUP}/digest'
+IMPORT_KEY = f'{GROUP}/import'
+"""On what the hub makes for an exported Service, and on nothing else."""
 RETAIN_REPLICAS = f'{GROUP}/retain-replicas'
 _HUB_NOTES = (
     POLICY_ANNOTATION, 'kubectl.kubernetes.io/last-applied-configuration', 'deployment.kubernetes.io/',

@@ -10,6 +10,7 @@ from dataclasses import replace
 
 from kclient.queue import WorkQueue
 from kcontrol.federation import routes
+from kcontrol.federation.copies import IMPORT_KEY
 from kcontrol.federation.hub import Hub
 from kcontrol.federation.member import Member
 from kcontrol.federation.model import Ref, Verdict, conditions, digest
@@ -35,7 +36,6 @@ from kcore.meta.objects import (
 KINDS = (IMPORTS, SERVICES, ENDPOINTSLICES)
 ROSTERS = 'rosters'
 """The queue's key for the rosters of all members. The other keys are those of Services."""
-KEY_ANNOTATION = f'{GROUP}/import'
 OWNER_LABEL = 'kubernetes.io/service-name'
 MANAGED = {'endpointslice.kubernetes.io/managed-by': GROUP}
 AUTHORITY = 'metadata.namespace=kube-system,metadata.name=kube-root-ca.crt'
@@ -46,7 +46,7 @@ Wanted = dict[Ref, Obj]
 
 def key_for(copy: Obj) -> tuple[str, ...]:
     """Index function: the queue's key for an object that this module has made."""
-    key = annotations_of(copy).get(KEY_ANNOTATION)
+    key = annotations_of(copy).get(IMPORT_KEY)
     return (key,) if key else ()
 
 
@@ -141,7 +141,7 @@ class Imports:
         for ref in sorted(earlier - {*wanted, *keep}, key=str):
             member.want(ref, None)
         for ref, obj in wanted.items():
-            obj['metadata'].setdefault('annotations', {})[KEY_ANNOTATION] = key
+            obj['metadata'].setdefault('annotations', {})[IMPORT_KEY] = key
             member.want(ref, obj)
         if wanted:
             self._wanted[member.name, key] = {*wanted}
@@ -155,8 +155,8 @@ def _present(member: Member, key: str) -> Wanted:
     found: Wanted = {}
     for kind in KINDS:
         store = filled(member.labelled(kind))
-        store.add_indexer(KEY_ANNOTATION, key_for)
-        found |= {Ref.of(kind, obj): obj for obj in store.by_index(KEY_ANNOTATION, key)}
+        store.add_indexer(IMPORT_KEY, key_for)
+        found |= {Ref.of(kind, obj): obj for obj in store.by_index(IMPORT_KEY, key)}
     return found
 
 
@@ -203,7 +203,14 @@ def _ports(source: Source) -> list[Obj]:
 def _traits(source: Source) -> dict[str, object]:
     spec = source.service['spec']
     ports = sorted(map(digest, _ports(source)))
-    return {'Type': spec.get('clusterIP') == 'None', 'Port': ports, 'SessionAffinity': spec.get('sessionAffinity')}
+    traits = {'Type': spec.get('clusterIP') == 'None', 'Port': ports, 'SessionAffinity': spec.get('sessionAffinity')}
+    return traits | {field.title(): value for field, value in _exported(source).items()}
+
+
+def _exported(source: Source) -> Obj:
+    """Metadata for the ServiceImport. The derived Service gets none, since labels and annotations control a Service."""
+    spec = spec_of(source.export)
+    return {field: dict(spec.get(f'exported{field.title()}') or {}) for field in ('labels', 'annotations')}
 
 
 def _conflict(sources: Sequence[Source]) -> Verdict:
@@ -239,7 +246,9 @@ def _service(member: Member, key: str, sources: Sequence[Source]) -> tuple[Ref, 
         derived: derived.new(
             {'labels': {SERVICE_LABEL: name}}, spec=spec | ({'clusterIP': 'None'} if headless else {})
         ),
-        imported: imported.new(spec=spec | kind, status={'clusters': [{'cluster': s.member} for s in sources]}),
+        imported: imported.new(
+            _exported(sources[0]), spec=spec | kind, status={'clusters': [{'cluster': s.member} for s in sources]}
+        ),
     }
 
 

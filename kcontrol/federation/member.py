@@ -12,12 +12,12 @@ from kclient.api import Client
 from kclient.errors import AlreadyExists, ApiError, Conflict, NotFound
 from kclient.informer import Informer, InformerSet, strip_managed_fields
 from kclient.queue import WorkQueue
-from kcontrol.federation import copies
+from kcontrol.federation import copies, namespaces
 from kcontrol.federation.model import Ref
-from kcontrol.federation.workers import RETRY_CAP_S, filled, work
+from kcontrol.federation.workers import RETRY_CAP_S, Pending, filled, work
 from kcore.meta.federation import HUB_LABEL, IMPORTS
 from kcore.meta.gvk import NAMESPACES, Resource
-from kcore.meta.objects import Obj, deleting, get_path, status_of, uid_of
+from kcore.meta.objects import Obj, deleting, get_path, name_of, status_of, uid_of
 from kcore.tasks import start_essential
 
 WORKERS = 4
@@ -26,13 +26,18 @@ CONTAINERS = frozenset({'namespaces', 'customresourcedefinitions.apiextensions.k
 FOREIGN = 'an object of this name exists that the federation did not create'
 
 Observer = Callable[['Member', Resource, Obj | None, Obj | None], None]
+HubNamespace = Callable[[str, str], tuple[Obj | None, bool]]
+"""By member and name: the hub's namespace, and whether a policy places it in that member as a template."""
 
 
 class Member:
-    def __init__(self, name: str, client: Client, hub: str, *, on_copy: Observer, on_object: Observer) -> None:
+    def __init__(
+        self, name: str, client: Client, hub: str, *, on_copy: Observer, on_object: Observer, namespace: HubNamespace
+    ) -> None:
         """on_copy: a copy or its error has changed. on_object: an object of `watch` has."""
         self.name, self.client, self._hub = name, client, hub
         self._on_copy, self._on_object = on_copy, on_object
+        self._namespace = namespace
         self.answers = asyncio.Event()
         """The last probe reached the cluster that joined. Writes wait for it."""
         self.errors: dict[Ref, str] = {}
@@ -40,6 +45,7 @@ class Member:
         self._informers = InformerSet(client, transform=strip_managed_fields)
         self._observed: set[Informer] = set()
         self._queue: WorkQueue[Ref] = WorkQueue(client.env, base_s=0.05, cap_s=RETRY_CAP_S)
+        self.watch(NAMESPACES).on_change(lambda old, new: self.follow(name_of(new or old or {})))
 
     async def run(self) -> None:
         await self.answers.wait()
@@ -77,6 +83,10 @@ class Member:
         self._wanted[ref] = obj and copies.marked(ref, obj, self._hub)
         self._queue.add(ref)
 
+    def follow(self, namespace: str) -> None:
+        """Its labels may have changed, here or on the hub."""
+        self._queue.add(namespaces.ref_of(namespace))
+
     def leave_alone(self, ref: Ref) -> None:
         self._wanted.pop(ref, None)
         self.errors.pop(ref, None)
@@ -84,6 +94,8 @@ class Member:
     async def _reconcile(self, ref: Ref) -> None:
         await self.answers.wait()
         if ref not in self._wanted:
+            if ref.resource == NAMESPACES:
+                await self._align(ref.name, needed=False)
             return
         filled(self.labelled(ref.resource))
         live, wanted = self.copy(ref), self._wanted[ref]
@@ -97,14 +109,37 @@ class Member:
                 )  # fmt: skip
             return
         try:
-            error = await (self._create(ref, wanted) if live is None else self._update(ref, live, wanted))
+            imported = copies.IMPORT_KEY in wanted['metadata']['annotations']  # only into namespaces that exist
+            error = await self._align(ref.namespace, needed=True) if ref.namespace and not imported else ''
+            error = error or await (self._create(ref, wanted) if live is None else self._update(ref, live, wanted))
         except ApiError as e:
-            if not isinstance(e, Conflict):
+            if not isinstance(e, Conflict | AlreadyExists):
                 self._report(ref, wanted, e.message)
             raise
         self._report(ref, wanted, error)
         if error:
             self._queue.add_after(ref, RETRY_CAP_S)
+
+    async def _align(self, name: str, *, needed: bool) -> str:
+        """Give a namespace that the hub has made the hub's labels. Returns why it must not get copies.
+
+        needed: a copy is about to be written into it.
+        """
+        ref, live = namespaces.ref_of(name), filled(self.watch(NAMESPACES)).get(name)
+        source, is_template = self._namespace(self.name, name)
+        if source is None:
+            if needed:
+                raise Pending(str(ref))
+            return ''
+        wanted = self._wanted.get(ref) or copies.marked(ref, namespaces.portable(source), self._hub)
+        follows = ref in self._wanted or not is_template  # a template may be suspended, or have overrides
+        if live is None:
+            if not needed:
+                return ''
+            live = await self.client.create(NAMESPACES, wanted)
+        elif follows and copies.is_copy(ref, live, self._hub) and (patch := copies.update(live, wanted)):
+            live = await self.client.patch(NAMESPACES, name, patch)
+        return namespaces.weakness(live, wanted)
 
     def _report(self, ref: Ref, wanted: Obj, error: str) -> None:
         before = self.errors.pop(ref, '')
@@ -122,9 +157,7 @@ class Member:
         except NotFound as e:
             if get_path(e.status, 'details.kind') != 'namespaces':
                 return f'it does not serve {ref.resource.kind} in {ref.resource.api_version}'
-            namespace = Ref(NAMESPACES, '', ref.namespace)
-            await self._create(namespace, copies.marked(namespace, namespace.new(), self._hub))
-            self._queue.add_after(ref, 0.1)
+            raise
         return ''
 
     async def _update(self, ref: Ref, live: Obj, wanted: Obj) -> str:

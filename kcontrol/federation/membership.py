@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import base64
+import contextlib
 from collections.abc import Callable
 from typing import NoReturn
 
 from kclient.api import Client
-from kclient.errors import ClientError, ConfigError, Forbidden, Unauthorized
+from kclient.errors import ClientError, ConfigError, Forbidden, NotFound, Unauthorized
 from kclient.kubeconfig import ClientConfig
 from kcontrol.federation import imports
 from kcontrol.federation.hub import Hub, kinds_in
@@ -18,7 +19,17 @@ from kcontrol.federation.propagation import STAY
 from kcontrol.federation.routes import agents_of
 from kcontrol.federation.workers import Pending, filled, log
 from kcore.meta.clusterset import MAPPED
-from kcore.meta.federation import ACCOUNT, FINALIZER, GRANTS, GROUP, KEEP_ANNOTATION, MEMBERS, NAMESPACE, TOKEN_REQUEST
+from kcore.meta.federation import (
+    ACCOUNT,
+    FINALIZER,
+    GRANTS,
+    GROUP,
+    KEEP_ANNOTATION,
+    MEMBERS,
+    NAMESPACE,
+    RELEASED_ANNOTATION,
+    TOKEN_REQUEST,
+)
 from kcore.meta.gvk import NAMESPACES, NODES, SECRETS, SERVICEACCOUNTS
 from kcore.meta.objects import Obj, annotations_of, condition_is, deleting, name_of, status_of, uid_of
 from kcore.meta.times import format_time, parse_time
@@ -104,6 +115,8 @@ class Membership:
             try:
                 if record and member.answers.is_set():
                     await (self._release(member, record) if deleting(record) else self._renew(member))
+                elif record and verdict[1] == 'Unauthorized' and RELEASED_ANNOTATION in annotations_of(record):
+                    await self._let_go(record)
             except (ClientError, Pending) as e:
                 log.warning('upkeep of a member failed', member=member.name, err=str(e))
             if record and (verdict[0] or clock.monotonic() - well_at >= FAILING_S or not condition_is(record, 'Ready')):
@@ -174,6 +187,11 @@ class Membership:
                 stays = keeps or resource.qualified in STAY or KEEP_ANNOTATION in annotations_of(obj)
                 if member.copy(Ref.of(resource, obj)) and (imports.key_for(obj) or not stays):
                     return
-        await member.client.delete(GRANTS, ACCOUNT, propagation='Background')  # it owns the ServiceAccount
+        await self._c.patch(MEMBERS, record, {'metadata': {'annotations': {RELEASED_ANNOTATION: 'true'}}})
+        with contextlib.suppress(NotFound):
+            await member.client.delete(GRANTS, ACCOUNT, propagation='Background')  # it owns the ServiceAccount
+        await self._let_go(record)
+
+    async def _let_go(self, record: Obj) -> None:
         others = [name for name in record['metadata'].get('finalizers', ()) if name != FINALIZER]
         await self._c.patch(MEMBERS, record, {'metadata': {'finalizers': others}}, conditional=False)

@@ -15,6 +15,11 @@ from kcore.meta.selectors import SelectorError, from_label_selector
 LOCAL_KINDS = frozenset({'Pod', 'Node', 'Event', 'Event.events.k8s.io'})
 LOCAL_OBJECTS = frozenset({('ServiceAccount', 'default'), ('ConfigMap', 'kube-root-ca.crt'), ('Service', 'kubernetes')})
 LOCAL_NAMESPACES = frozenset({'kube-system', 'kube-public', 'kube-node-lease', NAMESPACE})
+CONFINING = frozenset({
+    'Role.rbac.authorization.k8s.io', 'RoleBinding.rbac.authorization.k8s.io', 'ResourceQuota', 'LimitRange',
+    'Endpoints', 'EndpointSlice.discovery.k8s.io',
+})  # fmt: skip
+"""The users of a namespace may not write these freely. Its policies must not do so with the hub's rights."""
 
 
 def is_local(obj: Obj) -> bool:
@@ -66,9 +71,10 @@ def faults(spec: object) -> Iterable[str]:
 
 def winner(policies: Iterable[Obj], obj: Obj) -> Obj | None:
     """policies: those of the object's namespace and of the cluster."""
+    first = kind_of(obj) in CONFINING  # whether the cluster's come first
     return min(
         (policy for policy in policies if precision(policy, obj)),
-        key=lambda p: (not namespace_of(p), -p['spec'].get('priority', 0), -precision(p, obj), name_of(p)),
+        key=lambda p: (bool(namespace_of(p)) == first, -p['spec'].get('priority', 0), -precision(p, obj), name_of(p)),
         default=None,
     )
 
@@ -76,6 +82,8 @@ def winner(policies: Iterable[Obj], obj: Obj) -> Obj | None:
 def overriders(policies: Iterable[Obj], obj: Obj, member: Obj) -> Iterable[tuple[str, Obj]]:
     """Policy name and overriders of each rule that applies. The most specific comes last."""
     for policy in sorted(policies, key=lambda p: (bool(namespace_of(p)), precision(p, obj), name_of(p))):
+        if namespace_of(policy) and kind_of(obj) in CONFINING:
+            continue
         if precision(policy, obj) or not policy['spec'].get('resourceSelectors'):
             for rule in policy['spec']['overrideRules']:
                 if admits(rule.get('targetCluster', {}), member):

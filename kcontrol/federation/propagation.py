@@ -9,7 +9,7 @@ from kclient.errors import NotFound
 from kclient.informer import InformerSet
 from kclient.queue import WorkQueue
 from kcontrol.controller import CONTROLLER_INDEX, by_controller
-from kcontrol.federation import bindings, capacity, copies, imports, policies, statuses
+from kcontrol.federation import bindings, capacity, copies, imports, namespaces, policies, statuses
 from kcontrol.federation.bindings import Decision
 from kcontrol.federation.hub import Hub, kind_entry, kinds_in
 from kcontrol.federation.member import CONTAINERS, Member
@@ -26,7 +26,7 @@ from kcore.meta.federation import (
     POLICIES,
     POLICY_ANNOTATION,
 )  # fmt: skip
-from kcore.meta.gvk import NODES, PERSISTENTVOLUMECLAIMS, PODS, REPLICASETS, Resource
+from kcore.meta.gvk import NAMESPACES, NODES, PERSISTENTVOLUMECLAIMS, PODS, REPLICASETS, Resource
 from kcore.meta.objects import (
     Obj,
     annotations_of,
@@ -70,6 +70,11 @@ class Propagation:
 
     def _policy(self, obj: Obj) -> Obj | None:
         return policies.winner(self._hub.policies(POLICIES, CLUSTER_POLICIES, namespace_of(obj)), obj)
+
+    def namespace(self, member: str, name: str) -> tuple[Obj | None, bool]:
+        """See `HubNamespace`. Raises Pending."""
+        binding = self._bindings.get(bindings.binding_of(namespaces.ref_of(name)).key)
+        return filled(self._c.informer(NAMESPACES)).get(name), member in bindings.running(spec_of(binding or {}))
 
     async def reconcile(self, key: str) -> None:
         qualified, namespace, name = key.split('/', 2)
@@ -195,6 +200,7 @@ class Propagation:
                 obj = override(obj, overriders)
             except PatchError as e:
                 raise PatchError(f'override policy {name}: {e}') from e
+        annotations_of(obj).pop(copies.IMPORT_KEY, None)
         return obj
 
     def _has_kept_user(self, ref: Ref) -> bool:

@@ -18,7 +18,7 @@ from kcontrol.federation.membership import Membership
 from kcontrol.federation.model import Ref, conditions, kind_of
 from kcontrol.federation.propagation import Propagation
 from kcontrol.federation.workers import RETRY_CAP_S, work
-from kcore.meta.federation import BINDINGS, CLUSTER_OVERRIDES, CLUSTER_POLICIES, MEMBERS, OVERRIDES, POLICIES
+from kcore.meta.federation import BINDINGS, CLUSTER_OVERRIDES, CLUSTER_POLICIES, EXPORTS, MEMBERS, OVERRIDES, POLICIES
 from kcore.meta.gvk import CONFIGMAPS, NAMESPACES, PERSISTENTVOLUMECLAIMS, SECRETS, SERVICEACCOUNTS, Resource
 from kcore.meta.objects import Obj, condition_is, labels_of, name_of, namespace_of, spec_of, status_of, uid_of
 from kcore.tasks import start_essential
@@ -42,7 +42,13 @@ class Service:
         self._hub = Hub(c)
         self._propagation, self._imports = Propagation(self._hub, shared.informers), imports.Imports(self._hub)
         identity = uid_of(shared.get(NAMESPACES, 'kube-system') or {})
-        connect = partial(Member, hub=identity, on_copy=self._on_copy, on_object=self._imports.on_object)
+        connect = partial(
+            Member,
+            hub=identity,
+            on_copy=self._on_copy,
+            on_object=self._imports.on_object,
+            namespace=self._propagation.namespace,
+        )
         self._membership = Membership(self._hub, connect, self._review)
         self._members: WorkQueue[str] = WorkQueue(c.env, cap_s=RETRY_CAP_S)
         self._kinds: WorkQueue[str] = WorkQueue(c.env, cap_s=RETRY_CAP_S)
@@ -64,6 +70,7 @@ class Service:
                     c.informer(kind).on_change(self._on_policy)
                 c.informer(BINDINGS).on_change(self._on_binding)
                 c.informer(MEMBERS).on_change(self._on_member)
+                c.informer(NAMESPACES).on_change(self._on_namespace)
                 self._membership.secrets.on_change(lambda old, new: self._members.add(name_of(new or old or {})))
                 for queue, reconcile in jobs:
                     start_essential(group, 'federation worker', work(queue, reconcile))
@@ -102,6 +109,10 @@ class Service:
         if _standing(old) != _standing(new):
             self._review()
 
+    def _on_namespace(self, old: Obj | None, new: Obj | None) -> None:
+        for member in self._hub.members.values():
+            member.follow(name_of(new or old or {}))
+
     def _on_copy(self, member: Member, kind: Resource, old: Obj | None, new: Obj | None) -> None:
         if keys := imports.key_for(new or old or {}):
             self._imports.queue.add(*keys)
@@ -138,6 +149,8 @@ class Service:
                     faults.append(f'objects of kind {found.kind} are never propagated')
                 elif resource.namespaced and not found.namespaced:
                     faults.append(f'{found.kind} has no namespace, so it needs a Cluster{resource.kind}')
+                elif resource == OVERRIDES and kind_of(selector) in policies.CONFINING:
+                    faults.append(f'{found.kind} confines a namespace, so it needs a Cluster{resource.kind}')
                 else:
                     self._watch(found)
             for kind in DEPENDENCIES if policy['spec'].get('propagateDeps') else ():
@@ -146,6 +159,8 @@ class Service:
             await c.patch_status(resource, policy, {'conditions': conditions(policy, c.now(), Valid=valid)})
 
     def _watch(self, kind: Resource) -> None:
+        if kind.qualified == EXPORTS.qualified:  # policies may name both versions, and older members serve only one
+            kind = EXPORTS
         if self._propagation.kinds.get(kind.qualified) != kind:
             self._propagation.kinds[kind.qualified] = kind = replace(kind, optional=True)
             self._c.informer(kind).on_change(partial(self._on_template, kind))

@@ -20,6 +20,8 @@ POLICY_ANNOTATION = f'{GROUP}/policy'
 """On a template: the policy that selected it last."""
 KEEP_ANNOTATION = f'{GROUP}/keep'
 """On a copy: it outlives its template. On a MemberCluster: its copies stay when it leaves."""
+RELEASED_ANNOTATION = f'{GROUP}/released'
+"""On a MemberCluster that leaves: its copies are gone, and the hub may have given up its rights there."""
 FINALIZER = f'{GROUP}/copies'
 
 MEMBERS = Resource(GROUP, VERSION, 'memberclusters', 'MemberCluster', namespaced=False)
@@ -28,6 +30,8 @@ POLICIES = Resource(GROUP, VERSION, 'propagationpolicies', 'PropagationPolicy')
 CLUSTER_POLICIES = Resource(GROUP, VERSION, 'clusterpropagationpolicies', 'ClusterPropagationPolicy', namespaced=False)
 OVERRIDES = Resource(GROUP, VERSION, 'overridepolicies', 'OverridePolicy')
 CLUSTER_OVERRIDES = Resource(GROUP, VERSION, 'clusteroverridepolicies', 'ClusterOverridePolicy', namespaced=False)
+MCS_VERSIONS = 'v1alpha1', 'v1beta1'
+"""Of exports and imports, which are alike in both. The hub uses the first, which every member serves."""
 EXPORTS = Resource('multicluster.x-k8s.io', 'v1alpha1', 'serviceexports', 'ServiceExport', optional=True)
 IMPORTS = Resource('multicluster.x-k8s.io', 'v1alpha1', 'serviceimports', 'ServiceImport', optional=True)
 GRANTS = Resource('rbac.authorization.k8s.io', 'v1', 'clusterrolebindings', 'ClusterRoleBinding', namespaced=False)

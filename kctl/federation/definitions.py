@@ -9,7 +9,7 @@ import yaml
 
 from kcore.meta import federation
 from kcore.meta.gvk import Resource
-from kcore.meta.objects import Obj
+from kcore.meta.objects import Obj, get_path, spec_of
 
 OF_MEMBERS = (federation.EXPORTS, federation.IMPORTS)
 OF_HUBS = (
@@ -33,16 +33,23 @@ def definition(resource: Resource) -> Obj:
     columns = [{'name': name, 'type': 'string', 'jsonPath': path} for name, path in kind['columns'].items()]
     columns.append({'name': 'Age', 'type': 'date', 'jsonPath': '.metadata.creationTimestamp'})
     version = {
-        'name': resource.version, 'served': True, 'storage': True, 'subresources': {'status': {}},
-        'schema': {'openAPIV3Schema': schema | ({'required': ['spec']} if kind['spec'] else {})},
+        'served': True, 'subresources': {'status': {}},
+        'schema': {'openAPIV3Schema': schema | ({'required': ['spec']} if 'required' in kind['spec'] else {})},
         'additionalPrinterColumns': columns,
     }  # fmt: skip
+    names = (resource.version,) if resource.group == federation.GROUP else federation.MCS_VERSIONS
     return {
         'metadata': {'name': resource.qualified},
         'spec': {
             'group': resource.group,
             'scope': 'Namespaced' if resource.namespaced else 'Cluster',
             'names': {'plural': resource.plural, 'kind': resource.kind, 'shortNames': [kind['short']]},
-            'versions': [version],
+            'versions': [version | {'name': name, 'storage': name == resource.version} for name in names],
         },
     }
+
+
+def is_own(crd: Obj, resource: Resource) -> bool:
+    """Whether a join of any release has made it. Nothing but the description shows that."""
+    found = [get_path(version, 'schema.openAPIV3Schema.description') for version in spec_of(crd).get('versions', ())]
+    return _kinds()[resource.kind]['description'] in found

@@ -17,12 +17,23 @@ from kcore.meta.federation import (
     KEEP_ANNOTATION,
     MEMBERS,
     NAMESPACE,
+    RELEASED_ANNOTATION,
     TOKEN_REQUEST,
 )  # fmt: skip
 from kcore.meta.gvk import CRDS, NAMESPACES, SECRETS, SERVICEACCOUNTS, Resource
 from kcore.meta.names import dns_label
-from kcore.meta.objects import Obj, condition_is, deleting, get_condition, labels_of, name_of, owner_ref, uid_of
-from kctl.federation.definitions import OF_HUBS, OF_MEMBERS, definition
+from kcore.meta.objects import (
+    Obj,
+    annotations_of,
+    condition_is,
+    deleting,
+    get_condition,
+    labels_of,
+    name_of,
+    owner_ref,
+    uid_of,
+)
+from kctl.federation.definitions import OF_HUBS, OF_MEMBERS, definition, is_own
 from kctl.verbs.lib.errors import CliError
 
 POLL_S, WAIT_S = 0.2, 60.0
@@ -69,7 +80,8 @@ async def leave(hub: Client, name: str, *, keep: bool = False, force: bool = Fal
     if not record:
         raise CliError(f'there is no member "{name}"; `kctl federation status` lists the members')
     ready = get_condition(record, 'Ready') or {}
-    if not force and ready.get('reason') not in {'ClusterReady', 'NoReadyNodes'}:
+    released = RELEASED_ANNOTATION in annotations_of(record)
+    if not (force or released) and ready.get('reason') not in {'ClusterReady', 'NoReadyNodes'}:
         raise CliError(f'the hub cannot reach {name} to delete its copies; --force removes the member without that')
     if keep or force:
         change: Obj = {'finalizers': None} if force else {'annotations': {KEEP_ANNOTATION: 'true'}}
@@ -113,9 +125,10 @@ async def _grant(member: Client, hub_id: str) -> str:
 
 
 async def _define(client: Client, kinds: Sequence[Resource]) -> None:
-    """Existing definitions of the Multi-Cluster Services API stay as they are."""
+    """Definitions of the Multi-Cluster Services API that no join has made stay as they are."""
     for kind in kinds:
-        await _ensure(client, CRDS, definition(kind), update=kind.group == GROUP)
+        ours = kind.group == GROUP or is_own(await _find(client, CRDS, kind.qualified), kind)
+        await _ensure(client, CRDS, definition(kind), update=ours)
     for kind in kinds:
         found = await _wait(client, CRDS, kind.qualified, lambda crd: condition_is(crd, 'Established'), WAIT_S)
         if not condition_is(found, 'Established'):

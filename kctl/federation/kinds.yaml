@@ -202,7 +202,10 @@ ServiceExport:
   columns:
     Ready: .status.conditions[?(@.type=="Ready")].status
     Message: .status.conditions[?(@.type=="Ready")].message
-  spec: {}
+  spec:
+    properties:
+      exportedLabels: {<<: *map, description: Labels for the ServiceImports.}
+      exportedAnnotations: {<<: *map, description: Annotations for the ServiceImports.}
 
 ServiceImport:
   description: A Service that members export. The hub writes it.

@@ -2,19 +2,22 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import re
 from datetime import timedelta
 from pathlib import Path
+from unittest.mock import patch
 
 import pytest
 
 from kclient.api import Client
 from kclient.kubeconfig import load
 from kcore.env import Env
-from kcore.meta.federation import ACCOUNT, NAMESPACE, POLICY_ANNOTATION
-from kcore.meta.objects import get_condition, name_of
+from kcore.meta.federation import ACCOUNT, EXPORTS, NAMESPACE, POLICIES, POLICY_ANNOTATION
+from kcore.meta.objects import annotations_of, get_condition, labels_of, name_of
 from kctl.federation import joining
+from kctl.federation.definitions import definition
 from kctl.testing import Cluster
 from kctl.verbs.lib.errors import CliError
 from tests.federation.objects import export, on, policy, service, weighted
@@ -22,6 +25,7 @@ from tests.testing.objects import deployment, obj, pod_spec, script
 
 pytestmark = pytest.mark.kubeling(nodes=1)
 DOCUMENTED = re.findall(r'```yaml\n(.*?)```', (Path(__file__).parents[2] / 'docs/federation.md').read_text(), re.DOTALL)
+ENFORCE = 'pod-security.kubernetes.io/enforce'
 BINDING = 'resourcebinding/web-deployment'
 
 
@@ -276,3 +280,90 @@ async def test_custom_resources_are_held_back_on_request_and_outlive_an_unserved
         await cluster.delete('crd/toys.x.io')
         await plain.never('toy/theirs', 'deleted', within='30s')
         await joining.leave(cluster.client, 'plain')
+
+
+async def test_a_namespace_arrives_with_its_labels_before_any_workload_and_they_follow(cluster):
+    async with members(cluster, 'a') as (a,):
+        await cluster.apply(obj('Namespace', 'shop', metadata={'labels': {ENFORCE: 'baseline', 'team': 'red'}}))
+        cluster.namespace = a.namespace = 'shop'
+        prying = deployment(1)
+        prying['spec']['template']['spec']['volumes'] = [{'name': 'root', 'hostPath': {'path': '/'}}]
+        await cluster.apply(policy(kind='ClusterPropagationPolicy'), prying)
+        await a.eventually('deploy/web', says('ReplicaFailure', 'violates PodSecurity'))
+        assert not await a.list('pods')
+
+        await a.patch('ns/shop', {'metadata': {'labels': {'own': 'yes'}}})
+        await cluster.patch('ns/shop', {'metadata': {'labels': {ENFORCE: 'restricted', 'team': None}}})
+        found = await a.eventually('ns/shop', lambda found: labels_of(found)[ENFORCE] == 'restricted')
+        assert labels_of(found).keys() & {'own', 'team'} == {'own'}
+        await a.patch('ns/shop', {'metadata': {'labels': {ENFORCE: None}}})
+        await a.eventually('ns/shop', lambda found: ENFORCE in labels_of(found))
+
+        cluster.namespace = a.namespace = 'default'
+        await cluster.patch('ns/default', {'metadata': {'labels': {ENFORCE: 'baseline'}}})
+        await cluster.apply(deployment(1))
+        await cluster.eventually(BINDING, says('FullyApplied', 'namespace default enforces privileged there'))
+        assert not await a.list('deploy')
+        await a.patch('ns/default', {'metadata': {'labels': {ENFORCE: 'baseline'}}})
+        await a.eventually('deploy/web')
+
+
+async def test_the_policies_of_a_namespace_do_not_change_what_confines_it(cluster):
+    rbac = 'rbac.authorization.k8s.io'
+    viewers = obj(
+        'RoleBinding', 'team', f'{rbac}/v1', roleRef={'apiGroup': rbac, 'kind': 'ClusterRole', 'name': 'view'}
+    )
+    quota = obj('ResourceQuota', 'team', spec={'hard': {'pods': '1'}})
+    marked = obj('ConfigMap', 'marked', metadata={'annotations': {'federation.kubeling.dev/import': 'other/web'}})
+    kinds = [{key: one[key] for key in ('apiVersion', 'kind')} for one in (viewers, quota, marked)]
+    promotion = {'plaintext': [{'path': '/roleRef/name', 'operator': 'replace', 'value': 'cluster-admin'}]}
+    spec = {'resourceSelectors': kinds[:1], 'overrideRules': [{'overriders': promotion}]}
+    async with members(cluster, 'plain') as (plain,):
+        await cluster.apply(obj('OverridePolicy', 'mine', POLICIES.api_version, spec=spec))
+        await cluster.apply(policy(kinds[1], placement={'clusterAffinity': {'exclude': ['plain']}}))
+        await cluster.apply(policy(*kinds, kind='ClusterPropagationPolicy'), viewers, quota, marked)
+        assert (await plain.eventually('rolebinding/team'))['roleRef']['name'] == 'view'
+        await plain.eventually('resourcequota/team')
+        await cluster.eventually('op/mine', says('Valid', 'needs a ClusterOverridePolicy'))
+        await plain.eventually('cm/marked')
+        await cluster.delete('cm/marked')
+        await plain.eventually('cm/marked', 'deleted')
+
+
+async def test_a_member_leaves_although_the_hub_crashed_after_giving_up_its_rights(cluster):
+    async with members(cluster, 'plain') as (plain,):
+        await cluster.delete('member/plain')
+        delete = Client.delete
+
+        async def then_fail(client, resource, *arguments, **options):
+            await delete(client, resource, *arguments, **options)
+            if resource.kind == 'ClusterRoleBinding':
+                await asyncio.Future()
+
+        with patch.object(Client, 'delete', then_fail):
+            await plain.eventually(f'clusterrolebinding/{ACCOUNT}', 'deleted')
+            cluster.manager.crash()
+        cluster.manager.heal()
+        await cluster.eventually('member/plain', 'deleted')
+
+
+async def test_exports_of_both_versions_give_the_import_their_labels_and_annotations(cluster):
+    async with members(cluster, 'plain') as (plain,), Cluster(nodes=0, controllers=[]) as old:
+        crd = definition(EXPORTS)
+        [version] = crd['spec']['versions'] = [v for v in crd['spec']['versions'] if v['name'] == 'v1alpha1']
+        version['schema']['openAPIV3Schema']['properties']['spec'] = {'type': 'object'}  # as 0.2.0 defined it
+        await old.apply(crd | {'apiVersion': 'apiextensions.k8s.io/v1', 'kind': 'CustomResourceDefinition'})
+        await old.apply(service(), export())
+        await join(cluster, old, 'old')
+        await old.eventually('svcex/web', 'Valid')
+        spec = {'exportedLabels': {'tier': 'front'}, 'exportedAnnotations': {'example.com/owner': 'red'}}
+        await old.apply(obj('ServiceExport', 'web', 'multicluster.x-k8s.io/v1beta1', spec=spec))
+        found = await plain.eventually('svcim/web', '{.metadata.labels.tier}=front')
+        assert found['apiVersion'].endswith('v1beta1')
+        assert annotations_of(found)['example.com/owner'] == 'red'
+        await plain.apply(service(), export())
+        await plain.eventually(
+            'svcex/web', lambda e: (get_condition(e, 'Conflict') or {}).get('reason') == 'LabelsConflict'
+        )
+        await old.delete('svcex/web')
+        await plain.eventually('svcim/web', lambda found: 'tier' not in labels_of(found))

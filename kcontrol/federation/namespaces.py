@@ -1,0 +1,35 @@
+"""A namespace of the hub in a member. Its labels confine its workloads, so they arrive first. Pure."""
+
+from __future__ import annotations
+
+from kcontrol.federation.model import Ref
+from kcore.meta.gvk import NAMESPACES
+from kcore.meta.objects import Obj, labels_of, name_of
+
+ENFORCE = 'pod-security.kubernetes.io/enforce'
+LEVELS = 'privileged', 'baseline', 'restricted'
+
+
+def ref_of(name: str) -> Ref:
+    return Ref(NAMESPACES, '', name)
+
+
+def portable(namespace: Obj) -> Obj:
+    return ref_of(name_of(namespace)).new({'labels': labels_of(namespace)})
+
+
+def _level(namespace: Obj) -> int:
+    """As in Pod Security admission, an unknown level is the strictest."""
+    level = labels_of(namespace).get(ENFORCE, LEVELS[0])
+    return LEVELS.index(level if level in LEVELS else LEVELS[-1])
+
+
+def weakness(live: Obj, wanted: Obj) -> str:
+    """Why nothing may be written into the member's namespace; empty if it is as strict as the hub wants it."""
+    if _level(live) >= _level(wanted):
+        return ''
+    name, level = name_of(live), LEVELS[_level(wanted)]
+    return (
+        f'namespace {name} enforces {LEVELS[_level(live)]} there, but {level} on the hub; '
+        f'run `kubectl label --overwrite namespace {name} {ENFORCE}={level}` in the member'
+    )
