@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import os
 import signal
 from collections.abc import Awaitable, Callable, Coroutine
 from typing import Any, NoReturn, TypeVar
@@ -20,9 +21,15 @@ from kcore.env import Env
 T = TypeVar('T')
 log = structlog.get_logger('kcore.tasks')
 
+EXIT_DAMAGED = os.EX_DATAERR
+
 
 class BadSetting(Exception):
     """Something that a person configured cannot be used; the text names it and is enough, without a traceback."""
+
+
+class Damaged(Exception):
+    """Stored data cannot be used; the text names them and the remedy. The process ends with EXIT_DAMAGED."""
 
 
 class Died(Exception):
@@ -85,7 +92,7 @@ async def stop(*tasks: asyncio.Task[Any] | None) -> None:
 async def until_signalled(main: Coroutine[Any, Any, object]) -> int:
     """Run `main` until it ends or the process gets SIGTERM or SIGINT, then cancel it and wait for it.
 
-    Returns the process's exit code: 0 after a signal or a clean return, 1 when `main` died.
+    Returns the process's exit code: 0 after a signal or a clean return, EXIT_DAMAGED or 1 when `main` died.
     """
     loop = asyncio.get_running_loop()
     task = loop.create_task(main, name='main')
@@ -99,9 +106,11 @@ async def until_signalled(main: Coroutine[Any, Any, object]) -> int:
         for leaf in causes(e):
             if isinstance(leaf, BadSetting):
                 log.error('these settings cannot be used', err=str(leaf))
+            elif isinstance(leaf, Damaged):
+                log.error('data are damaged', err=str(leaf))
             else:
                 log.error('process died', err=f'{type(leaf).__name__}: {leaf}', exc_info=leaf)
-        return 1
+        return EXIT_DAMAGED if any(isinstance(leaf, Damaged) for leaf in causes(e)) else 1
     return 0
 
 

@@ -10,6 +10,12 @@ from pydantic_settings import SettingsConfigDict
 
 from kcore.config import Address, Config
 
+ADVICE = (
+    'If a majority of the members is healthy, remove this member and add it anew with an empty directory '
+    '(`python -m kstore members`). Otherwise restore a backup (`python -m kstore snapshot restore`), which loses the '
+    'writes after it'
+)
+
 
 class StoreConfig(Config):
     """Run one member of the replicated store; `python -m kstore help` lists the verbs that talk to running ones."""
@@ -26,6 +32,8 @@ class StoreConfig(Config):
         default_factory=dict, description='All members as ID=HOST:PORT,...; empty for a single member.'
     )
     join: bool = Field(False, description='Join a running cluster, after `members add`; --peers names its members.')
+    existing: bool = Field(False, description='This member has run before: refuse an empty --data-dir as lost data.')
+    remedy: str = Field('', description='What a report of damaged data advises, in place of the stand-alone steps.')
     cluster: str = Field(
         'kubeling', min_length=1, description='Name of the cluster. Members of another cluster are refused.'
     )
@@ -45,7 +53,7 @@ class StoreConfig(Config):
     compact_age_s: int = Field(300, ge=0, description='How long old revisions are kept; 0: no limit.')
     quota_mb: int = Field(2048, ge=0, description='Puts are refused while the state is this large; 0: no limit.')
     hash_check_s: int = Field(
-        600, ge=0, description='How often a follower compares its contents with the leader; 0: never.'
+        600, ge=0, description='How often a member verifies its tables and compares them with the leader; 0: never.'
     )
     trace_ms: float = Field(
         0.0, ge=0, description='Log the timing of each write that takes longer at the leader; 0: off.'
@@ -70,6 +78,15 @@ class StoreConfig(Config):
         if len({bool(self.tls_cert), bool(self.tls_key), bool(self.tls_ca)}) > 1:
             raise ValueError('--tls-cert, --tls-key and --tls-ca go together')
         return self
+
+    @property
+    def advice(self) -> str:
+        return self.remedy or ADVICE
+
+    @property
+    def founders(self) -> tuple[int, ...]:
+        """The voters that a new log begins with."""
+        return () if self.join else tuple(sorted(self.members))
 
     @property
     def members(self) -> dict[int, str]:

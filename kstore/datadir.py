@@ -1,18 +1,34 @@
-"""Ownership of a data directory. Two members that wrote one log would destroy acknowledged writes."""
+"""A data directory: who owns it, whether it has held data, and the note of why its member stopped.
+
+Two members that wrote one log would destroy acknowledged writes.
+"""
 
 from __future__ import annotations
 
 import contextlib
 import fcntl
 import os
+import re
+import zlib
 from collections.abc import Iterator
 from pathlib import Path
+
+import structlog
 
 from kcore.env import Disk, is_full
 from kstore.errors import Refused
 
+log = structlog.get_logger('kstore.datadir')
+
 OWNER = 'member'
 """File with the number of the member whose votes and promises the directory holds."""
+ANYONE = 0
+"""The owner of a restored directory until its first start."""
+DAMAGE = 'damaged'
+VERSION = 2
+
+_OWNER = re.compile(rb'((\d+) in format (\d+),.*) \[([0-9a-f]{8})\]\n')
+_OWNER_OF_1 = re.compile(rb'(\d+)\n')
 
 
 @contextlib.contextmanager
@@ -36,21 +52,57 @@ def hold(data_dir: Path) -> Iterator[None]:
         os.close(fd)
 
 
-def claim(data_dir: Path, disk: Disk, member: int, *, force: bool = False) -> None:
-    """Record `member` as the directory's owner. With `force`, replace another owner.
+def has_data(data_dir: Path, disk: Disk) -> bool:
+    """Whether anything is left of a member. Its lock and its note of damage do not count."""
+    return any(disk.exists(data_dir / name) for name in (OWNER, 'wal', 'state'))
 
-    Raises Refused for another member's: two members with one past could vote twice in a term. OSError.
+
+def check_owner(data_dir: Path, disk: Disk, member: int) -> None:
+    """Raises Refused for another member's directory: two members with one past could vote twice in a term.
+
+    A damaged file counts as a missing one, because it holds nothing that `claim` cannot write again.
     """
-    path, ours = data_dir / OWNER, b'%d\n' % member
-    owner = disk.read(path) if not force and disk.exists(path) else b''
-    if owner.strip() and owner != ours:
+    path = data_dir / OWNER
+    text = disk.read(path) if disk.exists(path) else b''
+    owner = ANYONE
+    if (found := _OWNER.fullmatch(text)) and zlib.crc32(found[1]) == int(found[4], 16):
+        owner = int(found[2])
+        if int(found[3]) > VERSION:
+            raise Refused(f'a newer release wrote {data_dir}: it has format {int(found[3])}, this one reads {VERSION}')
+    elif found := _OWNER_OF_1.fullmatch(text):
+        owner = int(found[1])
+    elif text:
+        log.warning('damaged file is written again', file=str(path))
+    if owner not in (ANYONE, member):
         raise Refused(
-            f'{data_dir} holds the data of member {owner.decode("ascii", "replace").strip()}, not of {member}: '
+            f'{data_dir} holds the data of member {owner}, not of {member}: '
             'was it copied? Give each member its own; a new one begins with an empty directory'
         )
-    if owner != ours:
+
+
+def claim(data_dir: Path, disk: Disk, member: int) -> None:
+    """Record `member` as the directory's owner. Releases up to 0.2.0 refuse the text, and quote it. Raises OSError."""
+    text = b'%d in format %d, which only releases after 0.2.0 can read' % (member, VERSION)
+    _write(data_dir / OWNER, disk, b'%s [%08x]\n' % (text, zlib.crc32(text)))
+
+
+def damage(data_dir: Path, disk: Disk) -> str:
+    """What the member found damaged, and the remedy; empty if it has served since."""
+    try:
+        return disk.read(data_dir / DAMAGE).decode(errors='replace').strip()
+    except FileNotFoundError:
+        return ''
+
+
+def note_damage(data_dir: Path, disk: Disk, text: str) -> None:
+    with contextlib.suppress(OSError):  # the disk may be what failed, and the log has the text too
+        _write(data_dir / DAMAGE, disk, f'{text}\n'.encode(errors='replace'))
+
+
+def _write(path: Path, disk: Disk, data: bytes) -> None:
+    if not disk.exists(path) or disk.read(path) != data:
         try:
-            disk.replace(path, ours)
+            disk.replace(path, data)
         except OSError as e:
             if not is_full(e):
                 raise  # a member must start on a full disk: it is written down the next time

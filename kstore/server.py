@@ -3,43 +3,78 @@
 from __future__ import annotations
 
 import asyncio
+from typing import NoReturn
 
 import structlog
 
 from kcore.config import split_address
 from kcore.env import Env
 from kcore.process import Ready
-from kcore.tasks import start_essential
+from kcore.tasks import Damaged, causes, start_essential
 from kcore.tls import Identity
+from kstore import datadir
 from kstore.config import StoreConfig
-from kstore.datadir import claim, hold
 from kstore.engine.disk import LmdbBackend
 from kstore.engine.layers import Engine
+from kstore.errors import Corrupt
 from kstore.member.member import Member
+from kstore.raft.errors import LogCorrupt
+from kstore.raft.messages import ConfState
+from kstore.replication import wal
 
 log = structlog.get_logger('kstore.server')
+
+
+class Unusable(Corrupt, Damaged):
+    """The member's data are damaged or missing. The text ends with the remedy."""
 
 
 async def run(config: StoreConfig, env: Env, ready: Ready) -> None:
     """Serve until cancelled; `ready` is called once a leader is known.
 
-    Raises OSError when the address is taken, Refused when the data directory is in use, or another member's.
+    Raises Unusable; OSError when the address is taken; Refused when the data directory is in use, or another member's.
     """
     env.disk.mkdir(config.data_dir)
-    with hold(config.data_dir):
-        claim(config.data_dir, env.disk, config.id)
-        await _serve(config, env, ready)
+    with datadir.hold(config.data_dir):
+        datadir.check_owner(config.data_dir, env.disk, config.id)
+        try:
+            _ensure_log(config, env)
+            await _serve(config, env, ready)
+        except Exception as e:
+            found = next((cause for cause in causes(e) if isinstance(cause, Corrupt | LogCorrupt)), None)
+            if found is None:
+                raise
+            text = f'{found}. {config.advice}'
+            datadir.note_damage(config.data_dir, env.disk, text)
+            raise Unusable(text) from e
+
+
+def _ensure_log(config: StoreConfig, env: Env) -> None:
+    """A new member creates its log before all else, so any other file proves that there was one. Raises LogCorrupt."""
+    directory = config.data_dir / 'wal'
+    if wal.begun(directory, env.disk):
+        return
+    if config.existing or any(env.disk.exists(config.data_dir / name) for name in (datadir.OWNER, 'state')):
+        raise LogCorrupt(f'{directory}: this member has run before, but its log is missing or begins with damage')
+    new = wal.Wal(directory, env.disk)
+    new.open(ConfState(config.founders))
+    new.close()
 
 
 async def _serve(config: StoreConfig, env: Env, ready: Ready) -> None:
-    member = Member(config, env, Engine(LmdbBackend(config.data_dir / 'state')))
     host, port = split_address(config.listen)
     identity = tls_identity(config, env)
     listening, dialling = (identity.server(), identity.client) if identity is not None else (None, None)
+    backend = LmdbBackend(config.data_dir / 'state')
+    member = Member(config, env, Engine(backend))
+    member.verifier.urgent = backend.converted  # the checksums cannot tell what was damaged before
     try:
+        datadir.claim(config.data_dir, env.disk, config.id)
+        await member.node.recover()  # until then the tables may be older than what this member has acknowledged
         server = await env.net.listen(member.connection, host, port, tls=listening)
         try:
             async with asyncio.TaskGroup() as group:
+                start_essential(group, 'tables', _guard_tables(backend, member))
                 start_essential(group, 'member', member.run(dialling))
                 if config.http is not None:
                     from kstore.member.http import serve  # noqa: PLC0415 — the HTTP stack is not loaded for nothing
@@ -47,11 +82,29 @@ async def _serve(config: StoreConfig, env: Env, ready: Ready) -> None:
                     start_essential(group, 'http', serve(member, env.net, config.http))
                 log.info('store member serving', member=config.id, listen=config.listen, rv=member.store.revision)
                 await member.leader_known.wait()
+                env.disk.remove(config.data_dir / datadir.DAMAGE)
                 ready()
         finally:
             server.close()
     finally:
         await member.close()
+
+
+async def _guard_tables(backend: LmdbBackend, member: Member) -> NoReturn:
+    """Verify all rows at intervals. Raises Corrupt once that, or any other read, has found damage."""
+    found: asyncio.Future[Corrupt] = asyncio.get_running_loop().create_future()
+
+    def damaged(error: Corrupt) -> None:
+        member.stop_serving(error)
+        found.set_result(error)
+
+    backend.on_damage = damaged
+    while not (await asyncio.wait([found], timeout=member.config.hash_check_s or None))[0]:
+        try:
+            await backend.scrub()
+        except OSError as e:
+            log.info('tables were not verified', err=str(e))
+    raise found.result()
 
 
 def tls_identity(config: StoreConfig, env: Env) -> Identity | None:

@@ -1,5 +1,7 @@
 """The backend on disk: LMDB, with one transaction per batch. Each batch includes the applied index.
 
+`files.py` verifies the whole file at the start, and `rows.py` every read. After the first damage nothing is written.
+
 LMDB commits copy-on-write and syncs twice (pages, then the root), so a power cut leaves the last batch or the one
 before it intact. That rules out `NOSYNC` and `WRITEMAP`. `NOMEMINIT` is off because it leaks process memory to disk.
 
@@ -23,14 +25,16 @@ import shutil
 from collections.abc import Awaitable, Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from typing import Any
+from typing import NoReturn
 from weakref import WeakSet
 
 import lmdb
 import structlog
 
-from kcore.env import DISK_FULL
+from kstore.engine import files, rows
+from kstore.engine.files import DATA, DRAFT
 from kstore.engine.layers import Layer, Records, Table
+from kstore.engine.rows import Rows, Summary
 from kstore.errors import Corrupt
 
 log = structlog.get_logger('kstore.engine')
@@ -38,117 +42,122 @@ log = structlog.get_logger('kstore.engine')
 MAP_BYTES_MIN = 1 << 30
 """Address space reserved at first (not disk); doubled whenever half of it is used."""
 SLICE_RECORDS = 256
-"""Minimum of records that a flush puts per event-loop iteration."""
+"""Minimum of records that a flush puts per event-loop iteration, and those that `scrub` reads."""
 SLICES = 16
 """Maximum of iterations that a flush is spread over, so that it keeps up with heavy writes."""
 ROOM_BYTES = 1 << 20
 """What a flush may need beside its own pages; with less a failed write is taken for a full disk."""
 READERS_MAX = 1024
 """Slots for read transactions. A member needs one per peer and backup, so this is never reached."""
-_APPLIED = b'\xffapplied'
 
-Change = Callable[[lmdb.Transaction], Awaitable[None]]
+Change = Callable[[lmdb.Transaction, Summary], Awaitable[Summary]]
+"""Changes the tables that the summary describes, and returns their new summary."""
 
 
 class LmdbBackend:
-    """One LMDB environment in `directory`."""
+    """One LMDB environment in `directory`. Any method may raise Corrupt."""
 
     def __init__(self, directory: Path) -> None:
-        directory.mkdir(mode=0o700, parents=True, exist_ok=True)
+        self.converted = files.prepare(directory)
+        """Whether the tables were of a version without checksums until now."""
+        self.on_damage: Callable[[Corrupt], None] = lambda error: None
+        """Called once, before the first read that finds damage raises."""
+        self._damage = ''
         self._directory = directory
         self._map_bytes = MAP_BYTES_MIN
         self._open()
+        with self._env.begin() as txn:
+            self._summary = self._attempted = Summary.read(txn, self._tables, self._fail)
+        self._read = self._rows()
         self._thread = ThreadPoolExecutor(max_workers=1, thread_name_prefix='state')
         self._views: WeakSet[LmdbView] = WeakSet()
         self._last: lmdb.Transaction | None = None
-        self._applied = self._read_applied()
 
     def _open(self) -> None:
-        directory = self._directory
-        size = directory / 'data.mdb'
-        while size.exists() and size.stat().st_size * 2 > self._map_bytes:
+        while (self._directory / DATA).stat().st_size * 2 > self._map_bytes:
             self._map_bytes *= 2
         try:
             self._env = lmdb.open(
-                str(directory),
+                str(self._directory),
                 map_size=self._map_bytes,
-                max_dbs=len(Table),
+                max_dbs=len(rows.NAMES),
                 max_readers=READERS_MAX,
                 metasync=True,
                 sync=True,
                 readahead=False,
                 mode=0o600,
             )
-            cut = self._fill_up(directory / 'data.mdb')
-            self._tables = [self._env.open_db(table.name.lower().encode()) for table in Table]
-            if cut:
-                self._read_through()
+            self._tables = files.open_databases(self._env, None)
         except lmdb.Error as e:
-            raise Corrupt(f'state in {directory} cannot be opened: {e}; restore a snapshot or join as new') from e
+            raise files.os_error(e, f'the tables in {self._directory} were not opened') from e
         self._env.reader_check()
-        self._read = self._env.begin()
 
-    def _fill_up(self, file: Path) -> bool:
-        """Give a file that was cut short its length: the kernel would end the process when what is missing is read."""
-        if file.stat().st_size >= self.size_bytes:
-            return False
-        log.warning('state is shorter than it should be', file=str(file), bytes=file.stat().st_size)
-        os.truncate(file, self.size_bytes)
-        return True
+    def _fail(self, why: str) -> NoReturn:
+        first, self._damage = not self._damage, self._damage or why
+        error = Corrupt(f'{self._directory / DATA}: {why}')
+        if first:
+            self.on_damage(error)
+        raise error
 
-    def _read_through(self) -> None:
-        """Raises lmdb.Error when a page in use is none."""
-        with self._env.begin() as txn:
-            for table in self._tables:
-                for _ in txn.cursor(db=table).iternext(values=True):
-                    pass
+    def _current(self, txn: lmdb.Transaction) -> Summary:
+        """The summary that `txn` sees. A commit whose caller was cancelled may have taken effect or not."""
+        summary = Summary.read(txn, self._tables, self._fail)
+        if summary not in (self._summary, self._attempted):
+            self._fail('the tables went back to an earlier state')
+        return summary
+
+    def _rows(self) -> Rows:
+        txn = self._env.begin()
+        return Rows(txn, self._tables, self._current(txn), self._fail)
 
     @property
     def applied(self) -> int:
-        return self._applied
+        return self._summary.applied
 
     @property
     def size_bytes(self) -> int:
-        return int(self._env.info()['last_pgno'] + 1) * int(self._env.stat()['psize'])
+        return files.size_bytes(self._env)
 
     @property
     def used_bytes(self) -> int:
         pages = 0
-        for table in self._tables:
-            stat = self._read.stat(table)
+        for table in Table:
+            stat = self._read.txn.stat(self._tables[table])
             pages += stat['branch_pages'] + stat['leaf_pages'] + stat['overflow_pages']
         return int(pages) * int(self._env.stat()['psize'])
 
     def get(self, table: Table, key: bytes) -> bytes | None:
-        value: bytes | None = self._read.get(key, db=self._tables[table])
-        return value
+        return self._read.get(table, key)
 
     def scan(self, table: Table, start: bytes, end: bytes | None) -> Records:
-        return _scan(self._read, self._tables[table], start, end)
+        return self._read.scan(table, start, end)
 
     def view(self) -> LmdbView:
-        view = LmdbView(self, self._env.begin(), self._tables)
+        view = LmdbView(self._rows(), self._views.discard)
         self._views.add(view)
         return view
 
-    def view_closed(self, view: LmdbView) -> None:
-        self._views.discard(view)
+    async def scrub(self) -> None:
+        """Verify all rows, also those that nobody reads. Raises OSError when its view is revoked."""
+        with contextlib.closing(self.view()) as view:
+            for table in Table:
+                for n, _ in enumerate(view.scan(table, b'', None), 1):
+                    if n % SLICE_RECORDS == 0:
+                        await asyncio.sleep(0)
 
     async def write(self, layer: Layer, applied: int) -> None:
-        async def change(txn: lmdb.Transaction) -> None:
-            await self._fill(txn, layer)
-            txn.put(_APPLIED, applied.to_bytes(8, 'big'), db=self._tables[Table.META])
+        async def change(txn: lmdb.Transaction, before: Summary) -> Summary:
+            return Summary(applied, await self._fill(txn, layer, list(before.digests)))
 
         await self._transact(change, 4 * layer.bytes + 4096 * layer.records)
-        self._applied = applied
 
     async def clear(self) -> None:
-        async def change(txn: lmdb.Transaction) -> None:
-            for db in self._tables:
-                txn.drop(db, delete=False)
+        async def change(txn: lmdb.Transaction, _: Summary) -> Summary:
+            for table in Table:
+                txn.drop(self._tables[table], delete=False)
+            return Summary()
 
         await self._transact(change, 0)
-        self._applied = 0
 
     async def _transact(self, change: Change, growth: int) -> None:
         """Commit `change`, growing the map as needed. growth: estimated bytes of new pages. Raises OSError."""
@@ -164,54 +173,60 @@ class LmdbBackend:
                 if not self._can_double_map():
                     raise OSError(errno.ENOSPC, f'no address space to double {full}: see `ulimit -v`') from e
                 self._double_map()
+            except (lmdb.CorruptedError, lmdb.PageNotFoundError) as e:
+                self._fail(f'the tables are damaged: {e}')
             except lmdb.Error as e:
-                raise _os_error(e, full=self._no_room(growth)) from e
+                raise files.os_error(e, 'state was not written', full=self._no_room(growth)) from e
 
     async def _commit(self, change: Change) -> None:
+        if self._damage:  # a command may be half applied
+            self._fail(self._damage)
         loop = asyncio.get_running_loop()
         txn = await loop.run_in_executor(self._thread, self._begin)
         try:
-            await change(txn)
+            self._summary = self._current(txn)
+            self._attempted = await change(txn, self._summary)
+            self._attempted.write(txn, self._tables)
             await loop.run_in_executor(self._thread, txn.commit)
         except BaseException:
             with contextlib.suppress(lmdb.Error):
                 await loop.run_in_executor(self._thread, txn.abort)
             raise
-        self._renew()
+        self._summary = self._attempted
+        self._read.txn.abort()
+        self._read = self._rows()
 
-    async def _fill(self, txn: lmdb.Transaction, layer: Layer) -> None:
+    async def _fill(self, txn: lmdb.Transaction, layer: Layer, digests: list[int]) -> tuple[int, ...]:
         budget = slice_records = max(SLICE_RECORDS, -(-layer.records // SLICES))
         for table in Table:
-            db = self._tables[table]
-            values = layer.values[table]
-            for key in layer.keys[table]:  # sorted: neighbours share pages
-                value = values[key]
-                if value is None:
-                    txn.delete(key, db=db)
-                else:
-                    txn.put(key, value, db=db)
-                budget -= 1
+            keys, values, at = layer.keys[table], layer.values[table], 0
+            while part := keys[at : at + budget]:  # sorted: neighbours share pages
+                digests[table] += rows.change(txn, self._tables[table], zip(part, map(values.get, part), strict=True))
+                at += len(part)
+                budget -= len(part)
                 if budget == 0:
                     budget = slice_records
                     await asyncio.sleep(0)
+        return tuple(digests)
 
     async def compact(self) -> None:
         """Copy what is in use to a new file and take that one. Raises OSError, also while a view is open."""
         if self._views:
             raise OSError(errno.EBUSY, 'a snapshot is under way')
-        twin = self._directory / 'compact'
+        twin = self._directory / DRAFT
         loop = asyncio.get_running_loop()
         try:
             await loop.run_in_executor(self._thread, self._copy, twin)
             if self._views:
                 raise OSError(errno.EBUSY, 'a snapshot is under way')
-            self._read.abort()
+            self._read.txn.abort()
             self._env.close()
             try:
-                (twin / 'data.mdb').replace(self._directory / 'data.mdb')
-                _sync_directory(self._directory)
+                (twin / DATA).replace(self._directory / DATA)
+                files.sync(self._directory)
             finally:
                 self._open()
+                self._read = self._rows()
         finally:
             await loop.run_in_executor(self._thread, shutil.rmtree, twin, True)
 
@@ -222,14 +237,10 @@ class LmdbBackend:
             self._env.copy(str(twin), compact=True)
         except lmdb.Error as e:
             raise OSError(errno.ENOSPC, f'the tables were not copied: {e}') from e
-        fd = os.open(twin / 'data.mdb', os.O_RDONLY | os.O_CLOEXEC)
-        try:
-            os.fsync(fd)
-        finally:
-            os.close(fd)
+        files.sync(twin / DATA)
 
     def close(self) -> None:
-        self._read.abort()
+        self._read.txn.abort()
         self._thread.shutdown(wait=True)
         self._env.close()
 
@@ -240,19 +251,11 @@ class LmdbBackend:
         self._last = self._env.begin(write=True)
         return self._last
 
-    def _renew(self) -> None:
-        self._read.abort()
-        self._read = self._env.begin()
-
-    def _read_applied(self) -> int:
-        raw = self._read.get(_APPLIED, db=self._tables[Table.META])
-        return int.from_bytes(raw, 'big') if raw else 0
-
     def _no_room(self, growth: int) -> bool:
         """Whether the disk, or the limit on a file's size, may have no room for `growth` more bytes."""
         wanted = growth + ROOM_BYTES
         disk, limit = os.statvfs(self._directory), resource.getrlimit(resource.RLIMIT_FSIZE)[0]
-        size = (self._directory / 'data.mdb').stat().st_size
+        size = (self._directory / DATA).stat().st_size
         return disk.f_bavail * disk.f_frsize < wanted or (limit != resource.RLIM_INFINITY and size + wanted > limit)
 
     def _can_double_map(self) -> bool:
@@ -265,46 +268,25 @@ class LmdbBackend:
 
     def _double_map(self) -> None:
         self._map_bytes *= 2
-        self._read.abort()
+        self._read.txn.abort()
         self._env.set_mapsize(self._map_bytes)
-        self._read = self._env.begin()
-
-
-def _os_error(error: lmdb.Error, *, full: bool = False) -> OSError:
-    """LMDB names ENOSPC only; a quota or a limit on the file's size is as full a disk.
-
-    full: there was no room for what was to be written. LMDB says EIO when only a part of a write fitted.
-    """
-    full = full or isinstance(error, lmdb.DiskError) or any(os.strerror(code) in str(error) for code in DISK_FULL)
-    text = f'state was not written: {error}'
-    return OSError(errno.ENOSPC, text) if full else OSError(text)
-
-
-def _sync_directory(path: Path) -> None:
-    fd = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
-    try:
-        os.fsync(fd)
-    finally:
-        os.close(fd)
+        self._read = self._rows()
 
 
 class LmdbView:
     """A read transaction of its own."""
 
-    def __init__(self, backend: LmdbBackend, txn: lmdb.Transaction, tables: list[lmdb._Database]) -> None:
-        self._backend = backend
-        self._txn = txn
-        self._tables = tables
+    def __init__(self, found: Rows, closed: Callable[[LmdbView], None]) -> None:
+        self._rows = found
+        self._closed = closed
         self._open = True
         self._revoked = ''
 
     def scan(self, table: Table, start: bytes, end: bytes | None) -> Records:
-        try:
-            yield from _scan(self._txn, self._tables[table], start, end)
-        except lmdb.Error as e:
-            self._check()
-            raise OSError(errno.EIO, f'state was not read: {e}') from e
-        self._check()  # a scan that was cut short must never look complete
+        self._check()
+        for record in self._rows.scan(table, start, end):
+            yield record
+            self._check()  # a scan that was cut short must look neither complete nor damaged
 
     def _check(self) -> None:
         if self._revoked:
@@ -319,22 +301,8 @@ class LmdbView:
     def close(self) -> None:
         if self._open:
             self._open = False
-            self._txn.abort()
-            self._backend.view_closed(self)
+            self._rows.txn.abort()
+            self._closed(self)
 
     def __del__(self) -> None:
         self.close()  # an iterator over it that was never started cannot do so
-
-
-def _scan(txn: Any, db: lmdb._Database, start: bytes, end: bytes | None) -> Records:
-    with txn.cursor(db) as cursor:
-        if not (cursor.set_range(start) if start else cursor.first()):
-            return
-        records: Records = cursor.iternext()
-        if end is None:
-            yield from records
-            return
-        for record in records:
-            if record[0] >= end:
-                return
-            yield record

@@ -55,7 +55,7 @@ class View(Protocol):
 
 
 class Backend(Protocol):
-    """What survives a restart."""
+    """What survives a restart. A read that finds damage raises Corrupt, and so does every write after it."""
 
     @property
     def applied(self) -> int:

@@ -6,7 +6,7 @@ from collections.abc import AsyncGenerator
 from typing import Any, cast
 
 from kcore.tasks import start_detached
-from kstore.errors import BadRequest, Overloaded, Refused
+from kstore.errors import BadRequest, Corrupt, Overloaded, Refused
 from kstore.member.connection import Connection
 from kstore.state.fsm import StoreFsm
 from kstore.wire import failure, pack, success
@@ -45,6 +45,8 @@ class Backups:
             result = success(pack(data))
         except OSError as e:
             data, result = b'', failure(Refused(f'backup failed: {e.strerror}'))
+        except Corrupt as e:
+            data, result = b'', failure(e)
         backup.busy = False
         if self._backups.get(connection) is backup:
             connection.answer(number, result)

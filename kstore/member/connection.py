@@ -7,6 +7,7 @@ its range reads wait, and its watches fall back to history (see kstore.member.wa
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import ssl
 from collections import deque
 from collections.abc import Callable
@@ -14,7 +15,7 @@ from typing import Any, Protocol, cast
 
 import structlog
 
-from kstore.errors import ProtocolError, StoreError
+from kstore.errors import Corrupt, ProtocolError, StoreError
 from kstore.member.watching import Watches
 from kstore.mvcc.store import Store
 from kstore.mvcc.watch import Hub, Scope
@@ -212,10 +213,12 @@ class Connection(asyncio.Protocol):
         if self._transport is not None:
             self.flush()
             self._transport.close()
+            self._transport = None
 
     def _pump(self) -> None:
         if self._transport is not None:
-            self.watches.pump()
+            with contextlib.suppress(Corrupt):  # the member has closed this connection, and ends
+                self.watches.pump()
 
     def flush(self) -> None:
         """Write what is queued."""

@@ -20,7 +20,7 @@ from kcore.tls import ClientTls
 from kstore import __version__
 from kstore.config import StoreConfig
 from kstore.engine.layers import Engine
-from kstore.errors import ProtocolError, Stopped
+from kstore.errors import Corrupt, ProtocolError, Stopped
 from kstore.member.admin import Admin
 from kstore.member.backups import Backups
 from kstore.member.barrier import ReadBarrier
@@ -68,10 +68,8 @@ class Member:
         """Address of every member, this one included."""
         self.peers = Peers(self._hello, {}, env)
         self._members_changed()
-        founders = () if config.join else tuple(sorted(config.members))
-        raft = NodeConfig(
-            config.id, config.data_dir, founders, config.tick_ms / 1000, config.election_ticks, config.heartbeat_ticks
-        )
+        ticks = config.tick_ms / 1000, config.election_ticks, config.heartbeat_ticks
+        raft = NodeConfig(config.id, config.data_dir, config.founders, *ticks)
         self.tracer = Tracer(clock, config.trace_ms / 1000) if config.trace_ms else None
         node = self.node = Node(raft, env, self.fsm, self.peers, self.tracer)
 
@@ -90,7 +88,7 @@ class Member:
         }
         leader = Leader(node, self.fsm, space=self.space, tickets=tickets, barrier=barrier, services=services)
         self.router = Router(node, self.peers, leader, tickets=tickets, barrier=barrier, clock=clock, pending=pending)
-        self.verifier = Verifier(self.store, node, self.router, config.hash_check_s)
+        self.verifier = Verifier(self.store, node, self.router, config.hash_check_s, config.advice)
         self.flusher = Flusher(self.fsm, self.space, clock, config.flush_ms / 1000)
         self.backups = Backups(self.fsm)
         self.usage = Usage(self.store, clock)
@@ -135,10 +133,17 @@ class Member:
         """After `run` has ended: flush, so that the next start replays nothing, and close the tables."""
         try:
             await self.fsm.flush()
-        except OSError as e:  # the log has it
+        except (OSError, Corrupt) as e:  # the log has it
             log.warning('state was not flushed at the end', err=str(e))
         finally:
+            self.node.writer.wal.close()
             self.fsm.close()
+
+    def stop_serving(self, damage: Corrupt) -> None:
+        """A command or an event may be half done, so nothing more reaches a client."""
+        self.verifier.corrupt = str(damage)
+        for connection in tuple(self.connections):
+            connection.close()
 
     def _members_changed(self) -> None:
         """Compute the addresses: `--peers`, overridden by replicated changes."""
@@ -208,6 +213,7 @@ class Member:
             'voters': list(node.conf.voters),
             'learners': list(node.conf.learners),
             'active': sorted(m for m, peer in node.peers.items() if peer.active),
+            'reaches': sorted(m for m in self.peers.addresses if self.peers.up(m)),
             'role': node.role,
             'term': node.term,
             'leader': node.leader,

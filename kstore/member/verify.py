@@ -1,8 +1,8 @@
 """Detects members whose contents differ: each follower periodically compares a checksum with the leader's.
 
-Both sides hash all key-values at one revision from their tables, in slices. That finds disk corruption as well as a
-diverged state machine. A follower that differs cannot know which side is wrong, so it stops serving clients and logs
-why. The operator then compares all members (`python -m kstore hash`) and replaces the one that differs.
+Both sides hash all key-values at one revision from their tables, in slices. That finds what checksums cannot: a
+diverged state machine, and damage from before the tables had checksums. A follower that differs cannot know which side
+is wrong, so it stops serving clients and logs why. The operator then compares all members and replaces the odd one.
 
 Source: etcd's corruption check (server/etcdserver/corrupt.go), which is off by default there.
 """
@@ -30,6 +30,8 @@ SLICE_KEYS = 256
 """Keys hashed per event-loop iteration."""
 HASHES_MAX = 4
 """Hashes under way at one member; one more is refused."""
+SOON_S = 2.0
+"""Between the attempts at a comparison that is urgent."""
 
 
 async def content_hash(store: Store, revision: int) -> int:
@@ -76,12 +78,15 @@ class Hasher:
 class Verifier:
     """Compares a follower's checksum with the leader's."""
 
-    def __init__(self, store: Store, node: Node, router: Router, interval_s: float) -> None:
-        """interval_s: 0 for never."""
+    def __init__(self, store: Store, node: Node, router: Router, interval_s: float, advice: str) -> None:
+        """interval_s: 0 for never. advice: how this member is repaired."""
         self._store = store
         self._node = node
         self._router = router
         self._interval_s = interval_s
+        self._advice = advice
+        self.urgent = False
+        """Whether the next comparison must not wait for the interval."""
         self.corrupt = ''
         """Why this member does not serve; empty while it does."""
         self.checks = 0
@@ -90,10 +95,11 @@ class Verifier:
     async def run(self) -> NoReturn:
         """Compare until cancelled."""
         while True:
-            await asyncio.sleep(self._interval_s or 3_600.0)
+            await asyncio.sleep(SOON_S if self.urgent else self._interval_s or 3_600.0)
             if self._interval_s and not self._node.is_leader and self._node.leader_id:
                 try:
                     await self.check()
+                    self.urgent = False
                 except StoreError as e:
                     log.info('contents were not compared', err=str(e))
 
@@ -117,11 +123,11 @@ class Verifier:
             return
         self.corrupt = (
             f'contents differ from leader {leader} at revision {revision}: {mine:08x} here, {body[1]:08x} there. '
-            'Compare all members with `hash`; then remove the odd one, empty its data directory and add it anew'
+            f'Either may be wrong: compare all with `python -m kstore hash`. If this one is the odd one: {self._advice}'
         )
         log.error('contents differ from the leader, this member stops serving', err=self.corrupt)
 
     def guard(self, op: Any) -> None:
         """Raises Corrupt for what a member that differs must not answer."""
-        if self.corrupt and op not in (Op.STATUS, Op.HASH, Op.SNAPSHOT):
+        if self.corrupt and op not in (Op.STATUS, Op.HASH):
             raise Corrupt(self.corrupt)

@@ -16,7 +16,7 @@ from typing import NamedTuple
 
 from kcore.env import Env
 from kstore import wire
-from kstore.datadir import claim, hold
+from kstore.datadir import ANYONE, claim, hold
 from kstore.engine.disk import LmdbBackend
 from kstore.engine.layers import Engine, Table
 from kstore.errors import BadRequest, Corrupt, ProtocolError
@@ -70,7 +70,7 @@ def summarize(path: Path, env: Env) -> Summary:
     """Check a whole backup and count what is in it. Raises Corrupt, OSError."""
     try:
         return _summarize(path, env.disk.read(path))
-    except (ProtocolError, ValueError, TypeError, IndexError) as e:
+    except (ProtocolError, ValueError, TypeError, LookupError) as e:
         raise Corrupt(f'{path} is no backup, or damaged: {e}') from e
 
 
@@ -84,6 +84,8 @@ def _summarize(path: Path, data: bytes) -> Summary:
                 if not isinstance(value, list) or value[:2] != [SNAPSHOT_MAGIC, SNAPSHOT_VERSION]:
                     raise Corrupt(f'{path} is no backup of this version')
                 index = value[2]
+            elif complete:
+                raise Corrupt(f'{path} goes on after its end')
             elif value[0] == -1:
                 complete = value[1] == crc
             else:
@@ -92,7 +94,7 @@ def _summarize(path: Path, data: bytes) -> Summary:
                     records = dict(zip(value[1][::2], value[1][1::2], strict=True))
                     revision = int.from_bytes(records.get(b'revision', b''), 'big')
             crc = zlib.crc32(wire.frame(payload), crc)
-    if not complete:
+    if not complete or reader.pending:
         raise Corrupt(f'{path} is cut short or damaged: its checksum does not match')
     return Summary(index, revision, counts[Table.KEYS], counts[Table.LEASES], counts[Table.LOG], len(data))
 
@@ -118,6 +120,7 @@ async def restore(path: Path, data_dir: Path, members: tuple[int, ...], env: Env
     finally:
         engine.close()
     _create_log(data_dir / 'wal', env, SnapshotMeta(found.log_index, RESTORED_TERM, ConfState(tuple(sorted(members)))))
+    claim(data_dir, env.disk, ANYONE)
     return found._replace(revision=found.revision + bump)
 
 
@@ -142,7 +145,7 @@ async def recover(data_dir: Path, member: int, address: str, env: Env, *, bump: 
         raise BadRequest(f'{data_dir} is no data directory of a member')
     with hold(data_dir):
         found = await _recover(data_dir, member, address, env, bump)
-        claim(data_dir, env.disk, member, force=True)  # no member is left that its votes could contradict
+        claim(data_dir, env.disk, member)  # no member is left that its votes could contradict
         return found
 
 

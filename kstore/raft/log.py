@@ -139,7 +139,7 @@ class RaftLog:
         if index > self.last:
             raise LogCorrupt(
                 f"entry {index} is committed with this member's vote, but its log ends at {self.last}: "
-                'the data directory lost acknowledged entries; remove this member and add it anew'
+                'the data directory lost acknowledged entries'
             )
         self.committed = max(self.committed, index)
 

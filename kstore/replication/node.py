@@ -19,7 +19,7 @@ import structlog
 from kcore import tasks
 from kcore.env import Env
 from kstore.raft.confchange import ConfChange
-from kstore.raft.core import RaftConfig, RaftCore, Ready
+from kstore.raft.core import RaftConfig, RaftCore, Ready, Stored
 from kstore.raft.errors import LeadershipLost, LogFull, ProposalDropped, RaftError, ReadDropped
 from kstore.raft.messages import NO_ONE, Message
 from kstore.replication.applier import Applier
@@ -59,6 +59,7 @@ class Node:
         self._reads = Reads(self._raft_config, env.rng)
         self.patient: Callable[[], bool] = lambda: False
         """See `RaftCore.patient`. Set it before `run`."""
+        self._stored: Stored | None = None
         self._core: RaftCore | None = None
         self._timers: Timers | None = None
         self._loop: asyncio.AbstractEventLoop | None = None
@@ -69,6 +70,11 @@ class Node:
         self._first_term = 0
         self._leader_and_term = (NO_ONE, 0)
         self._listeners: list[Callable[[int, int], None]] = []
+
+    async def recover(self) -> Stored:
+        """Read the log and check that the state fits it, unless that is done. Raises LogCorrupt, OSError."""
+        self._stored = self._stored or await recover(self.config, self.writer.wal, self._snapshots, self._fsm)
+        return self._stored
 
     async def run(self) -> None:
         """Recover from disk, then serve until cancelled.
@@ -82,8 +88,8 @@ class Node:
             await failure
 
         try:
-            stored = await recover(self.config, self.writer.wal, self._snapshots, self._fsm)
-            core = self._core = RaftCore(self._raft_config, stored, self._rng)
+            core = self._core = RaftCore(self._raft_config, await self.recover(), self._rng)
+            self._stored = None
             self._applier.term = self._first_term = core.term
             core.patient = self.patient
             self._timers = Timers(core, self.config.tick_s, lambda: self._tick(core), self._iterate)
@@ -93,7 +99,8 @@ class Node:
                 self._traffic.start(core, group)
                 tasks.start(group, 'raft iterations', raise_failure())
         except BaseExceptionGroup as group_error:
-            raise next(e for e in tasks.leaves(group_error) if isinstance(e, Exception)) from group_error
+            error = next(e for e in tasks.leaves(group_error) if isinstance(e, Exception))
+            raise error from error.__cause__
         finally:
             self._core = None
             if self._timers is not None:
@@ -141,9 +148,10 @@ class Node:
                 self.writer.cut(core, index)
             timers.arm()
         except Exception as e:
-            log.error('raft iteration failed', err=f'{type(e).__name__}: {e}', exc_info=e)
             self.writer.unsynced.clear()  # a write that may have failed must never be confirmed
-            self._failure.set_exception(tasks.Died(f'raft: {e}'))
+            died = tasks.Died(f'raft: {e}')
+            died.__cause__ = e
+            self._failure.set_exception(died)
 
     def _feed(self, core: RaftCore) -> None:
         """Give the core the queued messages, proposals and reads."""

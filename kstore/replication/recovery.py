@@ -25,14 +25,13 @@ async def recover(config: NodeConfig, wal: Wal, files: SnapshotFiles, fsm: Fsm) 
     durable = fsm.durable_index
     if durable > last:
         raise LogCorrupt(
-            f'{config.data_dir}: the state machine holds entry {durable}, but the log ends at {last}. The log '
-            'lost acknowledged entries: move this data directory away, remove this member and add it anew'
+            f'{config.data_dir}: the tables hold entry {durable}, but the log ends at {last}, '
+            'so it lost acknowledged entries'
         )
     if durable < found.snapshot.index:
         raise LogCorrupt(
-            f'{config.data_dir}: the log begins after entry {found.snapshot.index}, but the state machine '
-            f'ends at {durable}. The two do not belong together: restore both from the same copy, or remove this '
-            'member and add it anew'
+            f'{config.data_dir}: the log begins after entry {found.snapshot.index}, but the tables end at {durable}, '
+            'so they are missing or older than the log'
         )
     log.info('log recovered', term=found.hard_state.term, index=last, first=found.snapshot.index + 1, cut=found.cut)
     return Stored(found.hard_state, found.snapshot, found.entries, fsm.applied_index)
@@ -57,10 +56,12 @@ async def _finish_install(found: Recovered, wal: Wal, files: SnapshotFiles, fsm:
 
 
 async def install_snapshot(fsm: Fsm, files: SnapshotFiles, meta: SnapshotMeta, chunks: int) -> None:
-    """Replace the state machine's contents. Retries for as long as the disk is full."""
+    """Replace the state machine's contents. Retries for as long as the disk is full. Raises LogCorrupt."""
     while True:
         try:
             await fsm.restore(meta, files.chunks(meta, chunks))
+        except ValueError as e:
+            raise LogCorrupt(f'snapshot {meta.index} cannot be installed: {e}') from e
         except OSError as e:
             if not is_full(e):
                 raise

@@ -18,6 +18,7 @@ import msgpack
 import structlog
 
 from kcore.env import Disk
+from kstore.raft.errors import LogCorrupt
 from kstore.raft.messages import Message, MessageType, SnapshotMeta
 
 log = structlog.get_logger('kstore.snapshot')
@@ -58,7 +59,7 @@ class SnapshotFiles:
         self.disk.replace(self._meta(meta.index), zlib.crc32(body).to_bytes(_CRC_BYTES, 'big') + body)
 
     def completed(self) -> tuple[SnapshotMeta, int] | None:
-        """The newest complete snapshot and its number of chunks. Raises ValueError when it is damaged."""
+        """The newest complete snapshot and its number of chunks. Raises LogCorrupt when it is damaged."""
         names = [n for n in self.disk.listdir(self._directory) if n.endswith('.meta')]
         if not names:
             return None
@@ -66,11 +67,11 @@ class SnapshotFiles:
         try:
             meta, chunks = msgpack.unpackb(body, use_list=False)
             return SnapshotMeta.from_wire(meta), int(chunks)
-        except (TypeError, msgpack.exceptions.UnpackException) as e:
-            raise ValueError(f'{names[-1]}: {e}') from None
+        except (TypeError, ValueError, msgpack.exceptions.UnpackException) as e:
+            raise LogCorrupt(f'{self._directory / names[-1]}: {e}') from None
 
     async def chunks(self, meta: SnapshotMeta, count: int) -> AsyncIterator[bytes]:
-        """The stored chunks in order. Raises ValueError when one is damaged."""
+        """The stored chunks in order. Raises LogCorrupt when one is damaged."""
         for n in range(count):
             yield await self.disk.offload(self._checked, self._chunk(meta.index, n))
 
@@ -78,9 +79,9 @@ class SnapshotFiles:
         try:
             data = self.disk.read(path)
         except FileNotFoundError:
-            raise ValueError(f'{path} is missing; remove the files in {path.parent} and start again') from None
+            raise LogCorrupt(f'{path} is missing') from None
         if zlib.crc32(data[_CRC_BYTES:]).to_bytes(_CRC_BYTES, 'big') != data[:_CRC_BYTES]:
-            raise ValueError(f'{path}: checksum mismatch; remove the files in {path.parent} and start again')
+            raise LogCorrupt(f'{path} does not match its checksum')
         return data[_CRC_BYTES:]
 
     def _chunk(self, index: int, n: int) -> Path:

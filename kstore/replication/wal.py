@@ -16,6 +16,9 @@ must not start (it would forget entries that it helped to commit). A torn write 
 sectors, which read as zeros. Same reasoning as etcd's `wal/decoder.go`; the offset is ours. Zeros alone are no tail at
 all: the disk writes them ahead of the data (see `kcore.env.Disk.open_append`); a completed segment has none.
 
+So no sector of a sound record may look like a missing one, not even after a flipped bit. Since version 3 a payload ends
+with the byte 0xff, and one with a long run of zeros is stored as the *pieces* between those runs.
+
 Checksums are CRC-32C, which processors have an instruction for: a record of 4 KiB costs 1.5 µs.
 
 Writing is split in two, for the event loop's sake: `append` only encodes, `flush` (called off the loop, one call at a
@@ -56,7 +59,8 @@ BATCH_BYTES = 1 << 20
 CROWDED_WRITES = 16
 """Writes between two attempts to reserve a segment on a disk that had no room for it."""
 SECTOR = 512
-VERSION = 2
+VERSION = 3
+VERSIONS_READ = (2, VERSION)
 
 _MAGIC = 0x3241576B  # 'kWA2'
 _MAGIC_BYTES_OF_1 = b'kWAL'
@@ -66,20 +70,19 @@ _CHECKS = struct.Struct('<II')
 _HEADER_BYTES = _FRONT.size + _CHECKS.size
 _PADDING = [bytes(n) for n in range(8)]
 
-_HEAD, _BATCH, _MARK = 0, 1, 2
+_HEAD, _BATCH, _MARK, _PIECES = 0, 1, 2, 3
+_END = -1
+"""The last field of a payload; packed, it is 0xff."""
+_ZEROS = bytes(SECTOR // 4)
 
 _crc = google_crc32c.value
 
 
 class WalCorrupt(LogCorrupt):
-    """Synced bytes are damaged; starting would lose acknowledged writes. The message names the remedy."""
+    """Synced bytes are damaged; starting would lose acknowledged writes."""
 
     def __init__(self, path: Path, offset: int, why: str) -> None:
-        super().__init__(
-            f'{path}: {why} at byte {offset}. This member may have acknowledged entries that are now unreadable, so it '
-            'does not start. If a majority of the other members is healthy, move this data directory away, remove this '
-            'member and add it anew; otherwise restore from a snapshot or a copy of the file'
-        )
+        super().__init__(f'{path}: {why} at byte {offset}, so entries that this member acknowledged may be lost')
         self.path, self.offset = path, offset
 
 
@@ -222,9 +225,9 @@ class Wal:
         if entries:
             self._last = entries[-1].index
             for part in _split(entries):
-                self._pending.append(pack((_BATCH, self._hard_state, part)))
+                self._pending.append(_encode(_BATCH, self._hard_state, part))
         elif hard_state is not None:
-            self._pending.append(pack((_BATCH, hard_state, ())))
+            self._pending.append(_encode(_BATCH, hard_state, ()))
 
     def mark(self, meta: SnapshotMeta, *, replaces: bool) -> None:
         """For the next `take`: the log begins behind `meta` from now on.
@@ -233,7 +236,7 @@ class Wal:
         """
         self._begin = meta
         self._last = meta.index if replaces else max(self._last, meta.index)
-        self._pending.append(pack((_MARK, meta, replaces)))
+        self._pending.append(_encode(_MARK, meta, replaces))
 
     def take(self) -> Batch:
         """All that was appended since the last call, for `write`."""
@@ -327,12 +330,18 @@ class Wal:
             self._spare = None
 
     def _start_segment(self, file: AppendFile, number: int, after: Batch) -> None:
-        file.append(_frame(msgpack.packb((_HEAD, VERSION, number, after.hard_state, after.begin)), 0))
+        file.append(_frame(_encode(_HEAD, VERSION, number, after.hard_state, after.begin), 0))
         file.sync()
         self._file, self._number = file, number
 
     def _path(self, number: int) -> Path:
         return self._directory / f'{number:016d}.wal'
+
+
+def begun(directory: Path, disk: Disk) -> bool:
+    """Whether `directory` holds a log whose first record is sound."""
+    first = next((name for name in disk.listdir(directory) if name.endswith('.wal')), None)
+    return first is not None and next(_frames(disk.read(directory / first)), None) is not None
 
 
 def _fold(records: Sequence[_Record], fresh: SnapshotMeta) -> tuple[HardState, SnapshotMeta, list[Entry]]:
@@ -374,6 +383,11 @@ def _split(entries: Sequence[Entry]) -> Iterator[Sequence[Entry]]:
             start, size = at, 0
         size += len(e.data)
     yield entries[start:]
+
+
+def _encode(*fields: Any) -> bytes:
+    payload = pack((*fields, _END))
+    return pack((_PIECES, payload.split(_ZEROS), _END)) if _ZEROS in payload else payload
 
 
 def _frame(payload: bytes, durable: int) -> bytes:
@@ -444,10 +458,15 @@ def _decode(path: Path, offset: int, payload: bytes) -> _Record:
     """Raises WalCorrupt: the checksum is right, so this was written by something else."""
     try:
         kind, *rest = msgpack.unpackb(payload, use_list=False)
+        if kind == _PIECES:
+            pieces, _ = rest
+            kind, *rest = msgpack.unpackb(_ZEROS.join(pieces), use_list=False)
+        if rest[-1:] == [_END]:
+            rest.pop()
         body: tuple[Any, ...]
         if kind == _HEAD:
             version, _, hard_state, begin = rest
-            if version != VERSION:
+            if version not in VERSIONS_READ:
                 raise ValueError(f'it has version {version}, this program reads {VERSION}')
             body = (_hard_state(hard_state), SnapshotMeta.from_wire(begin))
         elif kind == _BATCH:

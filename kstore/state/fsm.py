@@ -102,6 +102,8 @@ class StoreFsm:
         before = len(self._changes)
         try:
             result = b'\x00' + self._handlers[command.action](*command.arguments)
+        except Corrupt:
+            raise  # of this member alone, so it is no result
         except StoreError as e:
             result = wire.failure(e)
         except TypeError as e:  # the wrong number of arguments, which python finds before the handler starts

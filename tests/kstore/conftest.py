@@ -74,6 +74,10 @@ class LocalStores:
         task = self._tasks.pop(i)
         task.result()
 
+    async def ended(self, i: int) -> None:
+        """Wait until the member stops by itself, and raise why."""
+        await self._tasks.pop(i)
+
     async def kill(self, i: int) -> None:
         task = self._tasks.pop(i)
         task.cancel()

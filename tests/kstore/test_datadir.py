@@ -15,7 +15,7 @@ from kcore.env import Env
 from kcore.sim import SimDisk
 from kstore import server
 from kstore.config import StoreConfig
-from kstore.datadir import claim, hold
+from kstore.datadir import check_owner, claim, hold
 from kstore.engine.disk import LmdbBackend
 from kstore.engine.layers import Engine, Table
 from kstore.errors import Corrupt, Refused
@@ -72,7 +72,7 @@ def test_a_full_disk_lets_the_owner_start(tmp_path: Path):
     disk.capacity = disk.used
     claim(tmp_path, disk, 3)
     with pytest.raises(Refused, match='member 3'):
-        claim(tmp_path, disk, 4)
+        check_owner(tmp_path, disk, 4)
 
 
 async def test_tables_that_were_cut_short_are_refused_instead_of_ending_the_process(tmp_path: Path):

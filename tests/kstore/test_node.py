@@ -444,7 +444,7 @@ def test_a_raising_state_machine_ends_the_member() -> None:
     play(body)
 
 
-def test_a_log_that_lost_its_end_refuses_to_start_and_says_what_to_do() -> None:
+def test_a_log_that_lost_its_end_refuses_to_start() -> None:
     async def body(c: SimCluster) -> None:
         leader = await leader_of(c)
         for i in range(10):
@@ -456,7 +456,7 @@ def test_a_log_that_lost_its_end_refuses_to_start_and_says_what_to_do() -> None:
         for name in disk.listdir(DATA / 'wal'):
             disk.remove(DATA / 'wal' / name)
         c.start(i)
-        with pytest.raises(LogCorrupt, match='remove this member and add it anew'):
+        with pytest.raises(LogCorrupt, match='lost acknowledged entries'):
             await c.running.pop(i)
         del c.nodes[i]
 

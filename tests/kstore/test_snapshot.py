@@ -12,6 +12,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from kcore.sim import SimDisk, World
+from kstore.raft.errors import LogCorrupt
 from kstore.raft.messages import ConfState, Message, MessageType, SnapshotMeta
 from kstore.replication import snapshot
 from kstore.replication.snapshot import Receiver, Sender, SnapshotFiles
@@ -127,7 +128,7 @@ def test_arbitrary_bytes_in_the_files_are_refused(noise: bytes, name: str) -> No
         try:
             assert await stored(files) == b'data'
             assert noise == whole
-        except ValueError:
+        except LogCorrupt:
             assert noise != whole
 
     World(1).run(main())
@@ -139,7 +140,7 @@ def test_a_missing_chunk_says_which_and_what_to_do() -> None:
     async def main() -> None:
         await take.take(chunk(0, b'data', last=True))
         disk.remove(DIRECTORY / '00000000000000000007-00000000.chunk')
-        with pytest.raises(ValueError, match=r'-00000000\.chunk is missing; remove the files in'):
+        with pytest.raises(LogCorrupt, match=r'-00000000\.chunk is missing'):
             await stored(files)
 
     World(1).run(main())

@@ -228,12 +228,12 @@ def test_a_crash_loses_nothing_that_was_flushed(seed: int) -> None:
         disk.crash()
 
 
-def test_damage_before_synced_records_refuses_to_start_and_says_what_to_do(tmp_path: Path) -> None:
+def test_damage_before_synced_records_refuses_to_start(tmp_path: Path) -> None:
     path = written(tmp_path, [entries(1, 5), entries(6, 9), entries(10, 12)])
     data = bytearray(path.read_bytes())
     data[300] ^= 1
     path.write_bytes(data)
-    with pytest.raises(WalCorrupt, match='remove this member and add it anew'):
+    with pytest.raises(WalCorrupt, match='acknowledged may be lost'):
         reopen(tmp_path)
 
 
@@ -253,6 +253,24 @@ def test_a_flipped_bit_in_a_complete_last_record_is_damage(tmp_path: Path) -> No
     path.write_bytes(data)
     with pytest.raises(WalCorrupt, match='complete record'):
         reopen(tmp_path)
+
+
+@pytest.mark.parametrize(
+    'data', [bytes(1_100), (bytes(511) + b'\x01') * 3, *(b'x' * n + b'\0' for n in range(400, 440))], ids=len
+)
+def test_no_flipped_bit_in_the_last_record_passes_as_a_torn_tail(data: bytes) -> None:
+    wal, disk = small(1 << 20, segment_bytes=1 << 20)
+    path = Path('/wal') / disk.listdir(Path('/wal'))[0]
+    begin = len(disk.read(path))
+    wal.append(STATE, last := [Entry(1, 1, 0, data)])
+    wal.flush()
+    assert reopened(disk).entries == last
+    end = len(disk.read(path).rstrip(b'\0'))
+    for at in range(begin, end, 1 if len(data) > 512 else 50):
+        disk.damage(path, at)
+        with pytest.raises(WalCorrupt):
+            reopened(disk)
+        disk.damage(path, at)
 
 
 def test_a_missing_segment_refuses_to_start(tmp_path: Path) -> None:
@@ -343,7 +361,7 @@ def test_a_log_of_the_first_version_is_refused_as_such() -> None:
         path = written(Path(name), [entries(1, 4)])
         data = path.read_bytes()
         path.write_bytes(wal_module._MAGIC_BYTES_OF_1 + data[4:])
-        with pytest.raises(WalCorrupt, match='version 1, where this program reads 2'):
+        with pytest.raises(WalCorrupt, match='version 1, where this program reads 3'):
             reopen(Path(name))
         assert path.read_bytes()[4:] == data[4:]
 

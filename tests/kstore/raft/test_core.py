@@ -40,7 +40,7 @@ def test_a_snapshot_that_the_log_proves_only_moves_the_commit() -> None:
 
 
 def test_a_heartbeat_beyond_the_log_means_that_entries_were_lost() -> None:
-    with pytest.raises(LogCorrupt, match='add it anew'):
+    with pytest.raises(LogCorrupt, match='lost acknowledged entries'):
         core().step(Message(MessageType.HEARTBEAT, 1, 2, 1, commit=11))
 
 

@@ -1,0 +1,171 @@
+"""The file of the tables before a member uses it: created, verified in full, or converted from an earlier version.
+
+LMDB trusts its pages and may crash on a damaged one, so `lmdb.verify` first reads them without it. A new file is
+written under `draft/` and then renamed, so a crash leaves the old file or the whole new one.
+
+Version 1 had no checksums and no summary, and kept the applied index in `Table.META`.
+"""
+
+from __future__ import annotations
+
+import errno
+import os
+import shutil
+from collections.abc import Callable, Iterator
+from functools import partial
+from pathlib import Path
+from typing import Any, NoReturn
+
+import lmdb
+import structlog
+from lmdb.verify import VerifyError, verify
+
+from kcore.env import DISK_FULL
+from kstore.engine import rows
+from kstore.engine.layers import LAYER_BYTES_MAX, Records, Table
+from kstore.engine.rows import NAMES, SUMMARY, Databases, Rows, Summary
+from kstore.errors import Corrupt
+
+log = structlog.get_logger('kstore.engine')
+
+DATA = 'data.mdb'
+DRAFT = 'draft'
+_APPLIED_OF_1 = b'\xffapplied'
+
+
+def prepare(directory: Path) -> bool:
+    """Leave a verified file of the present version in `directory`. Returns whether it was converted.
+
+    Raises Corrupt; Refused for a newer version; OSError, and then the file is as it was.
+    """
+    directory.mkdir(mode=0o700, parents=True, exist_ok=True)
+    shutil.rmtree(directory / DRAFT, ignore_errors=True)
+    file = directory / DATA
+    if not file.exists() or not file.stat().st_size:  # the log refills the tables, or shows that they are lost
+        _rewrite(directory, 0, lambda _: iter(()))
+        return False
+    fail = partial(_fail, file)
+    free_list_sound = _verify_pages(file)
+    try:
+        with lmdb.open(str(directory), map_size=file.stat().st_size, max_dbs=len(NAMES), mode=0o600) as env:
+            _fill_up(file, size_bytes(env))
+            with env.begin() as txn:
+                if txn.get(SUMMARY) is None:
+                    _convert(directory, txn, open_databases(env, txn, NAMES[:-1]))
+                    return True
+                dbs = open_databases(env, txn)
+                summary = Summary.read(txn, dbs, fail)
+                found = Rows(txn, dbs, summary, fail)
+                if free_list_sound:
+                    _verify_rows(file, found)
+                else:
+                    log.warning('tables are rewritten, because their list of free pages is unsound', file=str(file))
+                    _rewrite(directory, summary.applied, lambda table: found.scan(table, b'', None))
+    except lmdb.Error as e:
+        fail(f'the tables cannot be opened: {e}')
+    return False
+
+
+def _fail(file: Path, why: str) -> NoReturn:
+    raise Corrupt(f'{file}: {why}')
+
+
+def _verify_pages(file: Path) -> bool:
+    """Returns whether the list of free pages is sound too. It holds no data, so it is no reason to give up a member.
+
+    LMDB itself can leave it larger than `verify` allows: see `mdb_freelist_save` in mdb.c.
+    """
+    try:
+        problems = verify(str(file))  # type: ignore[no-untyped-call]
+    except VerifyError as e:
+        problems = [str(e)]
+    if fatal := [problem for problem in problems if 'freeDB' not in problem]:
+        _fail(file, f'the tables cannot be opened: {fatal[0]}')
+    return not problems
+
+
+def _fill_up(file: Path, size: int) -> None:
+    """Give a file that was cut short its length: the kernel would end the process when what is missing is read."""
+    if file.stat().st_size < size:
+        os.truncate(file, size)
+
+
+def _verify_rows(file: Path, found: Rows) -> None:
+    """A scan follows the leaves. Only a search also uses the keys in the branches."""
+    for table in Table:
+        for key, _ in found.scan(table, b'', None):
+            if found.get(table, key) is None:
+                _fail(file, f'table {table.name} is damaged: a search misses one of its rows')
+
+
+def _convert(directory: Path, txn: Any, dbs: Databases) -> None:
+    applied = txn.get(_APPLIED_OF_1, db=dbs[Table.META])
+    if applied is None and any(txn.stat(db)['entries'] for db in dbs):
+        _fail(directory / DATA, 'the summary of the tables is missing')
+
+    def scan(table: Table) -> Records:
+        return (row for row in txn.cursor(dbs[table]) if table is not Table.META or row[0] != _APPLIED_OF_1)
+
+    _rewrite(directory, int.from_bytes(applied or b'', 'big'), scan)
+    log.info('tables were converted', dir=str(directory), version=rows.VERSION)
+
+
+def _rewrite(directory: Path, applied: int, scan: Callable[[Table], Records]) -> None:
+    """Replace the file by one with these records. Raises OSError."""
+    file, draft = directory / DATA, directory / DRAFT
+    room = 4 * (file.stat().st_size if file.exists() else 0) + (1 << 20)
+    try:
+        with lmdb.open(str(draft), map_size=room, max_dbs=len(NAMES), sync=False, mode=0o700) as env:
+            dbs, digests = [env.open_db(name) for name in NAMES], [0] * len(Table)
+            for table in Table:
+                for batch in _batches(scan(table)):
+                    with env.begin(write=True) as txn:
+                        digests[table] += rows.change(txn, dbs[table], batch)
+            with env.begin(write=True) as txn:
+                Summary(applied, tuple(digests)).write(txn, dbs)
+        sync(draft / DATA)
+        (draft / DATA).replace(file)
+        sync(directory)
+    except lmdb.Error as e:
+        raise os_error(e, f'{file} was not written, which needs room for a copy of the live data') from e
+    finally:
+        shutil.rmtree(draft, ignore_errors=True)
+
+
+def _batches(records: Records) -> Iterator[list[tuple[bytes, bytes]]]:
+    batch, size = [], 0
+    for key, value in records:
+        batch.append((key, value))
+        size += len(key) + len(value)
+        if size >= LAYER_BYTES_MAX:
+            yield batch
+            batch, size = [], 0
+    if batch:
+        yield batch
+
+
+def open_databases(env: lmdb.Environment, txn: lmdb.Transaction | None, names: tuple[bytes, ...] = NAMES) -> Databases:
+    return [env.open_db(name, txn=txn, create=False) for name in names]
+
+
+def size_bytes(env: lmdb.Environment) -> int:
+    return int(env.info()['last_pgno'] + 1) * int(env.stat()['psize'])
+
+
+def os_error(error: lmdb.Error, what: str, *, full: bool = False) -> OSError:
+    """LMDB names ENOSPC only; a quota or a limit on the file's size is as full a disk.
+
+    full: there was no room for what was to be written. LMDB says EIO when only a part of a write fitted.
+    """
+    full = full or isinstance(error, lmdb.DiskError) or any(os.strerror(code) in str(error) for code in DISK_FULL)
+    text = f'{what}: {error}'
+    return OSError(errno.ENOSPC, text) if full else OSError(text)
+
+
+def sync(path: Path) -> None:
+    """Make a file or a directory durable."""
+    fd = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
+    try:
+        os.fsync(fd)
+    finally:
+        os.close(fd)
