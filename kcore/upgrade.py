@@ -83,6 +83,16 @@ class Duplex(asyncio.Protocol):
         transport.set_protocol(self)
         transport.resume_reading()
 
+    def hand_over(self, protocol: asyncio.Protocol) -> asyncio.Transport:
+        """Let another protocol go on in this one's place. Raises ConnectionResetError."""
+        if self._transport is None:
+            raise ConnectionResetError('the connection is closed')
+        self._transport.set_protocol(protocol)
+        protocol.connection_made(self._transport)
+        if self._buffer:
+            protocol.data_received(bytes(self._buffer))
+        return self._transport
+
     async def receive(self) -> bytes:
         """Everything that has arrived, at least a byte; empty at the end."""
         while not self._buffer and not self._ended:

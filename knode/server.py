@@ -41,6 +41,7 @@ STREAM_PATHS = (
     '/exec/{namespace}/{pod}/{container}',
     '/attach/{namespace}/{pod}/{container}',
     '/portForward/{namespace}/{pod}',
+    '/connect/{namespace}/{pod}/{scheme}/{port}',
 )
 SHUTDOWN_S = 0.1
 """How long open requests may delay the end of the agent. Streams never end by themselves."""

@@ -15,6 +15,7 @@ from kapi.server import audit
 from kapi.server.context import Context
 from kapi.server.relay import HOP_BY_HOP
 from kcore import upgrade
+from kcore.net import Network
 
 ANSWER_TIMEOUT_S = 30.0
 """Until the other server has agreed, and again for the text of its refusal."""
@@ -41,20 +42,20 @@ def address_of(url: URL, tls: ssl.SSLContext) -> upgrade.Address:
 
 
 async def through(
-    ctx: Context, address: upgrade.Address, target: str, headers: Iterable[tuple[str, str]]
+    ctx: Context, address: upgrade.Address, target: str, headers: Iterable[tuple[str, str]], net: Network | None = None
 ) -> web.StreamResponse:
     """Until either side closes. A refusal is passed back as it is. Raises Unreached, TooManyRequests."""
     if ctx.server.streams >= STREAMS_MAX:
         raise TooManyRequests(f'this server passes {STREAMS_MAX} streams on already, please try again later')
     ctx.server.streams += 1
     try:
-        return await _pass_on(ctx, address, target, headers)
+        return await _pass_on(ctx, address, target, headers, net or ctx.server.env.net)
     finally:
         ctx.server.streams -= 1
 
 
 async def _pass_on(
-    ctx: Context, address: upgrade.Address, target: str, headers: Iterable[tuple[str, str]]
+    ctx: Context, address: upgrade.Address, target: str, headers: Iterable[tuple[str, str]], net: Network
 ) -> web.StreamResponse:
     host = f'[{address.host}]' if ':' in address.host else address.host
     sent = [('Host', f'{host}:{address.port}'), *headers]
@@ -62,7 +63,7 @@ async def _pass_on(
         sent.append(('Content-Length', '0'))
     try:
         async with asyncio.timeout(ANSWER_TIMEOUT_S):
-            answer = await upgrade.dial(ctx.server.env.net, address, (ctx.raw.method, target), sent)
+            answer = await upgrade.dial(net, address, (ctx.raw.method, target), sent)
     except (OSError, TimeoutError, upgrade.UpgradeError) as e:
         why = str(e) or 'no answer in time'
         raise Unreached(f'dial tcp {host}:{address.port}: {why}') from e

@@ -1,8 +1,10 @@
-"""Images that name a program of the node's machine. The API server and the node refuse the same ones."""
+"""What a pod may have of its node's machine, as far as the API server and the node must agree on it."""
 
 from __future__ import annotations
 
 from typing import Literal
+
+from kcore.meta.objects import Obj, labels_of
 
 MachinePrograms = Literal['allow', 'refuse']
 SCHEMES = ('host:', 'py://', 'venv:')
@@ -10,6 +12,12 @@ HELLO = 'py://knode.images.hello:main'
 """The example's image. It is part of Kubeling, so a node can run it without the machine's files, as a stand-in."""
 NETWORK = 'kubeling.dev/network'
 """Annotation by which a pod overrides the node's `--pod-network`."""
+ENFORCE = 'pod-security.kubernetes.io/enforce'
+
+
+def enforced_level(namespace: Obj) -> str:
+    """Of Pod Security."""
+    return labels_of(namespace).get(ENFORCE) or 'privileged'
 
 
 def is_machine_program(image: str) -> bool:

@@ -20,7 +20,7 @@ import structlog
 from kcore.env import Env
 from knode.errors import ImageError, InvalidImageName, os_text
 from knode.eviction.disk import usage
-from knode.images.catalogue import Image, existing_path, host_environment
+from knode.images.catalogue import RUN_PY, Image, existing_path, host_environment
 from knode.images.children import run
 from knode.images.layers.lock import held
 
@@ -33,6 +33,8 @@ READY = 'ready'
 """Marks a complete environment and holds its size in bytes."""
 NODES = 'nodes'
 ENTRY_PY = str(Path(__file__).with_name('venv_entry.py'))
+Capabilities = tuple[int, ...] | None
+"""What a build keeps of root's capabilities; None: all that the agent has."""
 
 
 class Environments:
@@ -58,7 +60,7 @@ class Environments:
         ready = [name for name in disk.listdir(self._root) if disk.exists(self._root / name / READY)]
         return dict.fromkeys(self._broken, 0) | {name: self._size(name) for name in ready}
 
-    async def build(self, reference: str) -> Image:
+    async def build(self, reference: str, capabilities: Capabilities = None) -> Image:
         """Build the environment, or wait for the node that is building it. Raises ImageError."""
         requirements = _requirements(reference)
         name, disk = self._name(requirements), self._env.disk
@@ -69,7 +71,7 @@ class Environments:
             async with held(self._shared / 'lock', name) as lock:
                 if not disk.exists(link / READY):
                     if not disk.exists(home / READY):
-                        await self._build(requirements, home, lock)
+                        await self._build(requirements, home, lock, capabilities)
                     disk.mkdir(home / NODES)
                     disk.replace(home / NODES / self._node, b'')
                     await disk.offload(_remove, link)
@@ -97,15 +99,17 @@ class Environments:
         self._broken.discard(name)
         return freed
 
-    async def _build(self, requirements: Path, home: Path, lock: int) -> None:
+    async def _build(self, requirements: Path, home: Path, lock: int, capabilities: Capabilities) -> None:
         """pip inherits the lock: if the agent is killed, the next build waits until that pip has exited."""
         disk = self._env.disk
         log.info('building environment', requirements=str(requirements), directory=home.name)
         await disk.offload(_remove, home)
+        kept = 'all' if capabilities is None else ','.join(map(str, capabilities))
+        bounded = (sys.executable, RUN_PY, 'knode.images.bounded:main', kept)
         try:
             for argv in _commands(requirements, home):
                 async with asyncio.timeout(BUILD_TIMEOUT_S):
-                    done = await run(self._env, argv, pass_fds=[lock])
+                    done = await run(self._env, [*bounded, *argv], pass_fds=[lock])
                 if done.code:
                     raise ImageError(f'{argv[2]}: {done.failure}')
             size, _ = await disk.offload(usage, home)

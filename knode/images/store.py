@@ -20,7 +20,7 @@ from kcore.tasks import start_detached
 from knode.errors import ImageError
 from knode.images import catalogue
 from knode.images.catalogue import NAMED, Image
-from knode.images.environments import ID_PREFIX, SCHEME, Environments
+from knode.images.environments import ID_PREFIX, SCHEME, Capabilities, Environments
 from knode.images.registry.images import RegistryImages
 from knode.images.registry.installer import Progress
 from knode.images.registry.keyring import Keyring
@@ -107,7 +107,7 @@ class ImageStore:
         self.environments = Environments(env, root, self.directory / 'environments')
         self.registry = registry
         self._turns = asyncio.Semaphore(at_once or 1_000_000)
-        self._pulls: dict[Pull, tuple[str, Secrets, bool]] = {}
+        self._pulls: dict[Pull, tuple[str, Secrets, bool, Capabilities]] = {}
         self._used: dict[str, float] = {}
         """Wall second of the last use, by `Image.id`."""
 
@@ -154,23 +154,25 @@ class ImageStore:
             return False
         return self._sources[0] == 'registry' or catalogue.stand_in(reference) is None
 
-    def pull(self, reference: str, secrets: Secrets = Secrets(), *, stand_in: bool = True) -> Pull:
+    def pull(
+        self, reference: str, secrets: Secrets = Secrets(), *, stand_in: bool = True, capabilities: Capabilities = None
+    ) -> Pull:
         """Start a pull, or join an equal one. Its task raises ImageError. Call `release` to stop waiting for it."""
-        key = reference, secrets, stand_in
+        key = reference, secrets, stand_in, capabilities
         pull = next((pull for pull, other in self._pulls.items() if other == key and pull.waiters), None)
         if pull is None:
             pull = Pull(reference, self._env.clock.monotonic())
-            pull.task = start_detached(f'pull {reference}', self._pull(pull, secrets, stand_in))
+            pull.task = start_detached(f'pull {reference}', self._pull(pull, secrets, stand_in, capabilities))
             pull.task.add_done_callback(partial(self._pulls.pop, pull))
             self._pulls[pull] = key
         pull.waiters += 1
         return pull
 
-    async def _pull(self, pull: Pull, secrets: Secrets, may_stand_in: bool) -> Image:
+    async def _pull(self, pull: Pull, secrets: Secrets, may_stand_in: bool, capabilities: Capabilities) -> Image:
         try:
             if pull.reference.startswith(SCHEME):
                 pull.began_s = pull.asked_s
-                image = await self.environments.build(pull.reference)
+                image = await self.environments.build(pull.reference, capabilities)
             else:
                 image = await self._fetch(pull, secrets, may_stand_in and 'catalogue' in self._sources)
         finally:

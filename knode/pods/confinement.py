@@ -9,24 +9,30 @@ knows none, a container that needs the level `privileged` waits.
 from __future__ import annotations
 
 import asyncio
+import os
 from dataclasses import replace
 from pathlib import Path
 
 import structlog
+from yarl import URL
 
 from kclient.errors import ClientError
 from kcore.meta.gvk import NAMESPACES
-from kcore.meta.programs import is_machine_program, needs_machine
-from knode.errors import ContainerConfigError, RunError, os_text
+from kcore.meta.objects import Obj
+from kcore.meta.programs import ENFORCE, enforced_level, is_machine_program, needs_machine
+from knode.errors import ContainerConfigError, ImageError, RunError, os_text
 from knode.images.catalogue import Image
 from knode.images.confined import confined, installed
+from knode.images.environments import SCHEME
+from knode.images.registry.hosts import is_local
+from knode.images.registry.reference import parse
+from knode.pods import security
 from knode.pods.host import Host
 from knode.pods.state import PodState
 from knode.static.manifest import is_static
 
 log = structlog.get_logger('knode.pods')
 
-ENFORCE = 'pod-security.kubernetes.io/enforce'
 RESTART_PATIENCE_S = 2.0
 """How long a pod that has run here waits for the API."""
 
@@ -52,7 +58,7 @@ class Confinement:
         except (ClientError, TimeoutError) as e:
             log.warning('namespace not read', err=f'{type(e).__name__}: {e}')
             return ''
-        return '' if found is None else (found['metadata'].get('labels') or {}).get(ENFORCE) or 'privileged'
+        return '' if found is None else enforced_level(found)
 
     @property
     def _programs_refused(self) -> bool:
@@ -76,9 +82,27 @@ class Confinement:
         status = 'Run it on a node that has namespaces (`kctl cluster status` shows how to get them)'
         if not can.isolates_pids and not spec.get('hostPID'):
             raise self._refusal("the container would see the machine's processes", status)
-        if not state.own_network and not spec.get('hostNetwork'):
+        if state.has_forbidden_network:
             remedy = 'Create the pod again with the annotation kubeling.dev/network=own'
             raise self._refusal("the pod has the machine's network", remedy if can.isolates_network else status)
+
+    def pull_rights(self, container: Obj) -> tuple[int, ...] | None:
+        """The capabilities with which its image is built; None: the agent's. Raises ImageError: it may not pull."""
+        reference, registry = container['image'], self._host.images.registry
+        if reference.startswith(SCHEME):
+            wishes, can = security.merged(self._state.pod, container), self._host.default_driver.capabilities
+            if can.change_user and (user := wishes.get('runAsUser')) not in {None, os.geteuid()}:
+                raise ImageError(
+                    f'pip would run as root, but the container runs as user {user}; '
+                    f'remove runAsUser, or have an administrator run `kctl image pull {reference}`'
+                )
+            return security.bounding(wishes, can)
+        if self._state.confined and registry is not None:
+            host = parse(reference).host
+            if is_local(URL(f'//{host}').host or '') and host not in registry.place.hosts.insecure:
+                remedy = "Have it listed in the node's --insecure-registries"
+                raise ImageError(str(self._refusal(f"registry {host} is the machine's localhost", remedy)))
+        return None
 
     def image(self, image: Image) -> Image:
         """As the container may have it: a stand-in may lose the machine's files. Raises NodeError."""

@@ -21,6 +21,7 @@ from knode.errors import ImageError, InvalidImageName, RegistryRefused
 from knode.images.catalogue import Image
 from knode.images.registry.keyring import Keyring, of_secrets
 from knode.images.store import Pull, Secrets
+from knode.pods.confinement import Confinement
 from knode.pods.host import Host
 from knode.pods.model import WHERE, Start, Wait
 
@@ -39,9 +40,9 @@ Say = Callable[[str, str, str], None]
 
 
 class Pulls:
-    def __init__(self, host: Host, pulled: Callable[[str], None]) -> None:
+    def __init__(self, host: Host, pulled: Callable[[str], None], confinement: Confinement) -> None:
         """pulled: called with a container's name when its pull has ended."""
-        self._host, self._pulled = host, pulled
+        self._host, self._pulled, self._confinement = host, pulled, confinement
         self._failed: dict[tuple[str, str], tuple[Backoff, float, str]] = {}
         """Failed pulls: the back-off, its end in wall seconds, and the error."""
         self._under_way: dict[tuple[str, str], Pull] = {}
@@ -76,7 +77,7 @@ class Pulls:
                     self._say_present(reference, found, policy, say)
                     return self._use(key, found)
             if policy != 'Never':
-                return self._back_off(key, now, say) or self._start(key, pod, now, say)
+                return self._back_off(key, now, say) or self._start(pod, action.container, now, say)
         except InvalidImageName as e:
             say('Warning', 'InspectFailed', str(e))
             say('Warning', 'Failed', 'Error: InvalidImageName')
@@ -106,11 +107,12 @@ class Pulls:
         say('Warning', 'Failed', 'Error: ImagePullBackOff')
         return Wait('ImagePullBackOff', f'{message}: ErrImagePull: {why}', until)
 
-    def _start(self, key: tuple[str, str], pod: Obj, now: float, say: Say) -> Wait:
+    def _start(self, pod: Obj, container: Obj, now: float, say: Say) -> Wait:
+        key, capabilities = (container['name'], container['image']), self._confinement.pull_rights(container)
         say('Normal', 'Pulling', f'Pulling image "{key[1]}"')
         names = tuple(ref['name'] for ref in pod['spec'].get('imagePullSecrets') or () if ref.get('name'))
         secrets = Secrets(pod['metadata']['namespace'] if names else '', names, partial(self._keyring, pod))
-        pull = self._under_way[key] = self._host.images.pull(key[1], secrets)
+        pull = self._under_way[key] = self._host.images.pull(key[1], secrets, capabilities=capabilities)
         pull.task.add_done_callback(lambda _: self._pulled(key[0]))
         self._report_at[key] = FIRST_REPORT_S
         return Wait('ContainerCreating', '', now + FIRST_REPORT_S)

@@ -69,6 +69,11 @@ class PodState:
         return self.checkpoint.level != 'privileged'
 
     @property
+    def has_forbidden_network(self) -> bool:
+        """It got the machine's network without `hostNetwork`, which is all that admission could judge."""
+        return self.confined and not self.own_network and not self.pod['spec'].get('hostNetwork')
+
+    @property
     def sandbox(self) -> str:
         """Identity of the living sandbox; empty: there is none."""
         handle = self.handle

@@ -28,6 +28,8 @@ class _PodNetwork(RealNetwork):
         self, factory: ProtocolFactory, host: str, port: int, *, tls: ssl.SSLContext | None = None
     ) -> tuple[asyncio.Transport, asyncio.Protocol]:
         if host != self._pod.address:
+            if self._pod.confined:  # the agent would dial for the pod, from the machine's network
+                raise OSError("the namespace's Pod Security level allows no other host than the pod; remove `host`")
             return await super().connect(factory, host, port, tls=tls)
         sock, loop = await self._pod.connect(port), asyncio.get_running_loop()
         return await loop.create_connection(factory, sock=sock, ssl=tls, server_hostname=host if tls else None)

@@ -32,15 +32,18 @@ class StreamHandlers:
         self._workers = workers
 
     async def serve(self, request: web.Request) -> web.StreamResponse:
-        verbs = {'exec': self._exec, 'attach': self._attach, 'portForward': self._forward}
+        verbs = {'exec': self._exec, 'attach': self._attach, 'portForward': self._forward, 'connect': self._connect}
         return await verbs[request.path.split('/')[1]](request)
 
-    def _target(self, request: web.Request) -> tuple[PodState, Handle, Record]:
+    def _pod(self, request: web.Request) -> PodState:
         where = request.match_info
         worker = self._workers.find(where['namespace'], where['pod'])
         if worker is None:
             raise NotFoundError(f'pod does not exist: {where["pod"]}_{where["namespace"]}')
-        state = worker.state
+        return worker.state
+
+    def _target(self, request: web.Request) -> tuple[PodState, Handle, Record]:
+        where, state = request.match_info, self._pod(request)
         records, handle = state.records().get(where['container']) or [], state.handle
         if not records or handle is None or not records[-1].running:
             raise NotFoundError(f'container not found ("{where["container"]}")')
@@ -48,12 +51,14 @@ class StreamHandlers:
             raise BadRequestError('Upgrade request required')
         return state, handle, records[-1]
 
-    async def _forward(self, request: web.Request) -> web.StreamResponse:
+    async def _connect(self, request: web.Request) -> web.StreamResponse:
         where = request.match_info
-        worker = self._workers.find(where['namespace'], where['pod'])
-        if worker is None:
-            raise NotFoundError(f'pod does not exist: {where["pod"]}_{where["namespace"]}')
-        pod = PodPorts(worker.state)
+        if 'Upgrade' not in request.headers:
+            raise BadRequestError('Upgrade request required')
+        return await PodPorts(self._pod(request)).relay(request, int(where['port']), tls=where['scheme'] == 'https')
+
+    async def _forward(self, request: web.Request) -> web.StreamResponse:
+        pod = PodPorts(self._pod(request))
         if asks_for_spdy(request) or TUNNELLED in request.headers.get('Sec-WebSocket-Protocol', ''):
             return await portforward.serve(request, pod)
         if _is_websocket(request):

@@ -2,15 +2,17 @@
 
 The name may say scheme and port: `https:web:8443`. Credentials of the client stay here. After an upgrade to
 WebSocket or SPDY only bytes pass. Redirects and links are rewritten by `kapi/server/links.py`.
+In a namespace that enforces a Pod Security level, only pods are reached, and only through their node agents.
 Source: pkg/registry/core/{pod,service,node}/rest, apimachinery pkg/util/net SplitSchemeNamePort.
 """
 
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import ssl
 from collections.abc import Awaitable, Callable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any, Literal
 from urllib.parse import quote
 
@@ -23,12 +25,15 @@ from kapi.errors import BadRequest, InternalError, Unavailable
 from kapi.registry.kind import Kind
 from kapi.server import browsers, tunnel
 from kapi.server.context import Context
+from kapi.server.handlers.log import node_url
 from kapi.server.kubelet import url_of
 from kapi.server.links import PAGE_BYTES_MAX, Links
+from kapi.server.podnetwork import PodNetwork
 from kapi.server.relay import end_to_end, pass_back
 from kapi.server.websockets import offered
-from kcore.http import VERBATIM, failure_text
-from kcore.meta.objects import spec_of, status_of
+from kcore.http import VERBATIM, failure_text, session
+from kcore.meta.objects import Obj, spec_of, status_of
+from kcore.meta.programs import enforced_level
 from kcore.meta.simulation import is_simulated_address
 from kcore.trust import foreign_client
 
@@ -40,6 +45,13 @@ class Named:
     name: str
     scheme: str = 'http'
     port: str = ''
+
+
+@dataclass(frozen=True, slots=True)
+class Target:
+    url: str
+    net: PodNetwork | None = None
+    """None: this server dials the URL itself."""
 
 
 def split(text: str) -> Named:
@@ -60,7 +72,25 @@ def _host(address: str) -> str:
     return f'[{address}]' if ':' in address else address
 
 
-async def _pod(ctx: Context, kind: Kind, named: Named) -> str:
+async def _get(ctx: Context, plural: str, namespace: str, name: str) -> Obj:
+    kind = ctx.server.catalog.find('', 'v1', plural)
+    assert kind is not None
+    return (await ctx.server.registry.get(kind, namespace, name)).obj
+
+
+async def _is_confined(ctx: Context) -> bool:
+    return enforced_level(await _get(ctx, 'namespaces', '', ctx.info.namespace)) != 'privileged'
+
+
+async def _network_of(ctx: Context, pod: Obj, scheme: str) -> PodNetwork:
+    name, agent = pod['metadata']['name'], await node_url(ctx, pod)
+    if agent is None:
+        raise BadRequest(f'pod {name} does not have a host assigned')
+    address = tunnel.address_of(URL(agent), ctx.server.kubelets.tls)
+    return PodNetwork(ctx.server.env.net, address, ctx.info.namespace, name, scheme)
+
+
+async def _pod(ctx: Context, kind: Kind, named: Named) -> Target:
     pod = (await ctx.server.registry.get(kind, ctx.info.namespace, named.name)).obj
     address = status_of(pod).get('podIP')
     if not address:
@@ -71,38 +101,46 @@ async def _pod(ctx: Context, kind: Kind, named: Named) -> str:
         port = next((str(p['containerPort']) for p in ports if p.get('name') == port), '')
         if not port:
             raise BadRequest(f'pod {named.name} has no port named "{named.port}"')
-    return f'{named.scheme}://{_host(address)}:{port}'
+    url = f'{named.scheme}://{_host(address)}:{port}'
+    return Target(url, await _network_of(ctx, pod, named.scheme) if await _is_confined(ctx) else None)
 
 
-async def _service(ctx: Context, kind: Kind, named: Named) -> str:
+async def _service(ctx: Context, kind: Kind, named: Named) -> Target:
     service = (await ctx.server.registry.get(kind, ctx.info.namespace, named.name)).obj
     ports = spec_of(service).get('ports') or []
     if named.port:
         ports = [p for p in ports if named.port in {p.get('name'), str(p['port'])}]
     if not ports or (len(ports) > 1 and not named.port):
         raise Unavailable(f'no service port "{named.port}" found for service "{named.name}"')
-    endpoints_kind = ctx.server.catalog.find('', 'v1', 'endpoints')
-    assert endpoints_kind is not None
-    endpoints = (await ctx.server.registry.get(endpoints_kind, ctx.info.namespace, named.name)).obj
+    endpoints, confined = await _get(ctx, 'endpoints', ctx.info.namespace, named.name), await _is_confined(ctx)
     found = [
-        (address['ip'], port['port'])
+        (address, port['port'])
         for subset in endpoints.get('subsets') or ()
         for port in subset.get('ports') or ()
         if port.get('name', '') == ports[0].get('name', '')
         for address in subset.get('addresses') or ()
-        if not is_simulated_address(address['ip'])
+        if not is_simulated_address(address['ip']) and (not confined or _pod_name(address))
     ]
     if not found:
         raise Unavailable(f'no endpoints available for service "{named.name}"')
-    ip, number = ctx.server.env.rng.choice(found)
-    return f'{named.scheme}://{_host(ip)}:{number}'
+    chosen, number = ctx.server.env.rng.choice(found)
+    url = f'{named.scheme}://{_host(chosen["ip"])}:{number}'
+    if not confined:
+        return Target(url)
+    pod = await _get(ctx, 'pods', ctx.info.namespace, _pod_name(chosen))
+    return Target(url, await _network_of(ctx, pod, named.scheme))
 
 
-async def _node(ctx: Context, kind: Kind, named: Named) -> str:
-    return url_of((await ctx.server.registry.get(kind, '', named.name)).obj)
+def _pod_name(address: Obj) -> str:
+    reference = address.get('targetRef') or {}
+    return reference.get('name', '') if reference.get('kind') == 'Pod' else ''
 
 
-_TARGETS: Mapping[str, Callable[[Context, Kind, Named], Awaitable[str]]] = {
+async def _node(ctx: Context, kind: Kind, named: Named) -> Target:
+    return Target(url_of((await ctx.server.registry.get(kind, '', named.name)).obj))
+
+
+_TARGETS: Mapping[str, Callable[[Context, Kind, Named], Awaitable[Target]]] = {
     'pods': _pod,
     'services': _service,
     'nodes': _node,
@@ -112,24 +150,28 @@ _TARGETS: Mapping[str, Callable[[Context, Kind, Named], Awaitable[str]]] = {
 async def proxy(ctx: Context, kind: Kind) -> web.StreamResponse:
     """Raises BadRequest, NotFound, Unavailable."""
     raw = ctx.raw
-    base = await _TARGETS[kind.resource.plural](ctx, kind, split(ctx.info.name))
+    target = await _TARGETS[kind.resource.plural](ctx, kind, split(ctx.info.name))
     prefix, rest = _split_path(ctx)
     query = ''.join(raw.raw_path.partition('?')[1:])
     if not rest and raw.method in {'GET', 'HEAD'} and not tunnel.wanted(raw):
         return web.Response(status=301, headers={'Location': f'{prefix}/{query}'})  # for the page's relative links
-    url = URL(f'{base}{rest or "/"}{query}', encoded=True)
+    url = URL(f'{target.url}{rest or "/"}{query}', encoded=True)
     headers = _forwarded_headers(raw, prefix + rest)
     # As upstream, only a node agent's certificate is verified, not a workload's.
     check: dict[str, Any] = {} if kind.resource.plural == 'nodes' else {'ssl': False}
     if tunnel.wanted(raw):
-        return await _upgraded(ctx, url, headers, check.get('ssl', ctx.server.kubelets.tls))
+        return await _upgraded(ctx, url, headers, check.get('ssl', ctx.server.kubelets.tls), target.net)
     if raw.can_read_body and raw.content_length is not None:
         headers['Content-Length'] = str(raw.content_length)
     body = raw.content if raw.can_read_body else None
     try:
-        async with ctx.server.kubelets.request(
-            raw.method, url, headers=headers, data=body, **VERBATIM, **check
-        ) as answer:
+        async with contextlib.AsyncExitStack() as stack:
+            request: Callable[..., Any] = ctx.server.kubelets.request
+            if target.net is not None:
+                request = (await stack.enter_async_context(session(replace(ctx.server.env, net=target.net)))).request
+            answer = await stack.enter_async_context(
+                request(raw.method, url, headers=headers, data=body, allow_redirects=False, **VERBATIM, **check)
+            )
             hosts = {url.raw_authority, answer.request_info.headers['Host'], headers['X-Forwarded-Host']}
             return await _rewritten(ctx, answer, Links(prefix, frozenset(hosts)))
     except aiohttp.ClientConnectionError as e:
@@ -174,7 +216,7 @@ async def _rewritten(ctx: Context, answer: aiohttp.ClientResponse, links: Links)
 
 
 async def _upgraded(
-    ctx: Context, url: URL, headers: CIMultiDict[str], tls: ssl.SSLContext | Literal[False]
+    ctx: Context, url: URL, headers: CIMultiDict[str], tls: ssl.SSLContext | Literal[False], net: PodNetwork | None
 ) -> web.StreamResponse:
     """tls:  False for a server whose certificate is not verified."""
     raw = ctx.raw.headers
@@ -184,6 +226,6 @@ async def _upgraded(
         sent.append(('Sec-WebSocket-Protocol', ', '.join(protocols)))
     address = tunnel.address_of(url, tls or foreign_client(insecure=True))
     try:
-        return await tunnel.through(ctx, address, url.raw_path_qs, sent)
+        return await tunnel.through(ctx, address, url.raw_path_qs, sent, net)
     except tunnel.Unreached as e:
         raise Unavailable(f'error trying to reach service: {e}') from e

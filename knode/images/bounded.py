@@ -1,0 +1,19 @@
+"""Runs a command of a build with the capabilities of the container that caused it, and without the agent's settings.
+
+Arguments: the numbers of the capabilities, separated by commas, or `all`; then the command.
+"""
+
+from __future__ import annotations
+
+import os
+import sys
+
+from knode.runtime.shim.host import bound_capabilities
+
+
+def main() -> None:
+    kept, *argv = sys.argv[1:]
+    if kept != 'all':
+        bound_capabilities([int(number) for number in kept.split(',') if number])
+    env = {name: value for name, value in os.environ.items() if not name.startswith(('KUBELING_', 'KNODE_', 'KAPI_'))}
+    os.execve(argv[0], argv, env)  # noqa: S606 — venv or pip
