@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import os
 import stat
+import sys
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
@@ -52,6 +53,7 @@ def enter(spec: Mapping[str, Any], *, tty: bool) -> None:
     devices = list(_devices(tty=tty, privileged=privileged))
     volumes = [_volume(m, privileged=privileged) for m in spec['mounts']]
 
+    sys.meta_path.clear()  # from here on an import would run the image's code with the shim's rights
     _pivot(root['upper'])
     _make_dev(devices)
     _attach(Tree(system, '/sys'))

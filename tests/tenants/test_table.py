@@ -1,0 +1,85 @@
+"""The table "What Kubeling adds" of docs/security.md is true."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import tempfile
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from kclient.errors import Forbidden
+from tests.containers.conftest import ORDINARY, USERS
+from tests.containers.test_refusals import WITHOUT_NAMESPACES
+from tests.e2e.conftest import ROOT, new_cluster  # noqa: F401 — fixture
+from tests.tenants.trials import NO_NAMESPACES, TRIALS
+from tests.tenants.world import MARKER, Refused, Site, marker_server, tenant
+
+LEVELS = ('privileged', 'baseline', 'restricted')
+
+
+def table():
+    """The verdicts of each row at the levels. At `privileged` every trial must find the marker."""
+    section = (ROOT / 'docs/security.md').read_text().partition('## What Kubeling adds')[2].partition('\n#')[0]
+    rows = [[cell.strip() for cell in line.split('|')[1:4]] for line in section.splitlines() if line.startswith('| ')]
+    return {name: ['allowed', baseline, restricted] for name, baseline, restricted in rows[1:]}
+
+
+def test_every_row_has_a_trial_and_every_trial_a_row():
+    assert sorted(table()) == sorted(TRIALS)
+
+
+@pytest.fixture
+def site(new_cluster):  # noqa: F811
+    with contextlib.ExitStack() as stack:
+        files = []
+        for parent in (None, '/dev/shm'):
+            directory = Path(stack.enter_context(tempfile.TemporaryDirectory(dir=parent)))
+            directory.chmod(0o755)
+            files.append(directory / 'marker.txt')
+            files[-1].write_text(f'{MARKER}\n')
+            files[-1].chmod(0o644)
+        servers = [stack.enter_context(marker_server(host)) for host in ('127.0.0.1', '0.0.0.0')]
+        yield Site(new_cluster(), *files, *servers)
+
+
+async def verdict(row, t):
+    try:
+        return 'allowed' if MARKER in await TRIALS[row](t) else 'confined'
+    except (Forbidden, Refused):
+        return 'refused'
+
+
+async def verdicts(site, rows):
+    found = {row: [] for row in rows}
+    for level in LEVELS:
+        async with tenant(site, level) as t:
+            results = await asyncio.gather(*(verdict(row, t) for row in rows), return_exceptions=True)
+        for row, result in zip(rows, results, strict=True):
+            found[row].append(result)
+    return found
+
+
+@pytest.mark.e2e
+@pytest.mark.needs('minutes')
+@pytest.mark.timeout(400)
+@pytest.mark.parametrize('user', USERS)
+async def test_a_tenant_gets_what_the_table_says(site, user, registry):
+    cluster, expected = site.cluster, table()
+    cluster.prefix = ORDINARY if user == 'ordinary' and os.geteuid() == 0 else ()
+    cluster.settings['PATH'] = f'{cluster.environment["PATH"]}:/{MARKER}'
+    cluster.up('--stores', '1', '--nodes', '1', '--image-sources', 'catalogue,registry')
+    cluster.kctl('image', 'pull', image := registry.image('shell'))
+    del expected[NO_NAMESPACES]
+    assert await verdicts(replace(site, image=image), list(expected)) == expected
+
+
+@pytest.mark.e2e
+@pytest.mark.needs('minutes', 'userns')
+async def test_a_node_without_namespaces_runs_nothing_for_a_tenant(site):
+    site.cluster.prefix = WITHOUT_NAMESPACES
+    site.cluster.up('--stores', '1', '--nodes', '1')
+    assert await verdicts(site, [NO_NAMESPACES]) == {NO_NAMESPACES: table()[NO_NAMESPACES]}
