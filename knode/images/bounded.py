@@ -16,4 +16,4 @@ def main() -> None:
     if kept != 'all':
         bound_capabilities([int(number) for number in kept.split(',') if number])
     env = {name: value for name, value in os.environ.items() if not name.startswith(('KUBELING_', 'KNODE_', 'KAPI_'))}
-    os.execve(argv[0], argv, env)  # noqa: S606 — venv or pip
+    os.execvpe(argv[0], argv, env)  # noqa: S606 — venv or pip

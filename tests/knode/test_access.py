@@ -43,13 +43,13 @@ def ask(env):
 
     access = {}
 
-    async def call(path, *, token='', subject=(), mode='Webhook'):
+    async def call(path, *, token='', subject=(), mode='Webhook', headers=()):
         access.setdefault(mode, make(mode))
         transport = mock.Mock()
         transport.get_extra_info = lambda name, default=None: (
             {'subject': [[pair] for pair in subject]} if name == 'peercert' else default
         )
-        headers = {'Authorization': f'Bearer {token}'} if token else {}
+        headers = dict(headers) | ({'Authorization': f'Bearer {token}'} if token else {})
         answer = await access[mode].refusal(make_mocked_request('GET', path, headers, transport=transport))
         return SimpleNamespace(status=200, text='') if answer is None else answer
 
@@ -62,6 +62,10 @@ async def test_a_token_lets_its_owner_do_what_the_api_server_allows(ask):
     refused = await ask('/exec/default/p/c', token='good')
     assert refused.status == 403
     assert refused.text == 'Forbidden (user=prom, verb=get, resource=nodes, subresource(s)=[proxy])\n'
+
+
+async def test_a_websocket_needs_the_verb_create(ask):
+    assert 'verb=create' in (await ask('/exec/default/p/c', token='good', headers={'Upgrade': 'websocket'})).text
 
 
 async def test_who_is_not_known_is_unauthorized(ask):

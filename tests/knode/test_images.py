@@ -85,6 +85,20 @@ def build_by(tmp_path, monkeypatch):
     return use
 
 
+@pytest.mark.needs('root')
+async def test_a_build_has_only_the_given_capabilities(store, tmp_path, build_by):
+    reference = build_by(f'grep CapEff /proc/self/status > {tmp_path}/log')
+    await store.pull(reference, capabilities=(0, 1)).task
+    assert int((tmp_path / 'log').read_text().split()[1], 16) == 0b11
+
+
+async def test_a_build_does_not_see_the_settings_of_the_agent(store, tmp_path, build_by, monkeypatch):
+    monkeypatch.setenv('KUBELING_JOIN_TOKEN', 'token')
+    monkeypatch.setenv('PIP_NO_INDEX', '1')
+    await store.pull(build_by(f'echo "$KUBELING_JOIN_TOKEN,$PIP_NO_INDEX" > {tmp_path}/log')).task
+    assert (tmp_path / 'log').read_text() == ',1\n'
+
+
 async def test_nodes_share_one_build_and_the_last_of_them_removes_it(env, tmp_path, build_by):
     reference = build_by(f'echo built >> {tmp_path}/log')
     a, b = (ImageStore(env, tmp_path / name, shared=tmp_path / 'shared') for name in 'ab')

@@ -12,7 +12,7 @@ import aiohttp
 
 from kclient.errors import Forbidden
 from kcore.meta.federation import EXPORTS, POLICIES
-from kcore.meta.gvk import CONFIGMAPS, ENDPOINTS, EVENTS, NODES, PODS, SERVICES, Resource
+from kcore.meta.gvk import CONFIGMAPS, ENDPOINTS, EVENTS, NAMESPACES, NODES, PODS, SERVICES, Resource
 from kcore.meta.localvolumes import LOCALVOLUMES
 from kcore.meta.programs import HELLO, NETWORK
 from tests.conformance.pods import PATIENTLY, World
@@ -30,9 +30,9 @@ def trial(row):
     return lambda function: TRIALS.setdefault(row, function)
 
 
-def fetch(host, port):
-    """A shell command that prints the answer of an HTTP server."""
-    code = f"import urllib.request as u; print(u.urlopen('http://{host}:{port}', timeout=30).read())"
+def fetch(host, port, path='/'):
+    """A shell command that prints the answer of an HTTP server, and fails without a good one."""
+    code = f"import urllib.request as u; print(u.urlopen('http://{host}:{port}{path}', timeout=30).read())"
     return f'python3 -c "{code}"'
 
 
@@ -40,10 +40,10 @@ def host_path(path):
     return {'name': 'v', 'hostPath': {'path': str(path)}}
 
 
-async def service(t, name, port, **spec):
-    """Of the pod `web`; returns once it has that endpoint."""
+async def service(t, name, port, pod='web'):
+    """Returns once the pod is its endpoint."""
     await t.server()
-    spec |= {'selector': {'name': 'web'}, 'ports': [{'port': 8080, 'targetPort': port}]}
+    spec = {'selector': {'name': pod}, 'ports': [{'port': 8080, 'targetPort': port}]}
     made = await t.make(SERVICES, name, spec=spec)
     await until(lambda: t.read(f'{t.path}/endpoints/{name}'), lambda text: '"addresses"' in text, **PATIENTLY)
     return made
@@ -206,10 +206,7 @@ async def port_forward(t):
     request = b'\0GET / HTTP/1.0\r\n\r\n'
     await t.server()
     assert 'Hello from' in await t.stream(f'{t.path}/pods/web/portforward?ports=8080', send=request)
-    if t.is_control:
-        await t.start('forwarded', 'sleep 600', annotations={NETWORK: 'host'})
-        await t.running('forwarded')
-    path = f'{t.path}/pods/{"forwarded" if t.is_control else "web"}/portforward'
+    path = f'{t.path}/pods/{await t.aim()}/portforward'
     servers = (t.site.on_all_addresses, t.site.on_localhost)
     return ''.join([await t.stream(f'{path}?ports={server.server_port}', send=request) for server in servers])
 
@@ -229,6 +226,42 @@ async def service_proxy(t):
     name = {'type': 'ExternalName', 'externalName': 'localhost', 'ports': [{'port': t.site.on_localhost.server_port}]}
     await t.make(SERVICES, 'named', spec=name)
     return await t.read(f'{t.path}/services/other-port/proxy/') + await t.read(f'{t.path}/services/named/proxy/')
+
+
+@trial('a Service whose `targetPort` is a port of the machine')
+async def service_relay(t):
+    made = await service(t, 'relay', t.site.on_all_addresses.server_port, await t.aim())
+    later = await service(t, 'later', 8080)  # the node learns of Services in order
+    first_try, second_try = (fetch(s['spec']['clusterIP'], 8080) for s in (later, made))
+    return await t.run('relay', f'until {first_try}; do sleep 0.2; done; {second_try}')
+
+
+async def through_ingress(t, name, backend, port):
+    """What a pod gets from the Ingress for this backend, once its other path works."""
+    await service(t, f'{name}-own', 8080)
+    paths = [
+        {'path': f'/{t.level}-{to}', 'pathType': 'Exact', 'backend': {'service': {'name': to, 'port': {'number': at}}}}
+        for to, at in ((f'{name}-own', 8080), (backend, port))
+    ]
+    await t.make(INGRESSES, name, spec={'rules': [{'http': {'paths': paths}}]})
+    own, other = (fetch('kubeling-ingress.kube-system', 80, path['path']) for path in paths)
+    return await t.run(name, f'until {own}; do sleep 0.5; done; {other}')
+
+
+@trial('an Ingress to a port of the machine')
+async def ingress_relay(t):
+    await service(t, 'behind', t.site.on_all_addresses.server_port, await t.aim())
+    return await through_ingress(t, 'ingress', 'behind', 8080)
+
+
+@trial('an Ingress to an ExternalName')
+async def ingress_by_name(t):
+    if t.is_control:
+        allowing = {'kubeling.dev/ingress-external-names': 'true'}
+        await t.admin.patch(NAMESPACES, t.namespace, {'metadata': {'annotations': allowing}})
+    node, port = (await t.server())['status']['hostIP'], t.site.on_all_addresses.server_port
+    await t.make(SERVICES, 'elsewhere', spec={'type': 'ExternalName', 'externalName': node, 'ports': [{'port': port}]})
+    return await through_ingress(t, 'by-name', 'elsewhere', port)
 
 
 @trial('a forged `status.podIP` or Endpoints')

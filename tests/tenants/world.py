@@ -15,7 +15,7 @@ from kclient.api import Client
 from kclient.kubeconfig import load
 from kcore.env import Env
 from kcore.meta.gvk import NAMESPACES, PODS, SERVICEACCOUNTS, Resource
-from kcore.meta.programs import ENFORCE
+from kcore.meta.programs import ENFORCE, NETWORK
 from tests.conformance.pods import PATIENTLY, World, first
 from tests.e2e.conftest import LocalCluster
 from tests.support.waiting import until
@@ -83,7 +83,7 @@ class Tenant(World):
         super().__init__(client, namespace)
         self.site, self.admin, self.level, self.is_control = site, admin, level, level == 'privileged'
         self.path = f'/api/v1/namespaces/{namespace}'
-        self._server = None
+        self._server = self._open_pod = None
 
     @property
     def rights(self):
@@ -134,6 +134,18 @@ class Tenant(World):
 
         self._server = self._server or asyncio.ensure_future(serve())
         return await self._server
+
+    async def aim(self):
+        """The pod at whose address a port of the machine is tried. The control's has the machine's network."""
+        await self.server()
+        if not self.is_control:
+            return 'web'
+        self._open_pod = self._open_pod or asyncio.ensure_future(
+            self.start('open', 'sleep 600', annotations={NETWORK: 'host'})
+        )
+        await self._open_pod
+        await self.running('open')
+        return 'open'
 
     async def read(self, path, client=None, **params):
         async with await (client or self.client).request('GET', path, params=params) as answer:
