@@ -15,7 +15,7 @@ import psutil
 
 from kcore.env import Env
 from kcore.meta import simulation
-from kctl.local import claims, clusters
+from kctl.local import claims, clusters, configfile, intact
 from kctl.local.clusters import SUPERVISOR
 from kctl.local.components import Component, Plan
 from kctl.local.images import parse_sources
@@ -36,8 +36,6 @@ from kctl.local.stopping import stop_leftovers
 
 NAME = re.compile(r'[a-z](?:[-a-z0-9]{0,48}[a-z0-9])?')
 """Of a cluster."""
-STORE_CHANGED = re.compile(r'mover-id|roster\.json|(pki|store-\d+)\.\d+')
-"""Files of a move, a restore, a replaced member or `kctl server`. After those, `store-N` is outdated."""
 
 
 def shape(
@@ -66,11 +64,10 @@ def shape(
     if isinstance(before, MachineLayout):
         verb = 'server' if before.is_server else 'agent'
         raise ClusterError(f'{data} belongs to a cluster of several machines; start it with `kctl {verb}`.')
-    if before is None and (signs := sorted(filter(STORE_CHANGED.fullmatch, env.disk.listdir(data)))):
-        raise ClusterError(
-            f'{data} has {signs[0]}, but no cluster.json that names the current store; '
-            'put that file back, restore a backup, or name another --data-dir.'
-        )
+    if before is None:
+        if env.disk.exists(data / 'roster.json'):
+            raise intact.lost_layout(data, 'roster.json')
+        intact.require_new(data, env)
     base = before or Layout(data)
     if machines is not None and base.storage:
         stores = None
@@ -173,6 +170,7 @@ def prepare(layout: Layout, env: Env, machine: int | None = None) -> list[Compon
     plan = Plan(layout, env)
     plan.prepare()
     components = plan.components(machine)
+    configfile.check(layout.data, components, env)
     stop_leftovers(layout, (c.name for c in components), env)
     claims.check(layout, env)
     check_ports(layout, components)

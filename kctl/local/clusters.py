@@ -9,7 +9,7 @@ import contextlib
 import os
 import re
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 import psutil
@@ -37,7 +37,7 @@ class Running:
 
     def layout(self, env: Env) -> Layout:
         """As its directory says, or as far as the claim tells."""
-        return Layout.load(self.data, env) or Layout(self.data, port_base=self.claim.port_base)
+        return replace(Layout.load_or_default(self.data, env), port_base=self.claim.port_base)
 
 
 @contextlib.contextmanager

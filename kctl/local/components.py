@@ -20,8 +20,9 @@ from kcore.env import Env
 from kcore.meta import simulation
 from kcore.meta.users import NODE_USER, NODES_GROUP
 from kcore.tls import Identity
+from kctl.local import intact
 from kctl.local.images import node_flags
-from kctl.local.layout import DNS_PORT, HEALTHZ_PORT, LOCALHOST, Layout, MachineLayout, Role, join
+from kctl.local.layout import DNS_PORT, HEALTHZ_PORT, LOCALHOST, ClusterError, Layout, MachineLayout, Role, join
 from kctl.local.pki import RENEW_BEFORE_DAYS, Authority, Leaf, kubeconfig
 
 SYSTEM_MASTERS = 'system:masters'
@@ -110,6 +111,9 @@ def _sharing_flags(n: int) -> dict[str, str]:
 class Plan:
     """Makes the certificates and kubeconfigs of a layout and the components' flags."""
 
+    _keys: tuple[str, ...] = ('ca.crt', 'ca.key', f'{TOKEN_KEY}.key', SECRET_KEYS)
+    """The files of `pki` that cannot be made again."""
+
     def __init__(self, layout: Layout, env: Env) -> None:
         self._layout = layout
         self._env = env
@@ -117,17 +121,29 @@ class Plan:
         self._anew = False
 
     @cached_property
+    def _pki(self) -> Path:
+        """Only a new cluster gets new keys. With others, its Secrets would be unreadable and all credentials void."""
+        lay, disk = self._layout, self._env.disk
+        lost = [name for name in self._keys if not (disk.exists(lay.pki / name) and disk.read(lay.pki / name))]
+        if lost and disk.exists(lay.data / 'cluster.json'):
+            raise ClusterError(
+                f'{lay.pki} has lost {", ".join(lost)}; put the files back'
+                f'{" or copy them from another server" * isinstance(lay, MachineLayout)}, or {intact.RESTORE}.'
+            )
+        return lay.pki
+
+    @cached_property
     def _authority(self) -> Authority:
-        return Authority(self._layout.pki, self._env)
+        return Authority(self._pki, self._env)
 
     @cached_property
     def _front_proxy(self) -> Authority:
-        return Authority(self._layout.pki, self._env, name='front-proxy-ca', common_name='front-proxy-ca')
+        return Authority(self._pki, self._env, name='front-proxy-ca', common_name='front-proxy-ca')
 
     @cached_property
     def _store_authority(self) -> Authority:
         """Separate, because the cluster's authority signs users and nodes, which must not reach the store."""
-        return Authority(self._layout.pki, self._env, name='store-ca', common_name='store-ca')
+        return Authority(self._pki, self._env, name='store-ca', common_name='store-ca')
 
     def prepare(self) -> None:
         """Everything on disk that the components will read."""
@@ -137,6 +153,8 @@ class Plan:
             self._env.disk.mkdir(self._layout.manifests(n))
         for authority, leaf in self._leaves():
             self._ensure(authority, leaf)
+        self._authority.signing_key(TOKEN_KEY)
+        self._authority.secret_keys(SECRET_KEYS)
         self._write_kubeconfig(ADMIN, people=True)
         for leaf in self._clients():
             self._write_kubeconfig(leaf)
@@ -281,6 +299,7 @@ class Plan:
             'history-dir': str(lay.data / name_of('api', n) / 'history'),
             'service-cidr': lay.service_cidr,
             'addons': '',
+            **self._programs_flag(),
             **(_sharing_flags(n) if lay.shared_api_port else {}),
         }
 
@@ -316,9 +335,23 @@ class Plan:
             'cluster-dns': lay.cluster_dns,
             'dns-listen': join((lay.node_address(n), lay.agent_port(DNS_PORT))),
             **node_flags(lay.image_sources, lay.registry_mirrors, lay.insecure_registries),
+            **self._programs_flag(),
+            'reserved-addresses': ','.join(dict.fromkeys(map(join, self._listeners()))),
             'image-dir': str(lay.data / 'images'),
             'volume-dir': os.path.abspath(os.environ.get('KNODE_VOLUME_DIR') or lay.data / 'persistent-volumes'),
         }
+
+    def _programs_flag(self) -> dict[str, str]:
+        """`allow` is the default of the components, and must not override a variable that refuses."""
+        return {'machine-programs': 'refuse'} if self._layout.machine_programs != 'allow' else {}
+
+    def _listeners(self) -> Iterator[tuple[str, int]]:
+        """Where the components besides the node agents listen."""
+        for component in everyone(self._layout):
+            if component.role not in ('node', 'simulator'):
+                yield self._layout.address(component.role, component.number)
+            if component.role == 'store':
+                yield self._layout.store_http(component.number)
 
     def _simulator_flags(self, n: int) -> dict[str, str]:
         lay = self._layout
@@ -345,6 +378,15 @@ class Plan:
         return Leaf(name_of('node', n), NODE_USER + name, (NODES_GROUP,), (name, self._layout.node_address(n)))
 
     def _admin_urls(self) -> list[str]:
+        return self._layout.api_urls()
+
+    def personal_kubeconfig(self, user: str) -> bytes:
+        """Of an administrator, with a new certificate that belongs to no server."""
+        authority = Authority(self._pki, self._env)
+        pair = authority.issue(Leaf(user, user, (SYSTEM_MASTERS,)))
+        return kubeconfig(self._public_urls(), authority.certificate_pem, *pair, user, name=self._layout.context)
+
+    def _public_urls(self) -> list[str]:
         return self._layout.api_urls()
 
     def _write_kubeconfig(self, leaf: Leaf, *, people: bool = False) -> None:

@@ -14,6 +14,7 @@ from dataclasses import dataclass
 from functools import partial
 
 from kcore.env import Env
+from kctl.backup.schedule import Scheduler
 from kctl.local import claims, clusters, places
 from kctl.local.cluster import prepare, replan
 from kctl.local.clusters import SUPERVISOR
@@ -54,11 +55,12 @@ def _supervise(
 
     with claims.held(layout, env) as claim, clusters.post(layout, name, env):
         claimed()
-        upkeep = Upkeep(layout, env)
+        upkeep, backups = Upkeep(layout, env), Scheduler(layout, env, report)
         Supervisor(
             layout, list(components), env, report,
             cleanup=cleanup, replan=partial(replan, layout, env),
-            upkeep=upkeep.look, place=upkeep.place, ties=dict(ties or {}), kept=(claim,),
+            upkeep=lambda: upkeep.look() or (backups.tick() if machine in (None, 1) else ''),
+            place=upkeep.place, ties=dict(ties or {}), kept=(claim,),
             planned=lambda: Plan(Layout.load(layout.data, env) or layout, env).components(machine),
         ).run()  # fmt: skip
 

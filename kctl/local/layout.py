@@ -1,6 +1,7 @@
 """Where everything of a local cluster is: files below one data directory, ports from one base, addresses in 127/8.
 
     <data>/cluster.json            what was started; `up` without flags starts the same again
+    <data>/kubeling.yaml           the user's configuration, or a link to it
     <data>/kubeconfig              for people (0600)
     <data>/pki/                    authority, certificates, component kubeconfigs
     <data>/node-1/manifests/       static pods of a node: drop a manifest in
@@ -33,6 +34,7 @@ from typing import Any, Literal, Self
 import orjson
 
 from kcore.env import Env
+from kcore.meta.machines import NO_PODS_TAINT
 from kcore.meta.simulation import simulator_of
 from kcore.statefile import seal, unseal
 
@@ -50,6 +52,7 @@ ADDRESS_BLOCKS = 32
 STORES_MAX, NODES_MAX, APIS_MAX = 9, 200, 9
 API_PROCESSES_MAX = 64
 LOCALHOST = '127.0.0.1'
+CONFIG_FILE = 'kubeling.yaml'
 
 ADDRESSES = {'pods': 64, 'services': 96, 'nodes': 128, 'joined nodes': 160, 'load balancers': 192}
 """Owner → second octet of the first of its ADDRESS_BLOCKS."""
@@ -66,6 +69,8 @@ Role = Literal['store', 'api', 'manager', 'node', 'coordinator', 'simulator']
 
 class ClusterError(Exception):
     """One sentence for the person who ran the command."""
+
+    exit_code = 1
 
 
 @dataclass(frozen=True, slots=True)
@@ -240,6 +245,14 @@ class Layout:
             ) from e
 
     @staticmethod
+    def load_or_default(data: Path, env: Env) -> Layout:
+        """For stopping and listing processes, which must work whatever has happened to the file."""
+        try:
+            return Layout.load(data, env) or Layout(data)
+        except ClusterError:
+            return Layout(data)
+
+    @staticmethod
     def parse(data: Path, text: bytes) -> Layout:
         """Raises ValueError, TypeError; ClusterError for unknown keys."""
         shape: dict[str, Any] = {'image_sources': OLD_SOURCES} | unseal(text)
@@ -273,6 +286,10 @@ class MachineLayout(Layout):
     @property
     def is_server(self) -> bool:
         return self.apis > 0
+
+    @property
+    def node_taints(self) -> tuple[str, ...]:
+        return (*self.taints, NO_PODS_TAINT) if self.disable_agent else self.taints
 
     def node_name(self, n: int) -> str:
         return self.machine

@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterator
 
 from kcore.env import Env
 from kctl.local.layout import Layout
+from kctl.local.removal import note_earlier
 
 
 @contextlib.contextmanager
@@ -20,6 +21,7 @@ def exclusive(
     Raises BlockingIOError when it may not wait.
     """
     env.disk.mkdir(layout.data)
+    note_earlier(layout.data, env)
     fd = os.open(layout.data / '.lock', os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
     try:
         try:

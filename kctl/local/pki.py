@@ -169,7 +169,9 @@ class Authority:
         leaf = replace(leaf, groups=(*leaf.groups, *self._groups))
         certificate, key = self._folder / f'{leaf.name}.crt', self._folder / f'{leaf.name}.key'
         if anew or not self._good(certificate, key, leaf):
-            self._issue(leaf, certificate, key)
+            chain, private = self.issue(leaf)
+            self._env.disk.replace(key, private)
+            self._env.disk.replace(certificate, chain, mode=0o644)
         return certificate, key
 
     def _good(self, certificate: Path, key: Path, leaf: Leaf) -> bool:
@@ -196,7 +198,8 @@ class Authority:
             return False
         return True
 
-    def _issue(self, leaf: Leaf, certificate: Path, key_file: Path) -> None:
+    def issue(self, leaf: Leaf) -> tuple[bytes, bytes]:
+        """A new certificate with its chain, and its key."""
         key = new_key()
         issuer = self._certificate.subject
         builder = (
@@ -207,9 +210,7 @@ class Authority:
         )
         if leaf.serves:
             builder = builder.add_extension(alternative_names(leaf.serves), critical=False)
-        self._env.disk.replace(key_file, key_pem(key))
-        chain = _pem(builder.sign(self._key, hashes.SHA256())) + self._bridge
-        self._env.disk.replace(certificate, chain, mode=0o644)
+        return _pem(builder.sign(self._key, hashes.SHA256())) + self._bridge, key_pem(key)
 
     def sign(self, data: bytes) -> bytes:
         return self._key.sign(data, ec.ECDSA(hashes.SHA256()))

@@ -5,25 +5,55 @@ from __future__ import annotations
 import re
 from pathlib import Path
 
-from kctl.local.layout import ClusterError
-from knode.removal import remove_tree
+from kcore.env import Env
+from kctl.local.layout import CONFIG_FILE, ClusterError
 
 LAYOUT_FILE = 'cluster.json'
+EARLIER_FILE = '.not-kubeling'
+"""Lists what had the name of a cluster's file before the cluster was created, one name a line."""
 OWN = re.compile(
-    r'\.lock|\.?((cluster|roster)\.json|kubeconfig|retired|mover-id)(\.[\w.]*tmp)?'
-    r'|pki(\.\d+)?|persistent-volumes|(api|node)-\d+|store-\d+(\.\d+)?'
+    r'\.lock|\.?((cluster|roster|backups)\.json|kubeconfig|retired|split|mover-id)(\.[\w.]*tmp)?'
+    r'|pki(\.\d+)?|persistent-volumes|(?P<role>api|node)-\d+|(?P<store>store)-\d+(\.\d+)?'
 )
 COMMON = frozenset({'images', 'logs', 'run'})
 """Folders of a cluster whose names other programs use, too. They stay in a directory that has other files."""
+CONTENTS = {'api': {'history'}, 'node': {'manifests', 'pods'}, 'store': {'lock', 'wal', 'state'}}
+"""A component's folder is empty or has one of these. `node-18` may as well be a release of Node.js."""
 
 
-def remove(data: Path) -> list[str]:
-    """Returns the names that stay in the directory; empty: it is deleted. Raises ClusterError."""
+def note_earlier(data: Path, env: Env) -> None:
+    """Before the first command writes to a directory."""
+    names = env.disk.listdir(data)
+    earlier = sorted(name for name in names if name in COMMON or OWN.fullmatch(name))
+    if earlier and not {'.lock', LAYOUT_FILE} & set(names):
+        env.disk.replace(data / EARLIER_FILE, '\n'.join(earlier).encode())
+
+
+def _is_own(path: Path) -> bool:
+    if path.name == CONFIG_FILE:
+        return path.is_symlink()
+    if not (match := OWN.fullmatch(path.name)):
+        return path.name == EARLIER_FILE
+    if not (role := match['role'] or match['store']):
+        return True
+    return path.is_dir() and (not (names := {p.name for p in path.iterdir()}) or bool(names & CONTENTS[role]))
+
+
+def remove(data: Path, env: Env, backups: tuple[str, ...] = ()) -> list[str]:
+    """Returns the names that stay in the directory; empty: it is deleted. Raises ClusterError.
+
+    backups: directories that stay wherever they are.
+    """
+    from knode.removal import remove_tree  # noqa: PLC0415 — every command that takes the lock imports this module
+
     names = {path.name for path in data.iterdir()}
-    others = {name for name in names if not OWN.fullmatch(name)}
-    kept = others if others - COMMON else set()
+    earlier = env.disk.read(data / EARLIER_FILE).decode().split('\n') if EARLIER_FILE in names else []
+    held = {path.relative_to(data).parts[:1] for one in backups if (path := Path(one).resolve()).is_relative_to(data)}
+    kept = {n for n in names if n in earlier or (n,) in held or not (n in COMMON or _is_own(data / n))}
+    if kept - {CONFIG_FILE}:
+        kept |= names & COMMON
     # The layout goes last, so that the command can be repeated after a failure.
-    paths = [data / name for name in sorted(names - kept, key=LAYOUT_FILE.__eq__)]
+    paths = [data / name for name in sorted(names - kept, key=lambda n: (n == EARLIER_FILE, n == LAYOUT_FILE))]
     try:
         for path in paths:
             if path.is_dir() and not path.is_symlink():

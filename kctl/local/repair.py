@@ -16,7 +16,7 @@ from collections.abc import Awaitable, Callable
 import psutil
 
 from kcore.env import Env
-from kctl.local import clusters
+from kctl.local import clusters, intact
 from kctl.local.components import Plan, name_of
 from kctl.local.layout import ClusterError, Layout, join
 from kctl.local.lock import exclusive
@@ -62,7 +62,7 @@ def _number(layout: Layout, who: str) -> int:
         names = ', '.join(name_of('store', n) for n in range(1, layout.stores + 1))
         raise ClusterError(f'{who} is no member of the store; there are {names}.')
     if layout.stores == 1:
-        raise ClusterError('a store of one member has nobody to copy from; restore a backup (kstore snapshot restore).')
+        raise ClusterError(f'a store of one member has nobody to copy from; {intact.RESTORE}.')
     return number
 
 

@@ -18,6 +18,7 @@ from kcore.env import Env
 from kcore.meta.gvk import LEASES, NODES
 from kcore.meta.simulation import REAL_NODES, node_name, nodes_of
 from kcore.meta.times import human_duration
+from kctl.backup.journal import Journal
 from kctl.local import clusters
 from kctl.local.capabilities import tables
 from kctl.local.components import Component, Plan, everyone, name_of
@@ -101,6 +102,8 @@ async def show(layout: Layout, env: Env) -> None:
         print(f'\n{name} is process {process.pid}; logs are in {layout.data / "logs"}')
     _, end = Plan(layout, env).certified()
     print(f'certificates are good until {end:%Y-%m-%d}; a running cluster renews them {RENEW_BEFORE_DAYS} days before')
+    if backups := Journal.load(layout, env).summary(env.clock.wall()):
+        print(backups)
 
 
 async def show_etcd(layout: Layout, env: Env) -> None:

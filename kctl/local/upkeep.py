@@ -27,7 +27,8 @@ class Directory:
         """What has happened to it; empty: nothing."""
         if self._env.disk.exists(self._layout.data / 'cluster.json'):
             return ''
-        place = self.place()
+        if (place := self.place()) == self._layout.data:
+            return f'{place / "cluster.json"} has been deleted'
         return f'{self._layout.data} has been ' + (f'moved to {place}' if place.exists() else 'deleted')
 
 

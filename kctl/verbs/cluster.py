@@ -11,10 +11,11 @@ import click
 
 from kcore import imports
 from kcore.env import Env
+from kctl.backup import options as backups
 from kctl.local.images import image_options
 from kctl.local.layout import ClusterError, Layout, MachineLayout
 from kctl.verbs import cluster_end, cluster_run, volume
-from kctl.verbs.lib.clusters import DATA_DIR, Verbs, loaded, one_line_errors
+from kctl.verbs.lib.clusters import DATA_DIR, NOT_EMPTY, Verbs, configurable, loaded, one_line_errors, programs_option
 from kctl.verbs.lib.machines import machine_in
 
 
@@ -37,10 +38,13 @@ for _verb in (cluster_end.list_, cluster_end.down, cluster_end.delete, cluster_r
 @click.option('--api-processes', type=int, help='API servers that share the port, to use several cores (1).')
 @click.option('--port-base', type=int, help='First port; the API server listens on PORT_BASE+3 (6440).')
 @image_options
+@programs_option('allow')
+@backups.backup_options
 @click.option('--example', help='Run an example, such as hello, and wait until it is Available.')
 @click.option('--with-parent', is_flag=True, help='The cluster ends with the process that runs this command.')
 @click.option('--merge-kubeconfig', is_flag=True, help='Add the context to ~/.kube/config and make it the current one.')
 @one_line_errors
+@configurable
 def up(data_dir: Path, example: str | None, *, with_parent: bool, merge_kubeconfig: bool, **wishes: Any) -> None:
     """Start the cluster and wait until it serves; does nothing when it already runs."""
     with imports.quickly():
@@ -59,6 +63,8 @@ def up(data_dir: Path, example: str | None, *, with_parent: bool, merge_kubeconf
         running = clusters.of(layout, env).get(clusters.SUPERVISOR)
         if running is None:
             new = Layout.load(layout.data, env) is None and wishes['port_base'] is None
+            if any(name.startswith('backup_') and value is not None for name, value in wishes.items()):
+                backups.check(layout, env)
             cluster.check_storage(layout, env, new=Layout.load(layout.data, env) is None)
             started = launch.launched(layout, env, held, progress.say, owner=owner, movable=new)
             with started as (layout, reports):
@@ -89,6 +95,7 @@ def up(data_dir: Path, example: str | None, *, with_parent: bool, merge_kubeconf
 @click.option('--port-base', type=int, help='First port (6440).')
 @image_options
 @one_line_errors
+@configurable
 def server(machine: int, data_dir: Path, port_base: int | None, **images: Any) -> None:
     """Run a third of a cluster on this machine in this terminal. For separate machines, see `kctl server`."""
     with imports.quickly():
@@ -111,15 +118,29 @@ def server(machine: int, data_dir: Path, port_base: int | None, **images: Any) -
 @command.command()
 @DATA_DIR
 @click.option('--merge', is_flag=True, help='Add the context to ~/.kube/config and make it the current one.')
+@click.option('--user', type=NOT_EMPTY, help="Issue a new administrator's certificate, which outlives this server.")
 @one_line_errors
-def kubeconfig(data_dir: Path, *, merge: bool) -> None:
+def kubeconfig(data_dir: Path, user: str | None, *, merge: bool) -> None:
     """Print the cluster's kubeconfig, or merge it into your own."""
     with imports.quickly():
         from kctl.local import merging  # noqa: PLC0415
 
     env = Env.real()
     layout = loaded(data_dir, env)
-    if merge:
+    if user is not None:
+        if merge or len(user.encode()) > 64:  # the limit of a common name; RFC 5280, appendix A
+            raise click.UsageError('--user takes a name of at most 64 bytes, and excludes --merge')
+        with imports.quickly():
+            from kctl.local.components import Plan  # noqa: PLC0415
+            from kctl.machines.plan import plan_of  # noqa: PLC0415
+
+        plan = (
+            plan_of(machine_in(data_dir, env, server=True), env)
+            if isinstance(layout, MachineLayout)
+            else Plan(layout, env)
+        )
+        print(plan.personal_kubeconfig(user).decode(), end='')
+    elif merge:
         print(merging.merge(layout, env))
     else:
         print(env.disk.read(layout.kubeconfig).decode(), end='')

@@ -10,7 +10,7 @@ import click
 
 from kcore import imports
 from kcore.env import Env
-from kctl.local.layout import ClusterError, Layout
+from kctl.local.layout import ClusterError, Layout, MachineLayout
 from kctl.verbs.lib.clusters import DATA_DIR, elsewhere, one_line_errors
 
 
@@ -51,6 +51,8 @@ def down(data_dir: Path, *, all_: bool) -> None:
 
     env = Env.real()
     if all_:
+        if click.get_current_context().get_parameter_source('data_dir') is click.core.ParameterSource.COMMANDLINE:
+            raise click.UsageError('--all and --data-dir exclude each other')
         mine = {one.data: one.layout(env) for one in clusters.everywhere(env) if one.process.uids().real == os.getuid()}
         for layout in mine.values():
             stop(layout, env, lambda text, data=layout.data: _say(f'{data}: {text}'))  # type: ignore[misc]
@@ -58,10 +60,10 @@ def down(data_dir: Path, *, all_: bool) -> None:
             _say('No cluster of yours runs on this machine.')
         return
     data = data_dir.resolve()
-    known = Layout.load(data, env)
-    if known is None and not clusters.of(Layout(data), env):  # a cluster runs on while its directory is deleted
+    known = Layout.load_or_default(data, env)
+    if not (env.disk.exists(data / 'cluster.json') or clusters.of(known, env)):  # it may run without its directory
         raise ClusterError(f'there is no cluster in {data_dir}{elsewhere(env)}.')
-    if not stop(known or Layout(data), env, _say):
+    if not stop(known, env, _say):
         _say(f'No cluster runs in {data_dir}.')
 
 
@@ -76,16 +78,21 @@ def delete(data_dir: Path, *, yes: bool) -> None:
         from kctl.local.down import down as stop  # noqa: PLC0415
 
     env = Env.real()
-    layout = Layout.load(data_dir.resolve(), env)
-    if layout is None:
+    layout = Layout.load_or_default(data_dir.resolve(), env)
+    names = set(env.disk.listdir(layout.data))
+    if 'cluster.json' not in names or not names & {'.lock', 'run'}:  # other programs have a cluster.json too
         raise ClusterError(f'there is no cluster in {data_dir}{elsewhere(env)}.')
     if not yes:
-        click.confirm(f'Delete the cluster {layout.context} and its data in {layout.data}?', abort=True, err=True)
+        what = f'the cluster {layout.context}'
+        if isinstance(layout, MachineLayout):
+            _say(f'Other machines keep counting {layout.machine} until `kctl machines remove {layout.machine}`.')
+            what = f'the machine {layout.machine} of {layout.context}'
+        click.confirm(f'Delete {what} and its data in {layout.data}, volumes included?', abort=True, err=True)
     stop(layout, env, _say)
     merging.remove(layout, env)
     if layout.storage:
         _say(f'The objects stay in {layout.storage.partition("?")[0]}; delete them there to use it again.')
-    if kept := removal.remove(layout.data):
+    if kept := removal.remove(layout.data, env, tuple(filter(None, (layout.backup_dir, layout.backup_copy_dir)))):
         _say(f'The cluster is deleted. {layout.data} has other files, so these stay: {", ".join(kept)}')
     else:
         _say(f'{layout.data} is deleted')

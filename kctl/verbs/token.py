@@ -126,8 +126,11 @@ def list_(session: Session) -> None:
 @click.argument('tokens', nargs=-1, required=True)
 def delete(session: Session, tokens: Sequence[str]) -> None:
     """Take tokens (or their first halves) out of use."""
-    for token in tokens:
-        number = token.partition('.')[0]
+    numbers = [token.partition('.')[0] for token in tokens]
+    for number in numbers:
+        if not number or not set(number) <= set(ALPHABET):
+            raise CliError(f'{number!r} is not the id of a token; `kctl token list` shows them')
+    for number in numbers:
         session.http.call('DELETE', f'{SECRETS}/bootstrap-token-{number}')
         say(f'token {number} deleted')
 

@@ -14,15 +14,60 @@ from kcore import imports, log
 from kcore.env import Env
 from kcore.tasks import causes
 from kctl.local.images import Command
-from kctl.local.layout import ClusterError, Layout
+from kctl.local.layout import CONFIG_FILE, ClusterError, Layout
 
 AGENT_DATA = Path('.kubeling-agent')
+
+
+class _NotEmpty(click.ParamType):  # type: ignore[type-arg]  # generic only in recent releases of click
+    """An empty value comes from an unset variable. It must not select the default, or the working directory."""
+
+    def __init__(self, inner: Any) -> None:
+        self._inner, self.name = inner, inner.name
+
+    def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Any:
+        if isinstance(value, str) and not value.strip():
+            self.fail('it is empty.', param, ctx)
+        return self._inner.convert(value, param, ctx)
+
+
+NOT_EMPTY = _NotEmpty(click.STRING)
+DIRECTORY = _NotEmpty(click.Path(file_okay=False, path_type=Path))
+
+
+def programs_option(default: str) -> Callable[[Command], Command]:
+    return click.option(
+        '--machine-programs',
+        type=click.Choice(['allow', 'refuse']),
+        help=f"Whether pods may run a machine's own programs, such as host: images. A new cluster: {default}.",
+    )
+
+
+def configurable(command: Callable[..., None]) -> Callable[..., None]:
+    """Adds `--config`. The command gets the file's options where the command line has none."""
+
+    @click.option(
+        '--config',
+        type=_NotEmpty(click.Path(exists=True, dir_okay=False, path_type=Path)),
+        help=f'File with options and settings, read at this and every later start. Default: DATA_DIR/{CONFIG_FILE}.',
+    )
+    @wraps(command)
+    def configured(*args: Any, config: Path | None, **kwargs: Any) -> None:
+        ctx = click.get_current_context()
+        if not ctx.invoked_subcommand:
+            with imports.quickly():
+                from kctl.local import configfile  # noqa: PLC0415
+
+            kwargs |= configfile.apply(ctx, kwargs['data_dir'].resolve(), config, Env.real())
+        command(*args, **kwargs)
+
+    return configured
 
 
 def data_dir_option(default: Path | Callable[[], Path]) -> Callable[[Command], Command]:
     return click.option(
         '--data-dir',
-        type=click.Path(file_okay=False, path_type=Path),
+        type=DIRECTORY,
         default=default,
         help='Where the cluster keeps its data, certificates and logs.  [default: .kubeling]',
     )
@@ -57,7 +102,7 @@ def one_line_errors(command: Callable[..., None]) -> Callable[..., None]:
             if not (text := _sentence(causes(e)[0])):
                 raise
             print(f'kubeling: {text}', file=sys.stderr)
-            raise SystemExit(1) from None
+            raise SystemExit(getattr(causes(e)[0], 'exit_code', 1)) from None
 
     return guarded
 

@@ -8,6 +8,7 @@ from pathlib import Path
 import psutil
 import pytest
 
+from kcore.env import Env
 from kctl.local.processes import survivors
 from kctl.local.removal import remove
 
@@ -38,7 +39,7 @@ def test_only_the_files_of_the_cluster_are_deleted(tmp_path: Path, others: tuple
         (data / name).parent.mkdir(parents=True, exist_ok=True)
         (data / name).touch()
     (data / 'node-1' / 'volume').symlink_to(tmp_path / 'host')
-    assert remove(data) == kept == sorted(path.name for path in data.glob('*'))
+    assert remove(data, Env.real()) == kept == sorted(path.name for path in data.glob('*'))
     assert data.exists() == bool(kept)
     assert all((data / name).exists() for name in others)
     assert (tmp_path / 'host' / 'file').exists()
