@@ -164,8 +164,12 @@ class Credentials:
         return [what for what in ('client', 'serving') if self._due(what)]
 
     def _due(self, what: str) -> bool:
-        """Old, or signed by an authority that is not the cluster's newest and may soon be believed no more."""
+        """Old, for an earlier address, or signed by an authority that is not the cluster's newest."""
         certificate = self._certificate(what)
+        if what == 'serving':
+            served = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
+            if not set(certificates.alternative_names((self._address,))) <= set(served):
+                return True
         newest = x509.load_pem_x509_certificate(self._env.disk.read(self.authority))
         try:
             certificate.verify_directly_issued_by(newest)

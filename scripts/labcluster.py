@@ -43,7 +43,7 @@ class LabCluster:
     def form(self, servers: int, agents: int = 0, *flags: str) -> list[Machine]:
         """Boot new machines and return them once all are ready. flags: of the first server."""
         first, *others = machines = [self.lab.machine() for _ in range(servers + agents)]
-        self.start(first, 'kctl', 'server', *flags)
+        self.start(first, 'kctl', 'server', '--machine-programs=allow', *flags)
         self.ready(first)
         for n, machine in enumerate(others, 2):
             role, option = ('server', '--join') if n <= servers else ('agent', '--server')

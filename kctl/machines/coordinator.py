@@ -23,13 +23,13 @@ from kclient.informer import Informer
 from kcore.config import Config
 from kcore.env import Env
 from kcore.meta.gvk import CONFIGMAPS, NODES
-from kcore.meta.machines import ROLE_LABEL
+from kcore.meta.machines import NO_PODS_TAINT, ROLE_LABEL, taint_of
 from kcore.meta.objects import annotations_of
 from kcore.net import BACKLOG
 from kcore.process import Ready
 from kcore.tasks import start_essential, start_restarting
 from kctl.local.layout import ClusterError, MachineLayout
-from kctl.machines import retirement
+from kctl.machines import programs, retirement, split
 from kctl.machines.balancer import Balancer
 from kctl.machines.duties import AgentDuties, ServerDuties
 from kctl.machines.plan import api_client, load_machine
@@ -49,6 +49,7 @@ class CoordinatorConfig(Config):
 
     data_dir: Path = Field(description='Data directory of the machine.')
     listener: int | None = Field(None, description='Descriptor of the listening socket of the balancer.')
+    named: tuple[str, ...] = Field((), description='URLs to follow if no server of the saved roster answers.')
 
 
 def listen(layout: MachineLayout, descriptor: int | None) -> socket.socket:
@@ -66,16 +67,20 @@ async def run(config: CoordinatorConfig, env: Env, ready: Ready) -> None:
     with contextlib.closing(server):
         async with api_client(layout, env) as client:
             ready()
-            await Coordinator(layout, client, balancer).run()
+            await Coordinator(layout, client, balancer, config.named).run()
 
 
 class Coordinator:
-    def __init__(self, layout: MachineLayout, client: Client, balancer: Balancer) -> None:
+    def __init__(self, layout: MachineLayout, client: Client, balancer: Balancer, named: tuple[str, ...]) -> None:
         self._layout, self._client, self._env, self._balancer = layout, client, client.env, balancer
         self._roster = Roster.load(layout, self._env)
         self._duties = (ServerDuties if layout.is_server else AgentDuties)(layout, client)
         self._changed, self._retired = asyncio.Event(), asyncio.Event()
         self._unhealthy: set[str] = set()
+        self._named, self._tainted = named, not layout.is_server
+        self._recorded = self._rivals = split.load(layout, self._env)
+        self._unchallenged = self._env.clock.monotonic()
+        """When no rival was known, or the own side served, for the last time."""
         self._info = Informer(client, CONFIGMAPS, namespace=NAMESPACE, field_selector=f'metadata.name={NAME}')
         self._node = Informer(client, NODES, field_selector=f'metadata.name={layout.machine}')
         for informer in (self._info, self._node):
@@ -94,12 +99,12 @@ class Coordinator:
     def _balance(self) -> None:
         """A server prefers its own API server. Agents spread over all of them."""
         roster, uid = self._roster, self._layout.uid
-        servers = sorted(roster.servers.values(), key=lambda s: (s.uid != uid, zlib.crc32(f'{uid}{s.uid}'.encode())))
+        servers = [server for name, server in roster.servers.items() if name not in self._rivals]
+        servers.sort(key=lambda s: (s.uid != uid, zlib.crc32(f'{uid}{s.uid}'.encode())))
         unhealthy = [roster.api(s) for s in servers if roster.url(s) in self._unhealthy]
         self._balancer.update([roster.api(s) for s in servers], unhealthy)
 
-    def _learn(self, *seen: Roster | None) -> None:
-        latest = newest(self._roster, *seen)
+    def _learn(self, latest: Roster) -> None:
         if latest is self._roster:
             return
         if why := retirement.verdict(self._layout, self._roster, latest):
@@ -108,6 +113,9 @@ class Coordinator:
             self._retired.set()
             return
         log.info('roster changed', serial=latest.serial, servers=list(latest.servers))
+        if latest.epoch != self._roster.epoch:
+            self._rivals = set()
+            self._record(set())
         latest.save(self._layout, self._env)
         self._roster = latest
         self._balance()
@@ -119,22 +127,43 @@ class Coordinator:
         async with contextlib.aclosing(Survey(self._env)) as survey:
             while True:
                 urls = self._roster.urls()
-                answers = await survey.ask(urls, self._roster.authority)
+                answers = await survey.ask({*urls, *self._named}, self._roster.authority)
                 before, silent = silent, set(urls) - answers.keys()
                 self._unhealthy = before & silent  # twice in a row
-                self._balance()
-                self._learn(*answers.values())
+                self._judge(answers)
                 await asyncio.sleep(RETRY_S if silent - before else PERIOD_S)
+
+    def _judge(self, answers: split.Answers) -> None:
+        known, now = self._roster, self._env.clock.monotonic()
+        self._rivals = split.rivals(known, answers, self._rivals)
+        if serves := split.serves(known, answers):
+            self._named = ()
+            self._record(self._rivals)
+        if serves or not self._rivals:
+            self._unchallenged = now
+        self._balance()
+        waited_s = now - self._unchallenged
+        self._learn(split.choose(known, answers, named=self._named, recorded=bool(self._recorded), waited_s=waited_s))
+
+    def _record(self, rivals: set[str]) -> None:
+        for name in sorted(rivals - self._recorded):
+            log.error('the cluster is split', err=split.alarm(name))
+        if rivals != self._recorded:
+            split.save(self._layout, self._env, rivals)
+            self._recorded = rivals
 
     async def _work(self) -> NoReturn:
         while True:
             self._changed.clear()
             info = self._info.store.get(f'{NAMESPACE}/{NAME}') or {}
             published = verified(info.get('data') or {}, self._roster.authority)
-            self._learn(published)
+            if published and published.epoch == self._roster.epoch:
+                self._learn(newest(self._roster, published))
             try:
                 settled = await self._duties.perform(self._roster, published=published == self._roster)
                 await self._report()
+                await self._apply_taints()
+                programs.follow(self._layout, self._roster, self._env)
             except (ClientError, ClusterError, JoinError, StoreError) as e:
                 log.warning('duties failed', err=str(e))
                 settled = False
@@ -148,3 +177,14 @@ class Coordinator:
             labels = {ROLE_LABEL: ''} if self._layout.is_server else {}
             patch = {'metadata': {'annotations': {KEYS_ANNOTATION: generation}, 'labels': labels}}
             await self._client.patch(NODES, self._layout.machine, patch)
+
+    async def _apply_taints(self) -> None:
+        """Once for each start of a server. A node agent may set taints only when it creates its Node."""
+        if self._tainted or (node := self._node.store.get(self._layout.machine)) is None:
+            return
+        have, wanted = node['spec'].get('taints') or [], [taint_of(text) for text in self._layout.node_taints]
+        ours = {(taint['key'], taint['effect']) for taint in (*wanted, taint_of(NO_PODS_TAINT))}
+        others = [taint for taint in have if (taint['key'], taint['effect']) not in ours]
+        if wanted or others != have:
+            await self._client.update(NODES, node | {'spec': node['spec'] | {'taints': others + wanted}})
+        self._tainted = True

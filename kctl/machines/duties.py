@@ -13,7 +13,7 @@ from kclient.errors import AlreadyExists
 from kcore.meta.gvk import SECRETS
 from kctl.local.layout import ClusterError, MachineLayout
 from kctl.local.status import kill_component
-from kctl.machines import keys, members
+from kctl.machines import keys, members, programs
 from kctl.machines.grants import ROSTER_READERS
 from kctl.machines.keys import SharedKeys
 from kctl.machines.plan import ServerPlan, credentials, entry
@@ -69,6 +69,8 @@ class ServerDuties:
             await self._install(roster.keys)
         if not published or self._amend(roster.model_copy(deep=True)) != roster:
             await change(self._client, lay, self._amend)
+        elif roster.machine_programs == lay.machine_programs:
+            programs.announced(lay, self._env)
         if lay.machine in roster.signals:
             await self._signal()
         if lay.stores and len(roster.servers) >= 3:
@@ -88,6 +90,8 @@ class ServerDuties:
         listed = roster.servers.get(lay.machine, own)
         if listed.uid == lay.uid and lay.uid not in roster.removed:
             roster.servers[lay.machine] = listed.model_copy(update=own.model_dump())
+        if programs.is_pending(lay, self._env):
+            roster.machine_programs = lay.machine_programs
         authority = self._env.disk.read(lay.pki / 'ca.crt').decode()
         if roster.keys == self.generation and _end(authority) > _end(roster.authority):
             roster.authority = authority

@@ -19,16 +19,16 @@ from kcore.env import Env
 from kcore.meta.objects import get_path
 from kcore.tasks import start
 from kctl.local.cluster import check_ports, check_storage, has_own_store
-from kctl.local.components import SECRET_KEYS, TOKEN_KEY, Plan, everyone
+from kctl.local.components import Plan, everyone
 from kctl.local.layout import PORT_BASE, ClusterError, Layout, MachineLayout, join
-from kctl.local.pki import Authority
-from kctl.machines import retirement
+from kctl.machines import overview, retirement, split
+from kctl.machines.greeting import say
 from kctl.machines.keys import SharedKeys
 from kctl.machines.members import store_client
 from kctl.machines.plan import ServerPlan, entry
 from kctl.machines.roster import FILE as ROSTER_FILE
-from kctl.machines.roster import Roster, survey
-from kctl.machines.settings import Options
+from kctl.machines.roster import Roster
+from kctl.machines.settings import Options, how_to_move
 from knode.removal import remove_tree
 from kstore import server as store_server
 from kstore.client import StoreClient
@@ -42,14 +42,11 @@ STORE_START_S = 60.0
 
 def new_cluster(data: Path, options: Options, env: Env) -> MachineLayout:
     layout = options.new_machine(Layout(data, port_base=options.port_base or PORT_BASE), env, server=True)
-    layout = replace(layout, name=layout.machine)
+    layout = replace(layout, name=layout.machine, machine_programs=options.machine_programs or 'refuse')
     check_storage(layout, env, new=True)
     if env.disk.exists(data / ROSTER_FILE) and env.disk.exists(layout.pki):
         remove_tree(layout.pki)  # a failed join has left the keys of another cluster
     Plan(layout, env).prepare()
-    authority = Authority(layout.pki, env)
-    authority.signing_key(TOKEN_KEY)
-    authority.secret_keys(SECRET_KEYS)
     begin_epoch(layout, env)
     layout.save(env)
     return layout
@@ -63,18 +60,24 @@ def begin_epoch(layout: MachineLayout, env: Env, before: Roster | None = None) -
         epoch=max(int(env.clock.wall().timestamp()), before.epoch + 1 if before else 0),
         name=layout.context.removeprefix('kubeling-'), port_base=layout.port_base,
         authority=keys.files['ca.crt'], keys=keys.generation,
+        machine_programs=layout.machine_programs,
         servers={layout.machine: entry(layout)}, removed=before.removed if before else [],
     ).save(layout, env)  # fmt: skip
     env.disk.remove(layout.data / retirement.FILE)
+    split.save(layout, env, ())
 
 
 async def recover(old: MachineLayout, options: Options, env: Env) -> MachineLayout:
     """Continue alone, with everything that this server's store member has. Raises ClusterError."""
     if not old.stores:
         raise ClusterError('this server uses an external store; recover that with its own tools.')
-    roster = Roster.load(old, env)
-    if serving := await survey(roster.urls(without=old.machine), roster.authority, env):
-        raise ClusterError(f'the cluster still works at {min(serving)}; start this server without --recover.')
+    try:
+        roster = Roster.load(old, env)
+    except ClusterError:
+        roster = None
+        say(f'! Without {ROSTER_FILE}, this server cannot ask whether other servers still work.')
+    else:
+        _check_others(old, await overview.servers(old, env), moves=options.address not in (None, old.ip))
     layout = replace(options, address=options.address or old.ip).new_machine(old, env, server=True)
     shutil.copytree(old.store_data(1), layout.store_data(1), ignore=shutil.ignore_patterns('wal.before-recover'))
     address = join(layout.address('store', 1))
@@ -82,6 +85,25 @@ async def recover(old: MachineLayout, options: Options, env: Env) -> MachineLayo
     begin_epoch(layout, env, roster)
     layout.save(env)
     return layout
+
+
+def _check_others(old: MachineLayout, found: overview.Overview, *, moves: bool) -> None:
+    """Refuse if other servers are known not to be lost; else say what is known. Raises ClusterError."""
+    silent = {name: contact for name, contact in sorted(found.silent.items()) if name != old.machine}
+    if found.rivals:
+        raise ClusterError(f'{min(found.rivals)} has been recovered already; join it, or stop it first.')
+    if found.apis:
+        remedy = how_to_move(old) if moves else 'start this server without --recover.'
+        raise ClusterError(f'the cluster still works at {min(found.apis)}; {remedy}')
+    for name, contact in silent.items():
+        if contact.expires and contact.problem:
+            raise ClusterError(f'{name} is not lost: {contact.problem}.')
+    if silent:
+        total = len(found.roster.servers)
+        say(f'! This server reaches {total - len(silent)} of {total} store members, its own included.')
+        for name, contact in silent.items():
+            say(f'  {name}: {contact.problem or "its store member gives no status"}.')
+        say('  If those servers are only cut off, they go on as a separate cluster, whose writes this one lacks.')
 
 
 async def take_over(old: Layout, options: Options, env: Env) -> MachineLayout:

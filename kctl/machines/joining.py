@@ -11,7 +11,7 @@ from kcore.env import Env
 from kcore.meta.gvk import NODES, SECRETS
 from kctl.local.cluster import check_storage
 from kctl.local.layout import ClusterError, Layout, MachineLayout
-from kctl.machines import keys, members, retirement
+from kctl.machines import keys, members, retirement, split
 from kctl.machines.duties import GENERATION_FILE
 from kctl.machines.overview import address_of
 from kctl.machines.plan import credentials
@@ -29,7 +29,11 @@ async def join(base: Layout, options: Options, found: Discovery, env: Env, *, se
     roster = verified(found.data, found.authority.decode())
     if roster is None:
         raise ClusterError('that cluster was not started by `kctl server`, so no server can join it.')
-    base = replace(base, name=roster.name, port_base=roster.port_base)
+    base = replace(base, name=roster.name, port_base=roster.port_base, machine_programs=roster.machine_programs)
+    if options.machine_programs not in (None, roster.machine_programs):
+        raise ClusterError(
+            f'that cluster has --machine-programs {roster.machine_programs}; join it without the option.'
+        )
     if isinstance(base, MachineLayout):  # it may come from another cluster
         base = replace(base, storage='', network='')
     async with Client(found.access, env, user_agent='kctl/join') as client:
@@ -54,6 +58,7 @@ async def join(base: Layout, options: Options, found: Discovery, env: Env, *, se
             layout = await members.enrol(layout, env)
     layout.save(env)
     env.disk.remove(layout.data / retirement.FILE)
+    split.save(layout, env, ())
     return layout
 
 

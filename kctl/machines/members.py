@@ -8,6 +8,7 @@ from collections.abc import Iterable, Mapping
 from typing import Any
 
 from kcore.env import Env
+from kctl.local import intact
 from kctl.local.components import Plan
 from kctl.local.layout import ClusterError, Layout, MachineLayout, join
 from kctl.local.repair import ASK_TIMEOUT_S, POLL_S, agreed
@@ -57,7 +58,7 @@ async def enrol(layout: MachineLayout, env: Env) -> MachineLayout:
     roster, own = Roster.load(layout, env), join(layout.address('store', 1))
     others = [roster.store(server) for name, server in roster.servers.items() if name != layout.machine]
     if not others:
-        raise ClusterError(f'no other server has a copy of {layout.store_data(1)}; `kctl restore` reads a backup.')
+        raise ClusterError(f'no other server has a copy of {layout.store_data(1)}; put it back, or {intact.RESTORE}.')
     if all(reasons := await asyncio.gather(*(closed(address, env) for address in others))):
         raise ClusterError(f'the store at {reasons[0]}.')
     layout = layout.with_member(1, new_id(env))

@@ -8,7 +8,7 @@ from kctl.local.components import everyone
 from kctl.local.layout import ClusterError, MachineLayout
 from kctl.local.lock import exclusive
 from kctl.local.repair import CATCH_UP_TIMEOUT_S, restart
-from kctl.machines import members, overview
+from kctl.machines import members, overview, report
 from kctl.machines.plan import api_client, require_server
 from kctl.machines.roster import change
 from kctl.printers import aligned
@@ -21,7 +21,7 @@ async def show(layout: MachineLayout, env: Env) -> None:
         for table in await status.capabilities(layout, env):
             print(f'\n{table}')
         print()
-        await overview.show(layout, env)
+        await report.show(layout, env)
         await status.show_etcd(layout, env)
 
 

@@ -1,4 +1,4 @@
-"""`kctl machines`: the state of every machine, and which failures the cluster would survive.
+"""The state of every machine as one server sees it, and which failures the cluster would survive.
 
 Store members and API servers are asked one by one, so the overview also works after the majority is lost.
 """
@@ -8,25 +8,26 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from dataclasses import dataclass, field
+from itertools import combinations
 
 from kcore.env import Env
 from kcore.meta.gvk import NODES, PODS
-from kcore.meta.machines import NETWORK_ANNOTATION
-from kcore.meta.objects import Obj, annotations_of, condition_is, get_path, is_pod_finished, name_of
-from kcore.meta.times import human_duration, parse_time
+from kcore.meta.objects import Obj, get_path, is_pod_finished, name_of
 from kctl.local.layout import MachineLayout
 from kctl.local.status import LEASE_OF, lease_holder
-from kctl.machines.members import CONNECT_S, Status, closed, promotions, store_client
+from kctl.machines import split
+from kctl.machines.members import CONNECT_S, Status, promotions, store_client
 from kctl.machines.plan import api_client
+from kctl.machines.probe import Contact, probe
 from kctl.machines.roster import Roster, newest, survey
 from kctl.machines.versions import Release
-from kctl.printers import aligned
 from kstore.errors import StoreError
 
 POLL_S = 0.25
-COLUMNS = ('MACHINE', 'ADDRESS', 'STORE', 'API', 'MANAGER', 'NODE', 'PODS', 'NETWORK', 'VERSION', 'AGE')
+DISABLING = frozenset({'DISK_FULL', 'CORRUPT'})
+"""Alarms of a member that cannot help to commit."""
 
 
 def address_of(node: Obj) -> str:
@@ -40,6 +41,10 @@ class Overview:
     """By server: the members that answered."""
     apis: set[str] = field(default_factory=set)
     """The servers whose API answered."""
+    silent: dict[str, Contact] = field(default_factory=dict)
+    """By server: what a connection tells about the members that did not answer."""
+    rivals: set[str] = field(default_factory=set)
+    """Servers that have become a separate cluster; see `split`."""
     manager: str | None = None
     nodes: dict[str, Obj] = field(default_factory=dict)
     pods: Counter[str] = field(default_factory=Counter)
@@ -62,8 +67,24 @@ class Overview:
     @property
     def spare(self) -> int:
         """How many more voters may fail; negative after the majority is lost. With an external store: API servers."""
-        voters = len(self.membership['voters'])
-        return len(self.voting) - (voters // 2 + 1) if voters else len(self.apis) - 1
+        if not self.membership['voters']:
+            return len(self.apis) - 1
+        failures = (names for count in range(len(self.voting) + 1) for names in combinations(self.voting, count))
+        return next(len(names) for names in failures if not self.commits_without(names)) - 1
+
+    def commits_without(self, failed: Collection[str]) -> bool:
+        """Whether one of the other voters, as the leader, would reach a majority that can write."""
+        able = [n for n in self.voting if n not in failed and DISABLING.isdisjoint(self.stores[n]['alarms'])]
+        return any(sum(self._linked(one, other) for other in able) >= self._majority for one in able)
+
+    @property
+    def _majority(self) -> int:
+        return len(self.membership['voters']) // 2 + 1
+
+    def _linked(self, one: str, other: str) -> bool:
+        """A member of release 0.2 does not say whom it reaches."""
+        pairs = ((self.stores[a], self.stores[b]['member']) for a, b in ((one, other), (other, one)))
+        return one == other or all(member in status.get('reaches', [member]) for status, member in pairs)
 
     def settled(self, layout: MachineLayout) -> bool:
         """Whether this server's API answers, the leader replicates to its member, and no promotion is due."""
@@ -81,63 +102,76 @@ class Overview:
         return found
 
     def tolerance(self) -> str:
+        """What may fail now; then a line for each fault, and advice."""
         voters, up = len(self.membership['voters']), len(self.voting)
         if not voters:
             return f'The store is external. {len(self.apis)} of {len(self.roster.servers)} API servers answer.'
-        count = f'{up} of {voters} voting members answer'
+        faults = list(self.faults())
+        if up < self._majority:
+            head = f'This server reaches {up} of {voters} voting members, which is no majority.'
+            return '\n'.join((head, *faults, *self._without_majority()))
         if self.spare < 0:
-            return (
-                f'The store has lost its majority: {count}. Pods keep running, but the API is unavailable.\n'
-                'Start the missing servers. If they are lost for good, stop this one and run `kctl server --recover`.'
-            )
-        if self.spare:
-            return f'Any {"one server" if self.spare == 1 else f"{self.spare} servers"} may fail now: {count}.'
-        remedy = 'Three servers survive the loss of one.' if up == voters else 'Start or remove the missing server.'
-        return f'The API stops if {" or ".join(self.voting)} fails. {remedy}'
-
-    def table(self, env: Env) -> str:
-        return aligned([COLUMNS, *(tuple(cell or '-' for cell in self._row(r, env)) for r in self.releases())])
-
-    def _row(self, release: Release, env: Env) -> Iterator[str]:
-        name = release.machine
-        server, node = self.roster.servers.get(name), self.nodes.get(name)
-        yield name
-        if server is None:
-            yield from (address_of(node or {}), '', '', '')
+            head = f'The store cannot commit, although {up} of {voters} voting members answer.'
+        elif self.spare:
+            some = 'one server' if self.spare == 1 else f'{self.spare} servers'
+            head = f'Any {some} may fail now: {up} of {voters} voting members answer.'
         else:
-            manager = 'leads' if name == self.manager else 'standby'
-            yield from (server.ip, self._store(name) if server.member else 'external')
-            yield from ('ok', manager) if name in self.apis else ('unavailable', '')
-        if node is None:
-            yield from ('', '', '', release.version, '')
-            return
-        cordoned = ',SchedulingDisabled' if node['spec'].get('unschedulable') else ''
-        age = env.clock.wall() - parse_time(node['metadata']['creationTimestamp'])
-        yield ('Ready' if condition_is(node, 'Ready') else 'NotReady') + cordoned
-        yield from (str(self.pods[name]), annotations_of(node).get(NETWORK_ANNOTATION, ''), release.version)
-        yield human_duration(age.total_seconds())
+            needed = ' or '.join(name for name in self.voting if not self.commits_without([name]))
+            head = f'The API stops if {needed} fails.' + ('' if faults else ' Three servers survive the loss of one.')
+        return '\n'.join((head, *faults))
 
-    def _store(self, name: str) -> str:
-        if name not in self.stores:
-            return 'unreachable'
-        role = 'leader' if name == self.leader else 'follower' if name in self.voting else 'learner'
-        return ','.join((role, *self.stores[name]['alarms']))
+    def faults(self) -> Iterator[str]:
+        for name, contact in sorted(self.silent.items()):
+            if name in self.apis and contact.expires is None:
+                yield f'  {name}: the server runs, but {contact.problem}; `kctl cluster status` there says why.'
+            else:
+                yield f'  {name}: {contact.problem or "its store member accepts connections, but gives no status"}.'
+        for name in sorted(self.rivals - self.silent.keys()):
+            yield f'  {name}: it is a separate cluster.'
+        for name in self.voting:
+            for alarm in sorted(DISABLING.intersection(self.stores[name]['alarms'])):
+                yield f'  {name}: its store member has the alarm {alarm}; docs/operations.md has the remedy.'
+        for one, other in combinations(self.voting, 2):
+            if not self._linked(one, other):
+                yield f'  {one} and {other}: their store members do not reach each other.'
+
+    def _without_majority(self) -> Iterator[str]:
+        """A server that is cut off sees the same as one whose peers are lost."""
+        if self.apis:
+            yield f'The API still answers at {min(self.apis)}, so the cluster has a majority.'
+        elif self.rivals:
+            yield f'{min(self.rivals)} has been recovered already.'
+        elif any(contact.expires for contact in self.silent.values()):
+            yield 'Pods keep running. A member that runs is not lost, so mend the fault above instead of recovering.'
+        else:
+            yield 'Pods keep running. The others may still work without this server: run `kctl machines` there first.'
+            if self.voting:
+                yield f'Only if they are lost for good, stop {self.voting[0]} and run `kctl server --recover` there.'
+                yield 'That loses the writes which it has not received.'
 
 
 async def servers(layout: MachineLayout, env: Env) -> Overview:
     """The overview without Nodes and pods."""
-    roster = Roster.load(layout, env)
-    stores: dict[str, Status] = {}
+    known = Roster.load(layout, env)
+    found = Overview(known)
 
     async def ask(name: str) -> None:
+        address = known.store(known.servers[name])
         with contextlib.suppress(StoreError):
-            async with store_client(layout, [roster.store(roster.servers[name])], env, CONNECT_S) as store:
-                stores[name] = await store.status()
+            async with store_client(layout, [address], env, CONNECT_S) as store:
+                status = await store.status()
+            if status['cluster'] == known.cluster:
+                found.stores[name] = status
+            return
+        found.silent[name] = await probe(address, env)
 
-    members = asyncio.gather(*map(ask, roster.servers if layout.stores else ()))
-    answers, _ = await asyncio.gather(survey(roster.urls(), roster.authority, env), members)
-    roster = newest(roster, *answers.values())
-    return Overview(roster, stores, {name for name, server in roster.servers.items() if roster.url(server) in answers})
+    members = asyncio.gather(*map(ask, known.servers if layout.stores else ()))
+    answers, _ = await asyncio.gather(survey(known.urls(), known.authority, env), members)
+    found.roster = roster = newest(known, *(r for r in answers.values() if r and r.epoch == known.epoch))
+    found.rivals = split.rivals(roster, answers, split.load(layout, env))
+    found.apis = {name for name, server in roster.servers.items() if roster.url(server) in answers} - found.rivals
+    found.silent = {name: contact for name, contact in found.silent.items() if name in roster.servers}
+    return found
 
 
 async def settled(layout: MachineLayout, env: Env, timeout_s: float) -> Overview:
@@ -158,21 +192,3 @@ async def gather(layout: MachineLayout, env: Env) -> Overview:
         found.pods.update(pod['spec'].get('nodeName') for pod in pods if not is_pod_finished(pod))
         found.manager = await lease_holder(layout, LEASE_OF['manager-leader'], env)
     return found
-
-
-async def show(layout: MachineLayout, env: Env) -> bool:
-    """Returns whether the cluster serves."""
-    found = await gather(layout, env)
-    print(f'{found.table(env)}\n\n{found.tolerance()}')
-    ports = [
-        (address_of(node), port + offset)
-        for node in found.nodes.values()
-        if condition_is(node, 'Ready') and (port := get_path(node, 'status.daemonEndpoints.kubeletEndpoint.Port'))
-        for offset in range(2 if NETWORK_ANNOTATION in annotations_of(node) else 1)
-    ]
-    for (host, port), why in zip(
-        ports, await asyncio.gather(*(closed(address, env) for address in ports)), strict=True
-    ):
-        if why:
-            print(f'! The node agent at {host}:{port} cannot be reached from here.')
-    return bool(found.apis)

@@ -15,6 +15,7 @@ from kcore.meta.revocation import SERVER_GROUP
 from kctl.local.components import Plan
 from kctl.local.layout import HEALTHZ_PORT, LOCALHOST, ClusterError, Layout, MachineLayout, join
 from kctl.local.pki import Authority, Leaf
+from kctl.machines import keys
 from kctl.machines.roster import UID_LABEL, Roster, Server
 from knode import userns
 from knode.join import Credentials
@@ -41,7 +42,7 @@ def load_machine(data: Path, env: Env) -> MachineLayout:
     if layout is None:
         raise ClusterError(f'neither `kctl server` nor `kctl agent` has run in {data}; name its --data-dir.')
     if not isinstance(layout, MachineLayout):
-        raise ClusterError(f'{data} holds a cluster of one machine; `kctl server` makes it the first of several.')
+        raise ClusterError(f'{data} belongs to `kctl cluster up`, and this command is for machines of `kctl server`.')
     return layout
 
 
@@ -65,6 +66,10 @@ class _MachinePlan(Plan):
             'take-over': '',
             'labels': f'{lay.labels},{UID_LABEL}={lay.uid}',
         }
+        if taints := lay.node_taints:
+            flags['register-with-taints'] = ','.join(taints)
+        if lay.disable_agent:
+            flags['pods'] = '0'
         if lay.network:
             flags['machine-network'] = lay.network
         # A pod that listened on 0.0.0.0 of the machine would answer for the pods of other machines.
@@ -90,9 +95,11 @@ class AgentPlan(_MachinePlan):
 
 
 class ServerPlan(_MachinePlan):
+    _keys = tuple(name for name in keys.FILES if not name.endswith('-bridge.crt'))
+
     @cached_property
     def _authority(self) -> Authority:
-        return Authority(self._layout.pki, self._env, group=SERVER_GROUP + self._layout.uid)
+        return Authority(self._pki, self._env, group=SERVER_GROUP + self._layout.uid)
 
     @cached_property
     def _roster(self) -> Roster:
@@ -107,10 +114,13 @@ class ServerPlan(_MachinePlan):
     def _admin_urls(self) -> list[str]:
         return [self._layout.api_urls()[-1], *self._roster.urls()]
 
+    def _public_urls(self) -> list[str]:
+        return self._roster.urls()
+
     def _store_flags(self, n: int) -> dict[str, str]:
         flags = super()._store_flags(n) | {
             'peers': ','.join(f'{member}={join(address)}' for member, address in self.members().items()),
-            'cluster': f'kubeling-{self._roster.epoch}',
+            'cluster': self._roster.cluster,
         }
         if len(self.members()) == 1:
             del flags['join']

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+from collections.abc import Iterable
 from dataclasses import replace
 
 from kclient.api import Client
@@ -14,7 +15,7 @@ from kclient.errors import AlreadyExists, Conflict, NotFound, TooManyRequests
 from kclient.kubeconfig import load
 from kcore.env import Env
 from kcore.meta import revocation
-from kcore.meta.gvk import CONFIGMAPS, NODES, PODS
+from kcore.meta.gvk import CONFIGMAPS, NODES, PERSISTENTVOLUMES, PODS
 from kcore.meta.objects import (
     Obj,
     condition_is,
@@ -31,6 +32,7 @@ from kcore.meta.objects import (
 from kctl.local.layout import ClusterError, MachineLayout, join
 from kctl.machines import members, overview
 from kctl.machines.greeting import say
+from kctl.machines.report import agent_of
 from kctl.machines.roster import REMOVED_MAX, UID_LABEL, Roster, change
 
 POLL_S = 0.5
@@ -43,23 +45,26 @@ async def remove(layout: MachineLayout, name: str, env: Env, *, force: bool, tim
     found = await overview.gather(layout, env)
     _check(found, layout.machine, name)
     roster, server, node = found.roster, found.roster.servers.get(name), found.nodes.get(name, {})
-    agent = overview.address_of(node), get_path(node, 'status.daemonEndpoints.kubeletEndpoint.Port') or 0
-    alive = condition_is(node, 'Ready') and not await members.closed(agent, env)
+    agent = agent_of(node)
+    alive = name not in found.rivals and condition_is(node, 'Ready') and not await members.closed(agent, env)
     # A node sets its own labels, so its word does not count for the uid of another server.
     uid = server.uid if server else labels_of(node).get(UID_LABEL, '')
     if any(other.uid == uid for other in roster.servers.values() if other is not server):
         uid = ''
     if not (alive or force or uid in roster.removed):
-        raise ClusterError(f'{name} does not answer, and its pods may still run; switch it off, then add --force.')
-    access = replace(
-        load(layout.kubeconfig, env), servers=(*layout.api_urls()[:1], *roster.urls(without=name)), origin=None
-    )
+        raise ClusterError(
+            f'{name} does not answer here, and its pods may still run; switch it off, then add --force. '
+            'The volumes on its disk are unavailable after that, until it joins again.'
+        )
+    urls = (roster.url(roster.servers[other]) for other in sorted(found.apis - {name}))
+    access = replace(load(layout.kubeconfig, env), servers=(*layout.api_urls()[:1], *urls), origin=None)
     async with Client(access, env, user_agent='kctl') as client:
+        claims = stranded((await client.list(PERSISTENTVOLUMES)).items, name)
         if alive:
             await drain(client, name, force=force, timeout_s=timeout_s)
             say(f'✓ {name} is drained')
         if server and server.member:
-            others = (roster.store(other) for other in roster.servers.values() if other is not server)
+            others = (roster.store(roster.servers[other]) for other in found.stores if other != name)
             async with members.store_client(layout, others, env) as store:
                 await members.leave(store, join(roster.store(server)))
             say(f'✓ {name} has left the store')
@@ -67,15 +72,37 @@ async def remove(layout: MachineLayout, name: str, env: Env, *, force: bool, tim
         stopped = alive and await _stopped(agent, env)
         await _forget(client, name, uid)
     say(f'✓ {name} is removed, and its certificates are revoked')
+    if claims:
+        say(
+            f'! The volumes of these claims stay on {name}, so their pods cannot start: {", ".join(claims)}.\n'
+            f'  To use the data, join a machine named {name} that has its `persistent-volumes` directory.\n'
+            '  To give the data up, delete the claim and then its pod.'
+        )
     if server:
+        say('! Copies of its kubeconfig are void; `kctl cluster kubeconfig --user NAME` prints one that lasts.')
         say((await overview.settled(layout, env, STOP_S)).tolerance())
     if server and not stopped:
         say(f"! {name} still holds the cluster's keys. `kctl cluster rotate --authorities --forget-old` voids them.")
 
 
+def stranded(volumes: Iterable[Obj], name: str) -> list[str]:
+    """The claims whose volumes are bound to this node alone."""
+    return sorted(
+        f'{claim["namespace"]}/{claim["name"]}'
+        for volume in volumes
+        if (claim := get_path(volume, 'spec.claimRef')) and get_path(volume, 'status.phase') == 'Bound'
+        if (terms := get_path(volume, 'spec.nodeAffinity.required.nodeSelectorTerms'))
+        if all(any(_only(rule, name) for rules in term.values() for rule in rules or ()) for term in terms)
+    )
+
+
+def _only(rule: Obj, name: str) -> bool:
+    return rule['operator'] == 'In' and rule.get('values') == [name]
+
+
 def _check(found: overview.Overview, here: str, name: str) -> None:
     if not found.apis:
-        raise ClusterError(found.tolerance())
+        raise ClusterError(f'no API server answers here. {found.tolerance()}')
     if name not in (names := [release.machine for release in found.releases()]):
         raise ClusterError(f'there is no machine {name}; the cluster has {", ".join(names)}.')
     if name == here:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from kcore.env import Env
-from kctl.local.layout import Layout, MachineLayout
+from kctl.local.layout import ClusterError, Layout, MachineLayout
 from kctl.machines.roster import Roster
 from knode.removal import remove_tree
 
@@ -11,11 +11,16 @@ FILE = 'retired'
 REMOVED = 'this machine was removed from its cluster'
 
 
+class Retired(ClusterError):
+    exit_code = 3
+    """The systemd unit does not restart a machine that exits with this code."""
+
+
 def verdict(layout: MachineLayout, known: Roster, latest: Roster) -> str:
     """Why the machine must retire; empty if it need not."""
     if layout.uid in latest.removed:
         return REMOVED
-    if layout.is_server and latest.epoch > known.epoch:
+    if layout.is_server and latest.epoch != known.epoch:
         return f'the cluster was recovered or restored on {next(iter(latest.servers))}, without this server'
     if (namesake := latest.servers.get(layout.machine)) and namesake.uid != layout.uid:
         return f'the name {layout.machine} is taken by the server at {namesake.ip}'
@@ -37,4 +42,11 @@ def finish(layout: MachineLayout, env: Env) -> str:
         env.disk.remove(layout.kubeconfig)
         remove_tree(layout.pki)
     again = 'server --join' if layout.is_server else 'agent --server'
-    return f'{why}; `kctl {again} URL` with a token joins it again.'
+    text = f'{why}; `kctl {again} URL` with a token joins it again.'
+    if why == REMOVED or not layout.stores:
+        return text
+    return (
+        f'{text} {layout.store_data(1)} still holds the store as it was here, and may have writes that the running '
+        'cluster lacks. To return to that state instead, stop the servers of that cluster and run '
+        '`kctl server --recover` here.'
+    )

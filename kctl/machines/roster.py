@@ -22,6 +22,7 @@ from kclient.retry import retry_on_conflict
 from kcore.env import Env
 from kcore.meta.gvk import CONFIGMAPS, SECRETS
 from kcore.meta.jointoken import SIGNATURE, detached_signature
+from kcore.statefile import seal, unseal
 from kctl.local.layout import PORTS, ClusterError, Layout
 from kctl.local.pki import Authority, signed_by
 from kctl.verbs.token import ROSTER_ENTRY, description
@@ -61,6 +62,12 @@ class Roster(BaseModel, extra='allow'):
     """Uids."""
     signals: dict[str, tuple[str, str]] = {}
     """Server → component and signal: requests of `kctl cluster kill`."""
+    machine_programs: str = 'allow'
+
+    @property
+    def cluster(self) -> str:
+        """The name of the store's cluster. Members and clients refuse those of another epoch."""
+        return f'kubeling-{self.epoch}'
 
     @property
     def order(self) -> tuple[int, int]:
@@ -79,15 +86,18 @@ class Roster(BaseModel, extra='allow'):
         return [self.url(server) for name, server in self.servers.items() if name != without]
 
     def save(self, layout: Layout, env: Env) -> None:
-        env.disk.replace(layout.data / FILE, self.model_dump_json(indent=2).encode())
+        env.disk.replace(layout.data / FILE, seal(self.model_dump_json(indent=2).encode()))
 
     @staticmethod
     def load(layout: Layout, env: Env) -> Roster:
         """Raises ClusterError."""
         try:
-            return Roster.model_validate_json(env.disk.read(layout.data / FILE))
+            return Roster.model_validate(unseal(env.disk.read(layout.data / FILE)))
         except (FileNotFoundError, ValueError) as e:
-            raise ClusterError(f'{layout.data / FILE} is missing or damaged; copy it from another machine.') from e
+            raise ClusterError(
+                f'{layout.data / FILE} is missing or damaged; copy it from another machine of the cluster. '
+                'If this is its only server, `kctl server --recover` writes a new one.'
+            ) from e
 
 
 def verified(data: Mapping[str, str], authority: str) -> Roster | None:

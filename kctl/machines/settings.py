@@ -14,6 +14,7 @@ import psutil
 from kapi.storage.urls import DRIVERS
 from kcore.env import Env
 from kcore.meta import names
+from kctl.backup import options as backups
 from kctl.local.cluster import check_ports, has_own_store
 from kctl.local.components import everyone
 from kctl.local.images import parse_sources
@@ -35,6 +36,9 @@ class Options:
     storage: str | None = None
     network: str | None = None
     labels: str | None = None
+    taints: tuple[str, ...] | None = None
+    disable_agent: bool | None = None
+    machine_programs: str | None = None
     image_sources: str | None = None
     registry_mirrors: tuple[str, ...] | None = None
     insecure_registries: tuple[str, ...] | None = None
@@ -62,6 +66,7 @@ class Options:
             'members': (new_id(env),) * stores, 'shared_api_port': False,
         }  # fmt: skip
         layout = self.applied(MachineLayout(**known | own))
+        self.check_backups(layout, env)
         check_addresses(layout)
         return layout
 
@@ -69,7 +74,9 @@ class Options:
         """The layout with the options that may change between starts. Raises ClusterError for the others."""
         self._check()
         given: dict[str, Any] = {name: value for name, value in asdict(self).items() if value is not None}
-        for name, have in (('name', layout.machine), ('address', layout.ip), ('port_base', layout.port_base)):
+        if (address := given.pop('address', layout.ip)) != layout.ip and layout.is_server:
+            raise ClusterError(f'the --address of this server, {layout.ip}, cannot be changed; {how_to_move(layout)}')
+        for name, have in (('name', layout.machine), ('port_base', layout.port_base)):
             if given.pop(name, have) != have:
                 raise ClusterError(f'the --{name.replace("_", "-")} of this machine is {have}, and cannot be changed.')
         if self.storage and layout.stores:
@@ -80,7 +87,12 @@ class Options:
             given['storage'] = normalized(self.storage)
         if self.image_sources is not None:
             given['image_sources'] = parse_sources(self.image_sources)
-        return replace(layout, **given)
+        return replace(layout, ip=address, **given)
+
+    def check_backups(self, layout: Layout, env: Env) -> None:
+        """Saved options never stop a start: their directory may be mounted later. Raises ClusterError."""
+        if any(name.startswith('backup_') and value is not None for name, value in asdict(self).items()):
+            backups.check(layout, env)
 
     def _check(self) -> None:
         schemes = tuple(f'{scheme}://' for scheme in DRIVERS if scheme != 'memory')
@@ -94,10 +106,21 @@ class Options:
                 raise ClusterError(f'--tls-san: {name!r} is neither a host name nor an IP address.')
 
 
+def how_to_move(layout: MachineLayout) -> str:
+    return (
+        f'to move it, run `kctl machines remove {layout.machine} --force` on another server, and then '
+        '`kctl server --join URL --address NEW` here with a new token. '
+        'The only server of a cluster moves with `kctl server --recover --address NEW`.'
+    )
+
+
+def own_addresses() -> list[str]:
+    return [address for addresses in _interfaces().values() for address in addresses]
+
+
 def check_addresses(layout: MachineLayout) -> None:
     """Raises ClusterError."""
-    own = [address for addresses in _interfaces().values() for address in addresses]
-    if layout.ip not in own:
+    if layout.ip not in (own := own_addresses()):
         has = ', '.join(own) or 'none'
         raise ClusterError(f'{layout.ip} is not an IPv4 address at which other machines reach this one; it has {has}.')
     check_ports(layout, everyone(layout))

@@ -49,8 +49,12 @@ async def check(layout: MachineLayout, env: Env) -> None:
 def hindrance(found: overview.Overview, machine: Release) -> str:
     if why := obstacle(machine._replace(version=__version__), (r for r in found.releases() if r.version)):
         return why
-    if machine.machine in found.voting and not found.spare and len(found.membership['voters']) > 2:
-        return 'another server is down, so the store would lose its majority'
+    if (
+        len(found.membership['voters']) > 2
+        and machine.machine in found.voting
+        and not found.commits_without([machine.machine])
+    ):
+        return 'another server is down or has a fault, so the store would lose its majority'
     return ''
 
 

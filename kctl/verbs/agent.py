@@ -19,9 +19,9 @@ from kcore import imports
 from kcore.env import Env
 from kctl.local.images import image_options, node_flags, parse_sources
 from kctl.local.layout import ADDRESSES, DNS_PORT, NEW_SOURCES, OLD_SOURCES, ClusterError, Layout, MachineLayout
-from kctl.verbs.lib.clusters import AGENT_DATA, one_line_errors
+from kctl.verbs.lib.clusters import AGENT_DATA, DIRECTORY, NOT_EMPTY, configurable, one_line_errors
 from kctl.verbs.lib.errors import CliError
-from kctl.verbs.lib.machines import install, options_follow_subcommand, secret_from
+from kctl.verbs.lib.machines import NODE_TAINT, install, options_follow_subcommand, secret_from
 from kctl.verbs.token import ROSTER_ENTRY
 
 if TYPE_CHECKING:
@@ -50,19 +50,21 @@ TOKEN_FILE = click.option(
 @click.option('--server', 'servers', default='', help='URL of an API server; several with commas.')
 @TOKEN
 @TOKEN_FILE
-@click.option('--name', default='', help="Name of the node; default: the machine's.")
-@click.option('--data-dir', type=click.Path(file_okay=False, path_type=Path), default=AGENT_DATA,
+@click.option('--name', type=NOT_EMPTY, help="Name of the node; default: the machine's.")
+@click.option('--data-dir', type=DIRECTORY, default=AGENT_DATA,
               show_default=True, help='Where the node keeps its credentials and pods.')  # fmt: skip
 @click.option(
     '--listen', '--address', default='', help='HOST[:PORT] of the kubelet API; the host is the address of the node.'
 )
 @click.option('--labels', default='', help='Further node labels, a=b,c=d.')
+@NODE_TAINT
 @click.option(
     '--cluster-dns', default='', help='Address of the Service kube-system/kube-dns, where pods ask for names.'
 )
 @image_options
 @click.pass_context
 @one_line_errors
+@configurable
 def command(
     ctx: click.Context, *, servers: str, token: str, token_file: Path | None, data_dir: Path, **given: Any
 ) -> None:
@@ -78,7 +80,7 @@ def command(
     if not isinstance(Layout.load(data_dir, env), MachineLayout):
         if not urls:
             raise click.UsageError("Missing option '--server'.")
-        joined = Credentials(env, data_dir, '', '').good()
+        joined = Credentials(env, data_dir, '', '').good() and not env.disk.exists(data_dir / 'roster.json')
         found = None if joined else asyncio.run(discover(Invitation(urls, secret()), env))
         if found is None or ROSTER_ENTRY not in found.data:
             ctx.exit(_run_node(urls, found, data_dir, env, **given))
@@ -90,7 +92,7 @@ command.add_command(install)
 
 def _run_machine(
     urls: tuple[str, ...], token: Callable[[], str], data_dir: Path, env: Env, *,
-    name: str, listen: str, labels: str, cluster_dns: str, **images: Any,
+    name: str | None, listen: str, labels: str, cluster_dns: str, **more: Any,
 ) -> None:  # fmt: skip
     """In a cluster of `kctl server`, whose roster also gives the address of the name server."""
     with imports.quickly():
@@ -100,13 +102,13 @@ def _run_machine(
     host, _, port = listen.partition(':')
     if port not in ('', str(KUBELET_PORT)):
         raise CliError(f'--listen: the machines of this cluster use port {KUBELET_PORT}')
-    options = Options(name=name or None, address=host or None, labels=labels or None, **images)
+    options = Options(name=name, address=host or None, labels=labels or None, **more)
     launch.run(launch.Start(data=data_dir.resolve(), server=False, options=options, urls=urls, token=token), env)
 
 
 def _run_node(
     urls: tuple[str, ...], found: Discovery | None, data_dir: Path, env: Env, *,
-    name: str, listen: str, labels: str, cluster_dns: str, **images: Any,
+    name: str | None, listen: str, labels: str, taints: tuple[str, ...] | None, cluster_dns: str, **images: Any,
 ) -> int:  # fmt: skip
     """In any other cluster: a node agent alone. found: None if the node has its credentials."""
     with imports.quickly():
@@ -125,7 +127,8 @@ def _run_node(
     config = NodeConfig.load(
         ['--name', name, '--kubeconfig', str(credentials.kubeconfig), '--data-dir', str(data_dir), '--listen', where,
          '--tls-cert', str(certificate), '--tls-key', str(key), '--client-ca', str(credentials.authority),
-         '--labels', labels, *names(cluster_dns, where), *image_flags(data_dir, env, **images)],
+         '--labels', labels, '--register-with-taints', ','.join(taints or ()),
+         *names(cluster_dns, where), *image_flags(data_dir, env, **images)],
         prog='kctl agent',
     )  # fmt: skip
     return process.main('knode', agent.joined(credentials), config)

@@ -9,6 +9,8 @@ import click
 
 from kcore import imports
 from kcore.env import Env
+from kctl.local import hints
+from kctl.local.layout import ClusterError, Layout, MachineLayout
 from kctl.verbs.lib.clusters import DATA_DIR, one_line_errors
 from kctl.verbs.lib.durations import seconds
 from kctl.verbs.lib.machines import machine_in, options_follow_subcommand
@@ -16,17 +18,18 @@ from kctl.verbs.lib.machines import machine_in, options_follow_subcommand
 
 @click.group('machines', invoke_without_command=True, subcommand_metavar='[remove NAME]')
 @DATA_DIR
+@click.option('-o', '--output', type=click.Choice(['json']), help='Also gives certificate expiry and clock offsets.')
 @click.pass_context
 @one_line_errors
-def command(ctx: click.Context, data_dir: Path) -> None:
+def command(ctx: click.Context, data_dir: Path, output: str | None) -> None:
     """Show the machines of the cluster, its leaders, and what may fail now. Run it on a server."""
     with imports.quickly():
-        from kctl.machines.overview import show  # noqa: PLC0415
+        from kctl.machines.report import show  # noqa: PLC0415
 
     env = Env.real()
     if ctx.invoked_subcommand:
         options_follow_subcommand(ctx)
-    elif not asyncio.run(show(machine_in(data_dir, env, server=True), env)):
+    elif not asyncio.run(show(machine_in(data_dir, env, server=True), env, json=output == 'json')):
         ctx.exit(1)
 
 
@@ -57,6 +60,9 @@ def upgrade(data_dir: Path, *, check: bool, force: bool) -> None:
         from kctl.machines import upgrade as upgrading  # noqa: PLC0415
 
     env = Env.real()
+    if (local := Layout.load(data_dir.resolve(), env)) and not isinstance(local, MachineLayout):
+        down, up = (hints.cluster(local, verb) for verb in ('down', 'up'))
+        raise ClusterError(f'a cluster on one machine changes its release by a restart: `{down}`, then `{up}`.')
     layout = machine_in(data_dir, env)
     if check:
         asyncio.run(upgrading.check(layout, env))

@@ -9,27 +9,36 @@ import click
 
 from kcore import imports
 from kcore.env import Env
+from kctl.backup.options import backup_options
 from kctl.local.images import image_options
 from kctl.local.layout import PORT_BASE_MAX
 from kctl.verbs.agent import TOKEN, TOKEN_FILE, join_token, url
-from kctl.verbs.lib.clusters import data_dir_option, one_line_errors
-from kctl.verbs.lib.machines import install, options_follow_subcommand
+from kctl.verbs.lib.clusters import NOT_EMPTY, configurable, data_dir_option, one_line_errors, programs_option
+from kctl.verbs.lib.machines import NODE_TAINT, install, options_follow_subcommand
 
 
 @click.group('server', invoke_without_command=True, subcommand_metavar='[install]')
 @data_dir_option(Path('.kubeling'))
 @click.option(
-    '--join', default='', metavar='URL', help='Join the cluster of this server. Default: start a new cluster.'
+    '--join', type=NOT_EMPTY, metavar='URL', help='Join the cluster of this server. Default: start a new cluster.'
 )
 @TOKEN
 @TOKEN_FILE
 @click.option('--recover', is_flag=True, help='After most servers are lost for good: continue with this one alone.')
-@click.option('--name', help='Name of the machine and its node. Default: the host name.')
-@click.option('--address', metavar='IP', help='Where the other machines reach this one. Default: found by routing.')
+@click.option('--name', type=NOT_EMPTY, help='Name of the machine and its node. Default: the host name.')
+@click.option(
+    '--address',
+    type=NOT_EMPTY,
+    metavar='IP',
+    help='Where the other machines reach this one. Default: found by routing.',
+)
 @click.option(
     '--tls-san', 'tls_sans', multiple=True, help='Another name or address of the API server; may be repeated.'
 )
 @click.option('--labels', help='Further node labels, a=b,c=d.')
+@NODE_TAINT
+@click.option('--disable-agent/--enable-agent', default=None, help='Run no pods on this server. Default: run pods.')
+@programs_option('refuse')
 @click.option(
     '--network',
     type=click.Choice(['carrier', 'routes', 'vxlan']),
@@ -42,10 +51,19 @@ from kctl.verbs.lib.machines import install, options_follow_subcommand
     help='First server: first port of all servers; API servers listen on this port + 3 (6440).',
 )
 @image_options
+@backup_options
 @click.pass_context
 @one_line_errors
+@configurable
 def command(
-    ctx: click.Context, *, data_dir: Path, join: str, token: str, token_file: Path | None, recover: bool, **given: Any
+    ctx: click.Context,
+    *,
+    data_dir: Path,
+    join: str | None,
+    token: str,
+    token_file: Path | None,
+    recover: bool,
+    **given: Any,
 ) -> None:
     """Run a store member, an API server, the controllers and a node on this machine, until interrupted.
 
@@ -63,7 +81,10 @@ def command(
         from kctl.machines import launch  # noqa: PLC0415
         from kctl.machines.settings import Options  # noqa: PLC0415
 
-    env, urls = Env.real(), tuple(url(text, '--join') for text in join.split(',') if text)
+    env = Env.real()
+    urls = tuple(url(text, '--join') for text in (join or '').split(',') if text)
+    if join and not urls:
+        raise click.UsageError('--join names no server')
     given['tls_sans'] = given['tls_sans'] or None
     start = launch.Start(
         data=data_dir.resolve(), server=True, options=Options(**given), urls=urls, recover=recover,

@@ -136,6 +136,8 @@ def start(s):
     assert f'\n{verdict}\n' in s.page
     assert Counter(row.split()[2] for row in rows) == {'leader': 1, 'follower': 2, '-': 2}
     assert s.type('kubectl').count('control-plane') == 3
+    s.type('kubeconfig --user')
+    assert 'km5' in s.kctl(s.km3, '--kubeconfig', 'ada.kubeconfig', 'get', 'nodes')
     s.type('install')
     for machine in s.machines:
         ports = set(re.findall(r' (?:10\.99\.0\.\d|0\.0\.0\.0|\*):(\d+)', machine.run('ss', '-Hltun').stdout))
@@ -199,7 +201,7 @@ def replace_a_member(s):
     s.type('cluster kill')
     until('the signal', lambda: 'store-1 died: signal 9' in s.output(s.km2))
     s.type('cluster replace')
-    assert '3 of 3 voting members answer' in s.kctl(s.km2, 'cluster', 'status')
+    until('all links', lambda: '3 of 3 voting members answer' in s.kctl(s.km2, 'cluster', 'status'))
 
 
 def upgrade(s):
@@ -252,7 +254,9 @@ def rotate_and_back_up(s):
 
 def remove(s):
     shutil.copy(s.km3.home / '.kubeling' / 'kubeconfig', s.km1.home / 'of-km3')
+    (s.km1.home / 'lasting').write_text(s.kctl(s.km3, 'cluster', 'kubeconfig', '--user', 'ada'))
     assert 'The API stops if km1 or km2 fails' in s.type('remove km3')
+    assert 'km1' in s.kctl(s.km1, '--kubeconfig', 'lasting', 'get', 'nodes')
     assert s.processes[s.km3].wait(120) == 0
     assert not (s.km3.home / '.kubeling' / 'pki').exists()
     assert len(s.containers()) == 8
@@ -261,12 +265,13 @@ def remove(s):
 
 def recover(s):
     s.km2.kill()
-    assert s.type('kctl machines', check=False).split('\n\n')[1] in s.page
+    head, reason, *advice = s.type('kctl machines', check=False).split('\n\n')[1].splitlines()[:5]
+    assert (head in s.page, '10.99.0.2:6461' in reason, '\n'.join(advice) in s.page) == (True, True, True)
     s.type('down')
     s.ready(s.launch('--recover'))
     assert not s.writer.lost(s.km1)
     s.km2.boot()
-    assert 'recovered or restored on km1' in s.kctl(s.km2, 'server', check=False)
+    assert re.search('recovered or restored on km1.* still holds the store', s.kctl(s.km2, 'server', check=False))
     s.type('remove km2')
     with meanwhile(s.writer.run):
         s.writer.progress()
@@ -301,6 +306,76 @@ def test_the_guide_works_word_by_word(tmp_path):
         for step in (replace_a_member, upgrade, rotate_and_back_up, remove, recover, delete_a_living_node, restore):
             step(s)
         assert not s.lines
+
+
+def test_a_majority_outlasts_the_recovery_of_a_server_that_was_cut_off(tmp_path):
+    with Lab(tmp_path) as lab:
+        cluster = LabCluster(lab, QUICK)
+        km1, km2, km3, km4 = cluster.form(3, 1)
+        km1.pull_cable()
+        advice = cluster.kctl(km1, 'machines', check=False)
+        cluster.kctl(km1, 'cluster', 'down')
+        cluster.start(km1, 'kctl', 'server', '--recover')
+        warning = cluster.ready(km1)
+        cluster.kctl(km2, 'create', 'configmap', 'acknowledged')
+        km1.restore_cable()
+        for machine in (km2, km3, km4):
+            until(
+                'the alarm',
+                lambda m=machine: 'separate cluster' in cluster.output(m) or cluster.processes[m].poll() is not None,
+            )
+            assert cluster.processes[machine].poll() is None, cluster.output(machine)
+        assert 'reaches 1 of 3' in advice
+        assert re.search(r'reaches 1 of 3.*\n  km2: .*10.99.0.2:6461', warning)
+        report = json.loads(km3.run('kctl', 'machines', '-o', 'json', check=False).stdout)
+        assert [m['api'] for m in report['machines']] == ['separate', 'ok', 'ok', None]
+        assert all(m['certificateExpires'] and abs(m['clockOffsetSeconds']) < 60 for m in report['machines'])
+        assert 'km1 was recovered' in report['warnings'][0]
+        assert len(json.loads((km4.home / '.kubeling-agent/roster.json').read_text())['servers']) == 3
+        cluster.kctl(km2, 'machines', 'remove', 'km1', '--force')
+        cluster.kctl(km1, 'cluster', 'down')
+        token = cluster.kctl(km2, '--kubeconfig=.kubeling/kubeconfig', 'token', 'create', '--role=server').strip()
+        km1.ip('address del 10.99.0.1/24 dev eth0', 'address add 10.99.0.11/24 dev eth0')
+        cluster.start(km1, 'kctl', 'server', '--join=https://km2:6443', '--address=10.99.0.11', '--token', token)
+        cluster.ready(km1)
+        assert 'acknowledged' in cluster.kctl(km1, 'get', 'configmaps')
+        until('three voters', lambda: '3 of 3 voting' in cluster.kctl(km2, 'machines', check=False))
+
+
+def test_an_agent_inherits_settings_and_follows_changes_of_address(tmp_path):
+    with Lab(tmp_path) as lab:
+        cluster = LabCluster(lab, QUICK)
+        km1, km2 = cluster.form(1, 1, '--machine-programs=refuse', '--disable-agent', '--node-taint=a=b:NoSchedule')
+
+        def node(name):
+            return json.loads(cluster.kctl(km1, 'get', 'node', name, '-o', 'json'))
+
+        def agent_programs():
+            return json.loads((km2.home / '.kubeling-agent/cluster.json').read_text())['machine_programs']
+
+        assert {'a', 'kubeling.dev/no-pods'} <= {taint['key'] for taint in node('km1')['spec']['taints']}
+        assert (node('km1')['status']['allocatable']['pods'], agent_programs()) == ('0', 'refuse')
+        run = ('run', 'p', '--restart=Never', '--image=host:/bin/echo', '--', 'moved')
+        assert 'machine' in cluster.kctl(km1, *run, check=False)
+        for machine in (km1, km2):
+            cluster.kctl(machine, 'cluster', 'down')
+            machine.ip(f'address del {machine.address}/24 dev eth0', f'address add {machine.address}0/24 dev eth0')
+        cluster.start(km1, 'kctl', 'server', '--recover', '--address=10.99.0.10', '--enable-agent')
+        cluster.ready(km1)
+        cluster.start(km2, 'kctl', 'agent', '--server=https://10.99.0.10:6443')
+        assert 'moves from 10.99.0.2 to 10.99.0.20' in cluster.ready(km2)
+        until('its taints', lambda: [taint['key'] for taint in node('km1')['spec']['taints']] == ['a'])
+        for machine in (km1, km2):
+            cluster.kctl(machine, 'cluster', 'down')
+        km1.ip('address del 10.99.0.10/24 dev eth0', 'address add 10.99.0.11/24 dev eth0')
+        cluster.start(km2, 'kctl', 'agent', '--server=https://10.99.0.11:6443')
+        until('the agent', lambda: 'data and logs' in cluster.output(km2))
+        cluster.start(km1, 'kctl', 'server', '--recover', '--address=10.99.0.11', '--machine-programs=allow')
+        for machine in (km1, km2):
+            assert 'Traceback' not in cluster.ready(machine)
+        until('the new setting', lambda: agent_programs() == 'allow')
+        cluster.kctl(km1, *run)
+        until('the pod', lambda: cluster.kctl(km1, 'logs', 'p', check=False) == 'moved\n')
 
 
 @pytest.mark.needs('history')

@@ -4,22 +4,47 @@ from __future__ import annotations
 
 import os
 import sys
+from collections.abc import Sequence
 from pathlib import Path
 
 import click
 
 from kcore import imports
 from kcore.env import Env
+from kcore.meta import names
+from kcore.meta.machines import TAINT_EFFECTS, taint_of
 from kctl.local.layout import ClusterError, Layout, MachineLayout
 from kctl.verbs.lib.clusters import DATA_DIR, one_line_errors
 from kctl.verbs.lib.errors import CliError
+
+
+def _taints(_: click.Context, option: click.Parameter, values: Sequence[str]) -> tuple[str, ...] | None:
+    """None if not given. An empty value clears a saved list."""
+    given = tuple(text for value in values for text in value.split(',') if text)
+    for text in given:
+        taint = taint_of(text)
+        if taint['effect'] not in TAINT_EFFECTS:
+            raise click.BadParameter(
+                f'{text!r} must end with :{", :".join(TAINT_EFFECTS[:-1])} or :{TAINT_EFFECTS[-1]}'
+            )
+        for part, complaint in names.labels({taint['key']: taint.get('value', '')}):
+            raise click.BadParameter(f'{part!r}: {complaint}')
+    if len({(taint['key'], taint['effect']) for taint in map(taint_of, given)}) < len(given):
+        raise click.BadParameter('two taints have the same key and effect')
+    return given if values else None
+
+
+NODE_TAINT = click.option(
+    '--node-taint', 'taints', metavar='KEY[=VALUE]:EFFECT', multiple=True, callback=_taints,
+    help='A taint that the node has from its first moment; may be repeated.',
+)  # fmt: skip
 
 
 def secret_from(file: Path, option: str, what: str, env: Env) -> str:
     """The content of a file, or a line of standard input for `-`. Raises CliError."""
     try:
         if file != Path('-'):
-            return env.disk.read(file).decode().strip()
+            return env.disk.read(file).decode('utf-8-sig').strip()
         return str(
             click.prompt(what, hide_input=True, err=True) if sys.stdin.isatty() else sys.stdin.readline()
         ).strip()

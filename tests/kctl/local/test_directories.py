@@ -1,0 +1,229 @@
+"""What the commands make of a data directory: missing files, other people's files, and the configuration file."""
+
+from __future__ import annotations
+
+import os
+import shutil
+from types import SimpleNamespace
+from unittest.mock import patch
+
+import pytest
+from cryptography import x509
+
+from kclient.kubeconfig import load
+from kcore.env import Env
+from kctl.local import cluster, launch
+from kctl.local.layout import Layout
+from kctl.machines import launch as machine_launch
+from kctl.machines import settings
+from kctl.main import main
+
+ENV = Env.real()
+
+
+class Started(BaseException):
+    """In place of the processes."""
+
+
+@pytest.fixture
+def kctl(tmp_path, base, monkeypatch, capfd):
+    """Runs a command in `tmp_path`. A start ends when the components are planned; `flags` has theirs."""
+
+    def launched(layout, env, *_, **__):
+        raise Started(cluster.prepare(layout, env))
+
+    def supervise(layout, *_, **__):
+        raise Started(machine_launch.plan_of(layout, ENV).components())
+
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(launch, 'launched', launched)
+    monkeypatch.setattr(cluster, 'check_ports', lambda *_: None)
+    monkeypatch.setattr(settings, 'check_ports', lambda *_: None)
+    monkeypatch.setattr(settings, '_interfaces', lambda: {'eth0': ['127.0.0.1']})
+    monkeypatch.setattr(machine_launch, '_supervise', supervise)
+    monkeypatch.setattr(machine_launch.greeting, 'start', lambda *_: None)
+
+    def call(line, *more):
+        words = line.split()
+        if line.startswith(('server', 'cluster up')):
+            words += [
+                '--port-base',
+                str(base),
+                *(['--address=127.0.0.1', '--name=km1'] if words[0] == 'server' else []),
+            ]
+        code, flags = None, {}
+        with patch.dict(os.environ):
+            try:
+                code = main([*words, *more])
+            except Started as e:
+                flags = {c.name: ' '.join(c.flags) for c in e.args[0]}
+            except SystemExit as e:
+                code = e.code
+            variables = dict(os.environ)
+        out, err = capfd.readouterr()
+        return SimpleNamespace(code=code, flags=flags, out=out, err=err, variables=variables)
+
+    return call
+
+
+@pytest.fixture
+def data(tmp_path):
+    return tmp_path / '.kubeling'
+
+
+def touch(folder, *names):
+    for name in names:
+        (folder / name).parent.mkdir(parents=True, exist_ok=True)
+        (folder / name).touch()
+
+
+STARTS = pytest.mark.parametrize('start', ['cluster up --stores 1', 'server'])
+
+
+@STARTS
+@pytest.mark.parametrize('lost', ['pki', 'pki/encryption.keys', 'pki/ca.crt'])
+def test_lost_keys_are_not_replaced_by_new_ones(kctl, data, start, lost):
+    assert kctl(start).flags
+    (shutil.rmtree if lost == 'pki' else os.remove)(data / lost)
+    done = kctl(start)
+    assert (done.code, 'has lost' in done.err, 'kctl restore' in done.err) == (1, True, True)
+    assert not (data / lost).exists()
+
+
+@STARTS
+@pytest.mark.parametrize('sign', ['store-1/wal/0.wal', 'api-1/history/x', 'node-1/pod-cidr'])
+def test_a_cluster_that_has_run_is_not_founded_again_without_its_file(kctl, data, start, sign):
+    touch(data, sign)
+    assert f'has {sign.partition("/")[0]}, but no cluster.json' in kctl(start).err
+
+
+def test_the_only_server_learns_how_to_get_its_roster_back(kctl, data):
+    assert kctl('server').flags
+    roster = data / 'roster.json'
+    roster.write_text(roster.read_text().replace('"serial": 0', '"serial": 1'))
+    assert '`kctl server --recover` writes a new one' in kctl('server').err
+
+
+def test_a_cluster_with_a_damaged_file_can_be_stopped_and_deleted(kctl, data):
+    assert kctl('cluster up').flags
+    (data / 'cluster.json').write_text('{"sto')
+    assert [kctl(line).code for line in ('cluster down', 'cluster delete -y')] == [0, 0]
+    assert not data.exists()
+
+
+@pytest.mark.parametrize(
+    'line',
+    [
+        *(f'{verb} --data-dir' for verb in ('cluster up', 'cluster delete -y', 'cluster down', 'server', 'agent')),
+        'server --name', 'server --join', 'server --address', 'agent --name', 'server --config',
+    ],
+)  # fmt: skip
+def test_an_empty_value_is_refused(kctl, tmp_path, line):
+    done = kctl(line.rpartition(' ')[0], line.rpartition(' ')[2], '')
+    assert (bool(done.code), 'is empty' in done.err, list(tmp_path.iterdir())) == (True, True, [])
+
+
+@pytest.mark.parametrize(
+    ('before', 'after'), [(['images/cat.png'], []), (['pki/private/mine.key'], []), ([], ['node-18/bin/node', 'api-2'])]
+)
+def test_delete_keeps_other_files_that_have_the_names_of_a_cluster(kctl, data, before, after):
+    touch(data, *before)
+    assert kctl('cluster up').flags
+    touch(data, *after)
+    assert kctl('cluster delete -y').code == 0
+    assert [name for name in (*before, *after) if not (data / name).exists()] == []
+    assert not (data / 'node-1').exists()
+
+
+def test_the_cluster_file_of_another_program_deletes_nothing(kctl, data):
+    touch(data, 'kubeconfig')
+    (data / 'cluster.json').write_text('{"name": "prod"}')
+    assert 'there is no cluster' in kctl('cluster delete -y').err
+
+
+@STARTS
+def test_a_new_cluster_does_not_overwrite_a_kubeconfig(kctl, data, start):
+    touch(data, 'kubeconfig')
+    assert 'would overwrite' in kctl(start).err
+
+
+def test_upgrade_names_the_way_for_a_cluster_on_one_machine(kctl):
+    assert kctl('cluster up').flags
+    assert 'cluster down`, then `' in kctl('upgrade').err
+
+
+def test_a_server_names_the_way_to_another_address(kctl, monkeypatch):
+    assert kctl('server').flags
+    way = '`kctl machines remove km1 --force` on another server'
+    assert way in kctl('server', '--address=127.0.0.2').err
+    monkeypatch.setattr(settings, '_interfaces', lambda: {'eth0': ['127.0.0.2']})
+    assert way in kctl('server').err
+
+
+@pytest.mark.parametrize(
+    ('start', 'first', 'other'), [('server', 'refuse', 'allow'), ('cluster up', 'allow', 'refuse')]
+)
+def test_only_a_new_server_refuses_machine_programs_and_the_choice_is_kept(kctl, start, first, other):
+    def enforced(*more):
+        flags = kctl(start, *more).flags
+        return {'refuse' if '--machine-programs refuse' in flags[name] else 'allow' for name in ('api-1', 'node-1')}
+
+    assert [enforced(), enforced(), enforced('--machine-programs', other), enforced()] == [
+        {first}, {first}, {other}, {other},
+    ]  # fmt: skip
+
+
+def test_a_server_without_pods_registers_its_node_with_taints(kctl):
+    assert 'must end with' in kctl('server --node-taint a=b').err
+    kctl('server --disable-agent --node-taint a=b:NoSchedule')
+    assert '-taints a=b:NoSchedule,kubeling.dev/no-pods:NoExecute --pods 0' in kctl('server').flags['node-1']
+    assert '--pods' not in kctl('server --enable-agent').flags['node-1']
+
+
+def test_a_personal_kubeconfig_belongs_to_no_server(kctl, tmp_path, base):
+    assert kctl('server').flags
+    (tmp_path / 'mine').write_text(kctl('cluster kubeconfig --user ada').out)
+    access = load(tmp_path / 'mine', ENV)
+    assert access.servers == (f'https://127.0.0.1:{base + 3}',)
+    subject = x509.load_pem_x509_certificate(access.client_cert).subject
+    assert sorted(attribute.value for attribute in subject) == ['ada', 'system:masters']
+
+
+@STARTS
+def test_the_configuration_file_is_read_at_every_start_and_yields_to_flags(kctl, tmp_path, data, start, monkeypatch):
+    monkeypatch.delenv('KUBELING_IMAGE_SOURCES', raising=False)
+    file = tmp_path / 'my.yaml'
+    file.write_bytes(b'\xef\xbb\xbfimage-sources: registry\r\ninsecure-registry: r.test\r\nnode: {pods: 250}\r\n')
+    assert kctl(start, '--config', 'my.yaml').variables['KNODE_PODS'] == '250'
+    assert (Layout.load(data, ENV).image_sources, Layout.load(data, ENV).insecure_registries) == (
+        ('registry',), ('r.test',),
+    )  # fmt: skip
+    file.write_text('image-sources: registry\ninsecure-registry: []\nnode: {pods: 9, serialize-image-pulls: false}')
+    monkeypatch.setenv('KNODE_PODS', '7')
+    variables = kctl(start, '--image-sources=catalogue').variables
+    assert (variables['KNODE_PODS'], variables['KNODE_SERIALIZE_IMAGE_PULLS']) == ('7', 'false')
+    assert (Layout.load(data, ENV).image_sources, Layout.load(data, ENV).insecure_registries) == (('catalogue',), ())
+    file.unlink()
+    assert 'kubeling.yaml: No such file' in kctl(start).err
+
+
+@pytest.mark.parametrize(
+    ('text', 'said'),
+    [
+        ('node-taints: []', 'unknown key node-taints; did you mean node-taint?'),
+        ('recover: true', 'unknown key recover'),
+        ('node: {pod: 1}', 'unknown key node.pod; did you mean pods?'),
+        ('node: 3', 'node needs a map'),
+        ('node: {pods: many}', '--pods: '),
+        ('api: {listen: "a:1"}', 'api.listen is set by kctl'),
+        ('machine-programs: never', 'machine-programs: '),
+        ('labels: {a: b}', 'labels needs one value'),
+        ('- a', 'one map'),
+        ('a: [', 'is not YAML'),
+    ],
+)
+def test_a_mistake_in_the_configuration_file_is_named(kctl, data, text, said):
+    touch(data, 'kubeling.yaml')
+    (data / 'kubeling.yaml').write_text(text)
+    done = kctl('server')
+    assert (bool(done.code), 'kubeling.yaml' in done.err, said in done.err) == (True, True, True), done.err
