@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import random
 import ssl
+import threading
 from unittest.mock import Mock
 
 import pytest
@@ -13,10 +14,11 @@ from kcore.meta.gvk import SERVICES
 from kcore.meta.ingress import INGRESSES
 from kingress.plan.model import Plan
 from kingress.plan.shares import LIMITS
-from kingress.routing import certificates, filters
+from kingress.routing import certificates, filters, passwords
+from kingress.routing.messages import Request
 from kingress.routing.patterns import outline, regex
 from tests.kingress.gateways import WEB, gateway, https, listeners, route, rule
-from tests.kingress.lab import NGINX, Lab, fetch, rules
+from tests.kingress.lab import NGINX, PATIENCE_S, Lab, fetch, rules
 from tests.support.waiting import until_sync
 
 REGEX = {'use-regex': 'true'}
@@ -179,3 +181,19 @@ def test_paths_and_ports_beyond_the_limits_are_closed(lab: Lab, monkeypatch):
     assert route(lab, rule('b', '/x/1', '/x/2')) == [{'Accepted': 'UnsupportedValue'}]
     assert [get(url).outcome for url in ('/x/1', '/x/2', '/y')] == [500, 500, 'a']
     assert gateway(lab, name='second') is None
+
+
+async def test_the_logins_of_one_namespace_do_not_queue_before_those_of_another(monkeypatch):
+    release = threading.Event()
+    monkeypatch.setattr(passwords, '_matches', lambda users, credentials: credentials == b'quick' or release.wait())
+
+    def login(namespace: str, credentials: bytes):
+        check = passwords.basic_auth(b'', '', namespace)
+        return asyncio.ensure_future(check(Request([(b'authorization', b'Basic ' + credentials)])))
+
+    flood = [login('flood', b'slow %d' % number) for number in range(4)]
+    try:
+        assert await asyncio.wait_for(login('other', b'quick'), PATIENCE_S) is None
+    finally:
+        release.set()
+        await asyncio.gather(*flood)
