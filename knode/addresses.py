@@ -16,6 +16,8 @@ class AddressPool:
         self._network: ipaddress.IPv4Network | None = None
         self._by_uid: dict[str, str] = {}
         self._taken: set[str] = set()
+        self._reserved: dict[str, str] = {}
+        """By uid: what the API records for pods that have no address here yet."""
         self._next = 0
         self._known = asyncio.Event()
 
@@ -53,6 +55,11 @@ class AddressPool:
             self._by_uid[uid] = address
             self._taken.add(address)
 
+    def reserve(self, uid: str, address: str) -> None:
+        """Keep an address for the pod to which Services may still send its traffic."""
+        if address and uid not in self._by_uid:
+            self._reserved[uid] = address
+
     def take(self, uid: str) -> str:
         """Idempotent. Raises NoAddress when there is no podCIDR yet or none is left in it."""
         if uid in self._by_uid:
@@ -61,9 +68,13 @@ class AddressPool:
             raise NoAddress('the node has no podCIDR yet')
         # .0 names the network, .1 is the node's own place in it and the last one is broadcast.
         first, count = int(self._network.network_address) + 2, self._network.num_addresses - 3
+        recorded, others = self._reserved.pop(uid, ''), set(self._reserved.values())
+        if recorded and recorded not in self._taken and 0 <= int(ipaddress.ip_address(recorded)) - first < count:
+            self.adopt(uid, recorded)
+            return recorded
         for offset in self._search(count):
             address = str(ipaddress.IPv4Address(first + offset))
-            if address not in self._taken:
+            if address not in self._taken and address not in others:
                 self._next = (offset + 1) % count
                 self.adopt(uid, address)
                 return address
@@ -73,6 +84,7 @@ class AddressPool:
         return ((self._next + i) % count for i in range(max(count, 0)))
 
     def release(self, uid: str) -> None:
+        self._reserved.pop(uid, None)
         address = self._by_uid.pop(uid, None)
         if address is not None:
             self._taken.discard(address)

@@ -156,7 +156,7 @@ class Agent:
         )  # fmt: skip
         self._volumes = VolumeKeeper(config, client, keeper.add_metadata)
         self._objects = ApiObjects(client)
-        self._statuses = Statuses(client, env, metrics)
+        self._statuses = Statuses(client, env, metrics, events)
         self._pods = Informer(client, PODS, field_selector=f'spec.nodeName={config.name}')
         self._pods.on_change(self._statuses.observe)
         self._mirrors = Mirrors(client, env, self._pods, self._statuses, keeper.known_node)

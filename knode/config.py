@@ -45,7 +45,7 @@ class NodeConfig(Config):
     client_ca: Path | None = Field(None, description='CA of trusted client certificates.')
     memory_dir: str = Field(
         '/dev/shm',  # noqa: S108 — looked at before it is used (knode.volumes.memory)
-        description='Directory on a tmpfs for Secret and token volumes; empty: use the disk.',
+        description='A tmpfs for Secret and token volumes where pods get no mounts; empty: always use the disk.',
     )
     volume_dir: Path | None = Field(
         None, description='Directory for the data of claims; default: in --data-dir. Local nodes can share it.'

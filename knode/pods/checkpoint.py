@@ -1,7 +1,7 @@
 """What the agent must still know after it was killed: which pods it runs, where, under which handle and address.
 
-One JSON file a pod, in the pod's directory, replaced atomically. Written before the first container starts. Only that
-a pod was ended is synced: a power cut ends every container anyway, and the API knows what is bound here.
+One JSON file a pod, in the pod's directory, with a checksum. Written before the first container starts. Only that a pod
+was ended is synced: a power cut ends every container anyway, and `salvage` rebuilds what is lost or damaged.
 """
 
 from __future__ import annotations
@@ -15,6 +15,7 @@ import structlog
 
 from kcore.env import Env
 from kcore.meta.objects import Obj
+from kcore.statefile import Damaged, seal, unseal
 from knode.pods.model import Verdict
 from knode.removal import remove_tree
 from knode.runtime.driver import Handle
@@ -40,7 +41,7 @@ class Checkpoint:
         return str(self.pod['metadata']['uid'])
 
     def to_json(self) -> bytes:
-        return orjson.dumps(
+        text = orjson.dumps(
             {
                 'version': 1,
                 'pod': self.pod,
@@ -51,10 +52,11 @@ class Checkpoint:
                 'level': self.level,
             }
         )
+        return seal(text)
 
     @classmethod
     def from_json(cls, data: bytes) -> Checkpoint:
-        raw = orjson.loads(data)
+        raw = unseal(data)
         handle = raw['handle'] and Handle.from_json({'address': raw['address'], **raw['handle']})
         return cls(
             raw['pod'],
@@ -95,8 +97,8 @@ class Checkpoints:
                 found.append(Checkpoint.from_json(self._env.disk.read(self.root / name / FILE)))
             except (FileNotFoundError, NotADirectoryError):
                 continue
-            except (orjson.JSONDecodeError, KeyError, TypeError) as e:
-                log.error('pod checkpoint is broken', directory=name, err=str(e))
+            except (Damaged, KeyError, TypeError) as e:
+                log.error('pod checkpoint is damaged', directory=name, err=str(e))
         return found
 
     def strangers(self, known: set[str]) -> list[Path]:

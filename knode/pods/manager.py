@@ -10,15 +10,14 @@ from __future__ import annotations
 import asyncio
 import gc
 from bisect import bisect_right
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
-from pathlib import Path
 from typing import NoReturn
 
 import structlog
 
 from kclient.informer import Informer
-from kcore.meta.objects import Obj, deleting, is_pod_finished, key_of
+from kcore.meta.objects import Obj, deleting, is_pod_finished, key_of, status_of
 from kcore.tasks import start
 from knode.pods.admission import PREEMPTED, PREFIX, Judgement, judge, no_room, victims
 from knode.pods.checkpoint import Checkpoint
@@ -26,13 +25,12 @@ from knode.pods.host import Host
 from knode.pods.model import Verdict
 from knode.pods.resize import objection
 from knode.pods.resources import priority
+from knode.pods.salvage import Salvage
 from knode.pods.state import PodState
 from knode.pods.static import StaticPods
 from knode.pods.statuses import Statuses
 from knode.pods.worker import PodWorker
 from knode.pods.workers import Workers
-from knode.runtime.remains import end_all
-from knode.runtime.shim.state import STATE_FILE, latest
 from knode.static.manifest import is_mirror, is_static
 from knode.static.mirrors import Mirrors
 
@@ -53,6 +51,7 @@ class PodManager:
         self._host, self._informer, self._statuses, self._mirrors = host, informer, statuses, mirrors
         self._workers, self._refusal = workers, refusal
         self.static = StaticPods(workers, mirrors, self._admit)
+        self._salvage = Salvage(host)
         self._closing = False
         """The node shuts down: what is bound to it now is refused."""
         self._group: asyncio.TaskGroup | None = None
@@ -66,22 +65,38 @@ class PodManager:
         """Adopt, then follow the API. Cancelling leaves the pods running."""
         async with asyncio.TaskGroup() as group:
             self._group = group
-            checkpoints = self._host.checkpoints.load()
-            await self._bury_strangers({c.uid for c in checkpoints})
-            for checkpoint in checkpoints:
+            for checkpoint in await self._salvage.load():
                 self._host.addresses.adopt(checkpoint.uid, checkpoint.address)
                 self._old.append(self._begin(checkpoint))
             self._adopted.set()
             self.static.following = not self._closing
             self.static.follow()
             await self._informer.synced()
+            self._reclaim(self._informer.store.list())
             self._informer.on_change(self._changed)
             known = {o['metadata']['uid'] for o in self._informer.store.list()}
             for uid, worker in self._workers.items():
                 if uid not in known and not is_static(worker.state.pod):
                     worker.remove()
+            await self._salvage.bury_all()
             await asyncio.Event().wait()
         raise AssertionError('workers never end the manager')
+
+    def _reclaim(self, pods: Iterable[Obj]) -> None:
+        """Before any pod is admitted, those that were here get their directories and their addresses back."""
+        for pod in pods:
+            uid = pod['metadata']['uid']
+            if not (is_mirror(pod) or is_pod_finished(pod) or deleting(pod) or pod['spec'].get('hostNetwork')):
+                self._host.addresses.reserve(uid, status_of(pod).get('podIP', ''))
+            if uid in self._salvage:
+                self._rebuild(pod)
+
+    def _rebuild(self, pod: Obj) -> None:
+        checkpoint = self._salvage.rebuild(pod)
+        self._host.addresses.adopt(checkpoint.uid, checkpoint.address)
+        worker = self._begin(checkpoint)
+        worker.state.unsaved, worker.state.reported = True, status_of(pod) or None
+        self._old.append(worker)
 
     async def adopted(self) -> None:
         """Return once the API has heard of every pod that an earlier agent left running."""
@@ -92,7 +107,9 @@ class PodManager:
 
     def images_in_use(self) -> set[str] | None:
         """None until the pods of an earlier agent are recovered: their containers run, but are not known yet."""
-        if not self._adopted.is_set() or not all(worker.reporter.begun.is_set() for worker in self._old):
+        if not self._adopted.is_set() or self._salvage.is_waiting:
+            return None
+        if not all(worker.reporter.begun.is_set() for worker in self._old):
             return None
         return self._workers.images_in_use().union(*(worker.images() for worker in self._workers.values()))
 
@@ -137,6 +154,9 @@ class PodManager:
 
     def _admit(self, pod: Obj) -> None:
         if pod['metadata']['uid'] in self._awaiting:
+            return
+        if pod['metadata']['uid'] in self._salvage:  # a static pod
+            self._rebuild(pod)
             return
         found = self._judge(pod)
         if not found.shortages:
@@ -230,19 +250,3 @@ class PodManager:
             self._gone += 1
             if self._gone % COLLECT_AFTER == 0:
                 gc.collect()
-
-    async def _bury_strangers(self, known: set[str]) -> None:
-        """Pod directories without a checkpoint: an earlier agent died while making or removing them."""
-        for directory in self._host.checkpoints.strangers(known):
-            killed = await self._host.env.disk.offload(self._kill, directory)
-            self._host.metrics.orphan_found()
-            log.warning('stranger removed', directory=directory.name, killed=killed)
-            await self._host.checkpoints.remove(directory.name)
-        self._host.memory.sweep(known)
-
-    def _kill(self, directory: Path) -> int:
-        try:
-            state = latest(self._host.env.disk.read(directory / STATE_FILE))
-        except (FileNotFoundError, NotADirectoryError, ValueError):
-            return 0
-        return end_all([state])

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from dataclasses import replace
 
 from kcore.meta.times import format_time
@@ -11,8 +11,8 @@ from knode.pods import isolation
 from knode.pods.host import Host
 from knode.pods.pulls import Pulls
 from knode.pods.state import PodState
-from knode.runtime.driver import Handle, Sandbox
-from knode.volumes import etc
+from knode.runtime.driver import Sandbox
+from knode.volumes import etc, held
 from knode.volumes.manager import Volumes
 from knode.volumes.types.empty_dir import in_memory
 
@@ -29,7 +29,7 @@ class Sandboxes:
         if state.handle is not None:
             self._emit('Normal', 'SandboxChanged', 'Pod sandbox changed, it will be killed and re-created.')
         try:
-            handle = await self._open()
+            await self._open()
         except (ShimError, NoAddress) as e:
             self._host.metrics.pod_started(failed=True)
             self._emit('Warning', 'FailedCreatePodSandBox', f'Failed to create pod sandbox: {e}')
@@ -38,10 +38,9 @@ class Sandboxes:
             self._emit('Warning', 'FailedMount', str(e))
             raise
         self._host.metrics.pod_started()
-        state.checkpoint = replace(state.checkpoint, handle=handle)
         await self._host.checkpoints.save(state.checkpoint)
 
-    async def _open(self) -> Handle:
+    async def _open(self) -> None:
         host, state = self._host, self._state
         spec = state.pod['spec']
         address = host.host_ip if spec.get('hostNetwork') else host.addresses.take(state.uid)
@@ -49,11 +48,18 @@ class Sandboxes:
         state.checkpoint = replace(state.checkpoint, address=address, start_time=start_time)
         # No checkpoint yet: the next agent kills the shim of a pod directory without one.
         state.paths.root.mkdir(mode=0o700, parents=True, exist_ok=True)
-        await self._volumes.set_up(state.pod)
         state.driver = await host.driver_for(state.pod)
+        memory = in_memory(state) | {str(path): 0 for path in held.mount_points(host, state)}
+        await self._volumes.set_up(state.pod)
         await self._pulls.look_for_secrets(state.pod)
         with host.metrics.sandbox(state.driver.name if spec.get('runtimeClassName') else '', host.env.clock):
-            return await state.driver.open(self._described(), self._changed)
+            handle = await state.driver.open(self._described(memory), self._changed)
+        state.checkpoint = replace(state.checkpoint, handle=handle)
+        try:
+            await self._volumes.fill()
+        except VolumeError:  # no container may start without them
+            await self.close()
+            raise
 
     async def close(self) -> None:
         """End whatever runs in it."""
@@ -65,7 +71,7 @@ class Sandboxes:
     def _emit(self, level: str, reason: str, message: str) -> None:
         self._host.emit(self._state.pod, level, reason, message)
 
-    def _described(self) -> Sandbox:
+    def _described(self, memory: Mapping[str, int]) -> Sandbox:
         state = self._state
         pod, can = state.pod, state.driver.capabilities
         meta, own_network = pod['metadata'], isolation.wants_own_network(pod, self._host.pod_network)
@@ -73,7 +79,7 @@ class Sandboxes:
             self._emit('Warning', 'SharedNetwork', f'The pod shares the network and the ports of the machine: {why}')
         return Sandbox(
             state.uid, meta['namespace'], meta['name'], str(state.paths.root), meta.get('annotations') or {},
-            in_memory(state), hostname=etc.hostname(pod), host_pids=bool(pod['spec'].get('hostPID')),
+            memory, hostname=etc.hostname(pod), host_pids=bool(pod['spec'].get('hostPID')),
             host_ipc=not isolation.wants_own_ipc(pod), address=state.address,
             own_network=own_network and can.isolates_network, sysctls=isolation.sysctls(pod),
         )  # fmt: skip

@@ -14,6 +14,7 @@ from knode.pods.checkpoint import Checkpoint
 from knode.pods.model import MINIMUM_GRACE_S, Verdict, Wait, deletion_grace_s
 from knode.pods.paths import Paths
 from knode.pods.status import TERMINAL
+from knode.pods.witnessed import with_witnessed, witnessed
 from knode.runtime.driver import Handle, Record, RuntimeDriver
 
 
@@ -36,6 +37,10 @@ class PodState:
     """Why containers have not been started, by name."""
     reported: Mapping[str, Any] | None = None
     """The latest status; None: no status has been computed yet."""
+    _witnessed: tuple[Record, ...] = field(init=False)
+
+    def __post_init__(self) -> None:
+        self._witnessed = tuple(witnessed(self.pod, self.paths))
 
     @property
     def pod(self) -> Obj:
@@ -112,6 +117,8 @@ class PodState:
         found: dict[str, list[Record]] = {}
         for record in self.driver.observe(self.handle) if self.handle is not None else ():
             found.setdefault(record.name, []).append(record)
+        for told in self._witnessed:
+            found[told.name] = with_witnessed(found.get(told.name, []), told)
         return found
 
     def take(self, pod: Obj) -> None:

@@ -2,7 +2,8 @@
 
 A worker never waits for the API; an outage of any length costs one pending status a pod. A finished pod's last status
 is followed by its deletion with grace 0 and its uid as precondition. If another writer changes a status (a silent
-node's pods are marked unready), it is corrected when the watch shows it.
+node's pods are marked unready), it is corrected when the watch shows it. A status that the API refuses is an event,
+and is sent again later. Meanwhile the part of it that decides where traffic goes is sent alone.
 """
 
 from __future__ import annotations
@@ -17,6 +18,7 @@ import structlog
 
 from kclient.api import Client
 from kclient.errors import ApiError, ClientError, Conflict, NotFound
+from kclient.events import EventRecorder
 from kclient.queue import WorkQueue
 from kcore.env import Env
 from kcore.meta.gvk import PODS
@@ -31,6 +33,11 @@ SETTLE_S = 0.05
 """How long the status of a pod that is starting waits for its next step, which mostly replaces it: a write saved."""
 SENDERS = 8
 """Requests in flight at once."""
+REFUSED_PAUSE_S = 30.0
+ADDRESSES = ('podIPs', 'hostIPs')
+"""Lists that a strategic patch would merge by their values."""
+ROUTING = ('conditions', 'podIP', 'podIPs')
+"""What the endpoints of Services are made of."""
 
 
 @dataclass(slots=True)
@@ -52,11 +59,15 @@ class _Reported:
 
 
 class Statuses:
-    def __init__(self, client: Client, env: Env, metrics: KubeletMetrics | None = None) -> None:
-        self._client, self._env, self._metrics = client, env, metrics
+    def __init__(
+        self, client: Client, env: Env, metrics: KubeletMetrics | None = None, events: EventRecorder | None = None
+    ) -> None:
+        self._client, self._env, self._metrics, self._events = client, env, metrics, events
         self._queue: WorkQueue[str] = WorkQueue(env, cap_s=10.0)
         self._pending: dict[str, _Pending] = {}
         self._reported: dict[str, _Reported] = {}
+        self._refused: dict[str, _Pending] = {}
+        """They wait for their next attempt. Nobody waits for them."""
         self._progress = asyncio.Event()
 
     def push(self, pod: Obj, status: Mapping[str, Any], *, finished: bool) -> None:
@@ -86,6 +97,7 @@ class Statuses:
         if old is not None and old['metadata']['uid'] != uid:
             self._reported.pop(old['metadata']['uid'], None)
             self._pending.pop(old['metadata']['uid'], None)
+            self._refused.pop(old['metadata']['uid'], None)
             self._progress.set()
         reported, pending = self._reported.get(uid), self._pending.get(uid)
         if new is None:
@@ -121,20 +133,15 @@ class Statuses:
                 self._queue.done(uid)
 
     async def _send(self, uid: str) -> None:
+        if refused := self._refused.pop(uid, None):
+            self._pending.setdefault(uid, refused)
         item = self._pending.get(uid)
         if item is None:
             return
         meta = item.pod['metadata']
         if item.status:
             with _unless_refused(item.pod):
-                patch = {'metadata': {'uid': uid}, 'status': _without(item.status, obsolete(item.pod, item.status))}
-                now = await self._client.patch(
-                    PODS, meta['name'], patch, meta['namespace'], kind='strategic', subresource='status'
-                )
-                if uid in self._pending:  # else the pod was deleted meanwhile, and no event would remove the entry
-                    self._reported[uid] = _Reported(_revision(now), item.status)
-                if self._metrics is not None:
-                    self._metrics.status_sent(self._env.clock.monotonic() - item.since)
+                await self._deliver(uid, item)
         if item.finished:  # also after a refused status: the pod must not stay Terminating
             with _unless_refused(item.pod):
                 await self._client.delete(PODS, meta['name'], meta['namespace'], grace_period_s=0, uid=uid)
@@ -143,6 +150,32 @@ class Statuses:
             self._progress.set()
             if item.observed is not None:
                 self.observe(None, item.observed)
+
+    async def _deliver(self, uid: str, item: _Pending) -> None:
+        try:
+            now = await self._patch(item.pod, item.status)
+        except ApiError as e:
+            if not _is_refusal(e) or uid not in self._pending:
+                raise
+            log.error('status was refused', object=key_of(item.pod), err=str(e))
+            if self._events is not None:
+                self._events.event(item.pod, 'Warning', 'FailedStatusUpdate', f"The node's report was refused: {e}")
+            self._reported.pop(uid, None)
+            self._refused[uid] = item
+            self._queue.add_after(uid, REFUSED_PAUSE_S)
+            await self._patch(item.pod, {key: item.status[key] for key in ROUTING if key in item.status})
+            return
+        if uid in self._pending:  # else the pod was deleted meanwhile, and no event would remove the entry
+            self._reported[uid] = _Reported(_revision(now), item.status)
+        if self._metrics is not None:
+            self._metrics.status_sent(self._env.clock.monotonic() - item.since)
+
+    async def _patch(self, pod: Obj, status: Mapping[str, Any]) -> Obj:
+        meta = pod['metadata']
+        patch = {'metadata': {'uid': meta['uid']}, 'status': _as_patch(status, obsolete(pod, status))}
+        return await self._client.patch(
+            PODS, meta['name'], patch, meta['namespace'], kind='strategic', subresource='status'
+        )
 
     async def sent(self, uids: Collection[str]) -> None:
         """Return once the API has the latest status of each of these pods."""
@@ -159,16 +192,21 @@ def _unless_refused(pod: Obj) -> Iterator[None]:
     except (NotFound, Conflict) as e:  # deleted, or another pod has its name
         log.debug('pod is gone from the API', object=key_of(pod), err=str(e))
     except ApiError as e:
-        if not 400 <= e.code < 500 or e.code == 429:
+        if not _is_refusal(e):
             raise
-        log.error('status was refused', object=key_of(pod), err=str(e))
+        log.error('request was refused', object=key_of(pod), err=str(e))
 
 
-def _without(status: Mapping[str, Any], kinds: Collection[str]) -> Mapping[str, Any]:
-    """The status as a strategic merge patch that also takes conditions of these types away."""
-    if not kinds:
-        return status
-    return {**status, 'conditions': [*status['conditions'], *({'$patch': 'delete', 'type': k} for k in kinds)]}
+def _is_refusal(error: ApiError) -> bool:
+    return 400 <= error.code < 500 and error.code != 429 and not isinstance(error, NotFound | Conflict)
+
+
+def _as_patch(status: Mapping[str, Any], kinds: Collection[str]) -> Mapping[str, Any]:
+    """The status as a strategic merge patch that replaces the addresses and takes conditions of these types away."""
+    patch = {**status, **{key: [*status[key], {'$patch': 'replace'}] for key in ADDRESSES if key in status}}
+    if kinds:
+        patch['conditions'] = [*status['conditions'], *({'$patch': 'delete', 'type': k} for k in kinds)]
+    return patch
 
 
 def _revision(pod: Obj) -> int:

@@ -18,7 +18,7 @@ from knode.eviction.disk import usage
 from knode.pods.model import containers_of
 from knode.pods.state import PodState
 from knode.runtime.shim import host
-from knode.volumes import claims
+from knode.volumes import claims, held
 from knode.volumes.types.empty_dir import in_memory
 
 KEPT_S = 60.0
@@ -97,7 +97,8 @@ class Disks:
 
 
 def _target(state: PodState) -> _Target:
-    memory = frozenset(Path(p).name for p in in_memory(state))
+    secret = [str(p) for p in held.volume_paths(state) if held.reach(state, p)]
+    memory = frozenset(Path(p).name for p in (*in_memory(state), *secret))
     shim = state.handle.pid if state.handle is not None and memory and state.sandbox else 0
     pod, spec = state.pod, state.pod['spec']
     wanted = {v['name']: claims.name_of(pod, v) for v in spec.get('volumes') or ()}
@@ -128,7 +129,7 @@ def _pod(node: Space, t: _Target) -> PodSpace:
             continue
         elif name in t.memory:
             with contextlib.suppress(OSError):  # it has just ended, or this agent may not look into it
-                volumes[name] = space(f'/proc/{t.shim}/root{path}')
+                volumes[name] = space(f'/proc/{t.shim}/cwd/volumes/{name}')
         else:
             volumes[name] = node.part(*usage(path))
             on_disk.add(name)

@@ -1,14 +1,15 @@
 """A pod's volumes: made before its sandbox opens, refreshed while it runs, removed after its last process.
 
 Every volume is a directory (or a file of the host) at `volumes/<name>` in the pod's directory, or leads from there to a
-directory in memory. Where the driver can give containers a mount namespace, `mountPath`s are real; elsewhere
-`KUBELING_MOUNT_<NAME>` says where a volume is.
+directory in memory. Where the driver can give containers a mount namespace, `mountPath`s are real;
+elsewhere `KUBELING_MOUNT_<NAME>` says where a volume is.
 """
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
+from collections.abc import Callable
 from pathlib import Path
 from typing import NoReturn
 
@@ -18,9 +19,10 @@ from kclient.errors import ClientError
 from kcore import routine
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj
-from knode.errors import ClaimError, NodeError, VolumeError, os_text
+from knode.errors import ClaimError, NodeError, ShimError, VolumeError, os_text
 from knode.pods.host import Host
 from knode.pods.state import PodState
+from knode.volumes import held
 from knode.volumes.tokens import Tokens
 from knode.volumes.types.content import CONTENT_KINDS
 from knode.volumes.types.table import TYPES
@@ -45,6 +47,7 @@ class Volumes:
         self._read: dict[Ref, Obj | None] = {}
         """Of what is mounted: metadata, and whether it can change; None: there is no such object."""
         self._tokens = Tokens(host)
+        self._unwritten: dict[Path, Callable[[Path], object]] = {}
 
     def path(self, name: str) -> Path:
         return self._paths.volumes / name
@@ -65,6 +68,18 @@ class Volumes:
             self._made = True
             self._follow()
 
+    async def fill(self) -> None:
+        """Write the volumes that a new sandbox holds. Raises VolumeError."""
+        async with self._writing:
+            while self._unwritten:
+                path, write = self._unwritten.popitem()
+                try:
+                    if (inside := held.reach(self._state, path)) is None:
+                        raise VolumeError(f'MountVolume.SetUp failed for volume "{path.name}" : the sandbox is gone')
+                    await self._host.env.disk.sync_soon(write, inside)
+                except OSError as e:
+                    raise VolumeError(f'MountVolume.SetUp failed for volume "{path.name}" : {os_text(e)}') from e
+
     def resume(self) -> None:
         """An earlier agent has set them up; their sources may have changed since."""
         self._made = True
@@ -74,6 +89,7 @@ class Volumes:
         """No container reads them any more."""
         self._made = False
         self._read.clear()
+        self._unwritten.clear()
         self._follow()
 
     def _follow(self) -> None:
@@ -94,7 +110,7 @@ class Volumes:
         return found
 
     async def _set_up(self, pod: Obj, spec: Obj) -> None:
-        volume = Volume(self._host, self._state, pod, spec, self._fetch, self._tokens)
+        volume = Volume(self._host, self._state, pod, spec, self._fetch, self._tokens, self._unwritten)
         if volume.type not in TYPES:
             raise VolumeError(f'volume type {volume.type} is not supported by this node')
         await TYPES[volume.type](volume)
@@ -111,8 +127,28 @@ class Volumes:
             old = clock.monotonic() >= refreshed_at + periods * period_s
             due = self.stale.is_set() or old or not complete or not self._tokens.due_in_s()
             self.stale.clear()
-            if self._made and due:
+            lost = self._made and any(p.is_symlink() and not p.exists() for p in held.volume_paths(self._state))
+            if self._made and (due or lost):
                 refreshed_at, complete = clock.monotonic(), await self.refresh(self._state.pod)
+            if lost and complete:
+                await self._after_loss()
+
+    async def _after_loss(self) -> None:
+        """The volumes in the machine's memory were deleted and are back. Mounts still lead to the deleted ones."""
+        state = self._state
+        stale = [r for attempts in state.records().values() for r in attempts if r.running and r.facts.mounts]
+        text = "The pod's Secrets and tokens were deleted from the machine's memory, as systemd does at a logout"
+        if stale and state.pod['spec'].get('restartPolicy') == 'Never':
+            self._host.emit(state.pod, 'Warning', 'VolumesLost', f'{text}. Only a new pod gets them again')
+            return
+        outcome = 'Its containers are restarted' if stale else 'They were written again'
+        self._host.emit(state.pod, 'Warning', 'VolumesLost', f'{text}. {outcome}')
+        grace_s = float(state.pod['spec'].get('terminationGracePeriodSeconds', 30))
+        for record in stale:
+            assert state.handle is not None
+            with contextlib.suppress(ShimError):  # it has ended with its sandbox
+                await state.annotate(record, {'replaced': True})
+                await state.driver.stop(state.handle, record.id, grace_s=grace_s)
 
     async def refresh(self, pod: Obj) -> bool:
         """False: a volume failed and keeps its old files. A mounted subPath never changes, as upstream."""

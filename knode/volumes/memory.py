@@ -1,9 +1,8 @@
-"""Storage for volumes that must not reach a disk: a private directory of the node on an existing tmpfs.
+"""Volumes that must not reach a disk, where no sandbox can hold them: a private directory on an existing tmpfs.
 
-Upstream mounts a tmpfs for each volume of Secrets, tokens or pod fields, which needs privilege. All users can write to
-/dev/shm, so the directory's owner and mode are checked: one that another user created first is not used. It holds `<pod
-uid>/<volume>`, and the node's data directory links to it. It exists while the node has a pod. A reboot empties it, and
-also ends every process that used it.
+All users can write to /dev/shm, so the directory's owner and mode are checked: one that another user created first is
+not used. It holds `<pod uid>/<volume>`, and the node's data directory links to it. It exists while the node has such a
+pod. systemd empties it when its user logs out (RemoveIPC in logind.conf(5)); the volumes are then written again.
 """
 
 from __future__ import annotations
@@ -29,17 +28,18 @@ LINK = 'memory'
 class Memory:
     """Directories of pods in memory; without a tmpfs, or without trust in what is there, none."""
 
-    def __init__(self, root: Path | None = None) -> None:
-        self._root = root
+    def __init__(self, root: Path | None = None, *, declined: bool = False) -> None:
+        """declined: nothing is to lie in memory, also where a sandbox could hold it."""
+        self._root, self.declined = root, declined
 
     @classmethod
     def open(cls, parent: str, data_dir: Path) -> Memory:
         """parent: a directory on a tmpfs; empty: nothing is to lie in memory."""
         if not parent:
-            return cls()
+            return cls(declined=True)
         root = Path(parent) / f'kubeling-{short_hash(str(data_dir))}'
         if (system := _file_system(root)) not in SYSTEMS:
-            log.warning('volumes of Secrets and tokens lie on disk', directory=parent, file_system=system)
+            log.warning('--memory-dir is not in memory, and is not used', directory=parent, file_system=system)
             return cls()
         link = data_dir / LINK
         if not link.is_symlink() or Path(os.readlink(link)) != root:  # a full disk must not keep an agent from starting

@@ -102,7 +102,7 @@ def _bare(payload: Payload) -> dict[str, tuple[bytes, int]]:
 
 
 def _current(directory: Path) -> dict[str, tuple[bytes, int]]:
-    data = (directory / '..data').resolve()
+    data = directory / os.readlink(directory / '..data')  # `resolve` would leave the sandbox's mount namespace
     found = {}
     for base, _, files in os.walk(data):
         for name in files:

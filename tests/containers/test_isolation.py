@@ -162,6 +162,15 @@ async def test_containers_of_a_pod_share_memory_and_processes_only_on_request(po
     assert found.split()[:3] == (['hello', '2'] if shared else ['hello', '1', 'ID=kubeling-test'])
 
 
+async def test_no_memory_of_a_pod_lies_in_the_machines_dev_shm(pods):
+    await pods.idle()
+    token = '/var/run/secrets/kubernetes.io/serviceaccount/token'
+    assert pods.sh('p', f'echo hello > /dev/shm/x; cat /dev/shm/x; test -s {token} && echo token') == 'hello\ntoken'
+    links = [link for node in pods.machine.data.glob('node-*') if (link := node / 'memory').is_symlink()]
+    assert links
+    assert not [link for link in links if link.exists()]
+
+
 async def test_an_ephemeral_container_sees_the_processes_of_its_target(pods):
     await pods.idle()
     listing = 'sh', '-c', r'cat /proc/[0-9]*/cmdline | tr "\0" " "'

@@ -17,6 +17,8 @@ from kclient.api import Client
 from kclient.errors import ClientError, NotFound
 from kcore.env import Env
 from kcore.meta.gvk import CONFIGMAPS, EVENTS, NODES, PODS, SECRETS
+from kctl.local.pods import kill_pods
+from knode.runtime.shim.state import latest
 from tests.hush import hushed
 from tests.knode import kills
 from tests.knode.agent_world import CIDR, NODE, START_S, World, connected, pod
@@ -32,7 +34,9 @@ async def world(tmp_path: Path, remaining) -> AsyncIterator[World]:
     await w.start_agent()
     yield w
     await w.close()
-    assert remaining(tmp_path) == []
+    left = remaining(tmp_path)
+    kill_pods(tmp_path / 'n1', w.env)  # those of a test that has failed
+    assert left == []
 
 
 @pytest.fixture
@@ -241,7 +245,8 @@ async def test_what_a_pod_has_mounted_follows_the_api_within_one_round(world, cl
     volume = {'name': 'v', 'projected': {'sources': sources}}
     made = await client.create(PODS, pod('reader', 'sleep', '1000', volumes=[volume]))
     await wait_for(client, 'reader', running)
-    directory = world.root / 'n1' / 'pods' / made['metadata']['uid'] / 'volumes' / 'v'
+    shim = latest((world.root / 'n1' / 'pods' / made['metadata']['uid'] / 'shim.json').read_bytes())
+    directory = Path(f'/proc/{shim["pid"]}/cwd/volumes/v')  # as the pod sees it
 
     def files() -> dict[str, str]:
         return {p.name: p.read_text() for p in directory.iterdir() if not p.name.startswith('..')}

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from knode.runtime.shim.state import latest
+from knode.runtime.shim.state import STATE_FILE, StateLog, latest
+from tests.support.damage import flipped
 
 
 def test_of_a_book_the_last_whole_state_counts():
@@ -12,3 +13,12 @@ def test_of_a_book_the_last_whole_state_counts():
     assert latest(whole + torn) == {'containers': [1]}
     with pytest.raises(ValueError, match='no whole state'):
         latest(torn)
+
+
+def test_no_flipped_bit_changes_or_loses_the_last_state(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    log, last = StateLog(), {'containers': [{'id': 'c', 'exit_code': 0}]}
+    for state in ({'containers': []}, last):
+        log.write(state, sync=False)
+    data = (tmp_path / STATE_FILE).read_bytes()
+    assert all(latest(flipped(data, bit)) == last for bit in range(8 * len(data)))

@@ -10,6 +10,7 @@ import shutil
 from datetime import timedelta
 from pathlib import Path
 from types import SimpleNamespace
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
@@ -372,3 +373,24 @@ async def test_the_name_server_is_in_the_environment_where_resolv_conf_cannot_na
     assert [n.reason for n in notes] == (['MissingClusterDNS'] if told else [])
     assert made.env.get('KUBELING_NAMESERVER', '') == told
     assert any(m.target == '/etc/resolv.conf' for m in made.mounts) == (isolates and bool(cluster_dns))
+
+
+@pytest.mark.parametrize(('mounts', 'policy', 'restarted'), [(0, 'Always', 0), (2, 'Always', 1), (2, 'Never', 0)])
+async def test_volumes_that_a_logout_has_deleted_are_written_again_and_mounted_anew(
+    volumes, make_pod, make_record, make_state, eventually, *, mounts, policy, restarted
+):
+    """A node without mount namespaces, or a pod that an older agent has started."""
+    pod = secret_pod(make_pod)
+    pod['spec']['restartPolicy'] = policy
+    state = make_state(pod, make_record(facts={'mounts': mounts}), annotate=AsyncMock(), stop=AsyncMock())
+    host, emit = volumes._host, Mock()
+    host.emit, host.sync_frequency_s = emit, 0.01
+    volumes = Volumes(host, state)
+    await volumes.set_up(pod)
+    shutil.rmtree(volumes.path('v').resolve().parent.parent)
+    refresher = start_detached('refresh', volumes.keep_fresh())
+    await eventually(lambda: emit.called)
+    await stop(refresher)
+    assert emit.call_args.args[1:3] == ('Warning', 'VolumesLost')
+    assert content(volumes.path('v')) == content(volumes.path('map'))
+    assert state.driver.stop.await_count == restarted

@@ -12,7 +12,7 @@ from knode.pods.state import PodState
 from knode.pods.steps.step import Container, Described, Note
 from knode.runtime.driver import ContainerSpec, Mount
 from knode.runtime.shim.host import replace_file
-from knode.volumes import etc
+from knode.volumes import etc, held
 
 NAME_SERVER = 'KUBELING_NAMESERVER'
 NO_CLUSTER_DNS = Note(
@@ -49,11 +49,11 @@ class Names:
             contents['resolv.conf'] = resolver
         if own_root:
             contents['hostname'] = f'{etc.hostname(state.pod) or socket.gethostname()}\n'
-        home = self._host.memory.directory(state.uid) or state.paths.root
+        home, source = held.own_directory(self._host, state)
         for name, content in contents.items():
-            file = home / f'.{name}'  # as no volume can be called
-            replace_file(str(file), content.encode(), mode=0o644, sync=False)
-            yield Mount(str(file), f'/etc/{name}')
+            file = f'.{name}'  # as no volume can be called
+            replace_file(str(home / file), content.encode(), mode=0o644, sync=False)
+            yield Mount(str(source / file), f'/etc/{name}')
 
     def _of_machine(self, name: str) -> str:
         path = Path('/etc') / name

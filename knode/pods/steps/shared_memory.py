@@ -8,13 +8,14 @@ from knode.pods.host import Host
 from knode.pods.state import PodState
 from knode.pods.steps.step import Container, Described
 from knode.runtime.driver import ContainerSpec, Mount
+from knode.volumes import held
 
 SHM = '/dev/shm'  # noqa: S108 — a mount path
 
 
 class SharedMemory:
     def __init__(self, host: Host) -> None:
-        self._memory = host.memory
+        self._host = host
 
     async def __call__(self, state: PodState, container: Container, spec: ContainerSpec) -> Described:
         if spec.root is None or any(m.target.rstrip('/') == SHM for m in spec.mounts):
@@ -23,8 +24,9 @@ class SharedMemory:
         return replace(spec, mounts=(*spec.mounts, Mount(source, SHM))), ()
 
     def _of_pod(self, state: PodState) -> str:
-        directory = (self._memory.directory(state.uid) or state.paths.root) / '.shm'
+        home, source = held.own_directory(self._host, state)
+        directory = home / '.shm'
         if not directory.exists():
             directory.mkdir()
             directory.chmod(0o1777)
-        return str(directory)
+        return str(source / '.shm')

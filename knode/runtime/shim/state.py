@@ -1,5 +1,6 @@
-"""The shim's state log, `shim.json`: each line is the whole state as JSON, and the last complete line counts.
+"""The shim's state log, `shim.json`: each line is the whole state with a checksum, and the last intact one counts.
 
+Each state is written twice, with an empty line after each copy, so that no single damaged byte loses an exit code.
 Appending a line costs a third of replacing the file, because no file is created or deleted. On ext4 both operations
 slow down after many recent deletions (the kernel scans every freed inode).
 """
@@ -10,6 +11,7 @@ import json
 import os
 from typing import Any
 
+from kcore.statefile import Damaged, seal, unseal
 from knode.runtime.shim import host
 
 STATE_FILE = 'shim.json'
@@ -23,10 +25,9 @@ def latest(content: bytes) -> State:
     """The last whole state: of the one after it only a part may have been written. Raises ValueError: there is none."""
     for line in reversed(content.splitlines()):
         try:
-            state: State = json.loads(line)
-        except ValueError:
+            return unseal(line)
+        except Damaged:
             continue
-        return state
     raise ValueError('no whole state')
 
 
@@ -39,7 +40,7 @@ class StateLog:
 
     def write(self, state: State, *, sync: bool) -> None:
         """A reader finds the old or the new state, never a mixture. `sync`: also after a power cut. Raises OSError."""
-        line = json.dumps(state).encode() + b'\n'
+        line = (seal(json.dumps(state).encode()) + b'\n\n') * 2
         if self._fd < 0 or self._size + len(line) > STATE_BYTES_MAX:
             self._begin(line, sync=sync)
             return

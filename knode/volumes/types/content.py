@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Mapping
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -14,27 +15,32 @@ from knode.pods import security
 from knode.pods.environment import decode_secret, field_value, resource_value
 from knode.pods.model import containers_of
 from knode.userns import Ids
-from knode.volumes import payload
+from knode.volumes import held, payload
 from knode.volumes.payload import File
 from knode.volumes.types.volume import Volume
 
 DEFAULT_MODE = 0o644
 CONTENT_KINDS = ('configMap', 'secret', 'downwardAPI', 'projected')
-IN_MEMORY = frozenset(('secret', 'downwardAPI', 'projected'))
-"""Kinds of volumes that upstream puts on a tmpfs."""
 
 
 async def content(volume: Volume) -> None:
     mode, files = int(volume.source.get('defaultMode', DEFAULT_MODE)), dict[str, File]()
     for source in (volume.source.get('sources') or ()) if volume.type == 'projected' else [volume.spec]:
         files |= await _source(volume, source, mode)
-    stamp, gid = volume.host.env.new_uid(), volume.gid
-    home = _in_memory(volume, volume.path) if volume.type in IN_MEMORY else volume.path
-    await volume.host.env.disk.sync_soon(lambda: payload.write(home, files, stamp, gid=gid))
+    write = partial(payload.write, payload=files, stamp=volume.host.env.new_uid(), gid=volume.gid)
+    volume.unwritten.pop(volume.path, None)
+    if home := _in_memory(volume, volume.path) if volume.type in held.KINDS else volume.path:
+        await volume.host.env.disk.sync_soon(write, home)
+    else:
+        volume.unwritten[volume.path] = write
 
 
-def _in_memory(volume: Volume, path: Path) -> Path:
-    """What `path` leads to: a directory in memory, if there is one for it."""
+def _in_memory(volume: Volume, path: Path) -> Path | None:
+    """What `path` leads to: a directory in memory, if there is one for it. None: the next sandbox will hold it."""
+    if inside := held.reach(volume.state, path):
+        return inside
+    if held.is_possible(volume.host, volume.state) and not (path.is_symlink() or (path / '..data').exists()):
+        return None
     memory = volume.host.memory.directory(volume.state.uid)
     home = memory / path.name if memory else path
     if path.is_dir() and not path.is_symlink():  # an agent without memory has made it, and containers see it

@@ -25,6 +25,8 @@ class Volume:
     read: Callable[[Resource, str, str], Awaitable[Obj | None]]
     """Reads an object by name and namespace, and refreshes the pod's volumes whenever that object changes."""
     tokens: Tokens
+    unwritten: dict[Path, Callable[[Path], object]]
+    """By the path of each volume that waits for a sandbox to hold it: what writes its files to a directory."""
 
     @property
     def type(self) -> str:

@@ -1,0 +1,114 @@
+"""Pod directories without a usable checkpoint. Each is kept until the API tells whether its pod is still wanted.
+
+A wanted pod gets a new checkpoint, made of the API's object and what its shim knows. Its containers go on, and its
+volumes stay. Any other directory is removed with all that still runs in it.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+from pathlib import Path
+
+import structlog
+
+from kcore.meta.objects import Obj, status_of, uid_of
+from knode.errors import ShimError
+from knode.pods.checkpoint import FILE, Checkpoint
+from knode.pods.host import Host
+from knode.pods.model import Verdict
+from knode.runtime.driver import Handle
+from knode.runtime.remains import end_all
+from knode.runtime.shim import host as machine
+from knode.runtime.shim.contract import SOCKET_FILE
+from knode.runtime.shim.state import STATE_FILE, State, latest
+from knode.runtime.shim_client import ShimConnection
+
+log = structlog.get_logger('knode.checkpoint')
+
+
+class Salvage:
+    def __init__(self, host: Host) -> None:
+        self._host = host
+        self._shims: dict[str, State | None] = {}
+        """By the uid of each waiting directory: the state of its shim, if any is left."""
+
+    def __contains__(self, uid: str) -> bool:
+        return uid in self._shims
+
+    @property
+    def is_waiting(self) -> bool:
+        return bool(self._shims)
+
+    async def load(self) -> list[Checkpoint]:
+        """The checkpoints that can be resumed without the API."""
+        checkpoints = self._host.checkpoints
+        usable = [c for c in checkpoints.load() if not await self._lacks_records(c)]
+        known = {c.uid for c in usable}
+        for directory in checkpoints.strangers(known):
+            shim = self._shims[directory.name] = await self._shim(directory)
+            if not (directory / FILE).exists() and not (shim and shim['containers']):  # it was being made or removed
+                await self._bury(directory.name)
+        self._host.memory.sweep(known | self._shims.keys())
+        return usable
+
+    def rebuild(self, pod: Obj) -> Checkpoint:
+        """Of a pod whose directory is waiting."""
+        uid, status, handle = uid_of(pod), status_of(pod), None
+        shim, address = self._shims.pop(uid), status.get('podIP', '')
+        if self._host.addresses.has(address) and not pod['spec'].get('hostNetwork'):
+            address = ''
+        if shim is not None:
+            # Without its address a shim cannot go on. The driver ends one that does not match its handle.
+            ticks = shim['start_ticks'] if address else -1
+            directory = str(self._host.checkpoints.directory(uid))
+            handle = Handle('process', uid, directory, shim['pid'], ticks, address, _has_own_network(shim))
+        self._host.emit(pod, 'Warning', 'CheckpointDamaged', "The node's state of the pod was damaged, and is rebuilt")
+        verdict = Verdict(status.get('reason', ''), status.get('message', ''))
+        failed = verdict if status.get('phase') == 'Failed' else None
+        return Checkpoint(pod, address if handle else '', status.get('startTime', ''), handle, failed)
+
+    async def bury_all(self) -> None:
+        """Remove the directories that no pod has claimed."""
+        while self._shims:
+            await self._bury(next(iter(self._shims)))
+
+    async def _bury(self, uid: str) -> None:
+        shim = self._shims.pop(uid)
+        killed = await self._host.env.disk.offload(end_all, [shim]) if shim else 0
+        self._host.metrics.orphan_found()
+        log.warning('stranger removed', directory=uid, killed=killed)
+        await self._host.checkpoints.remove(uid)
+        self._host.memory.remove(uid)
+
+    async def _lacks_records(self, checkpoint: Checkpoint) -> bool:
+        """Whether only the API can tell which of its containers must not run again."""
+        if checkpoint.handle is None or checkpoint.pod['spec'].get('restartPolicy', 'Always') == 'Always':
+            return False
+        directory = self._host.checkpoints.directory(checkpoint.uid)
+        return checkpoint.handle.driver == 'process' and self._is_lost(directory) and not await self._shim(directory)
+
+    def _is_lost(self, directory: Path) -> bool:
+        return self._host.env.disk.exists(directory / STATE_FILE) and self._saved(directory) is None
+
+    def _saved(self, directory: Path) -> State | None:
+        with contextlib.suppress(FileNotFoundError, NotADirectoryError, ValueError):
+            return latest(self._host.env.disk.read(directory / STATE_FILE))
+        return None
+
+    async def _shim(self, directory: Path) -> State | None:
+        """As it was saved, or else as a living shim tells it."""
+        if (state := self._saved(directory)) is None and (directory / SOCKET_FILE).exists():
+            with (
+                contextlib.suppress(ShimError),
+                contextlib.closing(await ShimConnection.open(str(directory), SOCKET_FILE)) as connection,
+            ):
+                state = await connection.call('status')
+        return state
+
+
+def _has_own_network(shim: State) -> bool:
+    with contextlib.suppress(OSError):  # it has ended
+        alive = machine.start_ticks(shim['pid']) == shim['start_ticks']
+        return alive and os.readlink(f'/proc/{shim["pid"]}/ns/net') != os.readlink('/proc/self/ns/net')
+    return False

@@ -1,0 +1,50 @@
+"""The attempts that a pod's status tells of. They count where the node has lost its own records.
+
+That happens after a restore on another machine, and when files are damaged. Without them a container that must not be
+restarted would run again, and the API would refuse the pod's status. As in the kubelet, a container that was running
+counts as killed. Source: kubelet_pods.go convertToAPIContainerStatuses.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from kcore.meta.objects import Obj, status_of
+from kcore.meta.times import parse_time
+from knode.pods.paths import Paths
+from knode.runtime.driver import NS, Record
+from knode.runtime.facts import Facts
+
+LISTS = ('initContainerStatuses', 'containerStatuses', 'ephemeralContainerStatuses')
+UNKNOWN = {
+    'exitCode': 137, 'reason': 'ContainerStatusUnknown',
+    'message': 'The container could not be located: the node has lost its record of it',
+}  # fmt: skip
+
+
+def witnessed(pod: Obj, paths: Paths) -> Iterator[Record]:
+    """The latest attempt of each container that has had one; all have ended."""
+    for s in (s for key in LISTS for s in status_of(pod).get(key) or () if s.get('containerID')):
+        state, name, attempt = s.get('state') or {}, s['name'], s.get('restartCount', 0)
+        if 'running' in state:
+            end = state['running'] | UNKNOWN
+        else:
+            end = state.get('terminated') or (s.get('lastState') or {}).get('terminated') or UNKNOWN
+        started_ns = _ns(end.get('startedAt'))
+        yield Record(
+            s['containerID'].rpartition('/')[2], name, attempt, started_ns=started_ns,
+            finished_ns=_ns(end.get('finishedAt')) or started_ns or 1, exit_code=end.get('exitCode', 0),
+            reason=end.get('reason', ''), message=end.get('message', ''), log=str(paths.log(name, attempt)),
+            facts=Facts(image_id=s.get('imageID', ''), sandbox='lost'),
+        )  # fmt: skip
+
+
+def with_witnessed(attempts: list[Record], told: Record) -> list[Record]:
+    """The last two attempts of a container, of the node's records and the one that the status tells of."""
+    if any(r.attempt == told.attempt or (r.running and r.attempt < told.attempt) for r in attempts):
+        return attempts
+    return sorted([*attempts, told], key=lambda r: r.attempt)[-2:]
+
+
+def _ns(stamp: str | None) -> int:
+    return int(parse_time(stamp).timestamp()) * NS if stamp else 0
