@@ -167,6 +167,7 @@ def prepare(layout: Layout, env: Env, machine: int | None = None) -> list[Compon
     for name, process in active.items():
         if machine is None or name in (mine, SUPERVISOR):
             raise ClusterError(f'{name} of {layout.data} already runs (process {process.pid}); stop it first.')
+    intact.require_majority(layout, env)
     plan = Plan(layout, env)
     plan.prepare()
     components = plan.components(machine)
@@ -179,9 +180,9 @@ def prepare(layout: Layout, env: Env, machine: int | None = None) -> list[Compon
 
 
 def replan(layout: Layout, env: Env, component: Component) -> Component:
-    """The component as the layout on disk has it now; unchanged where that says nothing new or cannot be read."""
+    """The component as the layout on disk has it now; unchanged where that cannot be read."""
     try:
-        now = Layout.load(layout.data, env) or layout
-    except ClusterError:
+        now = Layout.load(layout.data, env)
+        return Plan(now, env).again(component) if now and component.number <= now.stores else component
+    except (ClusterError, OSError):
         return component
-    return component if now.members == layout.members else Plan(now, env).again(component)

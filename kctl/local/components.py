@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import importlib
 import os
+import shlex
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
@@ -80,7 +81,10 @@ class Component:
 
     @property
     def command(self) -> str:
-        return f'python -m {ENTRIES[self.role].package} {" ".join(self.flags)}'
+        return f'python -m {ENTRIES[self.role].package} {shlex.join(self.flags)}'
+
+    def flag(self, name: str) -> str:
+        return self.flags[self.flags.index(f'--{name}') + 1]
 
 
 def name_of(role: Role, n: int) -> str:
@@ -151,6 +155,9 @@ class Plan:
             self._env.disk.mkdir(self._layout.data / folder)
         for n in range(1, self._layout.nodes + 1):
             self._env.disk.mkdir(self._layout.manifests(n))
+        if not self._env.disk.exists(self._layout.data / 'cluster.json'):
+            for n in range(1, self._layout.stores + 1):
+                intact.mark_new(self._layout, n, self._env)
         for authority, leaf in self._leaves():
             self._ensure(authority, leaf)
         self._authority.signing_key(TOKEN_KEY)
@@ -261,7 +268,9 @@ class Plan:
             'tls-cert': str(certificate),
             'tls-key': str(key),
             'tls-ca': str(self._store_authority.file),
+            'remedy': intact.remedy(lay, n),
             **replacement,
+            **({'existing': ''} if intact.has_served(lay, n, self._env) else {}),
         }
 
     def store_url(self) -> str:

@@ -5,7 +5,8 @@ from __future__ import annotations
 from pathlib import Path
 
 from kcore.env import Env
-from kctl.local.layout import ClusterError, Layout
+from kctl.local.layout import ClusterError, Layout, MachineLayout
+from kstore.datadir import has_data
 
 RESTORE = 'restore a backup with `kctl restore FILE --force`, which loses the writes after it'
 REMAINS = (
@@ -40,3 +41,42 @@ def require_new(data: Path, env: Env) -> None:
     layout = Layout(data)
     if env.disk.exists(layout.kubeconfig) and not env.disk.exists(layout.pki):
         raise ClusterError(f'a new cluster would overwrite {layout.kubeconfig}; move it, or name another --data-dir.')
+
+
+def _marker(layout: Layout, member: int) -> Path:
+    """Exists from the founding of a store member until it has served once."""
+    return layout.data / 'run' / f'member-{member}.new'
+
+
+def mark_new(layout: Layout, n: int, env: Env) -> None:
+    env.disk.mkdir(layout.data / 'run')
+    env.disk.replace(_marker(layout, layout.member(n)), b'')
+
+
+def mark_served(layout: Layout, member: int, env: Env) -> None:
+    env.disk.remove(_marker(layout, member))
+
+
+def has_served(layout: Layout, n: int, env: Env) -> bool:
+    return env.disk.exists(layout.data / 'cluster.json') and not env.disk.exists(_marker(layout, layout.member(n)))
+
+
+def is_lost(layout: Layout, n: int, env: Env) -> bool:
+    return has_served(layout, n, env) and not has_data(layout.store_data(n), env.disk)
+
+
+def require_majority(layout: Layout, env: Env) -> None:
+    """Of the store members in this directory. Raises ClusterError."""
+    lost = [layout.store_data(n).name for n in range(1, layout.stores + 1) if is_lost(layout, n, env)]
+    if lost and layout.stores - len(lost) <= layout.stores // 2:
+        raise ClusterError(
+            f'{layout.data} has lost the data of {", ".join(lost)}; put them back, or {RESTORE}. '
+            '`kctl cluster delete` gives the cluster up.'
+        )
+
+
+def remedy(layout: Layout, n: int) -> str:
+    """For a store member whose data are damaged."""
+    if layout.stores == 1 and not isinstance(layout, MachineLayout):
+        return f'To repair it, {RESTORE}'
+    return f'Run `kctl cluster replace store-{n}` while a majority of the members works; otherwise {RESTORE}'

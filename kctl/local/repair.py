@@ -74,6 +74,7 @@ async def _exchange(client: StoreClient, layout: Layout, number: int, env: Env) 
     if mine in voters or mine == number:  # else an earlier replacement was interrupted, and goes on
         with exclusive(layout, env):
             layout = layout.with_member(number, 1 + max(*voters, *learners, *layout.members, layout.stores))
+            intact.mark_new(layout, number, env)
             layout.save(env)
     address = join(layout.address('store', number))
     for member in voters | learners:

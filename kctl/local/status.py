@@ -27,6 +27,7 @@ from kctl.local.pki import RENEW_BEFORE_DAYS
 from kctl.local.processes import running
 from kctl.printers import aligned
 from kstore.client import StoreClient
+from kstore.datadir import damage
 from kstore.errors import StoreError
 
 COLUMNS = ('NAME', 'STATE', 'PID', 'AGE', 'RSS', 'ADDRESS')
@@ -95,6 +96,7 @@ async def show(layout: Layout, env: Env) -> None:
         roles[name_of('simulator', n)] = [f'{node_name(numbers[0])} to {node_name(numbers[-1])}']
     rows = [(*row(layout, component, env), ', '.join(roles.get(component.name, []))) for component in everyone(layout)]
     print(aligned([(*COLUMNS, 'ROLE'), *rows]))
+    show_damage(layout, env)
     await show_etcd(layout, env)
     for table in await capabilities(layout, env):
         print(f'\n{table}')
@@ -104,6 +106,12 @@ async def show(layout: Layout, env: Env) -> None:
     print(f'certificates are good until {end:%Y-%m-%d}; a running cluster renews them {RENEW_BEFORE_DAYS} days before')
     if backups := Journal.load(layout, env).summary(env.clock.wall()):
         print(backups)
+
+
+def show_damage(layout: Layout, env: Env) -> None:
+    for n in range(1, layout.stores + 1):
+        if text := damage(layout.store_data(n), env.disk):
+            print(f'! {name_of("store", n)}: {text}')
 
 
 async def show_etcd(layout: Layout, env: Env) -> None:

@@ -21,7 +21,7 @@ from pathlib import Path
 
 from kcore.backoff import Backoff
 from kcore.env import Env
-from kctl.local import pause
+from kctl.local import intact, pause
 from kctl.local.child import STOP_SIGNALS, become
 from kctl.local.components import START_STAGES, STOP_ORDER, Component
 from kctl.local.layout import Layout, Role
@@ -173,6 +173,8 @@ class Supervisor:
             self._ready(child)
 
     def _ready(self, child: Child) -> None:
+        if child.component.role == 'store':
+            intact.mark_served(self.layout, int(child.component.flag('id')), self.env)
         self.report('ready', child.component.name, '')
 
     def _unlisten(self, child: Child) -> None:

@@ -16,6 +16,7 @@ from kcore.meta.simulation import REAL_NODES, SIMULATED
 from kcore.tasks import start
 from kctl.local.capabilities import tables
 from kctl.local.components import name_of
+from kctl.local.intact import RESTORE
 from kctl.local.layout import ClusterError, Layout, Role
 from kctl.local.progress import Progress
 from kctl.local.simulated import delete_surplus
@@ -55,10 +56,14 @@ class Reports:
             self._changed.notify_all()
 
     async def until_ready(self, names: set[str], need: int) -> None:
-        """Until `need` of `names` are ready. Raises ClusterError when the supervisor ended or all refuse a flag."""
+        """Until `need` of `names` are ready. Raises ClusterError when the supervisor ended, all refuse a flag,
+        or too many have damaged data.
+        """
 
         def hopeless() -> bool:
-            return self._ended or all(self._trouble.get(name, '').startswith('--') for name in names)
+            troubles = [self._trouble.get(name, '') for name in names]
+            damaged = sum(RESTORE in text for text in troubles)
+            return self._ended or damaged > len(names) - need or all(text.startswith('--') for text in troubles)
 
         async with self._changed:
             await self._changed.wait_for(lambda: hopeless() or len(names & self._ready) >= need)

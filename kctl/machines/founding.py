@@ -18,6 +18,7 @@ import orjson
 from kcore.env import Env
 from kcore.meta.objects import get_path
 from kcore.tasks import start
+from kctl.local import intact
 from kctl.local.cluster import check_ports, check_storage, has_own_store
 from kctl.local.components import Plan, everyone
 from kctl.local.layout import PORT_BASE, ClusterError, Layout, MachineLayout, join
@@ -71,6 +72,7 @@ async def recover(old: MachineLayout, options: Options, env: Env) -> MachineLayo
     """Continue alone, with everything that this server's store member has. Raises ClusterError."""
     if not old.stores:
         raise ClusterError('this server uses an external store; recover that with its own tools.')
+    intact.require_majority(old, env)
     try:
         roster = Roster.load(old, env)
     except ClusterError:
@@ -112,6 +114,7 @@ async def take_over(old: Layout, options: Options, env: Env) -> MachineLayout:
         raise ClusterError(f'{old.data} uses etcd; run `kctl store move --to builtin` first, and move back afterwards.')
     if options.storage:
         raise has_own_store(old)
+    intact.require_majority(old, env)
     check_ports(old, (c for c in everyone(old) if c.role == 'store'))
     layout = replace(options, name=options.name or old.node_name(1)).new_machine(old, env, server=True)
     snapshot = old.data / 'run' / 'take-over.snapshot'

@@ -144,7 +144,7 @@ async def _restart(layout: MachineLayout, start: Start, env: Env) -> MachineLayo
     check_addresses(layout)
     start.options.check_backups(layout, env)
     joining.check_version(layout, roster)
-    if layout.stores and roster.serial and not env.disk.listdir(layout.store_data(1)):
+    if layout.stores and intact.is_lost(layout, 1, env):
         layout = await members.enrol(layout, env)  # under its old id, an empty member could vote twice
     layout = programs.at_start(layout, roster, env, given=start.options.machine_programs is not None)
     layout.save(env)

@@ -68,6 +68,7 @@ async def enrol(layout: MachineLayout, env: Env) -> MachineLayout:
             await agreed(store.member_add, layout.member(1), own)
     except StoreError as e:
         raise ClusterError(f'the store does not accept a new member: {e}; see `kctl machines` on a server.') from e
+    intact.mark_new(layout, 1, env)
     layout.save(env)
     return layout
 

@@ -16,6 +16,7 @@ from kctl.printers import aligned
 
 async def show(layout: MachineLayout, env: Env) -> None:
     print(aligned([status.COLUMNS, *(status.row(layout, component, env) for component in everyone(layout))]))
+    status.show_damage(layout, env)
     print(f'\nThese are the components of {layout.machine}; their logs are in {layout.data / "logs"}')
     if layout.is_server and clusters.of(layout, env):
         for table in await status.capabilities(layout, env):

@@ -23,6 +23,7 @@ from kctl.machines.plan import api_client
 from kctl.machines.probe import Contact, probe
 from kctl.machines.roster import Roster, newest, survey
 from kctl.machines.versions import Release
+from kstore.datadir import damage
 from kstore.errors import StoreError
 
 POLL_S = 0.25
@@ -122,10 +123,9 @@ class Overview:
 
     def faults(self) -> Iterator[str]:
         for name, contact in sorted(self.silent.items()):
-            if name in self.apis and contact.expires is None:
-                yield f'  {name}: the server runs, but {contact.problem}; `kctl cluster status` there says why.'
-            else:
-                yield f'  {name}: {contact.problem or "its store member accepts connections, but gives no status"}.'
+            yield f'  {name}: {contact.problem or "its store member accepts connections, but gives no status"}.'
+            if name in self.apis and 'refuses' in contact.problem:
+                yield '    If `kctl cluster status` there reports damage, run `kctl cluster replace store-1` there.'
         for name in sorted(self.rivals - self.silent.keys()):
             yield f'  {name}: it is a separate cluster.'
         for name in self.voting:
@@ -163,7 +163,8 @@ async def servers(layout: MachineLayout, env: Env) -> Overview:
             if status['cluster'] == known.cluster:
                 found.stores[name] = status
             return
-        found.silent[name] = await probe(address, env)
+        damaged = damage(layout.store_data(1), env.disk) if name == layout.machine else ''
+        found.silent[name] = Contact(damaged.rstrip('.')) if damaged else await probe(address, env)
 
     members = asyncio.gather(*map(ask, known.servers if layout.stores else ()))
     answers, _ = await asyncio.gather(survey(known.urls(), known.authority, env), members)

@@ -3,11 +3,16 @@
 from __future__ import annotations
 
 import json
+import shutil
 from collections.abc import Callable
+from functools import partial
 
 import pytest
 
+from kcore.env import Env
+from kctl.local.layout import Layout
 from tests.e2e.conftest import LocalCluster
+from tests.support.waiting import until_sync
 
 pytestmark = [pytest.mark.e2e, pytest.mark.needs('minutes')]
 
@@ -38,4 +43,11 @@ def test_a_damaged_member_and_then_the_leader_are_replaced(new_cluster: Callable
     assert cluster.get('configmap', 'kept')['data'] == {'a': 'b'}
     cluster.kill('store-3' if leader != 'store-3' else 'store-1')
     cluster.kctl('create', 'configmap', 'after', '--from-literal=a=b')
+    lost = Layout.load(cluster.data, Env.real()).store_data(2)
+    cluster.kill('store-2', 'STOP')
+    shutil.rmtree(lost)
+    cluster.kill('store-2')
+    status = partial(cluster.kctl, 'cluster', 'status', '--data-dir', str(cluster.data))
+    until_sync(lambda: 'Run `kctl cluster replace store-2`' in status().stdout)
+    assert not (lost / 'wal').exists()
     assert 'store-9 is no member of the store; there are store-1' in replace(cluster, 'store-9')

@@ -97,6 +97,16 @@ def test_a_cluster_that_has_run_is_not_founded_again_without_its_file(kctl, data
     assert f'has {sign.partition("/")[0]}, but no cluster.json' in kctl(start).err
 
 
+@pytest.mark.parametrize('start', ['cluster up --stores 1', 'cluster up --stores 3', 'server'])
+def test_a_store_that_has_served_is_not_founded_again(kctl, data, start):
+    assert '--existing' not in kctl(start).flags['store-1'] + kctl(start).flags['store-1']
+    layout = Layout.load(data, ENV)
+    shutil.rmtree(data / 'run')  # as after the first service, or in a directory of an earlier release
+    layout.store_data(1).mkdir()
+    done = kctl(start)
+    assert (done.code, 'store-1' in done.err, 'kctl restore' in done.err) == (1, True, True)
+
+
 def test_the_only_server_learns_how_to_get_its_roster_back(kctl, data):
     assert kctl('server').flags
     roster = data / 'roster.json'
