@@ -21,6 +21,7 @@ from kcore import routine
 from kcore.backoff import Backoff
 from kcore.env import Env
 from kcore.meta.gvk import LEASES, NODES
+from kcore.meta.machines import taint_of
 from kcore.meta.objects import Obj, owner_ref, status_of
 from kcore.meta.times import format_micro
 from knode.addresses import AddressPool
@@ -157,7 +158,7 @@ class NodeKeeper:
                 continue
 
     async def _register(self) -> None:
-        name = self._config.name
+        name, taints = self._config.name, [taint_of(text) for text in self._config.register_with_taints]
         wanted: dict[str, Any] = {
             'apiVersion': 'v1',
             'kind': 'Node',
@@ -166,7 +167,7 @@ class NodeKeeper:
                 'labels': self.labels(),
                 'annotations': {k: v for k, v in self.annotations.items() if v is not None},
             },
-            'spec': {},
+            'spec': {'taints': taints} if taints else {},
             'status': self._status([]),
         }
         try:
@@ -219,9 +220,10 @@ class NodeKeeper:
         unannounced = self._closing and not self._reported.is_set()  # if it was not Ready, only the message changes
         if same and not unannounced and now - self._sent_at < self._config.status_period_s:
             return
+        patch = {**status, 'addresses': [*status['addresses'], {'$patch': 'replace'}]}  # else they merge by type
         try:
             self._node = await self._client.patch(
-                NODES, self._config.name, {'status': status}, kind='strategic', subresource='status'
+                NODES, self._config.name, {'status': patch}, kind='strategic', subresource='status'
             )
         except NotFound:
             self._node = None

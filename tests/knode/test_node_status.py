@@ -9,6 +9,7 @@ from types import SimpleNamespace
 import pytest
 
 from kclient.errors import AlreadyExists
+from kcore.meta.gvk import NODES
 from kcore.tasks import start_detached, stop
 from knode.addresses import AddressPool
 from knode.config import NodeConfig
@@ -109,3 +110,14 @@ async def test_a_machine_that_was_started_anew_says_so(node):
     info = node.api.node['status']['nodeInfo']
     new, info['bootID'] = info['bootID'], 'old'
     assert ('Warning', 'Rebooted', f'Node n has been rebooted, boot id: {new}') in await node.live()
+
+
+@pytest.mark.kubeling
+@pytest.mark.whole
+async def test_an_address_that_the_node_does_not_have_leaves_its_status(cluster):
+    node = (await cluster.client.list(NODES)).items[0]
+    name, own = node['metadata']['name'], node['status']['addresses']
+    stale = {'status': {'addresses': [*own, {'type': 'ExternalIP', 'address': '192.0.2.9'}]}}
+    await cluster.client.patch(NODES, name, stale, subresource='status')
+    await cluster.clock.advance('15s')
+    assert (await cluster.client.get(NODES, name))['status']['addresses'] == own
