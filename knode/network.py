@@ -5,11 +5,12 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import socket
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from ipaddress import IPv4Address
 from pathlib import Path
 from typing import TYPE_CHECKING, NoReturn
+from urllib.parse import urlsplit
 
 import structlog
 from prometheus_client import CollectorRegistry
@@ -19,11 +20,12 @@ from kclient.events import EventRecorder
 from kclient.informer import Informer, strip_managed_fields
 from kcore.config import split_address
 from kcore.env import Env
-from kcore.meta.balancer import LOWEST_PORT_ANNOTATION
+from kcore.meta.balancer import LOWEST_PORT_ANNOTATION, RESERVED_ANNOTATION
 from kcore.meta.clusterdns import ADDRESS_ANNOTATION, DOMAIN, PORT
 from kcore.meta.clusterset import CARRIER_ANNOTATION
-from kcore.meta.gvk import ENDPOINTSLICES, NAMESPACES, NETWORKPOLICIES
-from kcore.meta.objects import key_of, labels_of, uid_of
+from kcore.meta.gvk import ENDPOINTSLICES, NAMESPACES, NETWORKPOLICIES, NODES
+from kcore.meta.objects import labels_of
+from kcore.meta.simulation import REAL_NODES
 from kcore.tasks import start_detached, start_restarting, stop
 from knode.addresses import AddressPool
 from knode.config import NodeConfig
@@ -31,18 +33,24 @@ from knode.dns.clusterset import ClusterSetZone
 from knode.dns.forward import Forwarder
 from knode.dns.server import DnsServer
 from knode.dns.zone import Sources, Zone, cluster_ip, named_addresses
+from knode.known import Known
 from knode.mesh.clusterset import PORT_OFFSET, ClusterSet
+from knode.mesh.peers import CARRIER_OFFSET
 from knode.netns.networks import PodNetworks
+from knode.netns.uplink import VXLAN_PORT
 from knode.node import NodeKeeper, reference
 from knode.pods.workers import Workers
 from knode.policy.enforcer import Enforcer
+from knode.policy.saved import SavedEgress
 from knode.policy.unenforced import Unenforced
 from knode.proxy.listeners import Listeners
-from knode.proxy.plan import ZONE_LABEL, Facts
+from knode.proxy.model import POD, Address
+from knode.proxy.plan import EVERYWHERE, ZONE_LABEL, Facts
 from knode.proxy.podside import PodSide
 from knode.proxy.ports import reason
-from knode.proxy.proxier import POD, SERVICE_INDEX, Proxier, service_of
+from knode.proxy.proxier import SERVICE_INDEX, Proxier, service_of
 from knode.proxy.sockets import lowest_port, may_listen
+from knode.runtime.driver import LOCALHOST
 from knode.volumes import etc
 
 if TYPE_CHECKING:
@@ -53,7 +61,7 @@ log = structlog.get_logger('knode.network')
 Tasks = dict[str, Callable[[], Awaitable[object]]]
 POD_PREFIX = 24
 """Length of a node's podCIDR while it has none yet."""
-ADDRESS_INDEX, NAMED_INDEX, UID_INDEX = 'cluster-ip', 'named-address', 'uid'
+ADDRESS_INDEX, NAMED_INDEX = 'cluster-ip', 'named-address'
 RESOLVER = Path('/etc/resolv.conf')
 PROXY = 'service proxy'
 DRAIN_S = 60.0
@@ -69,6 +77,20 @@ def _faces_other_machines(config: NodeConfig) -> bool:
     return bool(port and config.tls_cert) and not (address.is_loopback or address.is_unspecified)
 
 
+def reserved_addresses(config: NodeConfig, servers: Sequence[str]) -> frozenset[Address]:
+    """Where the components of the machine listen, also while one restarts. servers: the URLs of the API."""
+    node, port = split_address(config.listen)
+    own = (config.dns_listen, config.healthz_listen, config.read_only_listen, config.api_balancer)
+    found = {split_address(text) for text in (*own, *config.reserved_addresses) if text}
+    found |= {(node, port + offset) for offset in (0, CARRIER_OFFSET, PORT_OFFSET) if port}
+    found |= {(url.hostname or '', url.port or 443) for url in map(urlsplit, servers)}
+    if _faces_other_machines(config):
+        found.add((node, VXLAN_PORT))
+    return frozenset(
+        (ip, port) for host, port in found for ip in ((node, LOCALHOST) if host == EVERYWHERE else (host,))
+    )
+
+
 class ServiceNetwork:
     def __init__(
         self, config: NodeConfig, env: Env, client: Client, *, keeper: NodeKeeper, pool: AddressPool,
@@ -77,25 +99,29 @@ class ServiceNetwork:
     ) -> None:  # fmt: skip
         """networks: of pods that have their own; None: there are none."""
         self._networks, self._listeners = networks, listeners
-        self._config, self._env, self._keeper, self._services = config, env, keeper, services
+        self._config, self._env, self._keeper = config, env, keeper
+        self._known = known = Known(client, config.data_dir, restores=not listeners.shared)
         indexers = {SERVICE_INDEX: service_of, NAMED_INDEX: named_addresses}
-        self._slices = Informer(client, ENDPOINTSLICES, indexers=indexers, transform=strip_managed_fields)
+        slices = Informer(client, ENDPOINTSLICES, transform=strip_managed_fields)
+        self._slices, self._services = known.mirror(slices, indexers), known.mirror(services)
+        services, known_pods = self._services, known.mirror(pods)
         self._events = EventRecorder(client, env, 'kube-proxy', config.name)
-        self._tasks: Tasks = {}
+        self._tasks: Tasks = {'watch endpoint slices': slices.run, 'saved services': known.run}
         self._links: list[Mesh | ClusterSet] = []
         self._mesh: Mesh | None = None
-        side = self._side(client, pool, pods, workers)
+        side = self._side(client, pool, workers, pods=pods, slices=slices)
         warn = partial(self._events.event, reference(config.name), 'Warning')
         if networks is not None and side is not None and _faces_other_machines(config):
             from knode.mesh import mesh as meshes  # noqa: PLC0415 — a local cluster has no other machines
 
+            nodes = Informer(client, NODES, label_selector=REAL_NODES, transform=strip_managed_fields)
             self._mesh = mesh = meshes.Mesh(
-                config, env, client, keeper=keeper, pool=pool, pods=pods, slices=self._slices, networks=networks,
-                services=services, warn=warn,
+                config, env, client, keeper=keeper, pool=pool, pods=known_pods, slices=self._slices, networks=networks,
+                services=services, nodes=known.mirror(nodes), warn=warn,
             )  # fmt: skip
             side.found = mesh.offers.set
             self._links.append(mesh)
-            self._tasks['watch nodes'] = mesh.watch
+            self._tasks['watch nodes'] = nodes.run
         if config.tls_cert and client.config.client_cert and (port := split_address(config.listen)[1]):
             address = keeper.address, port + PORT_OFFSET
             keeper.annotations[CARRIER_ANNOTATION] = '{}:{}'.format(*address)
@@ -103,38 +129,40 @@ class ServiceNetwork:
                 ClusterSet(config, client, address, slices=self._slices, is_pod=pool.__contains__, warn=warn)
             )
         self._proxier = Proxier(
-            env, self._facts, lambda: pool.prefix or POD_PREFIX, services=services, slices=self._slices, pods=pods,
-            events=self._events, registry=registry, side=side, machines=self._links, listeners=listeners,
+            env, self._facts, lambda: pool.prefix or POD_PREFIX, services=services, slices=self._slices,
+            pods=known_pods, events=self._events, registry=registry, side=side, machines=self._links,
+            listeners=listeners,
         )  # fmt: skip
         keeper.informer.on_change(lambda old, new: self._proxier.look())
         if self._mesh is not None:
             self._mesh.on_servers = self._proxier.look
-        self._tasks |= {
-            'watch endpoint slices': self._slices.run,
-            'service events': self._events.run,
-        }
+        self._tasks['service events'] = self._events.run
         self._servers: Tasks = {PROXY: self._proxier.run}
         self._running: dict[str, asyncio.Task[NoReturn]] = {}
         self._sources = [services, self._slices]
         self._serving: asyncio.Task[None] | None = None
+        self._reserved = reserved_addresses(config, client.config.servers)
+        keeper.annotations[RESERVED_ANNOTATION] = ','.join(f'{ip}:{port}' for ip, port in sorted(self._reserved))
         keeper.annotations[ADDRESS_ANNOTATION] = config.dns_listen
         keeper.annotations[LOWEST_PORT_ANNOTATION] = str(lowest_port(keeper.address) or '') or None
         if config.dns_listen:
             self._servers |= self._name_server(client, registry, *split_address(config.dns_listen))
 
-    def _side(self, client: Client, pool: AddressPool, pods: Informer, workers: Workers) -> PodSide | None:
+    def _side(
+        self, client: Client, pool: AddressPool, workers: Workers, *, pods: Informer, slices: Informer
+    ) -> PodSide | None:
+        """pods, slices: as the API has them, since the kernel's rules are newer than anything saved."""
         if self._networks is None:
             return None
-        pods.store.add_indexer(UID_INDEX, lambda pod: (uid_of(pod),))
 
         def named(uid: str) -> str:
-            found = pods.store.by_index(UID_INDEX, uid)
-            return f'{POD}{key_of(found[0])}' if found else f'{POD}{uid}'
+            return f'{POD}{workers[uid].state.key if uid in workers else uid}'
 
         policies = Informer(client, NETWORKPOLICIES, transform=strip_managed_fields)
         enforcer = Enforcer(
-            self._networks, pool, workers, self._config.cluster_dns, policies=policies, slices=self._slices, pods=pods
-        )
+            self._env.clock, self._networks, pool, workers, self._config.cluster_dns, policies=policies, slices=slices,
+            pods=pods, saved=SavedEgress(self._env.disk, self._config.data_dir),
+        )  # fmt: skip
         self._tasks |= {
             'watch network policies': policies.run,
             'network policies': enforcer.run,
@@ -155,9 +183,10 @@ class ServiceNetwork:
                 self._running[name] = start_restarting(group, name, server, self._env)
 
     async def serving(self) -> None:
-        """Return when all Services and names are served."""
-        await self._synced()
-        await self._proxier.serving()
+        """Return when the previous agent may stop serving: at once if there is none."""
+        if self._listeners.shared:
+            await self._synced()
+            await self._proxier.serving()
 
     async def _synced(self) -> None:
         for informer in self._sources:
@@ -191,7 +220,8 @@ class ServiceNetwork:
         return address, f'{address}:{PORT}'
 
     def _name_server(self, client: Client, registry: CollectorRegistry, host: str, port: int) -> Tasks:
-        namespaces = Informer(client, NAMESPACES, metadata_only=True, transform=strip_managed_fields)
+        watch = Informer(client, NAMESPACES, metadata_only=True, transform=strip_managed_fields)
+        namespaces = self._known.mirror(watch)
         services, slices = self._services.store, self._slices.store
         services.add_indexer(ADDRESS_INDEX, cluster_ip)
         sources = Sources(
@@ -211,7 +241,7 @@ class ServiceNetwork:
             await server.run(host, port, self._listeners)
 
         self._sources.append(namespaces)
-        self._tasks['watch namespaces'] = namespaces.run
+        self._tasks['watch namespaces'] = watch.run
         tasks: Tasks = {'name server': serve}
         if self._networks is not None and self._config.cluster_dns:
             tasks['name server of pods'] = partial(self._serve_names, self._networks, server)
@@ -238,4 +268,5 @@ class ServiceNetwork:
     def _facts(self) -> Facts:
         zone = labels_of(self._keeper.known_node() or {}).get(ZONE_LABEL, '')
         balancer = split_address(self._config.api_balancer) if self._config.api_balancer else None
-        return Facts(self._config.name, self._keeper.address, zone, balancer, self._mesh.servers if self._mesh else ())
+        servers = self._mesh.servers if self._mesh else ()
+        return Facts(self._config.name, self._keeper.address, zone, balancer, servers, self._reserved)

@@ -12,6 +12,8 @@ INGRESS_CLIENT = '127.255.255.1'
 """The source address of the built-in ingress's connections to backends."""
 LOWEST_PORT_ANNOTATION = 'kubeling.dev/lowest-port'
 """Of a Node whose agent may not bind the ports below this one."""
+RESERVED_ANNOTATION = 'kubeling.dev/reserved-addresses'
+"""Of a Node: IP:PORT of the components of its machine, with commas between them."""
 PORT_SHIFT = 20_000
 """Added to a privileged port. 8080 is often taken on all addresses, and browsers block 10080."""
 
@@ -23,8 +25,13 @@ def entries_of(obj: Obj) -> list[Obj]:
 
 def served_port(entry: Obj, port: int) -> int:
     """The port on which the machine reaches `port` at the address of a status entry."""
-    served = {p.get('port') for p in entry.get('ports') or ()}
-    return port + PORT_SHIFT if port not in served and port + PORT_SHIFT in served else port
+    return shifted_ports(entry).get(port, port)
+
+
+def shifted_ports(entry: Obj) -> dict[int, int]:
+    """`served_port` for all ports at once. Those that are served as they are may be missing."""
+    served = {p.get('port') or 0 for p in entry.get('ports') or ()}
+    return {port - PORT_SHIFT: port for port in served if port - PORT_SHIFT not in served}
 
 
 def printed(entry: Obj) -> list[str]:

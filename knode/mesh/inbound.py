@@ -127,25 +127,24 @@ class Inbound(Link):
 
     def _open(self, number: int, asked: Open) -> None:
         work, request = self._work, self._listener.admit(self.node, asked)
-        room = work.flows < work.flows_max if asked.udp else work.connections < work.connections_max
-        if request is None or not room or not self._listener.serves(request):
+        if request is None or not self._listener.serves(request) or not work.has_room(request.client, udp=request.udp):
             work.refused += 1
             self.send(Kind.RESET, number)
         elif request.udp:
             _InboundFlow(self, number, request, work)
         else:
             work.connections += 1
-            answered = partial(self._answered, Stream(self, number, work), number)
+            answered = partial(self._answered, Stream(self, number, work), number, request.client)
             Dial(request.client, [Backend(*request.server)], work, answered, CONNECT_S)
 
-    def _answered(self, stream: Stream, number: int, sink: Sink | None, backend: Backend) -> None:
+    def _answered(self, stream: Stream, number: int, client: str, sink: Sink | None, backend: Backend) -> None:
         if sink is None:
             self._work.connections -= 1
             stream.close()
             return
         assert isinstance(sink, socket.socket), 'a pod of this node is not behind a link'
         self.send(Kind.OPENED, number)
-        stream.attach(sink)
+        stream.attach(sink, client)
 
 
 class _InboundFlow:

@@ -1,4 +1,4 @@
-"""One agent's part in the mesh: watches the Nodes and keeps links, offers and routes in line with them."""
+"""One agent's part in the mesh: keeps links, offers and routes in line with the Nodes."""
 
 from __future__ import annotations
 
@@ -10,13 +10,11 @@ from functools import partial
 from ipaddress import IPv4Address, IPv4Network
 
 from kclient.api import Client
-from kclient.informer import Informer, strip_managed_fields
+from kclient.informer import Informer
 from kcore.config import split_address
 from kcore.env import Env
-from kcore.meta.gvk import NODES
 from kcore.meta.machines import CARRIER_ANNOTATION, NETWORK_ANNOTATION
-from kcore.meta.objects import Obj, uid_of
-from kcore.meta.simulation import REAL_NODES
+from kcore.meta.objects import Obj, namespace_of, uid_of
 from kcore.tls import Identity
 from knode.addresses import AddressPool
 from knode.config import NodeConfig
@@ -27,7 +25,7 @@ from knode.mesh.inbound import Listener
 from knode.mesh.links import Links
 from knode.mesh.offers import Offers
 from knode.mesh.outbound import Dialler
-from knode.mesh.peers import Peer, Table, cluster_mode, peer_of
+from knode.mesh.peers import CARRIER_OFFSET, Peer, Table, cluster_mode, peer_of
 from knode.mesh.routes import Routes, interfaces
 from knode.netns.networks import PodNetworks
 from knode.node import NodeKeeper
@@ -39,7 +37,8 @@ from knode.proxy.work import Work
 class Mesh(Links):
     def __init__(
         self, config: NodeConfig, env: Env, client: Client, *, keeper: NodeKeeper, pool: AddressPool, pods: Informer,
-        services: Informer, slices: Informer, networks: PodNetworks, warn: Callable[[str, str], None],
+        services: Informer, slices: Informer, nodes: Informer, networks: PodNetworks,
+        warn: Callable[[str, str], None],
     ) -> None:  # fmt: skip
         """pods: this node's. warn: emits an event about this node."""
         assert config.tls_cert is not None
@@ -49,7 +48,7 @@ class Mesh(Links):
         self._config, self._env, self._client, self._keeper = config, env, client, keeper
         self._pool, self._networks = pool, networks
         self._identity = Identity(env, (config.tls_cert, config.tls_key), (config.client_ca,))
-        self._address = keeper.address, split_address(config.listen)[1] + 1
+        self._address = keeper.address, split_address(config.listen)[1] + CARRIER_OFFSET
         networks.meshed = True
         self._routes = Routes(keeper.address, networks, warn)
         self.offers = Offers()
@@ -58,7 +57,7 @@ class Mesh(Links):
         self.on_servers: Callable[[], None] = lambda: None
         self._services = services.store
         services.store.add_indexer(ingress.INDEX, ingress.proxy_addresses)
-        self._nodes = Informer(client, NODES, label_selector=REAL_NODES, transform=strip_managed_fields)
+        self._nodes = nodes
         self._nodes.on_change(self._on_node)
         pods.on_change(partial(self._offer_declared, offers.of_pod))
         slices.on_change(partial(self._offer_declared, partial(offers.of_slice, config.name)))
@@ -70,7 +69,8 @@ class Mesh(Links):
 
     def _offer_declared(self, ports: Callable[[Obj], Iterable[Frontend]], old: Obj | None, new: Obj | None) -> None:
         declared = [f for f in (ports(new) if new else ()) if not self._networks.has(f.ip)]
-        self.offers.set(uid_of(new or old or {}), declared)
+        source = new or old or {}
+        self.offers.set(f'{namespace_of(source)}/{uid_of(source)}', declared)
 
     async def run(self, ports: Ports, work: Work) -> None:
         """Serve until cancelled. Raises OSError when the carrier's port is taken."""
@@ -113,9 +113,6 @@ class Mesh(Links):
         self.on_servers()
         mode = await self._routes.follow(cluster_mode(self._peers()) if wanted == 'auto' else wanted, table)
         self._keeper.add_metadata({}, {NETWORK_ANNOTATION: mode})
-
-    async def watch(self) -> None:
-        await self._nodes.run()
 
     def _table(self) -> Table:
         return Table(IPv4Network(self._pool.cidr), self._peers(), {self._address[0], *interfaces()})

@@ -111,4 +111,4 @@ class Dialler:
         node = self.peer.name
         (self._sources.add if frontends else self._sources.discard)(source)
         targets = {f: Target(REMOTE_POD, str(f), (Backend(f.ip, f.port, node),)) for f in frontends}
-        self._ports.set(f'{node} offers {source}', Plan(targets, {}))
+        self._ports.set(f'{node} offers {source}', Plan(targets, {}, source.rpartition('/')[0]))

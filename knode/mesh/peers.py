@@ -13,6 +13,8 @@ from kcore.meta.objects import Obj, annotations_of, labels_of, name_of, spec_of,
 
 CLUSTER_PREFIX = 16
 """A cluster has one /16 of pod addresses (`kctl.local.layout`)."""
+CARRIER_OFFSET = 1
+"""The carrier's port, above the kubelet's."""
 KERNEL_MODES = ('routes', 'vxlan')
 
 

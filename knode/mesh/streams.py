@@ -51,12 +51,12 @@ class Stream(_End):
         """Bytes for which no credit has been sent yet."""
         self._end_received = self._end_delivered = self._end_sent = self._waiting = False
 
-    def attach(self, sock: socket.socket) -> None:
+    def attach(self, sock: socket.socket, client: str) -> None:
         """sock: connected, and counted in `work.connections` already."""
         self._sock = sock
         sock.setblocking(False)
         sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        self._work.relays.add(self)
+        self._work.relays.add(self, client)
         self._work.loop.add_reader(sock.fileno(), self._readable, sock)
         self._deliver(sock)
         if not self.open:

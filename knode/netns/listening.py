@@ -34,10 +34,11 @@ def _request(family: int, protocol: int, state: int, port: int = 0) -> Message:
     return Message(SOCK_DIAG_BY_FAMILY, _REQUEST.pack(family, protocol, 0, 1 << state, socket.htons(port)))
 
 
-def has_listener(ip: str, port: int) -> bool:
-    """Whether a TCP socket of this process's network listens at exactly this address. Raises OSError."""
+def has_listener(ip: str, port: int, kind: socket.SocketKind = socket.SOCK_STREAM) -> bool:
+    """Whether a socket of this process's network listens at exactly this address. Raises OSError."""
+    _, protocol, state = KINDS[kind == socket.SOCK_DGRAM]
     with contextlib.closing(Netlink.open(NETLINK_SOCK_DIAG)) as netlink:
-        found = netlink.dump(_request(socket.AF_INET, socket.IPPROTO_TCP, LISTEN, port))
+        found = netlink.dump(_request(socket.AF_INET, protocol, state, port))
     return (port, socket.inet_aton(ip) + bytes(12)) in map(_SOCKET.unpack_from, found)
 
 

@@ -29,7 +29,6 @@ from knode.netns.pool import Pool, Then, awaited
 from knode.netns.router import PROBE_ADDRESS
 from knode.netns.spaces import NO_USER, Spaces
 from knode.netns.uplink import Uplink
-from knode.proxy.sockets import from_host
 from knode.userns import Ids
 
 log = structlog.get_logger('knode.netns')
@@ -205,10 +204,6 @@ class PodNetworks:
             then(sock)
 
         self._pools[socket.SOCK_DGRAM].take(join)
-
-    def reach(self, kind: socket.SocketKind, client: str, address: str, then: Then) -> None:
-        """As `toward`, also where the address is none of such a pod: then by the host's network."""
-        (self.toward if self.has(address) else from_host)(kind, client, address, then)
 
     async def connect(
         self, address: str, port: int, *, client: str = '', kind: socket.SocketKind = socket.SOCK_STREAM

@@ -4,21 +4,23 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
-from functools import cache
 from ipaddress import IPv4Address, IPv4Network
 from typing import NoReturn
 
 from kclient.informer import Informer, by_namespace
+from kcore.env import Clock
 from kcore.meta import peers
-from kcore.meta.objects import Obj, key_of, labels_of, spec_of, uid_of
+from kcore.meta.objects import Obj, key_of, labels_of, namespace_of, spec_of, uid_of
 from kcore.tasks import start_detached, stop
 from knode.addresses import AddressPool
 from knode.errors import NetworkError
 from knode.netns.firewall import Firewall
 from knode.netns.networks import PodNetworks
-from knode.netns.permits import Isolated
+from knode.netns.permits import Isolated, Permits
 from knode.pods.workers import Workers
 from knode.policy.plan import Policy, isolated
+from knode.policy.saved import SavedEgress
+from knode.proxy.backlog import Slicer
 from knode.proxy.model import Backend, Frontend
 from knode.static.manifest import is_static
 
@@ -31,11 +33,12 @@ PAUSE_S = 0.02
 
 class Enforcer:
     def __init__(
-        self, networks: PodNetworks, pool: AddressPool, workers: Workers, cluster_dns: str,
-        *, policies: Informer, slices: Informer, pods: Informer,
+        self, clock: Clock, networks: PodNetworks, pool: AddressPool, workers: Workers, cluster_dns: str,
+        *, policies: Informer, slices: Informer, pods: Informer, saved: SavedEgress,
     ) -> None:  # fmt: skip
         self._networks, self._pool, self._workers, self._dns = networks, pool, workers, cluster_dns
         self._policies, self._slices, self._pods = policies, slices, pods
+        self._clock, self._saved = clock, saved
         self._resolved: dict[str, Policy] = {}
         self._egress: Isolated = {}
         self._known = asyncio.Event()
@@ -84,14 +87,18 @@ class Enforcer:
         await self._workers.adopted.wait()
         if not firewall.inherited:  # no pod was isolated, so pods need not wait for the API server
             self._known.set()
+        elif not self._known.is_set() and (egress := self._saved.load()) is not None:
+            self._egress = egress
+            self._known.set()
         for informer in (self._policies, self._slices, self._pods):
             await informer.synced()
         while not moved():
             self._wake.clear()
-            pods, policies = self._local_pods(), cache(self._policies_of)
-            ingress, self._egress = (isolated(direction, pods, policies) for direction in ('Ingress', 'Egress'))
-            self._known.set()
             self._active, covered = True, list(self._admitting)
+            ingress, self._egress = await self._resolve()
+            self._known.set()
+            if ingress or self._egress:
+                await self._saved.save(self._egress)  # first, so that it is never older than the kernel's rules
             await firewall.update(ingress, self._egress)
             self._active = bool(ingress or self._egress)
             for admitted in covered:
@@ -99,6 +106,24 @@ class Enforcer:
             if self._active:
                 await asyncio.sleep(PAUSE_S)
             await self._wake.wait()
+
+    async def _resolve(self) -> tuple[Isolated, Isolated]:
+        """Ingress and egress. The agent's other tasks run between the policies, and between the pods."""
+        pods, slicer = self._local_pods(), Slicer(self._clock)
+        policies: dict[str, list[Policy]] = {namespace_of(pod): [] for pod in pods.values()}
+        for namespace, found in policies.items():
+            for key in map(key_of, self._policies.store.by_index(NAMESPACE_INDEX, namespace)):
+                if (policy := self._policy(key)) is not None:
+                    found.append(policy)
+                await slicer.pause()
+        ingress: dict[str, Permits] = {}
+        egress: dict[str, Permits] = {}
+        for direction, result in (('Ingress', ingress), ('Egress', egress)):
+            for address, permits in isolated(direction, pods, policies):
+                if permits is not None:
+                    result[address] = permits
+                await slicer.pause()
+        return ingress, egress
 
     async def _admit(self, uid: str) -> None:
         """Return when the rules of a new pod are in force. Raises NetworkError."""
@@ -127,12 +152,10 @@ class Enforcer:
                 found[state.address] = pod
         return found
 
-    def _policies_of(self, namespace: str) -> list[Policy]:
-        found = {key_of(policy): policy for policy in self._policies.store.by_index(NAMESPACE_INDEX, namespace)}
-        for key, policy in found.items():
-            if key not in self._resolved:
-                self._resolved[key] = Policy(policy, lambda group: self._slices.store.by_index(peers.LABEL, group))
-        return [self._resolved[key] for key in found]
+    def _policy(self, key: str) -> Policy | None:
+        if key not in self._resolved and (policy := self._policies.store.get(key)) is not None:
+            self._resolved[key] = Policy(policy, lambda group: self._slices.store.by_index(peers.LABEL, group))
+        return self._resolved.get(key)
 
     def _on_policy(self, old: Obj | None, new: Obj | None) -> None:
         self._resolved.pop(key_of(new or old or {}), None)

@@ -11,7 +11,7 @@ from ipaddress import IPv4Address, IPv4Network
 
 from kcore.meta.objects import Obj, labels_of, namespace_of, spec_of
 from kcore.meta.peers import Group, is_named, named_ports, protocol_of, rules_of, selector_of
-from knode.netns.permits import Isolated, Permit, Permits, Ranges, contains, merged
+from knode.netns.permits import Permit, Permits, Ranges, contains, merged
 
 Slices = Callable[[str], Iterable[Obj]]
 """By the name of a peer group."""
@@ -64,19 +64,19 @@ class Policy:
         return (piece for piece in self._slices(name) if piece.get('addressType') == 'IPv4')
 
 
-def isolated(direction: str, pods: Mapping[str, Obj], policies: Callable[[str], Sequence[Policy]]) -> Isolated:
-    """pods: by address. policies: of a namespace."""
+def isolated(
+    direction: str, pods: Mapping[str, Obj], policies: Mapping[str, Sequence[Policy]]
+) -> Iterator[tuple[str, Permits | None]]:
+    """The address of each pod, and its permits; None if no policy selects it. policies: by namespace."""
 
     @cache
     def union(selecting: tuple[Policy, ...], own: NamedPorts) -> Permits:
         return frozenset(p for policy in selecting for p in policy.permits(direction, own))
 
-    found = {}
     for address, pod in pods.items():
-        labels, candidates = labels_of(pod), policies(namespace_of(pod))
-        if selecting := tuple(p for p in candidates if direction in p.directions and p.selector.matches(labels)):
-            found[address] = union(selecting, tuple(named_ports(pod)))
-    return found
+        labels, candidates = labels_of(pod), policies[namespace_of(pod)]
+        selecting = tuple(p for p in candidates if direction in p.directions and p.selector.matches(labels))
+        yield address, union(selecting, tuple(named_ports(pod))) if selecting else None
 
 
 def _ports(ports: Iterable[Obj]) -> Ranges:

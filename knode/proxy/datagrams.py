@@ -78,7 +78,7 @@ class Datagrams:
                 port.receive(data, client)
             return
         lead, first = self._lead(server), bytes(data)
-        if lead is None or lead.forbids(client[0]) or self._work.flows >= self._work.flows_max:
+        if lead is None or lead.forbids(client[0]) or not self._work.has_room(client[0], udp=True):
             self._work.refused += 1
             return
 

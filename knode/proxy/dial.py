@@ -36,7 +36,7 @@ class Dial:
         elif remote := self._work.carrier_to(backend.ip):
             remote.connect(self._client, backend.address, self._patience_s, self._carried)
         else:
-            self._work.toward(socket.SOCK_STREAM, self._client, backend.ip, self._connect)
+            self._work.toward(socket.SOCK_STREAM, self._client, backend.via or backend.address, self._connect)
 
     def _carried(self, sink: Sink | None) -> None:
         if sink is None:

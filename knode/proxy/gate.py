@@ -21,8 +21,9 @@ from knode.proxy.choice import Choice
 from knode.proxy.datagrams import Datagrams
 from knode.proxy.dial import Dial
 from knode.proxy.lead import Lead
-from knode.proxy.model import Address, Backend, Frontend, Target
+from knode.proxy.model import MACHINE, Address, Backend, Frontend, Target
 from knode.proxy.remote import Sink
+from knode.proxy.shares import Shares
 from knode.proxy.sockets import Then
 from knode.proxy.tcp import Acceptor, join, relay
 from knode.proxy.work import Work
@@ -31,9 +32,10 @@ CONNECT_S = 60.0
 """After this a silent server counts as unreachable. The pod may have given up before."""
 ACCEPTED_S = 10.0
 """A pod that has not finished its handshake by then has gone."""
-CLOSED = tuple(map(IPv4Network, ('0.0.0.0/8', '127.0.0.0/10', '169.254.0.0/16', '224.0.0.0/3')))
-"""What pods do not reach through the host: its loopback services, and what only its own links have. The rest of
-127.0.0.0/8 belongs to clusters (`kctl.local.layout`)."""
+HELD_MAX = 16
+"""Unanswered attempts of one pod while half of the agent's connections are in use. TCP repeats a dropped one."""
+CLOSED = (MACHINE, *map(IPv4Network, ('0.0.0.0/8', '169.254.0.0/16', '224.0.0.0/3')))
+"""What pods do not reach through the host: its loopback services, and what only its own links have."""
 
 Known = Callable[[Frontend], Lead | None]
 Egress = Callable[[Frontend, str, Backend], bool]
@@ -52,7 +54,7 @@ class Gate:
     ) -> None:
         """between: see Datagrams. known: where a frontend of a Service leads; None: it is no Service's."""
         self._outlet, self._known, self._work, self._egress = outlet, known, work, egress
-        self._held: set[tuple[Address, Address]] = set()
+        self._held = Shares[tuple[Address, Address]]()
         """Client and server of first packets that wait."""
         self._answered: dict[tuple[Address, Address], tuple[Sink, asyncio.TimerHandle]] = {}
         """Connections to servers whose clients are about to be accepted, and when they are given up."""
@@ -92,16 +94,17 @@ class Gate:
 
     def _try(self, packet: Packet) -> None:
         lead, work, client = self._lead('TCP', packet.server), self._work, packet.client[0]
-        if lead is not None and lead.forbids(client):
+        crowded = work.connections > work.connections_max // 2 and self._held.count(client) >= HELD_MAX
+        if crowded or (lead is not None and lead.forbids(client)):
             self._outlet.queue.drop(packet)
             return
-        order = lead.order(client, work) if lead and work.connections < work.connections_max else []
-        if lead is None or not order:
+        order = lead.order(client, work) if lead else []
+        if lead is None or not order or not work.has_room(client):
             work.refused += 1
             self._outlet.refuse(packet)
             return
         work.connections += 1
-        self._held.add((packet.client, packet.server))
+        self._held.add((packet.client, packet.server), client)
         patience_s = dial.CONNECT_S if lead.target.service else CONNECT_S
         Dial(client, order, work, partial(self._open, packet, lead), patience_s)
 
@@ -127,7 +130,7 @@ class Gate:
         if answered := self._answered.pop((client, server), None):
             sink, timer = answered
             timer.cancel()
-            relay(sock, sink, self._work)
+            relay(sock, sink, client[0], self._work)
         elif lead := self._lead('TCP', server):  # its first packet passed without being queued
             join(sock, client[0], lead, self._work)
         else:

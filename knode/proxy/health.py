@@ -30,9 +30,11 @@ class HealthPort:
         self._server = await loop.create_server(lambda: _Answer(self), sock=self._sock)
 
     def close(self) -> None:
-        if self._server is not None:
-            self._server.close()
-        self._sock.close()
+        if self._server is None:
+            self._sock.close()
+        else:  # asyncio leaks a connection that it has accepted in the iteration in which its server closes
+            self._server.get_loop().remove_reader(self._sock)
+            self._server.get_loop().call_soon(self._server.close)
 
     def answer(self) -> bytes:
         namespace, _, name = self.health.service.partition('/')

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
-from kcore.meta.balancer import entries_of, served_port
+from kcore.meta.balancer import entries_of, shifted_ports
 from kcore.meta.ingress import is_managed
 from kcore.meta.objects import Obj, key_of
 from knode.proxy.model import LOOPBACK, Backend, Frontend, Target
@@ -20,10 +20,11 @@ def addresses(service: Obj) -> Iterator[tuple[str, int, int]]:
     spec, entries = service['spec'], [entry for entry in entries_of(service) if entry.get('ip')]
     if not (entries and is_managed(service) and spec.get('clusterIP')):
         return
+    shifted = shifted_ports(entries[0])
     for port in spec.get('ports') or ():
         if port.get('protocol', 'TCP') == 'TCP':
             for ip in (spec['clusterIP'], *(entry['ip'] for entry in entries)):
-                yield ip, port['port'], served_port(entries[0], port['port'])
+                yield ip, port['port'], shifted.get(port['port'], port['port'])
 
 
 def targets(service: Obj, servers: Sequence[str]) -> Iterator[tuple[Frontend, Target]]:

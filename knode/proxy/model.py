@@ -7,6 +7,10 @@ from dataclasses import dataclass
 
 Address = tuple[str, int]
 LOOPBACK = '127.'
+POD = 'pod '
+"""Before the key of a pod, where that of a Service could stand."""
+MACHINE = ipaddress.IPv4Network('127.0.0.0/10')
+"""The machine's own loopback addresses. The rest of 127.0.0.0/8 belongs to clusters (`kctl.local.layout`)."""
 
 
 @dataclass(frozen=True, slots=True, order=True)
@@ -78,6 +82,20 @@ class Plan:
     """Frontends without a backend are not in it: who connects there is refused."""
     health: dict[int, Health]
     """By healthCheckNodePort."""
+    namespace: str = ''
+    """Whose share of the node's frontends it uses."""
+    allocated: frozenset[Frontend] = frozenset()
+    """What the cluster has given to this Service, with or without backends. No external IP or host port takes it."""
+    warnings: tuple[str, ...] = ()
+    """What is not served, and why."""
 
 
 NOTHING = Plan({}, {})
+
+
+def is_ipv4(text: str) -> bool:
+    """In the usual form only. A socket would also take `0`, `127.1` or a name."""
+    try:
+        return bool(ipaddress.IPv4Address(text))
+    except ValueError:
+        return False

@@ -1,6 +1,6 @@
 """A Service, its EndpointSlices and what this node knows of itself → its frontends and where they lead. Pure.
 
-Source: pkg/proxy/topology.go (CategorizeEndpoints), pkg/proxy/endpointslicecache.go, pkg/proxy/serviceport.go.
+Source: pkg/proxy/serviceport.go.
 Differs: the node of a ClusterIP's client is derived from its address, since the agents of one machine listen
 together; a client without an address of a pod may use every node of the machine (`Target.near`, `near`).
 """
@@ -8,14 +8,25 @@ together; a client without an address of a pod may use every node of the machine
 from __future__ import annotations
 
 import ipaddress
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, replace
+from functools import cache
+from itertools import islice
 
-from kcore.meta.balancer import entries_of, served_port
-from kcore.meta.objects import Obj, annotations_of, is_pod_finished, is_pod_ready, key_of, labels_of, name_of, status_of
-from kcore.meta.simulation import is_simulated_address
-from knode.proxy.ingress import targets as ingress_targets
-from knode.proxy.model import LOOPBACK, NOTHING, Backend, Frontend, Health, Plan, Target
+from kcore.meta.balancer import entries_of, shifted_ports
+from kcore.meta.objects import (
+    Obj,
+    annotations_of,
+    is_pod_finished,
+    is_pod_ready,
+    key_of,
+    labels_of,
+    namespace_of,
+    status_of,
+)
+from knode.proxy import ingress
+from knode.proxy.endpoints import Offered, Slices, anywhere, on_each_node
+from knode.proxy.model import LOOPBACK, MACHINE, NOTHING, POD, Address, Backend, Frontend, Health, Plan, Target, is_ipv4
 
 SERVICE_LABEL = 'kubernetes.io/service-name'
 OTHER_PROXY_LABEL = 'service.kubernetes.io/service-proxy-name'
@@ -24,6 +35,12 @@ RANGES_ANNOTATION = 'service.beta.kubernetes.io/load-balancer-source-ranges'
 EXTERNAL = frozenset({'NodePort', 'LoadBalancer'})
 AFFINITY_S = 10_800
 EVERYWHERE = '0.0.0.0'  # noqa: S104 — a host port without an address of its own
+API_SERVICE, SYSTEM = 'default/kubernetes', 'kube-system'
+"""Only this Service, and those of this namespace, lead pods to the machine's localhost and to components."""
+FRONTENDS_MAX = 4_096
+"""Of one Service: each port at each of its addresses."""
+PAIRS_MAX = 50_000
+"""Of one Service: each frontend with each of its endpoints and source ranges. The first frontend is always served."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,62 +54,13 @@ class Facts:
     api_balancer: tuple[str, int] | None = None
     servers: tuple[str, ...] = ()
     """The nodes whose machines run the ingress proxy; empty if this machine does."""
+    reserved: frozenset[Address] = frozenset()
+    """Where the components of this machine listen."""
 
-
-@dataclass(frozen=True, slots=True)
-class Endpoint:
-    """An address of a slice, with the port that a port of the Service means."""
-
-    backend: Backend
-    ready: bool
-    serving: bool
-    terminating: bool
-    zones: frozenset[str]
-    """Whom topology hints give it to; empty: they say nothing."""
-
-    @property
-    def last_resort(self) -> bool:
-        return self.serving and self.terminating
-
-
-@dataclass(frozen=True, slots=True)
-class Port:
-    """One port of a Service, with what goes for its Service as a whole."""
-
-    spec: Obj
-    entry: Obj
-    endpoints: Sequence[Endpoint]
-    facts: Facts
-
-    @property
-    def protocol(self) -> str:
-        return str(self.entry.get('protocol') or 'TCP')
-
-    @property
-    def near(self) -> bool:
-        return self.spec.get('internalTrafficPolicy') == 'Local'
-
-    @property
-    def external_local(self) -> bool:
-        return self.spec.get('externalTrafficPolicy') == 'Local'
-
-    def anywhere(self) -> tuple[Backend, ...]:
-        """Ready ones, of the zone if hints say so; where none is ready, those that end and still serve."""
-        ready = [e for e in self.endpoints if e.ready]
-        zone = self.facts.zone
-        hinted = zone and ready and all(e.zones for e in ready) and any(zone in e.zones for e in ready)
-        chosen = [e for e in ready if zone in e.zones] if hinted else ready
-        return _backends(chosen or [e for e in self.endpoints if e.last_resort])
-
-    def on_each_node(self) -> tuple[Backend, ...]:
-        """The ready ones of every node; of a node that has none of these, those that end and still serve."""
-        ready = [e for e in self.endpoints if e.ready]
-        served = {e.backend.node for e in ready}
-        last = [e for e in self.endpoints if e.last_resort and e.backend.node not in served]
-        return _backends([*ready, *last])
-
-    def here(self) -> tuple[Backend, ...]:
-        return tuple(b for b in self.on_each_node() if b.node == self.facts.node)
+    def is_reserved(self, ip: str, port: int) -> bool:
+        """The nodes of one machine have the same ports, at addresses of one loopback /16."""
+        sibling = ip.startswith(LOOPBACK) and ip.split('.')[:2] == self.address.split('.')[:2]
+        return (ip, port) in self.reserved or (sibling and (self.address, port) in self.reserved)
 
 
 def plan(service: Obj, slices: Iterable[Obj], facts: Facts) -> Plan:
@@ -101,76 +69,147 @@ def plan(service: Obj, slices: Iterable[Obj], facts: Facts) -> Plan:
     address = spec.get('clusterIP')
     if spec.get('type') == 'ExternalName' or address in {None, '', 'None'} or OTHER_PROXY_LABEL in labels_of(service):
         return NOTHING
-    pieces = sorted((s for s in slices if s.get('addressType') == 'IPv4'), key=name_of)
-    targets: dict[Frontend, Target] = {}
-    local: set[str] = set()
-    for entry in spec.get('ports') or ():
-        port = Port(spec, entry, list(_endpoints(entry, pieces)), facts)
-        local |= {b.ip for b in port.here()}
-        for frontend, target in _targets(service, port):
-            if target.backends and _is_ipv4(frontend.ip):
-                targets.setdefault(frontend, target)
-    if not pieces:
-        targets = {f: target for f, target in ingress_targets(service, facts.servers) if _is_ipv4(f.ip)}
-    key, number = key_of(service), spec.get('healthCheckNodePort')
-    asked = number and spec.get('type') == 'LoadBalancer' and spec.get('externalTrafficPolicy') == 'Local'
-    return Plan(targets, {number: Health(key, len(local))} if asked else {})
+    return _Planner(service, Slices(slices), facts).plan()
+
+
+class _Planner:
+    """Of one Service."""
+
+    def __init__(self, service: Obj, slices: Slices, facts: Facts) -> None:
+        self._service, self._spec, self._slices, self._facts = service, service['spec'], slices, facts
+        self._key, spec = key_of(service), service['spec']
+        self._external = [ip for ip in spec.get('externalIPs') or () if is_ipv4(ip)]
+        entries = entries_of(service) if spec.get('type') in EXTERNAL else []
+        served = (e for e in entries if is_ipv4(e.get('ip') or '') and e.get('ipMode', 'VIP') == 'VIP')
+        self._balancers = {entry['ip']: shifted_ports(entry) for entry in served}
+        ranges = spec.get('loadBalancerSourceRanges') or annotations_of(service).get(RANGES_ANNOTATION, '').split(',')
+        self._sources = tuple(_networks(ranges))
+        self._is_machines = cache(_is_machines)
+        self._targets: dict[Frontend, Target] = {}
+        self._allocated: set[Frontend] = set()
+        self._local: set[str] = set()
+        self._warnings: list[str] = []
+
+    def plan(self) -> Plan:
+        spec, facts, pairs = self._spec, self._facts, 0
+        for count, (frontend, target, endpoints, allocated) in enumerate(self._frontends()):
+            pairs += endpoints + len(target.sources)
+            if count >= FRONTENDS_MAX or (count and pairs > PAIRS_MAX):
+                self._warnings.insert(
+                    0,
+                    f'{frontend} and all later ports are not served: a Service may have {FRONTENDS_MAX} frontends '
+                    f'(ports times addresses), and {PAIRS_MAX} pairs of a frontend and an endpoint or source range',
+                )
+                break
+            if self._is_free(frontend):
+                if allocated:
+                    self._allocated.add(frontend)
+                if target.backends:
+                    self._targets.setdefault(frontend, target)
+        if not self._slices.exist:
+            relayed = islice(ingress.targets(self._service, facts.servers), FRONTENDS_MAX)
+            self._targets = {f: t for f, t in relayed if is_ipv4(f.ip) and not facts.is_reserved(f.ip, f.port)}
+        health, port = {}, Frontend('TCP', facts.address, spec.get('healthCheckNodePort') or 0)
+        asked = port.port and spec.get('type') == 'LoadBalancer' and spec.get('externalTrafficPolicy') == 'Local'
+        if asked and self._is_free(port):
+            self._allocated.add(port)
+            health[port.port] = Health(self._key, len(self._local))
+        return Plan(self._targets, health, namespace_of(self._service), frozenset(self._allocated), (*self._warnings,))
+
+    def _is_free(self, frontend: Frontend) -> bool:
+        if reserved := self._facts.is_reserved(frontend.ip, frontend.port):
+            self._warnings.append(_reserved(frontend))
+        return not reserved
+
+    def _frontends(self) -> Iterator[tuple[Frontend, Target, int, bool]]:
+        """Each with its target, the number of its port's endpoints, and whether the cluster has allocated it."""
+        spec, facts = self._spec, self._facts
+        for entry in spec.get('ports') or ():
+            offered, port = self._slices.of(entry), entry['port']
+            inside, outside, shared = self._routes(entry, offered)
+            found = [(spec['clusterIP'], port, inside, True)] if is_ipv4(spec['clusterIP']) else []
+            if spec.get('type') in EXTERNAL and entry.get('nodePort') and is_ipv4(facts.address):
+                found.append((facts.address, entry['nodePort'], outside, True))
+            for ip, shifted in self._balancers.items():
+                # Clients of a loopback address are pods or run on a node. For those kube-proxy ignores policy Local.
+                target = shared if ip.startswith(LOOPBACK) else outside
+                target = replace(target, sources=target.sources or self._sources)
+                found += [(ip, number, target, True) for number in sorted({port, shifted.get(port, port)})]
+            found += [(ip, port, outside, False) for ip in self._external]
+            for ip, number, target, allocated in found:
+                yield Frontend(entry.get('protocol') or 'TCP', ip, number), target, len(offered), allocated
+
+    def _routes(self, entry: Obj, offered: Offered) -> tuple[Target, Target, Target]:
+        """Where a port leads from its ClusterIP, from outside, and without a traffic policy."""
+        spec, facts, key = self._spec, self._facts, self._key
+        name = f'{key}:{entry["name"]}' if entry.get('name') else key
+        sources = self._clients(name, offered)
+        inside = outside = shared = Target(key, name, anywhere(offered, facts.zone), _affinity_s(spec), sources=sources)
+        if spec.get('internalTrafficPolicy') == 'Local':
+            inside = replace(shared, backends=on_each_node(offered), near=True)
+        if spec.get('externalTrafficPolicy') == 'Local':
+            outside = replace(shared, backends=on_each_node([pair for pair in offered if pair[0].node == facts.node]))
+            self._local.update(b.ip for b in outside.backends)
+        if key == API_SERVICE:
+            inside = replace(inside, backends=tuple(replace(b, via=facts.api_balancer) for b in inside.backends))
+        return inside, outside, shared
+
+    def _clients(self, name: str, offered: Offered) -> tuple[ipaddress.IPv4Network, ...]:
+        """A port that leads to the machine's localhost or to a component serves only those who reach that anyway."""
+        if self._key == API_SERVICE or namespace_of(self._service) == SYSTEM:
+            return ()
+        ports = {port for _, port in self._facts.reserved}
+        for endpoint, port in offered:
+            if self._is_machines(endpoint.ip) or (port in ports and self._facts.is_reserved(endpoint.ip, port)):
+                self._warnings.append(
+                    f'only programs of the machine reach {name}: its endpoint {endpoint.ip}:{port} is on the '
+                    "machine's localhost, or is a component of the cluster"
+                )
+                return (MACHINE,)
+        return ()
+
+
+def _is_machines(ip: str) -> bool:
+    """Whether a connection to it may end at the machine's localhost, as one to 0.0.0.0 does."""
+    return not is_ipv4(ip) or ip == EVERYWHERE or ipaddress.IPv4Address(ip) in MACHINE
+
+
+def _reserved(frontend: Frontend) -> str:
+    return f'{frontend} is not served: a component of the cluster has this port'
 
 
 def usable_addresses(port_name: str, slices: Iterable[Obj]) -> list[tuple[str, int]]:
     """The endpoints of a TCP port for a client that belongs to no node, such as the ingress."""
-    entry = {'name': port_name}
-    endpoints = list(_endpoints(entry, (s for s in slices if s.get('addressType') == 'IPv4')))
-    return [backend.address for backend in Port({}, entry, endpoints, Facts('', '')).anywhere()]
+    return [backend.address for backend in anywhere(Slices(slices).of({'name': port_name}))]
 
 
-def host_ports(pod: Obj, facts: Facts, *, own: bool = False) -> Plan:
+def host_ports(
+    pod: Obj, facts: Facts, *, own: bool = False, has_address: Callable[[str], bool] = lambda ip: True
+) -> Plan:
     """A pod of this node and the ports of the node that lead to its own.
 
     own:  the pod has a network of its own. In the host's, ports are forwarded only while it is ready, and not to the
           same number: a program that binds all addresses could not take a port that the agent has.
+    has_address:  whether the machine has an address. At any other, a host port would catch the traffic of pods.
     """
     address = status_of(pod).get('podIP')
     if not address or pod['spec'].get('hostNetwork') or not (own or is_pod_ready(pod)) or is_pod_finished(pod):
         return NOTHING
     targets: dict[Frontend, Target] = {}
-    key = f'pod {key_of(pod)}'
-    for container in pod['spec'].get('containers') or ():
-        for port in container.get('ports') or ():
-            if not port.get('hostPort') or (port['hostPort'] == port['containerPort'] and not own):
-                continue
-            ip = port.get('hostIP') or EVERYWHERE
-            frontend = Frontend(
-                port.get('protocol') or 'TCP', facts.address if ip == EVERYWHERE else ip, port['hostPort']
-            )
-            backend = Backend(address, port['containerPort'], facts.node)
-            targets[frontend] = Target(key, f'{key}:{frontend}', (backend,))
-    return Plan(targets, {})
-
-
-def _targets(service: Obj, port: Port) -> Iterator[tuple[Frontend, Target]]:
-    spec, entry = port.spec, port.entry
-    key = key_of(service)
-    name = f'{key}:{entry["name"]}' if entry.get('name') else key
-    inside = Target(key, name, port.on_each_node() if port.near else port.anywhere(), _affinity_s(spec), near=port.near)
-    outside = Target(key, name, port.here() if port.external_local else port.anywhere(), _affinity_s(spec))
-    if key == 'default/kubernetes':
-        inside = replace(inside, backends=tuple(replace(b, via=port.facts.api_balancer) for b in inside.backends))
-    yield Frontend(port.protocol, spec['clusterIP'], entry['port']), inside
-    for ip in spec.get('externalIPs') or ():
-        yield Frontend(port.protocol, ip, entry['port']), outside
-    if spec.get('type') not in EXTERNAL:
-        return
-    if entry.get('nodePort'):
-        yield Frontend(port.protocol, port.facts.address, entry['nodePort']), outside
-    ranges = spec.get('loadBalancerSourceRanges') or annotations_of(service).get(RANGES_ANNOTATION, '').split(',')
-    for ingress in entries_of(service):
-        if ingress.get('ip') and ingress.get('ipMode', 'VIP') == 'VIP':
-            # Clients of a loopback address are pods or run on a node. For those kube-proxy ignores policy Local.
-            backends = port.anywhere() if ingress['ip'].startswith(LOOPBACK) else outside.backends
-            balanced = replace(outside, backends=backends, sources=tuple(_networks(ranges)))
-            for number in (entry['port'], served_port(ingress, entry['port'])):
-                yield Frontend(port.protocol, ingress['ip'], number), balanced
+    key, warnings = f'{POD}{key_of(pod)}', []
+    for port in (p for container in pod['spec'].get('containers') or () for p in container.get('ports') or ()):
+        if not port.get('hostPort') or (port['hostPort'] == port['containerPort'] and not own):
+            continue
+        ip = facts.address if (port.get('hostIP') or EVERYWHERE) == EVERYWHERE else port['hostIP']
+        frontend = Frontend(port.get('protocol') or 'TCP', ip, port['hostPort'])
+        of_machine = is_ipv4(ip) and (_is_machines(ip) if ip.startswith(LOOPBACK) else has_address(ip))
+        if ip != facts.address and not of_machine:
+            warnings.append(f'{frontend} is not served: its hostIP is no IPv4 address of this node')
+        elif facts.is_reserved(ip, frontend.port):
+            warnings.append(_reserved(frontend))
+        else:
+            targets[frontend] = Target(key, f'{key}:{frontend}', (Backend(address, port['containerPort'], facts.node),))
+    return Plan(targets, {}, namespace_of(pod), warnings=(*warnings,))
 
 
 def _affinity_s(spec: Obj) -> int:
@@ -186,41 +225,6 @@ def _networks(ranges: Iterable[str]) -> Iterator[ipaddress.IPv4Network]:
             yield ipaddress.IPv4Network(text.strip(), strict=False)
         except ValueError:  # the other IP family, or invalid: it admits no client
             continue
-
-
-def _is_ipv4(text: str) -> bool:
-    try:
-        return bool(ipaddress.IPv4Address(text))
-    except ValueError:
-        return False
-
-
-def _endpoints(entry: Obj, slices: Iterable[Obj]) -> Iterator[Endpoint]:
-    name, protocol = entry.get('name') or '', entry.get('protocol') or 'TCP'
-    for piece in slices:
-        for port in piece.get('ports') or ():
-            if (port.get('name') or '', port.get('protocol') or 'TCP') != (name, protocol) or not port.get('port'):
-                continue
-            for endpoint in piece.get('endpoints') or ():
-                if endpoint.get('addresses') and not is_simulated_address(endpoint['addresses'][0]):
-                    yield _endpoint(endpoint, port['port'])
-
-
-def _endpoint(endpoint: Obj, port: int) -> Endpoint:
-    """Of several addresses the first counts: they are interchangeable by definition."""
-    conditions = endpoint.get('conditions') or {}
-    ready = conditions.get('ready') is not False
-    serving = conditions.get('serving')
-    zones = frozenset(str(z['name']) for z in (endpoint.get('hints') or {}).get('forZones') or ())
-    return Endpoint(
-        Backend(endpoint['addresses'][0], port, str(endpoint.get('nodeName') or '')), ready,
-        ready if serving is None else bool(serving), bool(conditions.get('terminating')), zones,
-    )  # fmt: skip
-
-
-def _backends(endpoints: Iterable[Endpoint]) -> tuple[Backend, ...]:
-    """Sorted, each address once: while an endpoint moves from one slice to another both have it."""
-    return tuple(sorted({e.backend.address: e.backend for e in endpoints}.values()))
 
 
 def near(backends: Iterable[Backend], client: str, prefix: int) -> tuple[Backend, ...]:

@@ -12,12 +12,14 @@ from typing import NoReturn
 
 from kcore.env import Clock
 from knode.netns.networks import PodNetworks
-from knode.proxy.model import NOTHING, Backend, Frontend, Plan, Target
+from knode.proxy.model import NOTHING, POD, Backend, Frontend, Plan, Target
 from knode.proxy.ports import Ports
 
 NEW_S, QUICK_S = 2.0, 0.05
 """How long a pod is new, and how often it is looked at then."""
 USUAL_S = 1.0
+PORTS_MAX = 1_024
+"""Of one pod. Further ports are reached only from pods and through Services."""
 ANYWAY = 10
 """Usual looks until all ports are asked for though the number of sockets is the same."""
 
@@ -34,11 +36,13 @@ class PodPorts:
         named: Callable[[str], str],
         found: Found = lambda key, frontends: None,
     ) -> None:
-        """named: what a pod is called as the owner of its frontends, by its uid."""
+        """named: a pod as the owner of its frontends, `pod NAMESPACE/NAME`, by its uid."""
         self._networks, self._ports, self._clock, self._named = networks, ports, clock, named
         self._found = found
         self._new: dict[str, float] = {}
         """Uid → until when it is new."""
+        self._sources: dict[str, str] = {}
+        """Uid → the key under which `found` knows its ports."""
         self._wake = asyncio.Event()
         for uid in networks.pods:
             self._changed(uid)
@@ -70,6 +74,7 @@ class PodPorts:
         if uid not in self._networks.pods:
             self._new.pop(uid, None)
             self._set(uid, NOTHING)
+            del self._sources[uid]
             return
         self._look(uid)
         if not self._new:
@@ -84,10 +89,9 @@ class PodPorts:
         name, ip = self._named(uid), pod.address
         self._set(uid, Plan({
             Frontend(protocol, ip, port): Target(name, f'{uid}:{protocol}:{port}', (Backend(ip, port),))
-            for protocol, port in found
-        }, {}))  # fmt: skip
+            for protocol, port in sorted(found)[:PORTS_MAX]
+        }, {}, name.removeprefix(POD).rpartition('/')[0]))  # fmt: skip
 
     def _set(self, uid: str, plan: Plan) -> None:
-        key = f'address of {uid}'
-        self._ports.set(key, plan)
-        self._found(key, plan.targets)
+        self._ports.set(f'address of {uid}', plan)
+        self._found(self._sources.setdefault(uid, f'{plan.namespace}/{uid}'), plan.targets)

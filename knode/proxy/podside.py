@@ -12,9 +12,10 @@ from typing import NoReturn
 import structlog
 
 from kcore.env import Env
-from kcore.tasks import start_restarting
+from kcore.tasks import start_detached, start_restarting, stop
 from knode.netns.dnat import Dnat
 from knode.netns.networks import PodNetworks
+from knode.proxy.backlog import Backlog, Slicer
 from knode.proxy.gate import Egress, Gate
 from knode.proxy.lead import Lead
 from knode.proxy.model import Address, Frontend, Target
@@ -31,11 +32,11 @@ class PodSide:
         egress: Egress | None = None,
     ) -> None:  # fmt: skip
         """addresses: the node's podCIDR, once `egress` can be asked. named: see PodPorts."""
-        self._env, self._networks, self._addresses, self._named = env, networks, addresses, named
+        self._env, self.networks, self._addresses, self._named = env, networks, addresses, named
         self._open = asyncio.Event()
         self.found: Found = lambda key, frontends: None
         self._egress = egress
-        self.toward, self.has = networks.reach, networks.has
+        self._changed = Backlog[Frontend]()
         self.routes = networks.ids is not None
         """Whether the kernel lets pods have networks of their own."""
 
@@ -43,7 +44,7 @@ class PodSide:
         """As long as the proxy serves."""
         async with asyncio.TaskGroup() as group:
             start_restarting(group, 'way out of pods', lambda: self._let_out(ports, work), self._env)
-            pods = PodPorts(self._networks, ports, self._env.clock, self._named, self.found)
+            pods = PodPorts(self.networks, ports, self._env.clock, self._named, self.found)
             try:
                 await pods.run()
             finally:
@@ -52,41 +53,53 @@ class PodSide:
 
     async def serving(self) -> None:
         """Return when the traffic of this node's pods comes to this agent."""
-        if self._networks.pods:
+        if self.networks.pods:
             await self._open.wait()
 
     async def _let_out(self, ports: Ports, work: Work) -> NoReturn:
         router = 0
         while True:
-            router = await self._networks.router(router)
+            router = await self.networks.router(router)
             pods = IPv4Network(await self._addresses())
-            with await self._networks.netfilter() as rules:
-                gate = Gate(await self._networks.outlet(pods), self._networks.between, ports.lead, work, self._egress)
+            with await self.networks.netfilter() as rules:
+                gate = Gate(await self.networks.outlet(pods), self.networks.between, ports.lead, work, self._egress)
+                kernel = start_detached('kernel rules of services', self._translate(_dnat(rules, pods), ports))
                 try:
-                    ports.on_change = partial(self._follow, gate, _dnat(rules, pods))
-                    self._networks.rerouted = ports.announce
+                    ports.on_change = partial(self._follow, gate)
+                    self.networks.rerouted = ports.announce
                     ports.announce()
                     self._open.set()
-                    await self._networks.router(router)
+                    await self.networks.router(router)
                 finally:
                     ports.on_change = lambda frontend, lead: None
                     gate.close()
+                    await stop(kernel)
 
-    def _follow(self, gate: Gate, dnat: Dnat | None, frontend: Frontend, lead: Lead | None) -> None:
+    def _follow(self, gate: Gate, frontend: Frontend, lead: Lead | None) -> None:
         gate.follow(frontend, lead)
-        if dnat is None or frontend.protocol != 'TCP' or self._networks.routes(frontend.ip):
-            return
-        try:
-            dnat.set((frontend.ip, frontend.port), self._for_kernel(lead.target) if lead else ())
-        except OSError as e:
-            log.error('kernel rules of a service not changed', frontend=str(frontend), err=str(e))
+        if frontend.protocol == 'TCP' and not self.networks.routes(frontend.ip):
+            self._changed.put(lead.target.service if lead else '', frontend)
+
+    async def _translate(self, dnat: Dnat | None, ports: Ports) -> NoReturn:
+        """Keep the kernel's rules in line. Where it has none yet, the gate serves the frontend."""
+        slicer = Slicer(self._env.clock)
+        while True:
+            await self._changed.wait()
+            frontend = self._changed.take()
+            if dnat is not None:
+                lead = ports.lead(frontend)
+                try:
+                    dnat.set((frontend.ip, frontend.port), self._for_kernel(lead.target) if lead else ())
+                except OSError as e:
+                    log.error('kernel rules of a service not changed', frontend=str(frontend), err=str(e))
+            await slicer.pause()
 
     def _for_kernel(self, target: Target) -> list[Address]:
         """All backends where the router reaches each and the choice does not depend on the client; else none."""
         plain = not (target.affinity_s or target.near or target.sources)
         return (
             [b.address for b in target.backends]
-            if plain and all(self._networks.routes(b.ip) for b in target.backends)
+            if plain and all(self.networks.routes(b.ip) for b in target.backends)
             else []
         )
 

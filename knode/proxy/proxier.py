@@ -6,7 +6,9 @@ It asks the API nothing but the two watches. Only Services that changed, or whos
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import errno
+from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from typing import NoReturn, Protocol
@@ -20,28 +22,27 @@ from kcore.env import Env
 from kcore.meta.balancer import CONDITION, entries_of, served_port
 from kcore.meta.objects import Obj, get_condition, key_of, labels_of, namespace_of, status_of
 from kcore.tasks import start, start_restarting
+from knode.proxy.backlog import Backlog, Slicer
 from knode.proxy.health import HealthPort
 from knode.proxy.imported import EXPORT_INDEX, current, export_of
 from knode.proxy.listeners import Listeners
 from knode.proxy.metrics import ProxyMetrics, TrafficMetrics
-from knode.proxy.model import LOOPBACK, NOTHING, Frontend, Health, Plan
+from knode.proxy.model import LOOPBACK, NOTHING, POD, Frontend, Health, Plan, is_ipv4
 from knode.proxy.plan import SERVICE_LABEL, Facts, host_ports, plan
 from knode.proxy.podside import PodSide
-from knode.proxy.ports import KINDS, Ports, reason
+from knode.proxy.ports import ALLOCATED, KINDS, Ports, reason
 from knode.proxy.remote import REMOTE_POD
-from knode.proxy.sockets import from_host
+from knode.proxy.sockets import PRIVILEGED_PORTS, has_address
 from knode.proxy.work import Work
 
 log = structlog.get_logger('knode.proxy')
 
 RETRY_S = 30.0
-"""A failed listen is retried after this, and at every change."""
-TURN = 64
-"""Services planned before others have their turn."""
+"""A failed listen is retried this often, and when its frontend changes."""
+EVENTS_MAX = 5
+"""About one Service or pod, until it is planned again or the next retry."""
 DRAIN_LOOK_S = 0.5
 SERVICE_INDEX = 'service'
-POD = 'pod '
-"""Before the key of a pod, which has host ports."""
 
 
 def service_of(piece: Obj) -> Iterable[str]:
@@ -81,8 +82,10 @@ class Proxier:
         self._env, self._services, self._slices, self._pods = env, services, slices, pods
         self._facts, self._prefix, self._events = facts, prefix, events
         self._metrics, self._registry = ProxyMetrics(registry), registry
-        self._dirty: dict[str, None] = {}
+        self._dirty, self._slicer = Backlog[str](), Slicer(env.clock)
         self._wake = asyncio.Event()
+        self._told = Counter[str]()
+        self._warned: dict[str, tuple[str, ...]] = {}
         self._planned_for: Facts | None = None
         self._health: dict[int, HealthPort] = {}
         self._health_of: dict[str, dict[int, Health]] = {}
@@ -106,9 +109,8 @@ class Proxier:
         self._mark(f'{POD}{key_of(obj)}' for obj in (old, new) if obj is not None and _has_host_ports(obj))
 
     def _mark(self, keys: Iterable[str]) -> None:
-        before = len(self._dirty)
-        self._dirty |= dict.fromkeys(keys)
-        if len(self._dirty) > before:
+        for key in keys:
+            self._dirty.put(key.removeprefix(POD).partition('/')[0], key)
             self._wake.set()
 
     def look(self) -> None:
@@ -117,7 +119,7 @@ class Proxier:
 
     async def run(self) -> NoReturn:
         """Serve until cancelled; who uses the proxy then loses the connection."""
-        work = Work(self._env.clock, self._prefix, self._side.toward if self._side else from_host, self._listeners)
+        work = Work(self._env.clock, self._prefix, self._side.networks if self._side else None, self._listeners)
         ports = Ports(work, self._refused)
         traffic = TrafficMetrics(work, lambda: len(ports))
         self._registry.register(traffic)
@@ -146,15 +148,21 @@ class Proxier:
         await self._slices.synced()
         for machines in self._machines if work.listeners.shared else ():
             await machines.dialled.wait()
+        clock = self._env.clock
+        retry_at = clock.monotonic() + RETRY_S
         while True:
             self._wake.clear()
-            await self._sync(ports)
+            await self._sync(ports, work)
             self._planned.set()
-            try:
-                async with asyncio.timeout(RETRY_S if ports.closed else None):
+            if clock.monotonic() >= retry_at:
+                retry_at = clock.monotonic() + RETRY_S
+                self._told.clear()
+                for frontend in [*ports.closed]:
+                    ports.settle(frontend)
+                    await self._slicer.pause()
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(retry_at - clock.monotonic()):
                     await self._wake.wait()
-            except TimeoutError:
-                ports.retry()
 
     async def serving(self) -> None:
         """Return when all Services are served, to the machine and to pods."""
@@ -175,34 +183,48 @@ class Proxier:
         self._health.clear()
         self._health_of.clear()
 
-    async def _sync(self, ports: Ports) -> None:
+    async def _sync(self, ports: Ports, work: Work) -> None:
+        """Namespaces take turns, and the agent's other tasks run between the frontends."""
         began, facts = self._env.clock.monotonic(), self._facts()
         if facts != self._planned_for:
             self._planned_for = facts
-            self._dirty |= dict.fromkeys(self._services.store.keys())
-            self._dirty |= dict.fromkeys(f'{POD}{key_of(p)}' for p in self._pods.store.list() if _has_host_ports(p))
-        keys, self._dirty = [*self._dirty], {}
-        for i, key in enumerate(keys):
-            if i % TURN == TURN - 1:
-                await asyncio.sleep(0)
+            work.address = facts.address if is_ipv4(facts.address) and not facts.address.startswith(LOOPBACK) else ''
+            self._mark(self._services.store.keys())
+            self._mark(f'{POD}{key_of(p)}' for p in self._pods.store.list() if _has_host_ports(p))
+        if not (waiting := set(self._dirty)):
+            return
+        while waiting:  # what changes meanwhile has set `_wake`
+            waiting.discard(key := self._dirty.take())
             made = self._plan(key, facts)
-            ports.set(key, made)
+            self._warn(key, made.warnings[:EVENTS_MAX])
+            for _ in ports.steps(key, made):
+                await self._slicer.pause()
             await self._keep_health(key, made.health, facts)
-        if keys:
-            now = self._env.clock.monotonic()
-            self._metrics.sync.observe(now - began)
-            self._metrics.synced_at.set(self._env.clock.wall().timestamp())
+            await self._slicer.pause()
+        self._metrics.sync.observe(self._env.clock.monotonic() - began)
+        self._metrics.synced_at.set(self._env.clock.wall().timestamp())
+
+    def _warn(self, key: str, warnings: tuple[str, ...]) -> None:
+        self._told.pop(key, None)
+        known = self._warned.pop(key, ())
+        if warnings:
+            self._warned[key] = warnings
+        for text in warnings:
+            if text not in known:
+                self._emit(key, text)
 
     def _plan(self, key: str, facts: Facts) -> Plan:
         if key.startswith(POD):
             pod = self._pods.store.get(key.removeprefix(POD))
-            return NOTHING if pod is None else host_ports(pod, facts, own=self._has_own_network(pod))
+            if pod is None:
+                return NOTHING
+            return host_ports(pod, facts, own=self._has_own_network(pod), has_address=has_address)
         service = self._services.store.get(key)
         slices_of = partial(self._slices.store.by_index, SERVICE_INDEX)
         return NOTHING if service is None else plan(service, current(slices_of(key), slices_of), facts)
 
     def _has_own_network(self, pod: Obj) -> bool:
-        return self._side is not None and self._side.has(status_of(pod).get('podIP') or '')
+        return self._side is not None and self._side.networks.has(status_of(pod).get('podIP') or '')
 
     async def _keep_health(self, key: str, wanted: dict[int, Health], facts: Facts) -> None:
         before = self._health_of.pop(key, {})
@@ -218,40 +240,43 @@ class Proxier:
             try:
                 port = HealthPort((facts.address, number), health)
             except OSError as e:
-                self._emit(
-                    key, 'FailedToStartServiceHealthcheck', f'node {facts.node} cannot listen at {number}: {reason(e)}'
-                )
+                text = f'node {facts.node} cannot listen at {number}: {reason(e)}'
+                self._emit(key, text, kind='FailedToStartServiceHealthcheck')
                 continue
             await port.start()
             self._health[number] = port
 
     def _refused(self, key: str, frontend: Frontend, why: str) -> None:
         """Report a frontend that could not be bound. Lack of privilege is normal if pods reach it all the same."""
+        if self._told[key] >= EVENTS_MAX:
+            return
+        unprivileged = why == reason(OSError(errno.EACCES, ''))
         if key == REMOTE_POD:
-            if self._machines and why != reason(OSError(errno.EACCES, '')):
+            if self._machines and not unprivileged:
+                self._told[key] += 1
                 self._machines[0].warn('RemotePodNotServed', f'programs of this machine cannot reach {frontend}: {why}')
             return
-        log.warning('service is not served', object=key, frontend=str(frontend), err=why)
-        routed = self._side is not None and self._side.routes and frontend.protocol in KINDS
-        level: EventType = 'Normal' if routed and why == reason(OSError(errno.EACCES, '')) else 'Warning'
+        if (service := self._services.store.get(key)) and self._is_expected(service, frontend, why):
+            return
+        self._told[key] += 1
+        routed = self._side is not None and self._side.routes and frontend.protocol in KINDS and why != ALLOCATED
         text = f'this machine cannot reach {frontend}: {why}'
         if routed:
             text += '; pods with their own network and port-forward can'
-        if key.startswith(POD):
-            if pod := self._pods.store.get(key.removeprefix(POD)):
-                self._events.event({'apiVersion': 'v1', 'kind': 'Pod', **pod}, level, 'PodPortNotServed', text)
-        elif (service := self._services.store.get(key)) and not self._is_expected(service, frontend, why):
-            self._emit(key, 'ServiceNotServed', text, level)
+        self._emit(key, text, 'Normal' if routed and unprivileged else 'Warning')
 
     def _is_expected(self, service: Obj, frontend: Frontend, why: str) -> bool:
         """Whether the frontend is served on another port, or may be by another machine."""
         entry = next((e for e in entries_of(service) if e.get('ip') == frontend.ip), {})
-        if served_port(entry, frontend.port) != frontend.port:
+        if frontend.port < PRIVILEGED_PORTS and served_port(entry, frontend.port) != frontend.port:
             return True
         only_here = entry and get_condition(service, CONDITION) and self._facts().address.startswith(LOOPBACK)
         needed = only_here or frontend.ip == service['spec'].get('clusterIP')
         return not needed and why == reason(OSError(errno.EADDRNOTAVAIL, ''))
 
-    def _emit(self, key: str, kind: str, text: str, level: EventType = 'Warning') -> None:
+    def _emit(self, key: str, text: str, level: EventType = 'Warning', kind: str = 'ServiceNotServed') -> None:
+        log.warning('service is not served', object=key, err=text)
         if service := self._services.store.get(key):
             self._events.event({'apiVersion': 'v1', 'kind': 'Service', **service}, level, kind, text)
+        elif key.startswith(POD) and (pod := self._pods.store.get(key.removeprefix(POD))):
+            self._events.event({'apiVersion': 'v1', 'kind': 'Pod', **pod}, level, 'PodPortNotServed', text)

@@ -15,7 +15,7 @@ REMOTE_POD = 'remote pod'
 class Stream(Protocol):
     """An established connection to a pod of another machine."""
 
-    def attach(self, sock: socket.socket) -> None:
+    def attach(self, sock: socket.socket, client: str) -> None:
         """Relay between the pod and this client."""
 
     def close(self) -> None: ...

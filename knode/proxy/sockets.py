@@ -20,6 +20,8 @@ from knode.proxy.model import LOOPBACK, Address
 Then = Callable[[socket.socket | None], None]
 BACKLOG = 1024
 PRIVILEGED_PORTS = 1024
+OUTSIDE = '127.255.255.2'
+"""Stands for clients of other machines. Left to the kernel, they would arrive as 127.0.0.1."""
 SO_ATTACH_REUSEPORT_CBPF, SO_DETACH_REUSEPORT_BPF = 51, 68
 IP_BIND_ADDRESS_NO_PORT = 24
 RETURN_ZERO = struct.pack('=HBBI', 0x06, 0, 0, 0)
@@ -77,28 +79,34 @@ def gather(sock: socket.socket, *, on: bool) -> None:
 
 
 def toward(kind: socket.SocketKind, client: str, backend: str) -> socket.socket:
-    """A socket to be connected to a backend; it has the client's address where that is one of this machine's own."""
+    """A socket to be connected to a backend. One on the loopback sees a loopback client's address, else OUTSIDE."""
+    if not backend.startswith(LOOPBACK):
+        return from_source(kind, '')
+    return from_source(kind, client if client.startswith(LOOPBACK) else OUTSIDE)
+
+
+def from_source(kind: socket.SocketKind, source: str) -> socket.socket:
+    """source: an address of this machine; empty: the kernel chooses. Raises OSError."""
     sock = socket.socket(socket.AF_INET, kind | socket.SOCK_NONBLOCK)
     try:
         if kind == socket.SOCK_STREAM:
             sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        if client != '127.0.0.1' and client.startswith(LOOPBACK) and backend.startswith(LOOPBACK):
+        if source:
             sock.setsockopt(socket.IPPROTO_IP, IP_BIND_ADDRESS_NO_PORT, 1)
-            sock.bind((client, 0))
+            sock.bind((source, 0))
     except OSError:
         sock.close()
         raise
     return sock
 
 
-def from_host(kind: socket.SocketKind, client: str, backend: str, then: Then) -> None:
-    """`toward` as the data path asks for it: a backend in another network may have its socket later."""
+def has_address(ip: str) -> bool:
+    """Whether this machine has it."""
     try:
-        sock = toward(kind, client, backend)
-    except OSError:  # no descriptors
-        then(None)
-    else:
-        then(sock)
+        from_source(socket.SOCK_DGRAM, ip).close()
+    except OSError:
+        return False
+    return True
 
 
 def abort(sock: socket.socket) -> None:

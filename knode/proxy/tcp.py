@@ -84,8 +84,8 @@ class TcpPort:
 
 def join(sock: socket.socket, client: str, lead: Lead, work: Work) -> None:
     """An accepted connection with a backend; where none answers the client is reset."""
-    order = lead.order(client, work) if work.connections < work.connections_max else []
-    if not order:
+    order = lead.order(client, work)
+    if not order or not work.has_room(client):
         work.refused += 1
         abort(sock)
         return
@@ -98,17 +98,17 @@ def join(sock: socket.socket, client: str, lead: Lead, work: Work) -> None:
             abort(sock)
             return
         lead.keep(client, backend, work)
-        relay(sock, sink, work)
+        relay(sock, sink, client, work)
 
     Dial(client, order, work, answered)
 
 
-def relay(sock: socket.socket, sink: Sink, work: Work) -> None:
+def relay(sock: socket.socket, sink: Sink, client: str, work: Work) -> None:
     """Pass bytes between a client that has just been accepted and its backend."""
     if isinstance(sink, socket.socket):
-        Relay(sock, sink, work)
+        Relay(sock, sink, client, work)
     else:
-        sink.attach(sock)
+        sink.attach(sock, client)
 
 
 class Relay:
@@ -116,14 +116,14 @@ class Relay:
 
     __slots__ = ('_open', '_ways', '_work')
 
-    def __init__(self, a: socket.socket, b: socket.socket, work: Work) -> None:
+    def __init__(self, a: socket.socket, b: socket.socket, client: str, work: Work) -> None:
         """a: has just been accepted. The two count among `work.connections` already."""
         self._work = work
         a.setblocking(False)
         a.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self._ways = Way(a, b, self), Way(b, a, self)
         self._open = 2
-        work.relays.add(self)
+        work.relays.add(self, client)
         for way in self._ways:
             way.start()
 

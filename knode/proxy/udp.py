@@ -37,7 +37,8 @@ class UdpPort:
     def follow(self, lead: Lead) -> None:
         """Flows whose backend is not among the target's end."""
         self._lead = lead
-        for flow in [f for f in self._flows.values() if f.backend not in lead.target.backends]:
+        backends = set(lead.target.backends) if self._flows else set()
+        for flow in [f for f in self._flows.values() if f.backend not in backends]:
             self.drop(flow)
 
     @property
@@ -83,7 +84,7 @@ class UdpPort:
 
     def _begin(self, client: Address) -> Flow | None:
         lead, work = self._lead, self._work
-        order = lead.order(client[0], work) if self._room() else []
+        order = lead.order(client[0], work) if self._room(client[0]) else []
         flow = Flow(self, client, order, work) if order else None
         if flow is None or flow.closed:
             work.refused += 1
@@ -94,9 +95,11 @@ class UdpPort:
         work.flows += 1
         return flow
 
-    def _room(self) -> bool:
-        """At the limit the flow whose client has been silent longest ends: most are of one question and its answer."""
-        if self._work.flows >= self._work.flows_max and self._flows:
+    def _room(self, client: str) -> bool:
+        """Past its share, the flow whose client has been silent longest ends: most are of one question and answer."""
+        if self._work.has_room(client, udp=True):
+            return True
+        if self._flows:
             self.drop(next(iter(self._flows.values())))
         return self._work.flows < self._work.flows_max
 
@@ -128,6 +131,7 @@ class Flow:
         """Not answered yet; it can be sent to another backend."""
         self._sock: socket.socket | Channel | None = None
         self.closed = False
+        work.flowing.add(self, client[0])
         self._next()
 
     def _next(self) -> None:
@@ -135,7 +139,7 @@ class Flow:
         self.backend = self._order.pop(0)
         remote = self._work.carrier_to(self.backend.ip)
         if remote is None:
-            self._work.toward(socket.SOCK_DGRAM, self.client[0], self.backend.ip, self._connect)
+            self._work.toward(socket.SOCK_DGRAM, self.client[0], self.backend.address, self._connect)
         elif channel := remote.channel(self.client[0], self.backend.address, self._answered, self._refused):
             self._use(channel)
         else:
@@ -145,8 +149,7 @@ class Flow:
         if self.closed or sock is None or sock.connect_ex(self.backend.address):
             if sock is not None:
                 sock.close()
-            self.close()
-            self._port.drop(self)
+            self.abort()
             return
         self._work.loop.add_reader(sock.fileno(), self._readable, sock)
         self._use(sock)
@@ -172,7 +175,12 @@ class Flow:
 
     def close(self) -> None:
         self.closed = True
+        self._work.flowing.discard(self)
         self._let_go()
+
+    def abort(self) -> None:
+        self.close()
+        self._port.drop(self)
 
     def _let_go(self) -> None:
         if isinstance(self._sock, socket.socket):
@@ -203,8 +211,7 @@ class Flow:
         """The next backend gets what no other has answered."""
         self._work.failed += 1
         if not self._order:
-            self.close()
-            self._port.drop(self)
+            self.abort()
             return
         self._let_go()
         self._next()

@@ -45,6 +45,10 @@ CASES = {
         [service('a', 80, 8080), service('b', 8080)], {'lowest_port': 1024},
         [f'{NET}.2:20080,{NET}.2:8080', f'{NET}.3'],
     ),
+    'the port of a component is given to nobody': (
+        [service('a', 10251), service('b')], ONE | {'whole': True, 'reserved': {'127.1.0.1:10251'}},
+        ['a component of the cluster uses 127.1.0.1:10251', '127.1.0.1'],
+    ),
     'all nodes': (
         [service('a'), service('b', held='127.1.0.2')], {'pool': Pool('127.1.0.1 - 127.1.0.2'), 'whole': True},
         ['Service default/b uses 127.1.0.1:80/TCP', '127.1.0.1,127.1.0.2'],

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
+import signal
 import socket
 from typing import Any
 
@@ -14,6 +15,7 @@ import pytest
 from pydantic import ValidationError
 
 from kclient.api import Client
+from kcore.meta.balancer import RESERVED_ANNOTATION
 from kcore.meta.gvk import ENDPOINTSLICES, EVENTS, NODES, PODS, SERVICES
 from knode.config import NodeConfig
 from tests.knode.agent_world import NODE, World, connected, pod
@@ -63,7 +65,7 @@ async def events(admin: Client, reason: str) -> list[dict[str, Any]]:
 
 
 @pytest.mark.e2e
-async def test_an_agent_serves_services_and_names_until_it_is_killed_and_again_afterwards(env, tmp_path):
+async def test_an_agent_serves_services_and_names_again_after_a_kill_even_without_the_api(env, tmp_path):
     world = World(tmp_path, env)
     flags = ('--cluster-dns', CLUSTER_DNS, '--dns-listen', f'{NET}.211:10053')
     try:
@@ -79,8 +81,17 @@ async def test_an_agent_serves_services_and_names_until_it_is_killed_and_again_a
                 await until(lambda: lookup(f'{NET}.211', 10053, name), lambda found: found == [address])
                 node = await admin.get(NODES, NODE)
                 assert node['metadata']['annotations']['dns.kubeling.dev/address'] == f'{NET}.211:10053'
+                assert f'127.0.0.1:{world.node_port + 1}' in node['metadata']['annotations'][RESERVED_ANNOTATION]
+                saved = tmp_path / 'n1' / 'services.json'
+                await until(lambda: saved.exists() and f'{NET}.212' in saved.read_text())
                 await world.kill('knode')
                 assert not listens(address, 18080)
+                world.processes['kapi'].send_signal(signal.SIGSTOP)
+                await world.start_agent(*flags)
+                await until(lambda: listens(address, 18080))
+                await until(lambda: lookup(f'{NET}.211', 10053, name), lambda found: found == [address])
+                world.processes['kapi'].send_signal(signal.SIGCONT)
+                await world.kill('knode')
                 await world.start_agent()
                 await until(lambda: listens(address, 18080))
 

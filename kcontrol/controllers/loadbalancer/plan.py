@@ -27,6 +27,8 @@ class Settings:
     """The pool is the nodes' addresses, and each Service gets all of them."""
     lowest_port: int = 0
     """The agents may not bind the ports below it."""
+    reserved: frozenset[str] = frozenset()
+    """IP:PORT of components."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,6 +87,8 @@ class _Book:
             if address not in self._settings.pool and address not in self._settings.loopback:
                 return f'loadBalancerIP {address} is not in the pool ({self._settings.pool})'
             for port in chain(*self._ports(service)):
+                if f'{address}:{port[0]}' in self._settings.reserved:
+                    return f'a component of the cluster uses {address}:{port[0]}'
                 if owner := self._owners.get(address, {}).get(port):
                     return f'Service {owner} uses {address}:{port[0]}/{port[1]}'
         return ''

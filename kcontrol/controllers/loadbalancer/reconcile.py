@@ -14,7 +14,7 @@ from kclient.errors import Conflict, NotFound
 from kcontrol.controller import Ctx, Result, Watching, controller, own_key
 from kcontrol.controllers.loadbalancer.plan import Assignment, Settings, assign
 from kcontrol.controllers.loadbalancer.pool import Pool
-from kcore.meta.balancer import CONDITION, LOWEST_PORT_ANNOTATION, entries_of
+from kcore.meta.balancer import CONDITION, LOWEST_PORT_ANNOTATION, RESERVED_ANNOTATION, entries_of
 from kcore.meta.gvk import CONFIGMAPS, NODES, SERVICES
 from kcore.meta.objects import (
     Obj,
@@ -57,6 +57,10 @@ def _lowest_port(node: Obj) -> int:
     return int(text[:5]) if text.isdecimal() else 0
 
 
+def _reserved(node: Obj) -> list[str]:
+    return annotations_of(node).get(RESERVED_ANNOTATION, '').split(',')
+
+
 def _on_service(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
     return (KEY,) if any(s and (_is_ours(s) or get_condition(s, CONDITION)) for s in (old, new)) else ()
 
@@ -64,7 +68,7 @@ def _on_service(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
 def _on_node(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
     if is_simulated(new or old or {}):
         return ()
-    before, after = (node and (_address(node), _lowest_port(node)) for node in (old, new))
+    before, after = (node and (_address(node), _lowest_port(node), _reserved(node)) for node in (old, new))
     return (KEY,) if before != after else ()
 
 
@@ -101,9 +105,11 @@ def _settings(c: Ctx) -> Settings:
     if unknown := data.keys() - {'addresses'}:
         raise ValueError(f'its only key is "addresses", not "{min(unknown)}"')
     text, lowest = data.get('addresses', '').strip(', \n'), max(map(_lowest_port, nodes), default=0)
+    reserved = frozenset(address for node in nodes for address in _reserved(node))
     if text == 'nodes':
-        return Settings(loopback, Pool(' '.join(sorted({*map(_address, nodes)}))), whole=True, lowest_port=lowest)
-    return Settings(loopback, Pool(text) if text else loopback, lowest_port=lowest)
+        addresses = Pool(' '.join(sorted({*map(_address, nodes)})))
+        return Settings(loopback, addresses, whole=True, lowest_port=lowest, reserved=reserved)
+    return Settings(loopback, Pool(text) if text else loopback, lowest_port=lowest, reserved=reserved)
 
 
 async def _write(c: Ctx, service: Obj, assignment: Assignment | None) -> bool:

@@ -102,10 +102,41 @@ def check_label_opens_no_port(api, server, agent):
             private.accept()
 
 
+def check_tenant_gets_nothing_of_the_machine(api, server, pod, agent):
+    """pod: its socket; it runs on the agent."""
+    spec = {'selector': {'name': 'c'}, 'externalIPs': [server.address], 'ports': [{'port': 10251, 'targetPort': 80}]}
+    api.call('POST', f'{DEFAULT}/services', body={'metadata': {'name': 'thief'}, 'spec': spec})
+    until('the refusal', lambda: 'a component of the cluster has this port' in str(api.get(f'{DEFAULT}/events')))
+    with agent.network(), socket.create_server(('', 7001)) as program:
+        ask(pod, [(('127.191.0.1', 7001), False)], 1)
+        program.settimeout(20)
+        connection, (client, _) = program.accept()
+        connection.close()
+        assert client == agent.address
+
+
+def pid_of(machine, component):
+    """In the machine's own process namespace."""
+    return str(json.loads((machine.home / f'.kubeling/run/{component}.pid').read_text())['pid'])
+
+
+def restart_agents_without_the_api(*machines):
+    """The first machine is the server."""
+    for machine in machines:
+        saved = machine.home / '.kubeling/node-1/services.json'
+        until('the saved Services', lambda saved=saved: 'thief' in saved.read_text())
+    machines[0].run('sh', '-c', 'kill -STOP "$1"', 'sh', pid_of(machines[0], 'api-1'))
+    for machine in machines:
+        machine.run('sh', '-c', 'kill -KILL "$1"', 'sh', pid_of(machine, 'node-1'))
+    for machine in machines:
+        log = machine.home / '.kubeling/logs/node-1.log'
+        until('the new agent', lambda log=log: 'as they were last saved' in log.read_text())
+
+
 async def test_servers_see_their_clients_and_policies_hold_across_machines(tmp_path):
     with Lab(tmp_path) as lab, tempfile.TemporaryDirectory() as sockets:
         cluster = LabCluster(lab)
-        km1, _ = cluster.form(1, 1, '--network', 'routes')
+        km1, km2 = cluster.form(1, 1, '--network', 'routes')
         km3 = lab.machine()
         cluster.start(
             km3, *ORDINARY, 'kctl', 'agent', '--server=https://km1:6443', f'--token={cluster.tokens["agent"]}'
@@ -146,3 +177,6 @@ async def test_servers_see_their_clients_and_policies_hold_across_machines(tmp_p
             api.call('POST', path, body={'metadata': {'name': 'a'}, 'spec': policy})
             denied |= {('c', 'a'), ('shared', 'a'), ('a', 'b'), ('a', 'shared')}
             await settled(mismatches)
+            check_tenant_gets_nothing_of_the_machine(api, km1, f'{sockets}/c', km3)
+        restart_agents_without_the_api(km1, km2, km3)
+        await settled(mismatches)

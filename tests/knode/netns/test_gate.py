@@ -32,7 +32,7 @@ REFUSED = str(errno.ECONNREFUSED)
 
 @pytest.fixture
 async def gate(networks: PodNetworks) -> AsyncIterator[SimpleNamespace]:
-    work = Work(Env.real().clock, lambda: 24, networks.reach)
+    work = Work(Env.real().clock, lambda: 24, networks)
     ports = Ports(work, lambda *_: None)
 
     async def open_() -> Gate:

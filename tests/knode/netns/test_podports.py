@@ -29,7 +29,7 @@ A = f'{PREFIX}.2'
 
 @pytest.fixture
 async def side(networks: PodNetworks) -> AsyncIterator[Any]:
-    work = Work(Env.real().clock, lambda: 24, networks.reach)
+    work = Work(Env.real().clock, lambda: 24, networks)
     refused: list[tuple[str, int]] = []
     ports = Ports(work, lambda name, frontend, why: refused.append((name, frontend.port)))
     pods = PodSide(Env.real(), networks, lambda: asyncio.sleep(0, f'{PREFIX}.0/24'), lambda uid: f'pod {uid}')

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from functools import partial
 from typing import Any
 
 import pytest
@@ -12,6 +13,7 @@ from hypothesis import strategies as st
 from kcore.meta.ingress import LABELS
 from knode.proxy.model import Backend, Frontend
 from knode.proxy.plan import Facts, host_ports, near, plan
+from tests.support.cost import steps
 
 FACTS = Facts('n1', '127.128.0.1', 'east')
 IP, PORT = '127.96.0.5', Frontend('TCP', '127.96.0.5', 80)
@@ -247,3 +249,70 @@ def test_the_agent_relays_only_what_the_ingress_proxy_does_not_bind(servers, ser
     for at, target in targets.items():
         assert target.backends == tuple(Backend(at.ip, at.port, via=(IP, served), through=s) for s in servers or [''])
         assert target.pods_only == (at.port != served)
+
+
+GUARDED = replace(FACTS, address='192.0.2.1', reserved=frozenset({('192.0.2.1', 10251), ('127.0.0.1', 6461)}))
+AT_COMPONENT = {'ports': [{'name': 'web', 'port': 10251}]}
+
+
+@pytest.mark.parametrize(
+    'spec',
+    [AT_COMPONENT | {'externalIPs': ['192.0.2.1']},
+     AT_COMPONENT | {'type': 'LoadBalancer', 'status': {'loadBalancer': {'ingress': [{'ip': '192.0.2.1'}]}}},
+     {'type': 'NodePort', 'ports': [{'name': 'web', 'port': 80, 'nodePort': 10251}]},
+     {'type': 'LoadBalancer', 'externalTrafficPolicy': 'Local', 'healthCheckNodePort': 10251}],
+)  # fmt: skip
+def test_no_service_takes_the_port_of_a_component(spec):
+    made = plan(service(**spec), [piece(endpoint(2))], GUARDED)
+    assert ({f.ip for f in made.targets}, made.health) == ({IP}, {})
+    assert made.warnings == ('192.0.2.1:10251/TCP is not served: a component of the cluster has this port',)
+
+
+@pytest.mark.parametrize(
+    ('ip', 'port', 'served'),
+    [('', 10251, False), ('0.0.0.0', 10251, False), ('127.0.0.1', 6461, False), ('localhost', 6461, False),
+     ('127.1', 6461, False), ('::ffff:127.0.0.1', 6461, False), (IP, 80, False), ('127.64.1.9', 80, False),
+     ('198.51.100.1', 443, False), ('127.0.0.1', 8080, True), ('192.0.2.7', 10251, True)],
+)  # fmt: skip
+def test_a_host_port_takes_no_port_of_a_component_and_no_address_of_others(ip, port, served):
+    spec = {'containers': [{'ports': [{'hostIP': ip, 'hostPort': port, 'containerPort': 80}]}]}
+    pod = {'metadata': {'name': 'p'}, 'spec': spec, 'status': {'podIP': '127.64.1.2'}}
+    made = host_ports(pod, GUARDED, own=True, has_address=lambda ip: ip.startswith('192.0.2.'))
+    assert (len(made.targets), len(made.warnings)) == (served, not served)
+
+
+@pytest.mark.parametrize(
+    ('ip', 'port'),
+    [('127.0.0.1', 80), ('127.0.0.53', 53), ('127.1.2.3', 80), ('0.0.0.0', 80), ('::ffff:127.0.0.1', 80),
+     ('192.0.2.1', 10251)],
+)  # fmt: skip
+def test_endpoints_on_localhost_or_at_a_component_serve_only_the_machine_itself(ip, port):
+    slices = [piece({'addresses': [ip]}, port=port)]
+    target = plan(service(), slices, GUARDED).targets[PORT]
+    assert [target.allows(c) for c in ('127.0.0.1', '127.64.1.2', '198.51.100.1')] == [True, False, False]
+    for namespace, name in (('default', 'kubernetes'), ('kube-system', 'kube-dns')):
+        own = service() | {'metadata': {'namespace': namespace, 'name': name}}
+        assert plan(own, slices, GUARDED).targets[PORT].allows('127.64.1.2')
+
+
+@pytest.mark.parametrize(('kind', 'address'), [('FQDN', 'localhost.localdomain'), ('IPv6', '::ffff:7f00:1')])
+def test_slices_of_names_and_of_ipv6_lead_nowhere(kind, address):
+    assert not plan(service(), [piece({'addresses': [address]}, kind=kind)], FACTS).targets
+
+
+def wide(ports: int, endpoints: int = 1, **spec: Any) -> Any:
+    listed = [{'name': f'p{n}', 'port': n + 1} for n in range(ports)]
+    status = {'loadBalancer': {'ingress': [{'ip': '127.192.0.2', 'ports': listed}]}}
+    slices = [piece(*map(endpoint, range(endpoints))) | {'ports': listed}]
+    return partial(plan, service(ports=listed, status=status, **spec), slices, FACTS)
+
+
+def test_the_cost_of_a_service_is_linear_in_its_ports():
+    assert steps(wide(400, type='LoadBalancer')) < 5 * steps(wide(100, type='LoadBalancer'))
+
+
+@pytest.mark.parametrize(('ports', 'endpoints', 'served'), [(5000, 1, 4096), (300, 200, 250)])
+def test_a_service_past_the_limits_serves_its_first_ports_and_names_the_rest(ports, endpoints, served):
+    made = wide(ports, endpoints)()
+    assert [f.port for f in made.targets] == [*range(1, served + 1)]
+    assert made.warnings[0].startswith(f'{IP}:{served + 1}/TCP and all later ports are not served')

@@ -309,7 +309,7 @@ async def test_where_nobody_can_listen_it_is_said_once_and_tried_again(proxy, se
         assert (service, frontend) == ('d/s', TCP)
         assert 'another process has taken the port' in why
         taken.close()
-    proxy.ports.retry()
+    proxy.ports.settle(TCP)
     assert not proxy.ports.closed
     assert await who() == '10'
 
@@ -381,3 +381,45 @@ async def test_of_those_who_listen_together_the_first_has_all_flows_until_it_goe
     await ask_often()
     assert other._work.flows == 20
     other.close()
+
+
+async def test_a_client_that_has_all_connections_or_flows_gives_way_to_another(proxy, serve):
+    await serve(10)
+    proxy.work.connections_max = proxy.work.flows_max = 3
+    other = Frontend('UDP', OTHER, PORT)
+    proxy.set(to(10, frontends=(TCP, UDP, other)))
+    with contextlib.ExitStack() as stack:
+        for _ in range(3):
+            reader, writer = await asyncio.open_connection(VIP, PORT)
+            stack.callback(writer.close)
+            await reader.readline()
+            await ask(stack.enter_context(datagrams()), b'a')
+        assert await who(source=f'{NET}.77') == '10'
+        with pytest.raises(ConnectionResetError):
+            await reader.read()
+        modest = stack.enter_context(datagrams(f'{NET}.77'))
+        modest.connect((OTHER, PORT))
+        assert (await ask(modest, b'a'))[0] == '10'
+        assert proxy.work.flows == 3
+
+
+@pytest.mark.parametrize('kind', [socket.SOCK_STREAM, socket.SOCK_DGRAM])
+async def test_a_client_of_another_machine_does_not_arrive_as_localhost(proxy, kind):
+    made = []
+    proxy.work.toward(kind, '198.51.100.1', backend(10).address, made.append)
+    with made[0] as sock:
+        assert sock.getsockname()[0] == sockets.OUTSIDE
+
+
+@pytest.mark.parametrize('kind', [socket.SOCK_STREAM, socket.SOCK_DGRAM])
+async def test_only_a_socket_that_is_bound_to_the_address_itself_sees_a_loopback_client(proxy, kind):
+    """Any other answer would come from a program that listens on 0.0.0.0."""
+    proxy.work.address, client, made = OTHER, f'{NET}.77', []
+    with socket.socket(type=kind) as server:
+        server.bind(backend(10).address)
+        if kind == socket.SOCK_STREAM:
+            server.listen()
+        for n in (10, 11):
+            proxy.work.toward(kind, client, backend(n).address, made.append)
+    with made[0] as exact, made[1] as other:
+        assert (exact.getsockname()[0], other.getsockname()[0]) == (client, OTHER)

@@ -17,12 +17,14 @@ from kclient.reflector import Begin, Commit, Delete, Put
 from kcore.env import Env
 from kcore.meta.gvk import ENDPOINTSLICES, PODS, SERVICES
 from kcore.tasks import start_detached, stop
+from knode.proxy import backlog, work
 from knode.proxy.plan import Facts
 from knode.proxy.proxier import SERVICE_INDEX, Proxier, service_of
 from tests.support.waiting import until
 
 NET = f'127.{40 + os.getpid() % 20}.{os.getpid() // 20 % 250}'
-VIP, NODE, POD = f'{NET}.101', f'{NET}.102', f'{NET}.103'
+VIP, NODE = f'{NET}.101', f'{NET}.102'
+POD = f'127.{70 + os.getpid() % 20}.{os.getpid() // 20 % 250}.103'
 
 
 @pytest.fixture
@@ -43,6 +45,7 @@ async def world(env: Env) -> Any:
         obj = {**obj, 'metadata': {**obj['metadata'], 'resourceVersion': str(next(serial))}}
         informer.apply([Put(obj)])
 
+    made.put = put
     made.pod = lambda **more: put(made.pods, pod(**more))
     made.service = lambda **spec: put(made.services, service(**spec))
     made.slice = lambda *addresses: put(made.slices, piece(*addresses))
@@ -162,3 +165,51 @@ async def test_host_ports_lead_to_the_pod_while_it_is_ready(world):
     await until(lambda: listens(VIP, 18098))
     world.pods.apply([Delete(pod(containers=containers))])
     await until(lambda: not listens(VIP, 18098))
+
+
+def put_many(world: Any, namespace: str, address: str, count: int, **spec: Any) -> None:
+    """A Service with the ports from 18000 on, and its slice."""
+    ports = [{'name': f'p{n}', 'port': 18000 + n} for n in range(count)]
+    meta = {'name': 's', 'namespace': namespace, 'labels': {'kubernetes.io/service-name': 's'}}
+    world.put(world.slices, piece(POD) | {'metadata': meta, 'ports': [port | {'port': 8080} for port in ports]})
+    world.put(world.services, {'metadata': meta, 'spec': {'clusterIP': address, 'ports': ports, **spec}})
+
+
+@pytest.fixture
+def small(monkeypatch):
+    monkeypatch.setattr(work, 'PORTS_MAX', 20)
+    monkeypatch.setattr(backlog, 'SLICE_S', 0.0)
+
+
+async def test_a_namespace_that_has_filled_the_node_gives_way_to_others_and_hears_of_it(small, world):
+    put_many(world, 'greedy', VIP, 100)
+    await until(lambda: listens(VIP, 18019) and world.told)
+    put_many(world, 'other', NODE, 15)
+    await until(lambda: listens(NODE, 18009))
+    assert [sum(listens(ip, 18000 + n) for n in range(100)) for ip in (VIP, NODE)] == [10, 10]
+    assert len(world.told) <= 10, 'a few events for each Service, not one for each port'
+    assert all(told[1] == 'ServiceNotServed' and 'has its share' in told[2] for told in world.told)
+
+
+async def test_other_tasks_run_between_the_ports_of_one_service(small, world):
+    put_many(world, 'd', VIP, 20)
+    seen = set()
+    while 20 not in seen:
+        await asyncio.sleep(0)
+        seen.add(world.registry.get_sample_value('kubeling_proxy_frontends'))
+    assert len(seen) > 10
+
+
+def test_namespaces_take_turns_in_the_backlog():
+    waiting = backlog.Backlog[str]()
+    for item in ('a1', 'a2', 'a1', 'a3', 'b1'):
+        waiting.put(item[0], item)
+    assert [waiting.take() for _ in [*waiting]] == ['a1', 'b1', 'a2', 'a3']
+
+
+async def test_an_external_ip_does_not_take_the_node_port_of_a_service_without_endpoints(world):
+    put_many(world, 'tenant', VIP, 1, externalIPs=[NODE])
+    await until(lambda: listens(NODE, 18000))
+    world.service(ports=[{'name': 'web', 'port': 18080, 'nodePort': 18000}])
+    await until(lambda: not listens(NODE, 18000))
+    assert 'has given this port to another Service' in world.told[0][2]

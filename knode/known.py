@@ -1,0 +1,143 @@
+"""Saves the objects from which the node serves Services, names and links, so that a new agent needs no API server.
+
+The proxy, the name server and the mesh read mirrors of the agent's informers. A mirror has the saved objects if the API
+does not answer soon after the start, and follows its informer as soon as that has synced.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Callable, Iterable, Mapping
+from pathlib import Path
+from typing import NoReturn
+
+import orjson
+import structlog
+
+from kclient.api import Client
+from kclient.informer import IndexFn, Informer
+from kclient.reflector import Begin, Commit, Delete, Put
+from kcore.meta.objects import Obj, is_pod_ready, spec_of, status_of
+from kcore.statefile import Damaged, read_state, seal
+from kcore.tasks import start
+
+log = structlog.get_logger('knode.known')
+
+FILE, VERSION = 'services.json', 1
+PATIENCE_S = 1.0
+"""The API has this long to answer before the saved objects are used."""
+PAUSE_S, BYTES_PER_S = 1.0, 256 * 1024
+"""Between two writes: the longer of this time and of what the file's size takes at this rate."""
+
+
+def _pick(obj: Obj, *keys: str) -> Obj:
+    return {key: obj[key] for key in keys if key in obj}
+
+
+def _whole(obj: Obj) -> Obj:
+    """Without a resourceVersion, so that the API's object always replaces it."""
+    kept = 'name', 'namespace', 'uid', 'creationTimestamp', 'labels', 'annotations'
+    return obj | {'metadata': _pick(obj['metadata'], *kept)}
+
+
+def _node(node: Obj) -> Obj:
+    return _whole(node) | {'status': _pick(status_of(node), 'addresses')}
+
+
+def _pod(pod: Obj) -> Obj:
+    """What its host ports and offers need. Its environment may hold secrets."""
+    containers = [_pick(container, 'ports') for container in spec_of(pod)['containers']]
+    ready = {'type': 'Ready', 'status': str(is_pod_ready(pod))}
+    return {
+        'metadata': _pick(pod['metadata'], 'name', 'namespace', 'uid'),
+        'spec': _pick(spec_of(pod), 'hostNetwork') | {'containers': containers},
+        'status': _pick(status_of(pod), 'podIP', 'phase') | {'conditions': [ready]},
+    }
+
+
+_SAVED: dict[str, Callable[[Obj], Obj]] = {'nodes': _node, 'pods': _pod}
+
+
+class _Mirror(Informer):
+    """It is never run."""
+
+    def __init__(self, client: Client, source: Informer, indexers: Mapping[str, IndexFn] | None) -> None:
+        super().__init__(client, source.resource, indexers=indexers)
+        self._source = source
+        self.live = asyncio.Event()
+        self.saved = _SAVED.get(source.resource.plural, _whole)
+        """What is saved of an object."""
+
+    def fill(self, objects: Iterable[Obj]) -> None:
+        self.apply([Begin(), *map(Put, objects), Commit('')])
+
+    async def follow(self) -> None:
+        await self._source.synced()
+        if not self.live.is_set():
+            self.fill(self._source.store.list())
+            self._source.on_change(lambda old, new: self.apply([Delete(old or {}) if new is None else Put(new)]))
+            self.live.set()
+
+    def _condensed(self, obj: Obj) -> Obj:
+        """The objects are the source's."""
+        return obj
+
+
+class Known:
+    def __init__(self, client: Client, data_dir: Path, *, restores: bool) -> None:
+        """restores: false while the previous agent still serves, since it knows more than the file."""
+        self._client, self._disk, self._path, self._restores = client, client.env.disk, data_dir / FILE, restores
+        self._mirrors: dict[str, _Mirror] = {}
+        self._changed = asyncio.Event()
+
+    def mirror(self, source: Informer, indexers: Mapping[str, IndexFn] | None = None) -> Informer:
+        """The caller runs `source`."""
+        mirror = self._mirrors[source.resource.plural] = _Mirror(self._client, source, indexers)
+
+        def changed(old: Obj | None, new: Obj | None) -> None:
+            if old is None or new is None or mirror.saved(old) != mirror.saved(new):
+                self._changed.set()
+
+        mirror.on_change(changed)
+        return mirror
+
+    async def run(self) -> NoReturn:
+        async with asyncio.TaskGroup() as group:
+            for name, mirror in self._mirrors.items():
+                start(group, f'mirror of {name}', mirror.follow())
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(PATIENCE_S):
+                    for mirror in self._mirrors.values():
+                        await mirror.live.wait()
+            if self._restores and not all(mirror.has_synced for mirror in self._mirrors.values()):
+                self._restore()
+        while True:
+            self._changed.clear()
+            await asyncio.sleep(max(PAUSE_S, await self._save() / BYTES_PER_S))
+            await self._changed.wait()
+
+    def _restore(self) -> None:
+        try:
+            state = read_state(self._disk, self._path)
+        except FileNotFoundError:
+            return
+        except (Damaged, OSError) as e:
+            log.error('services wait for the API server, whose answer will replace the saved file', err=str(e))
+            return
+        if state.get('version') == VERSION:
+            log.warning('the API server does not answer; services are served as they were last saved')
+            for name, mirror in self._mirrors.items():
+                if not mirror.has_synced:
+                    mirror.fill(state.get(name, ()))
+
+    async def _save(self) -> int:
+        """Returns the file's size."""
+        objects = {name: [*map(mirror.saved, mirror.store.list())] for name, mirror in self._mirrors.items()}
+        data = seal(orjson.dumps({'version': VERSION, **objects}))
+        try:
+            await self._disk.offload(self._disk.replace, self._path, data)
+        except OSError as e:
+            log.warning('services not saved', err=str(e))
+            self._changed.set()
+        return len(data)

@@ -1,0 +1,55 @@
+"""Keeps one owner's large amount of work from delaying other owners, or the agent's other tasks."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import OrderedDict
+from collections.abc import Iterator
+from itertools import chain
+from typing import Generic, TypeVar
+
+from kcore.env import Clock
+
+T = TypeVar('T')
+SLICE_S = 0.005
+"""How long a loop keeps the thread."""
+
+
+class Backlog(Generic[T]):
+    """A queue without duplicates, in which the owners take turns."""
+
+    def __init__(self) -> None:
+        self._queues: OrderedDict[str, OrderedDict[T, None]] = OrderedDict()
+        self._filled = asyncio.Event()
+
+    def __iter__(self) -> Iterator[T]:
+        return chain.from_iterable(self._queues.values())
+
+    def put(self, owner: str, item: T) -> None:
+        self._queues.setdefault(owner, OrderedDict())[item] = None
+        self._filled.set()
+
+    def take(self) -> T:
+        """Raises KeyError if it is empty."""
+        owner, queue = self._queues.popitem(last=False)
+        item, _ = queue.popitem(last=False)
+        if queue:
+            self._queues[owner] = queue
+        elif not self._queues:
+            self._filled.clear()
+        return item
+
+    async def wait(self) -> None:
+        """Return when it is not empty."""
+        await self._filled.wait()
+
+
+class Slicer:
+    def __init__(self, clock: Clock) -> None:
+        self._clock, self._until = clock, 0.0
+
+    async def pause(self) -> None:
+        """Let the other tasks run, if they have not for SLICE_S."""
+        if self._clock.monotonic() >= self._until:
+            await asyncio.sleep(0)
+            self._until = self._clock.monotonic() + SLICE_S

@@ -1,0 +1,45 @@
+"""Divides a limit fairly: anyone may use what is free, and at the limit the largest holder gives way. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Generic, TypeVar
+
+T = TypeVar('T')
+
+
+class Shares(Generic[T]):
+    """A set whose items have owners."""
+
+    def __init__(self) -> None:
+        self._owners: dict[T, str] = {}
+        self._held: dict[str, dict[T, None]] = {}
+
+    def __len__(self) -> int:
+        return len(self._owners)
+
+    def __iter__(self) -> Iterator[T]:
+        return iter(self._owners)
+
+    def __contains__(self, item: T) -> bool:
+        return item in self._owners
+
+    def count(self, owner: str) -> int:
+        return len(self._held.get(owner, ()))
+
+    def add(self, item: T, owner: str) -> None:
+        if self._owners.get(item) != owner:
+            self.discard(item)
+            self._owners[item] = owner
+            self._held.setdefault(owner, {})[item] = None
+
+    def discard(self, item: T) -> None:
+        if (owner := self._owners.pop(item, None)) is not None:
+            del self._held[owner][item]
+            if not self._held[owner]:
+                del self._held[owner]
+
+    def giving_way(self, owner: str) -> T | None:
+        """The newest item of the largest holder, if that holder would still have as many as `owner` with one more."""
+        most = max(self._held.values(), key=len, default={})
+        return next(reversed(most)) if len(most) > self.count(owner) + 1 else None
