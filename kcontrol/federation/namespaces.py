@@ -5,8 +5,8 @@ from __future__ import annotations
 from kcontrol.federation.model import Ref
 from kcore.meta.gvk import NAMESPACES
 from kcore.meta.objects import Obj, labels_of, name_of
+from kcore.meta.programs import ENFORCE, enforced_level
 
-ENFORCE = 'pod-security.kubernetes.io/enforce'
 LEVELS = 'privileged', 'baseline', 'restricted'
 
 
@@ -20,7 +20,7 @@ def portable(namespace: Obj) -> Obj:
 
 def _level(namespace: Obj) -> int:
     """As in Pod Security admission, an unknown level is the strictest."""
-    level = labels_of(namespace).get(ENFORCE, LEVELS[0])
+    level = enforced_level(namespace)
     return LEVELS.index(level if level in LEVELS else LEVELS[-1])
 
 

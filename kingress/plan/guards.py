@@ -17,10 +17,13 @@ _PROTECTS = re.compile(
     r'auth|snippet|(allow|deny|white|black|block)-?list|source-range|cidrs|modsecurity|owasp|waf|jwt|passthrough'
     r'|ssl-verify|middlewares|tls\.options|plugins|policies'
 ).search
+"""Words for a log-in, raw configuration, a list of clients, a firewall, a check of certificates, or another
+controller's objects, which may hold any of these. A false alarm costs a 503 and an event; a miss opens a backend."""
 _INERT = frozenset({
     'auth-realm', 'enable-global-auth', 'limit-allowlist', 'limit-whitelist', 'modsecurity-transaction-id',
     'proxy-ssl-verify-depth',
 })  # fmt: skip
+"""They have such a word, but restrict nothing by themselves."""
 
 
 def protects(key: str, value: str) -> bool:

@@ -147,7 +147,12 @@ class _Table:
         return uid_of(cause) in self._plan.closed
 
     def _add_path(self, ingress: Obj, notes: Annotations, host: bytes, entry: Obj) -> None:
-        """Source of the matching: kubernetes/ingress-nginx, docs/user-guide/ingress-path-matching.md."""
+        """A path is always entered, so that no other rule gets its requests: what fails leaves `CLOSED` or the outline.
+
+        Where nginx would make a plain path an expression, it is entered twice. Its own kind keeps all that it matched
+        before (`/admin` for the prefix `/admin/`), and a pattern adds the other cases and endings without RE2.
+        Source: kubernetes/ingress-nginx, docs/user-guide/ingress-path-matching.md.
+        """
         plan, text, kind = self._plan, entry.get('path') or '/', KINDS[entry['pathType']]
         path, regex, expression = decoded(text), notes.is_regex(text), b'(?i)' + text.encode()
         special = regex and not SPECIAL.isdisjoint(text)

@@ -80,7 +80,7 @@ class Http1Client(Http1):
     def on_message_complete(self) -> None:
         if self._incoming is not None and not self._parser.should_upgrade():
             self._take_end(self._incoming)
-            self._incoming = None
+            self._incoming, self._due = None, 0
 
     def data_received(self, data: bytes) -> None:
         if not self._parsing:
@@ -110,7 +110,7 @@ class Http1Client(Http1):
 
     def _parse(self, data: bytes) -> None:
         """Feeds the parser piece by piece; see `request_line`."""
-        at, self._held = 0, b''
+        at, cuts, self._held = 0, 0, b''
         while at < len(data) and self._parsing:
             if self._due:
                 piece = data[at : at + self._due]
@@ -124,7 +124,8 @@ class Http1Client(Http1):
             else:
                 start, at = at, request_line.after_empty_line(data, at)
                 if self._incoming is not None:  # empty lines after a chunked body are ignored
-                    at = request_line.after_blanks(data, at)
+                    cuts += 1
+                    at = request_line.after_blanks(data, at) if cuts < request_line.CUTS_MAX else len(data)
                 piece = data[start:at]
                 if self._between:
                     piece, self._line = request_line.substitute(piece)

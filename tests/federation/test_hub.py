@@ -16,6 +16,7 @@ from kclient.kubeconfig import load
 from kcore.env import Env
 from kcore.meta.federation import ACCOUNT, EXPORTS, NAMESPACE, POLICIES, POLICY_ANNOTATION
 from kcore.meta.objects import annotations_of, get_condition, labels_of, name_of
+from kcore.meta.programs import ENFORCE
 from kctl.federation import joining
 from kctl.federation.definitions import definition
 from kctl.testing import Cluster
@@ -25,7 +26,6 @@ from tests.testing.objects import deployment, obj, pod_spec, script
 
 pytestmark = pytest.mark.kubeling(nodes=1)
 DOCUMENTED = re.findall(r'```yaml\n(.*?)```', (Path(__file__).parents[2] / 'docs/federation.md').read_text(), re.DOTALL)
-ENFORCE = 'pod-security.kubernetes.io/enforce'
 BINDING = 'resourcebinding/web-deployment'
 
 

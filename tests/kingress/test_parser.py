@@ -7,6 +7,7 @@ from unittest.mock import patch
 
 import pytest
 
+from kingress.proxy import request_line
 from kingress.proxy.exchange import Door, Session
 from kingress.proxy.http1_client import Http1Client
 from kingress.routing.messages import Request
@@ -58,3 +59,12 @@ def test_a_damaged_stream_means_the_same_however_it_is_cut():
         at = rng.randrange(len(data))
         data = data[:at] + rng.choice(DAMAGE) + data[at + rng.randrange(2) :]
         assert parsed(data) == parsed(data, rng), data
+
+
+def test_a_body_full_of_empty_lines_is_not_cut_at_each():
+    body = b'a\r\n\r\n' * 10_000
+    data = b'BAN / HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n%x\r\n%b\r\n0\r\n\r\n' % (len(body), body)
+    with patch.object(request_line, 'after_empty_line', wraps=request_line.after_empty_line) as cut:
+        found = parsed(data + b'PUT / HTTP/1.1\r\nHost: x\r\nContent-Length: 1\r\n\r\nx')
+    assert found == [(b'BAN', b'/', body), (b'PUT', b'/', b'x')]
+    assert cut.call_count < 100
