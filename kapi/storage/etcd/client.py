@@ -110,7 +110,7 @@ class Client:
         raise StorageUnavailable(f'etcd is unavailable ({problems or "no reply in time"})')
 
     async def watch(self, key: bytes, end: bytes, revision: int) -> AsyncGenerator[list[messages.Change], None]:
-        """Changes from `revision` on. Ends when the member fails. Raises Compacted."""
+        """Changes from `revision` on. Ends when the member fails or a login was due. Raises Compacted, Denied."""
         channel, token, request = None, None, messages.watch_request(key, end, revision)
         try:
             channel = await self._open(None)
@@ -124,7 +124,11 @@ class Client:
             return
         if reply.compacted:
             raise Compacted(oldest=reply.compacted)
-        raise StorageUnavailable(f'etcd cancelled the watch: {reply.reason}')
+        if not reply.reason.endswith((*STALE_TOKEN, 'permission denied')):
+            raise StorageUnavailable(f'etcd cancelled the watch: {reply.reason}')
+        # etcd refuses a new watch in `cancel_reason` (server/etcdserver/api/v3rpc/watch.go), and 3.4 does not tell a
+        # stale token from a lack of rights there. A read of the same keys logs in again, or raises Denied.
+        await self.range(key, end, limit=1, patience_s=LIST_S)
 
     def _metadata(self, path: bytes) -> grpc.Metadata:
         """With `hasleader`, a member that is cut off refuses calls and ends its watches."""

@@ -12,8 +12,10 @@ import pytest
 from kapi.storage.base import Compacted, KeyExists, StorageError, StorageFull, StorageUnavailable, ValueTooLarge
 from kapi.storage.cache import Cache
 from kapi.storage.etcd import grpc, messages
+from kapi.storage.etcd.client import Client, Denied
 from kapi.storage.etcd.keyspace import Replaced, State
 from kapi.storage.etcd.members import EtcdMembers
+from kapi.storage.etcd.settings import parse
 from kapi.storage.urls import open_storage
 from kcore import tasks
 from kcore.env import Env
@@ -200,6 +202,23 @@ async def test_a_revoked_token_is_replaced(etcd, connect):
     etcd.ctl('user', 'add', f'app:{PASSWORD}')
     etcd.ctl('user', 'grant-role', 'app', 'app')
     assert await storage.create(PODS + 'a', b'1') == await storage.get(PODS + 'a')
+
+
+@pytest.mark.needs('etcd')
+async def test_a_watch_that_is_refused_for_its_token_leads_to_a_new_login(etcd):
+    settings = parse(urlsplit(etcd.url()))
+    key = f'{settings.prefix}/watched'.encode()
+    with contextlib.closing(Client(settings, Env.real())) as client:
+        revision = (await client.range(key)).revision
+        etcd.ctl('user', 'delete', 'app')
+        etcd.ctl('user', 'add', f'app:{PASSWORD}')
+        etcd.ctl('user', 'grant-role', 'app', 'app')
+        etcd.ctl('put', key.decode(), '1')
+        assert [changes async for changes in client.watch(key, b'', revision + 1)] == []
+        async with contextlib.aclosing(client.watch(key, b'', revision + 1)) as watch:
+            assert [change.now.value for change in await anext(watch)] == [b'1']
+        with pytest.raises(Denied, match='denies access'):
+            await anext(client.watch(b'/not-ours', b'', revision))
 
 
 @pytest.mark.needs('etcd')
