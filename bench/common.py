@@ -105,15 +105,17 @@ class Target:
 
 
 @contextlib.contextmanager
-def kstore(members: int = MEMBERS) -> Iterator[Target]:
-    """A fresh store of `members` processes."""
+def kstore(members: int = MEMBERS, checkout: Path | None = None) -> Iterator[Target]:
+    """A fresh store of `members` processes, with the code of this tree or of `checkout`."""
     with tempfile.TemporaryDirectory(prefix='bench-') as directory:
         ports = free_ports(members)
         peers = ','.join(f'{i}=127.0.0.1:{p}' for i, p in enumerate(ports, 1))
         with _processes() as start:
             for i, port in enumerate(ports, 1):
                 argv = [sys.executable, '-m', 'kstore', '--id', str(i), '--data-dir', f'{directory}/{i}']
-                start([*argv, '--listen', f'127.0.0.1:{port}', '--peers', peers], Path(directory) / f'{i}.log')
+                start(
+                    [*argv, '--listen', f'127.0.0.1:{port}', '--peers', peers], Path(directory) / f'{i}.log', checkout
+                )
             endpoints = [('127.0.0.1', p) for p in ports]
             asyncio.run(_wait_for_kstore(endpoints))
             yield Target('kubeling', endpoints, [p.pid for p in start.children], Path(directory))
@@ -175,9 +177,9 @@ class _Starter:
     def __init__(self) -> None:
         self.children: list[subprocess.Popen[bytes]] = []
 
-    def __call__(self, argv: Sequence[str], log: Path) -> None:
+    def __call__(self, argv: Sequence[str], log: Path, cwd: Path | None = None) -> None:
         with log.open('wb') as out:
-            self.children.append(subprocess.Popen(argv, stdout=out, stderr=out, start_new_session=True))
+            self.children.append(subprocess.Popen(argv, stdout=out, stderr=out, cwd=cwd, start_new_session=True))
 
 
 @contextlib.contextmanager

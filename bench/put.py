@@ -47,11 +47,11 @@ async def worker(target: Target, options: dict[str, Any], pipe: Any) -> list[flo
     return times
 
 
-def measure(target: Target, clients: int, seconds: float) -> list[float]:
+def measure(target: Target, clients: int, seconds: float, prefix: str = '') -> list[float]:
     shares = split(clients, PROCESSES if clients > 1 else 1)
     connections = split(min(clients, CONNECTIONS_MAX), len(shares))
     options = [
-        {'clients': c, 'connections': n, 'seconds': seconds, 'share': i}
+        {'clients': c, 'connections': n, 'seconds': seconds, 'share': f'{prefix}{i}'}
         for i, (c, n) in enumerate(zip(shares, connections, strict=True))
     ]
     return [t for result in load(worker, target, options) for t in result]

@@ -1,0 +1,66 @@
+"""`python -m bench.against CHECKOUT`: puts of new keys in this tree and in another checkout, as ratios.
+
+Both stores run side by side and are loaded in alternating rounds, so that a drift of the machine hits both. Each figure
+is the median of the rounds' ratios, this tree over the other. Both use this tree's interpreter and client.
+"""
+
+from __future__ import annotations
+
+import argparse
+import asyncio
+import statistics
+from pathlib import Path
+
+from bench import put
+from bench.common import Target, cpu_s, kstore
+from kcore import log
+
+CLIENTS = (1, 100, 1000)
+STARTS = 3
+"""Fresh pairs of stores for each case: two processes of the same code can differ by a percent or two."""
+FLUSH_S = 0.3
+"""Pause in which the members write their tables, which is part of a put's cost."""
+
+
+def one_round(target: Target, clients: int, seconds: float, prefix: str) -> tuple[float, float]:
+    """Puts, and the members' CPU for each."""
+    before = sum(map(cpu_s, target.pids))
+    puts = len(put.measure(target, clients, seconds, prefix))
+    asyncio.run(asyncio.sleep(FLUSH_S))
+    return puts, (sum(map(cpu_s, target.pids)) - before) / puts
+
+
+def ratios(other: Path, clients: int, rounds: int, seconds: float) -> list[tuple[float, float]]:
+    found = []
+    for start in range(STARTS):
+        with kstore() as ours, kstore(checkout=other) as theirs:
+            for n in range(rounds):
+                order = 1 if (start + n) % 2 else -1
+                mine, its = [one_round(target, clients, seconds, f'{n}.') for target in (ours, theirs)[::order]][
+                    ::order
+                ]
+                found.append((mine[0] / its[0], mine[1] / its[1]))
+    return found
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(prog='bench.against', description=__doc__)
+    parser.add_argument('checkout', type=Path, help='the root of another checkout')
+    parser.add_argument('--clients', type=int, nargs='+', default=CLIENTS, help='the cases')
+    parser.add_argument('--rounds', type=int, default=6, help=f'rounds of each of the {STARTS} pairs of stores')
+    parser.add_argument('--seconds', type=float, default=0.7, help='length of one round')
+    args = parser.parse_args()
+    if not (args.checkout / 'kstore').is_dir():
+        parser.error(f'{args.checkout} is no checkout of Kubeling')
+    if min(*args.clients, args.rounds, args.seconds) <= 0:
+        parser.error('--clients, --rounds and --seconds take positive numbers')
+    log.setup('bench', level='error')
+    for clients in args.clients:
+        rounds = ratios(args.checkout, clients, args.rounds, args.seconds)
+        for name, values in zip(('puts/s', "members' CPU per put"), zip(*rounds, strict=True), strict=True):
+            low, median, high = statistics.quantiles(values)
+            print(f'{clients:4} clients  {name:20}  ×{median:.3f}  (quartiles {low:.3f} to {high:.3f})', flush=True)
+
+
+if __name__ == '__main__':
+    main()
