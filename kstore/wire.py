@@ -14,6 +14,7 @@ Numbers below are the protocol: extend them, never renumber.
 from __future__ import annotations
 
 import struct
+import zlib
 from collections.abc import Callable
 from dataclasses import dataclass
 from enum import IntEnum
@@ -91,6 +92,10 @@ class Peer(IntEnum):
     RAFT = 1  # [1, message bytes]
     FORWARD = 2  # [2, [[id, op, body, guard], ...]]
     ANSWER = 3  # [3, [[id, reply bytes], ...]]
+
+
+def cluster_id(name: str) -> int:
+    return zlib.crc32(name.encode())
 
 
 @dataclass(frozen=True, slots=True)

@@ -3,6 +3,8 @@
 Membership changes by one member at a time. `add` creates a learner, which receives the log but does not vote. `promote`
 makes it a voter once it has caught up. `remove` is refused if the remaining members would have no quorum. A member's
 address is replicated before it is added, and deleted after it is removed.
+
+Each request first passes the read barrier: a deposed leader would answer from a membership that no longer holds.
 """
 
 from __future__ import annotations
@@ -14,7 +16,8 @@ from typing import Any
 import structlog
 
 from kstore.command import Action, Command
-from kstore.errors import BadRequest, NotLeader, Refused, Timeout
+from kstore.errors import BadRequest, NotLeader, Refused, StoreError, Timeout
+from kstore.member.barrier import ReadBarrier
 from kstore.member.tickets import Ticket, Tickets
 from kstore.mvcc import txn
 from kstore.raft.confchange import ConfChange, Op
@@ -34,7 +37,10 @@ Step = Callable[[], None]
 class Admin:
     """Serves administrative tickets at the leader."""
 
-    def __init__(self, node: Node, tickets: Tickets, addresses: Callable[[], Mapping[int, str]]) -> None:
+    def __init__(
+        self, node: Node, tickets: Tickets, barrier: ReadBarrier, addresses: Callable[[], Mapping[int, str]]
+    ) -> None:
+        self._barrier = barrier
         self._node = node
         self._tickets = tickets
         self._addresses = addresses
@@ -46,11 +52,26 @@ class Admin:
         }
 
     def serve(self, ticket: Ticket) -> None:
-        """Serve one request at the leader. Raises BadRequest, Refused."""
-        word, *arguments = ticket.body
-        verb = self._verbs.get(word)
-        if verb is None:
-            raise BadRequest(f'unknown administrative request {word!r}')
+        """Serve one request, once this member has proved that it leads."""
+
+        def ready(error: StoreError | None) -> None:
+            if error is not None or not self._node.is_leader:
+                self._tickets.retry(ticket, uncertain=False)
+                return
+            try:
+                self._run(ticket)
+            except StoreError as e:
+                self._tickets.fail(ticket, e)
+
+        self._barrier.read(ready)
+
+    def _run(self, ticket: Ticket) -> None:
+        """Raises BadRequest, Refused."""
+        try:
+            word, *arguments = ticket.body
+            verb = self._verbs[word]
+        except (KeyError, TypeError, ValueError):
+            raise BadRequest(f'unknown administrative request {ticket.body!r}') from None
         try:
             verb(ticket, *arguments)
         except TypeError as e:

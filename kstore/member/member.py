@@ -6,7 +6,6 @@
 from __future__ import annotations
 
 import asyncio
-import zlib
 from collections import deque
 from collections.abc import Sequence
 from typing import Any, NoReturn
@@ -42,7 +41,7 @@ from kstore.replication.peers import Peers
 from kstore.replication.ports import NodeConfig
 from kstore.replication.trace import Tracer
 from kstore.state.fsm import StoreFsm
-from kstore.wire import Hello, Op, Peer, Role
+from kstore.wire import Hello, Op, Peer, Role, cluster_id
 
 log = structlog.get_logger('kstore.member')
 
@@ -61,7 +60,7 @@ class Member:
         self.fsm = StoreFsm(engine)
         self.store = self.fsm.store
         self.hub = Hub(self.store, asyncio.get_running_loop().call_later)
-        self._hello = Hello(Role.CLIENT, zlib.crc32(config.cluster.encode()), config.id)
+        self._hello = Hello(Role.CLIENT, cluster_id(config.cluster), config.id)
         self.leader_known = asyncio.Event()
         """Set once this member has known a leader."""
         self.members: dict[int, str] = {}
@@ -84,7 +83,7 @@ class Member:
             Op.KEEPALIVE: self.leases.serve,
             Op.LEASE_TTL: self.leases.serve,
             Op.HASH: hasher.serve,
-            Op.ADMIN: Admin(node, tickets, lambda: self.members).serve,
+            Op.ADMIN: Admin(node, tickets, barrier, lambda: self.members).serve,
         }
         leader = Leader(node, self.fsm, space=self.space, tickets=tickets, barrier=barrier, services=services)
         self.router = Router(node, self.peers, leader, tickets=tickets, barrier=barrier, clock=clock, pending=pending)
