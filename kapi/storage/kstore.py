@@ -1,6 +1,7 @@
 """`kstore://host:port,host:port`: the replicated store. The only module of kapi that knows it.
 
-Query parameters: `ca`, `cert`, `key` (paths) for TLS; `deadline_s` for the longest time of one call.
+Query parameters: `ca`, `cert`, `key` (paths) for TLS; `deadline_s` for the longest time of one call; `cluster`
+for the name that the members must have.
 """
 
 from __future__ import annotations
@@ -79,7 +80,9 @@ class KstoreStorage:
         endpoints = [split_address(part) for part in url.netloc.split(',') if part]
         tls = _identity(query, env).client if 'ca' in query else None
         deadline_s, discover = float(query.get('deadline_s', '5')), query.get('discover') == 'true'
-        self.client = StoreClient(endpoints, env, tls=tls, deadline_s=deadline_s, discover=discover)
+        self.client = StoreClient(
+            endpoints, env, tls=tls, deadline_s=deadline_s, discover=discover, cluster=query.get('cluster', '')
+        )
         self._leases = Leases(self.client.lease_grant, env)
         self._streams: list[WatchStream] = []
         self._started = False

@@ -73,10 +73,12 @@ class Calls:
         deadline_s: float = 5.0,
         follow_leader: bool = True,
         discover: bool = False,
+        cluster: str = '',
     ) -> None:
         """`deadline_s`: longest time of one call. `follow_leader` False stays with the first endpoint that answers.
 
         `discover`: replace the endpoints by the members' own addresses, and follow changes of membership.
+        `cluster`: a member whose `--cluster` is another counts as unreachable; by default any is accepted.
         """
         if not endpoints:
             raise ValueError('endpoints must not be empty')
@@ -102,7 +104,9 @@ class Calls:
             ping=lambda: self._notify(Op.PROGRESS, _NO_WATCH),  # the cheapest request
             status=self._status_of,
         )
-        self._connector = Connector(endpoints, env, hooks, tls=tls, follow_leader=follow_leader, discover=discover)
+        self._connector = Connector(
+            endpoints, env, hooks, tls=tls, follow_leader=follow_leader, discover=discover, cluster=cluster
+        )
 
     @property
     def endpoint(self) -> tuple[str, int] | None:

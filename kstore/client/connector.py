@@ -21,6 +21,7 @@ from kstore.errors import (
     StoreError,
     Unreachable,
 )
+from kstore.wire import cluster_id
 
 log = structlog.get_logger('kstore.client')
 
@@ -46,6 +47,10 @@ class Hooks:
     """Requests the member's status over a link that may not be the current one yet."""
 
 
+class _Foreign(ConnectionError):
+    """The member belongs to another cluster."""
+
+
 class Connector:
     """Chooses the endpoint, connects, and detects dead connections."""
 
@@ -58,6 +63,7 @@ class Connector:
         tls: ClientTls,
         follow_leader: bool,
         discover: bool = False,
+        cluster: str = '',
     ) -> None:
         self.endpoints = list(endpoints)
         self._env = env
@@ -65,6 +71,7 @@ class Connector:
         self._tls = tls
         self._follow = follow_leader
         self._discover = discover
+        self._cluster = cluster
         self.link: ClientLink | None = None
         self.endpoint: tuple[str, int] | None = None
         self.silence_s = SILENCE_S
@@ -74,12 +81,12 @@ class Connector:
         """The endpoint that failed last."""
         self._leaderless = False
         """The member knew no leader at the last check."""
-        self._tls_problem = ''
-        """The certificate problem behind the last failure to connect, if any."""
+        self._problem = ''
+        """The certificate or the foreign cluster behind the last failure to connect, if any."""
 
     def unreachable(self) -> Unreachable:
         names = ', '.join(f'{host}:{port}' for host, port in self.endpoints)
-        why = f': {self._tls_problem}' if self._tls_problem else ''
+        why = f': {self._problem}' if self._problem else ''
         return Unreachable(f'no member of the store answers at {names}{why}')
 
     def leave(self, *, avoid: bool) -> None:
@@ -108,7 +115,7 @@ class Connector:
                 self._hint = await self._leader_elsewhere(link)
             except (OSError, TimeoutError, StoreError, BadCertificate) as e:
                 log.debug('endpoint unreachable', endpoint=f'{target[0]}:{target[1]}', err=str(e))
-                self._tls_problem = trouble(e) or trouble(e.__cause__)
+                self._problem = str(e) if isinstance(e, _Foreign) else trouble(e) or trouble(e.__cause__)
                 self._avoided = target  # its peers may still take it for the leader
                 if link is not None:
                     link.close()
@@ -120,7 +127,7 @@ class Connector:
                 continue
             self.link, self.endpoint, skipped = link, target, False
             backoff.reset()
-            self._tls_problem = ''
+            self._problem = ''
             try:
                 self._hooks.connected()
                 await link.lost
@@ -137,7 +144,9 @@ class Connector:
             )
             link = cast(ClientLink, protocol)
             try:
-                await link.ready
+                hello = await link.ready
+                if self._cluster and hello.cluster != cluster_id(self._cluster):
+                    raise _Foreign(f'{target[0]}:{target[1]} does not belong to the cluster {self._cluster}')
             except BaseException:
                 link.close()
                 raise

@@ -54,6 +54,7 @@ class ClientLink(asyncio.Protocol):
             failure = ConnectionError(self.error or str(exc or 'connection closed before the hello'))
             failure.__cause__ = lost(transport, exc)
             self.ready.set_exception(failure)
+            self.ready.exception()  # the connector may have stopped waiting, and asyncio would log it
         if not self.lost.done():
             self.lost.set_result(None)
 

@@ -2,13 +2,20 @@
 
 from __future__ import annotations
 
+import asyncio
+import gc
 from collections.abc import Awaitable, Callable
 from typing import Any
+from urllib.parse import urlsplit
 
 import pytest
 
+from kapi.storage.kstore import KstoreStorage
+from kcore.env import Env
 from kstore.client import StoreClient
-from kstore.errors import BadRequest, Refused
+from kstore.client.link import ClientLink
+from kstore.errors import BadRequest, Compacted, Refused, Timeout
+from tests.sim.kstore.store_world import StoreWorld
 from tests.support.waiting import until
 
 Stores = Callable[..., Awaitable[Any]]
@@ -114,3 +121,58 @@ async def test_leadership_moves_where_it_is_sent(stores: Stores):
     await client.move_leader(target)
     await reported(client, 'leader', lambda leader: leader == target)
     await client.put(b'/a', b'2')
+
+
+async def test_a_leader_without_its_majority_does_not_judge_the_membership(stores: Stores):
+    store = await stores(3)
+    leader = await store.leader()
+    client = await store.client(endpoints=[store.endpoints[leader - 1]])
+    with pytest.raises(Refused, match='4 is no member'):
+        await client.member_remove(4)
+    for other in {1, 2, 3} - {leader}:
+        await store.kill(other)
+    client.deadline_s = 0.3
+    with pytest.raises(Timeout):
+        await client.member_remove(4)
+
+
+async def test_a_client_that_names_its_cluster_never_talks_to_another(stores: Stores, env: Env):
+    ours, other = await stores(1, cluster='ours'), await stores(1, cluster='other')
+    client = await ours.client(endpoints=other.endpoints + ours.endpoints, follow_leader=False, cluster='ours')
+    assert (await client.status())['cluster'] == 'ours'
+    storage = KstoreStorage(urlsplit(f'kstore://{other.addresses[1]}?cluster=ours'), env)
+    async with storage.client:
+        await until(lambda: str(storage.client.unavailable()), lambda why: 'does not belong to the cluster ours' in why)
+
+
+async def test_a_link_that_breaks_after_its_waiter_has_left_logs_no_traceback():
+    logged: list[Any] = []
+    asyncio.get_running_loop().set_exception_handler(lambda _, context: logged.append(context))
+    ClientLink(logged.append).connection_lost(ConnectionResetError())
+    gc.collect(0)
+    assert not logged
+
+
+@pytest.mark.parametrize('days', [-400, 400])
+def test_leases_and_old_revisions_keep_their_time_when_a_start_has_a_wrong_clock(days: int):
+    sim = StoreWorld(1, members=1, faults=())
+    sim.options = {'compact_age_s': 60}
+
+    async def main() -> None:
+        sim.start(sim.machines[0])
+        async with sim.client() as client:
+            first = (await client.put(b'/a', b'1', lease=await client.lease_grant(60))).revision
+            await asyncio.gather(*(client.put(b'/b', b'1') for _ in range(1_000)))
+            for jump in (days, -days):
+                await sim.kill(sim.machines[0])
+                sim.world.clock.jump_wall(jump * 86_400.0)
+                sim.start(sim.machines[0])
+                await asyncio.sleep(20)
+                assert (await client.get(b'/a')).kv is not None
+                await client.range(b'/a', None, revision=first)
+            await asyncio.sleep(50)
+            assert (await client.get(b'/a')).kv is None
+            with pytest.raises(Compacted):
+                await client.range(b'/a', None, revision=first)
+
+    sim.world.run(main())
