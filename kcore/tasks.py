@@ -28,7 +28,7 @@ class BadSetting(Exception):
     """Something that a person configured cannot be used; the text names it and is enough, without a traceback."""
 
 
-class Damaged(Exception):
+class DataLost(Exception):
     """Stored data cannot be used; the text names them and the remedy. The process ends with EXIT_DAMAGED."""
 
 
@@ -106,11 +106,11 @@ async def until_signalled(main: Coroutine[Any, Any, object]) -> int:
         for leaf in causes(e):
             if isinstance(leaf, BadSetting):
                 log.error('these settings cannot be used', err=str(leaf))
-            elif isinstance(leaf, Damaged):
+            elif isinstance(leaf, DataLost):
                 log.error('data are damaged', err=str(leaf))
             else:
                 log.error('process died', err=f'{type(leaf).__name__}: {leaf}', exc_info=leaf)
-        return EXIT_DAMAGED if any(isinstance(leaf, Damaged) for leaf in causes(e)) else 1
+        return EXIT_DAMAGED if any(isinstance(leaf, DataLost) for leaf in causes(e)) else 1
     return 0
 
 

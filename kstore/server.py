@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from functools import partial
 from typing import NoReturn
 
 import structlog
@@ -10,7 +11,7 @@ import structlog
 from kcore.config import split_address
 from kcore.env import Env
 from kcore.process import Ready
-from kcore.tasks import Damaged, causes, start_essential
+from kcore.tasks import DataLost, causes, start_essential
 from kcore.tls import Identity
 from kstore import datadir
 from kstore.config import StoreConfig
@@ -25,7 +26,7 @@ from kstore.replication import wal
 log = structlog.get_logger('kstore.server')
 
 
-class Unusable(Corrupt, Damaged):
+class Unusable(Corrupt, DataLost):
     """The member's data are damaged or missing. The text ends with the remedy."""
 
 
@@ -65,11 +66,12 @@ async def _serve(config: StoreConfig, env: Env, ready: Ready) -> None:
     host, port = split_address(config.listen)
     identity = tls_identity(config, env)
     listening, dialling = (identity.server(), identity.client) if identity is not None else (None, None)
-    backend = LmdbBackend(config.data_dir / 'state')
+    claim = partial(datadir.claim, config.data_dir, env.disk, config.id)
+    backend = LmdbBackend(config.data_dir / 'state', converting=claim)
     member = Member(config, env, Engine(backend))
     member.verifier.urgent = backend.converted  # the checksums cannot tell what was damaged before
     try:
-        datadir.claim(config.data_dir, env.disk, config.id)
+        claim()
         await member.node.recover()  # until then the tables may be older than what this member has acknowledged
         server = await env.net.listen(member.connection, host, port, tls=listening)
         try:

@@ -57,8 +57,9 @@ Change = Callable[[lmdb.Transaction, Summary], Awaitable[Summary]]
 class LmdbBackend:
     """One LMDB environment in `directory`. Any method may raise Corrupt."""
 
-    def __init__(self, directory: Path) -> None:
-        self.converted = files.prepare(directory)
+    def __init__(self, directory: Path, *, converting: Callable[[], None] = lambda: None) -> None:
+        """converting: see `files.prepare`."""
+        self.converted = files.prepare(directory, converting)
         """Whether the tables were of a version without checksums until now."""
         self.on_damage: Callable[[Corrupt], None] = lambda error: None
         """Called once, before the first read that finds damage raises."""

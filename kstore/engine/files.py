@@ -33,9 +33,10 @@ DRAFT = 'draft'
 _APPLIED_OF_1 = b'\xffapplied'
 
 
-def prepare(directory: Path) -> bool:
+def prepare(directory: Path, converting: Callable[[], None]) -> bool:
     """Leave a verified file of the present version in `directory`. Returns whether it was converted.
 
+    converting: called just before a converted file replaces the old one, to lock earlier releases out.
     Raises Corrupt; Refused for a newer version; OSError, and then the file is as it was.
     """
     directory.mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -51,13 +52,13 @@ def prepare(directory: Path) -> bool:
             _fill_up(file, size_bytes(env))
             with env.begin() as txn:
                 if txn.get(SUMMARY) is None:
-                    _convert(directory, txn, open_databases(env, txn, NAMES[:-1]))
+                    _convert(directory, txn, open_databases(env, txn, NAMES[:-1]), converting)
                     return True
                 dbs = open_databases(env, txn)
                 summary = Summary.read(txn, dbs, fail)
                 found = Rows(txn, dbs, summary, fail)
                 if free_list_sound:
-                    _verify_rows(file, found)
+                    _verify_rows(file, found, dbs)
                 else:
                     log.warning('tables are rewritten, because their list of free pages is unsound', file=str(file))
                     _rewrite(directory, summary.applied, lambda table: found.scan(table, b'', None))
@@ -75,6 +76,7 @@ def _verify_pages(file: Path) -> bool:
 
     LMDB itself can leave it larger than `verify` allows: see `mdb_freelist_save` in mdb.c.
     """
+    _read_ahead(file)
     try:
         problems = verify(str(file))  # type: ignore[no-untyped-call]
     except VerifyError as e:
@@ -84,21 +86,29 @@ def _verify_pages(file: Path) -> bool:
     return not problems
 
 
+def _read_ahead(file: Path) -> None:
+    """Bring the file into the page cache in order. The checks read it page by page, in the order of its keys."""
+    with file.open('rb', buffering=0) as source:
+        buffer = bytearray(1 << 20)
+        while source.readinto(buffer):
+            pass
+
+
 def _fill_up(file: Path, size: int) -> None:
     """Give a file that was cut short its length: the kernel would end the process when what is missing is read."""
     if file.stat().st_size < size:
         os.truncate(file, size)
 
 
-def _verify_rows(file: Path, found: Rows) -> None:
-    """A scan follows the leaves. Only a search also uses the keys in the branches."""
+def _verify_rows(file: Path, found: Rows, dbs: Databases) -> None:
+    """A cursor follows the leaves. Only a search from the root also uses the keys in the branches."""
     for table in Table:
         for key, _ in found.scan(table, b'', None):
-            if found.get(table, key) is None:
+            if found.txn.get(key, db=dbs[table]) is None:
                 _fail(file, f'table {table.name} is damaged: a search misses one of its rows')
 
 
-def _convert(directory: Path, txn: Any, dbs: Databases) -> None:
+def _convert(directory: Path, txn: Any, dbs: Databases, converting: Callable[[], None]) -> None:
     applied = txn.get(_APPLIED_OF_1, db=dbs[Table.META])
     if applied is None and any(txn.stat(db)['entries'] for db in dbs):
         _fail(directory / DATA, 'the summary of the tables is missing')
@@ -106,11 +116,13 @@ def _convert(directory: Path, txn: Any, dbs: Databases) -> None:
     def scan(table: Table) -> Records:
         return (row for row in txn.cursor(dbs[table]) if table is not Table.META or row[0] != _APPLIED_OF_1)
 
-    _rewrite(directory, int.from_bytes(applied or b'', 'big'), scan)
+    _rewrite(directory, int.from_bytes(applied or b'', 'big'), scan, converting)
     log.info('tables were converted', dir=str(directory), version=rows.VERSION)
 
 
-def _rewrite(directory: Path, applied: int, scan: Callable[[Table], Records]) -> None:
+def _rewrite(
+    directory: Path, applied: int, scan: Callable[[Table], Records], written: Callable[[], None] = lambda: None
+) -> None:
     """Replace the file by one with these records. Raises OSError."""
     file, draft = directory / DATA, directory / DRAFT
     room = 4 * (file.stat().st_size if file.exists() else 0) + (1 << 20)
@@ -124,6 +136,7 @@ def _rewrite(directory: Path, applied: int, scan: Callable[[Table], Records]) ->
             with env.begin(write=True) as txn:
                 Summary(applied, tuple(digests)).write(txn, dbs)
         sync(draft / DATA)
+        written()
         (draft / DATA).replace(file)
         sync(directory)
     except lmdb.Error as e:

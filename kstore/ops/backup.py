@@ -156,11 +156,11 @@ async def _recover(data_dir: Path, member: int, address: str, env: Env, bump: in
     wal = Wal(data_dir / 'wal', env.disk)
     found = wal.open(ConfState(()))
     wal.close()
-    engine = Engine(LmdbBackend(data_dir / 'state'))
+    engine = Engine(LmdbBackend(data_dir / 'state', converting=lambda: claim(data_dir, env.disk, member)))
     try:
         fsm = StoreFsm(engine)
         if fsm.applied_index < found.snapshot.index:
-            raise BadRequest(f'{data_dir}: the state ends before the log begins: restore from a backup instead')
+            raise BadRequest(f'{data_dir}: the tables end before the log begins; use another survivor, or a backup')
         fsm.apply([e for e in found.entries if e.index > fsm.applied_index])
         for other in {*fsm.members(), *confchange.members(found.snapshot.conf)} - {member}:
             engine.put(Table.MEMBERS, other.to_bytes(8, 'big'), b'')

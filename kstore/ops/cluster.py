@@ -167,7 +167,11 @@ def add_verbs(verb: Callable[[str, Any, str], argparse.ArgumentParser]) -> None:
     verb('alarm', alarm, 'what is wrong now').add_argument('action', nargs='?', default='list', choices=('list',))
     sub = verb('move-leader', move_leader, 'hand leadership to a member')
     sub.add_argument('member', type=int, metavar='ID')
-    sub = verb('recover', recover, 'after a lost majority: make this stopped member the only one')
+    sub = verb(
+        'recover',
+        recover,
+        'make this stopped member the only one, once the others are lost for good; writes that it lacks are lost',
+    )
     sub.add_argument('--data-dir', type=Path, required=True)
     sub.add_argument('--id', type=int, required=True)
     sub.add_argument('--listen', required=True, metavar='HOST:PORT')

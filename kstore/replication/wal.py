@@ -164,6 +164,7 @@ class Wal:
         self._last = self._begin.index + len(entries)
         if self._number:
             self._file = self._reopen(self._path(self._number))
+            self._file.sync()  # a killed process may have left records that only the page cache holds
         else:
             file = self._disk.open_append(self._path(1), preallocate=self._segment_bytes)
             self._start_segment(file, 1, self.take())

@@ -74,7 +74,7 @@ async def test_damage_under_a_running_member_ends_it_and_reaches_nobody(
     stores: Any, env: Env, tmp_path: Path, change: tuple[bytes, bytes], use: str
 ):
     store = await with_canary(stores)
-    client = await store.client(deadline_s=0.2)
+    client = await store.client()
     overwrite(store.directory / '1' / 'state' / 'data.mdb', *change)
 
     async def watch() -> Any:
@@ -100,7 +100,7 @@ async def test_damage_under_a_running_member_ends_it_and_reaches_nobody(
 async def test_a_leader_finds_damage_that_nobody_reads_and_the_others_go_on(stores: Any):
     store = await with_canary(stores, 3, hash_check_s=1)
     leader, client = await store.leader(), await store.client()
-    assert len((await client.status())['reaches']) == 2
+    await until(client.status, lambda status: len(status['reaches']) == 2)
     overwrite(store.directory / str(leader) / 'state' / 'data.mdb', b'CANARY-1000', b'CANARY-9000')
     with pytest.raises(Corrupt, match='is damaged'):
         await store.ended(leader)
@@ -177,10 +177,11 @@ async def test_a_member_that_lost_its_log_is_not_taken_for_a_new_one(stores: Any
     for name in lost.split():
         (path,) = directory.glob(name.removesuffix(':empty'))
         shutil.rmtree(path) if path.is_dir() else path.write_bytes(b'') if ':' in name else path.unlink()
-    options = {} if datadir.has_data(directory, env.disk) else {'existing': True}
+    options = {'existing': True} if lost == 'wal state member' else {}
     for _ in range(2):
         with pytest.raises(Corrupt, match='has run before, but its log is missing'):
             await store.start(1, **options)
+    assert datadir.has_data(directory, env.disk) == (not options)
 
 
 async def test_lost_tables_are_refilled_by_a_whole_log_and_refused_after_a_shorter_one(stores: Any, env: Env):

@@ -450,6 +450,20 @@ def test_a_failed_sync_is_not_taken_for_a_full_disk() -> None:
         wal.flush()
 
 
+def test_what_a_killed_process_left_unsynced_is_durable_once_it_was_read() -> None:
+    wal, disk = small(1 << 20, segment_bytes=1 << 20)
+    for i in range(1, 6):
+        disk.sync_error = OSError(errno.EIO, 'killed before the sync')
+        wal.append(STATE, entries(i, i, size=50))
+        with pytest.raises(OSError, match='killed'):
+            wal.flush()
+        disk.sync_error = None
+        assert reopened(disk).entries == entries(1, i, size=50)
+        disk.crash()
+        wal = Wal(Path('/wal'), disk)
+        assert wal.open(CONF).entries == entries(1, i, size=50)
+
+
 def test_a_torn_tail_before_a_reserved_segment_is_cut() -> None:
     wal, disk = small(1 << 20)
     for i in range(1, 30):
