@@ -235,9 +235,8 @@ class Supervisor:
             child.backoff.reset()
         delay = child.backoff.next()
         child.restart_at = now + delay
-        why = (
-            f'signal {-code}' if code < 0 else last_error(self.layout.log(child.component.name)) or f'exit code {code}'
-        )
+        error = last_error(self.layout.log(child.component.name)) if code > 0 else 'it was asked to stop'
+        why = f'signal {-code}' if code < 0 else error or f'exit code {code}'
         self.report('died', child.component.name, f'{why} (starts again in {delay:.1f} s)')
 
     def _restart_due(self) -> None:

@@ -73,14 +73,14 @@ class Overview:
         failures = (names for count in range(len(self.voting) + 1) for names in combinations(self.voting, count))
         return next(len(names) for names in failures if not self.commits_without(names)) - 1
 
-    def commits_without(self, failed: Collection[str]) -> bool:
-        """Whether one of the other voters, as the leader, would reach a majority that can write."""
-        able = [n for n in self.voting if n not in failed and DISABLING.isdisjoint(self.stores[n]['alarms'])]
-        return any(sum(self._linked(one, other) for other in able) >= self._majority for one in able)
+    def commits_without(self, failed: Collection[str], *, removed: bool = False) -> bool:
+        """Whether one of the other voters, as the leader, would reach a majority that can write.
 
-    @property
-    def _majority(self) -> int:
-        return len(self.membership['voters']) // 2 + 1
+        removed: the failed ones also lose their votes.
+        """
+        able = [n for n in self.voting if n not in failed and DISABLING.isdisjoint(self.stores[n]['alarms'])]
+        majority = (len(self.membership['voters']) - (len(failed) if removed else 0)) // 2 + 1
+        return any(sum(self._linked(one, other) for other in able) >= majority for one in able)
 
     def _linked(self, one: str, other: str) -> bool:
         """A member of release 0.2 does not say whom it reaches."""
@@ -108,7 +108,7 @@ class Overview:
         if not voters:
             return f'The store is external. {len(self.apis)} of {len(self.roster.servers)} API servers answer.'
         faults = list(self.faults())
-        if up < self._majority:
+        if up <= voters // 2:
             head = f'This server reaches {up} of {voters} voting members, which is no majority.'
             return '\n'.join((head, *faults, *self._without_majority()))
         if self.spare < 0:

@@ -107,10 +107,9 @@ def _check(found: overview.Overview, here: str, name: str) -> None:
         raise ClusterError(f'there is no machine {name}; the cluster has {", ".join(names)}.')
     if name == here:
         raise ClusterError('a server cannot remove itself; run this command on another server.')
-    rest = len(found.membership['voters']) - 1
-    if rest and name in found.voting and len(found.voting) - 1 <= rest // 2:
+    if len(found.membership['voters']) > 1 and name in found.voting and not found.commits_without([name], removed=True):
         raise ClusterError(
-            f'the store would lose its majority without {name}; start or remove the missing server first.'
+            f'the store would lose its majority without {name}; `kctl machines` shows the fault to mend first.'
         )
 
 

@@ -42,7 +42,9 @@ async def check(layout: MachineLayout, env: Env) -> None:
     say(aligned([('MACHINE', 'ROLE', 'VERSION', f'CHANGE TO {__version__}'), *rows]))
     if why := hindrance(found, Release(layout.machine, __version__, layout.is_server)):
         raise ClusterError(f'{layout.machine} cannot change to {__version__} now: {why}.')
-    if layout.machine in found.voting and not found.spare:
+    if all(release.version != __version__ for release in found.releases()):
+        say('The way back from this release is a backup that the running release has made; see docs/machines.md.')
+    if layout.machine in found.voting and len(found.membership['voters']) < 3:
         say('With fewer than three servers, the API pauses for some seconds during an upgrade.')
 
 
@@ -78,7 +80,7 @@ def upgrade(layout: MachineLayout, env: Env, *, force: bool) -> None:
             if not survivors([supervisor], POLL_S) or env.clock.monotonic() > deadline:
                 raise ClusterError(
                     f'{step} did not come back; see {layout.data / "logs"}. '
-                    '`kctl upgrade --force` of the previous release returns to that release.'
+                    'The previous release may not read the data any more; see "The way back" in docs/machines.md.'
                 )
     say(f'✓ {layout.machine} runs {__version__}')
     try:

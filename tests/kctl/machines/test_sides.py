@@ -8,6 +8,7 @@ import pytest
 
 from kcore.env import Env
 from kcore.tls import Identity
+from kctl.local.layout import ClusterError
 from kctl.local.pki import Authority, Leaf
 from kctl.machines import removal, split
 from kctl.machines.overview import Overview
@@ -128,3 +129,9 @@ def test_a_removal_lists_the_claims_that_only_this_machine_can_serve():
 
     volumes = [volume('here', 'km3'), volume('there', 'km2'), volume('both', 'km2', 'km3'), volume('anywhere')]
     assert removal.stranded(volumes, 'km3') == ['a/here']
+
+
+def test_a_server_is_not_removed_if_the_rest_could_not_commit():
+    removal._check(overview(km2=FULL), 'km1', 'km2')
+    with pytest.raises(ClusterError, match='would lose its majority'):
+        removal._check(overview(km2=FULL), 'km1', 'km3')
