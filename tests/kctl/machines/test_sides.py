@@ -1,6 +1,7 @@
 """Which side a machine follows after a recovery, and what a server says about the others."""
 
 import asyncio
+import json
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 
@@ -8,7 +9,7 @@ import pytest
 
 from kcore.env import Env
 from kcore.tls import Identity
-from kctl.local.layout import ClusterError
+from kctl.local.layout import ClusterError, Layout
 from kctl.local.pki import Authority, Leaf
 from kctl.machines import removal, split
 from kctl.machines.overview import Overview
@@ -135,3 +136,12 @@ def test_a_server_is_not_removed_if_the_rest_could_not_commit():
     removal._check(overview(km2=FULL), 'km1', 'km2')
     with pytest.raises(ClusterError, match='would lose its majority'):
         removal._check(overview(km2=FULL), 'km1', 'km3')
+
+
+def test_a_roster_of_the_first_version_opens_and_allows_machine_programs(tmp_path):
+    first = {'epoch': 5, 'serial': 2, 'name': 'c', 'port_base': 6440, 'authority': '', 'keys': '', 'removed': ['u']}
+    (tmp_path / 'roster.json').write_text(json.dumps(first))
+    read = Roster.load(Layout(tmp_path), Env.real())
+    assert read.model_dump() == first | {'servers': {}, 'signals': {}, 'machine_programs': 'allow'}
+    read.save(Layout(tmp_path), Env.real())
+    assert Roster.load(Layout(tmp_path), Env.real()) == read
