@@ -29,6 +29,8 @@ class Manners:
     """Bytes of a blob after which the connection breaks off, once for each request that begins at 0."""
     blobs_elsewhere: str = ''
     """Base URL of another server that blobs are redirected to."""
+    moved_to: str = ''
+    """Base URL of another registry that all requests are redirected to."""
     answers: list[tuple[int, dict[str, str]]] = field(default_factory=list)
     """Status and headers of the next answers, whatever is asked for."""
 
@@ -90,6 +92,8 @@ class _Handler(BaseHTTPRequestHandler):
                       'basic': 'Basic realm="tests"'}[manners.auth]  # fmt: skip
             return self._answer(401, b'{"errors":[{"code":"UNAUTHORIZED","message":"authentication required"}]}',
                                 {'WWW-Authenticate': wanted})  # fmt: skip
+        if manners.moved_to:
+            return self._answer(307, b'', {'Location': f'{manners.moved_to}{self.path}'})
         found = _PATH.fullmatch(urlsplit(self.path).path)
         if found is None:
             return self._answer(200 if self.path == '/v2/' else 404, b'{}')

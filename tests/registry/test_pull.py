@@ -7,13 +7,20 @@ import json
 import os
 import time
 from pathlib import Path
+from types import SimpleNamespace
+from unittest.mock import AsyncMock, Mock
 
 import pytest
+from multidict import CIMultiDict
+from yarl import URL
 
+from kcore.env import Env
 from knode.errors import ImageError, RegistryRefused, RegistryUnreachable
-from knode.images.registry.hosts import Hosts
+from knode.images.registry.client import Repository, Web
+from knode.images.registry.hosts import Endpoint, Hosts
 from knode.images.registry.installer import Progress
 from knode.images.registry.keyring import Keyring, Login
+from knode.images.registry.tokens import basic
 from tests.registry.conftest import Node
 from tests.registry.content import DOCKER_MANIFEST, Entry, digest_of
 from tests.registry.server import RegistryServer
@@ -122,6 +129,31 @@ async def test_where_blobs_are_kept_elsewhere_nobody_there_sees_the_token(node, 
         await node.pull(f'{served.address}/app:1')
     assert len(storage.asked('blobs')) == 3
     assert not [headers for _, headers in storage.requests if 'Authorization' in headers]
+
+
+@pytest.mark.parametrize(('auth', 'login'), [('token', ('', '')), ('token', ('v', 'q')), ('basic', ('v', 'q'))])
+async def test_a_registry_that_redirects_to_another_one_keeps_its_login_to_itself(node, served, auth, login):
+    served.manners.auth, served.manners.login = 'token', ('u', 'p')
+    with RegistryServer() as other:
+        other.content.image('app', '1', FILES)
+        served.manners.moved_to = f'http://{other.address}'
+        other.manners.auth, other.manners.login = auth, login
+        own = ring(other, *login) if any(login) else Keyring()
+        assert len((await node.pull(f'{served.address}/app:1', ring(served) + own)).chain) == 2
+    assert basic(Login('u', 'p')) not in {headers.get('Authorization') for _, headers in other.requests}
+
+
+@pytest.mark.parametrize(
+    ('insecure', 'why'),
+    [((), 'which is an address of the node'), (('127.0.0.1:1',), 'wants the login sent to .*, which is not HTTPS')],
+)
+async def test_a_registry_gets_no_login_sent_without_tls_or_to_the_node(insecure, why):
+    challenge = CIMultiDict({'WWW-Authenticate': 'Bearer realm="http://127.0.0.1:1/token"'})
+    http = SimpleNamespace(request=AsyncMock(return_value=Mock(status=401, headers=challenge)))
+    web, endpoint = Web(Env.real(), Hosts.of({}, insecure), http), Endpoint(URL('https://r.test'), 'r.test')
+    with pytest.raises(RegistryRefused, match=why):
+        await Repository(web, endpoint, 'app', Login('u', 'p'), Keyring()).request('GET', 'manifests/1', {})
+    assert http.request.await_count == 1
 
 
 async def test_a_busy_registry_is_asked_again_when_it_says(node, served):

@@ -1,11 +1,13 @@
 """Requests to one repository of a registry: authentication, redirects, and retries.
 
-Source: distribution/distribution docs/spec/api.md; the errors use containerd's wording.
+Any request may be redirected, also to another registry. Each host that asks for credentials gets only its own.
+Source: distribution/distribution docs/spec/api.md; containerd core/remotes/docker/authorizer.go, and its wording.
 """
 
 from __future__ import annotations
 
 import asyncio
+import ipaddress
 from collections.abc import Mapping
 from dataclasses import dataclass
 
@@ -17,8 +19,8 @@ from yarl import URL
 from kcore.env import Env
 from kcore.http import read_prefix
 from knode.errors import RegistryRefused, RegistryUnreachable
-from knode.images.registry.hosts import Endpoint, Hosts, proxy_of
-from knode.images.registry.keyring import TOKEN_USER, Login
+from knode.images.registry.hosts import Endpoint, Hosts, is_local, proxy_of
+from knode.images.registry.keyring import TOKEN_USER, Keyring, Login
 from knode.images.registry.tokens import Challenge, basic, challenges
 
 log = structlog.get_logger('knode.images')
@@ -51,10 +53,12 @@ class Web:
 class Repository:
     """One repository at one endpoint, with one login."""
 
-    def __init__(self, web: Web, endpoint: Endpoint, name: str, login: Login | None) -> None:
-        self._web, self.endpoint, self._login = web, endpoint, login
+    def __init__(self, web: Web, endpoint: Endpoint, name: str, login: Login | None, keyring: Keyring) -> None:
+        """keyring: for the hosts that the endpoint redirects to."""
+        self._web, self.endpoint, self._login, self._keyring = web, endpoint, login, keyring
         self._name = f'{endpoint.url.path}/{name}'.strip('/')
-        self._authorization = ''
+        self._authorizations: dict[URL, str] = {}
+        """By origin."""
         self._authorizing = asyncio.Lock()
 
     async def request(self, method: str, path: str, headers: Mapping[str, str]) -> aiohttp.ClientResponse:
@@ -67,7 +71,7 @@ class Repository:
             url = url.with_query(ns=self.endpoint.stands_for)
         for attempt in range(TRIES_MAX):
             try:
-                answer = await self._authorized(method, url, headers)
+                answer = await self._follow(method, url, headers)
             except ValueError as e:
                 raise RegistryRefused(f'{self.endpoint.url} sent an invalid URL or token: {e}') from e
             if answer.status < 300:
@@ -79,39 +83,57 @@ class Repository:
         raise refused
 
     async def _authorized(self, method: str, url: URL, headers: Mapping[str, str]) -> aiohttp.ClientResponse:
-        used = self._authorization
-        answer = await self._follow(method, url, headers)
+        """One request to one host, repeated if that host asks for credentials."""
+        origin = url.origin()
+
+        async def send() -> aiohttp.ClientResponse:
+            shown = self._authorizations.get(origin)
+            return await self._send(method, url, {**headers, 'Authorization': shown} if shown else headers)
+
+        used = self._authorizations.get(origin)
+        answer = await send()
         if answer.status != 401:
             return answer
         asked = challenges(answer.headers.getall('WWW-Authenticate', []))
         async with self._authorizing:
-            if self._authorization == used and not await self._authorize(asked):
+            if self._authorizations.get(origin) == used and not await self._authorize(url, asked):
                 return answer
         answer.release()
-        return await self._follow(method, url, headers)
+        return await send()
 
-    async def _authorize(self, asked: list[Challenge]) -> bool:
+    async def _authorize(self, asker: URL, asked: list[Challenge]) -> bool:
         """Whether there are new credentials to try."""
+        origin, login = asker.origin(), self._login_at(asker)
         for challenge in asked:
             if challenge.scheme == 'bearer' and challenge.realm:
-                self._authorization = f'Bearer {await self._token(challenge)}'
+                self._authorizations[origin] = f'Bearer {await self._token(asker, challenge, login)}'
                 return True
-            if challenge.scheme == 'basic' and self._login is not None and not self._authorization:
-                self._authorization = basic(self._login)
+            if challenge.scheme == 'basic' and login is not None and origin not in self._authorizations:
+                self._authorizations[origin] = basic(login)
                 return True
         return False
 
-    async def _token(self, challenge: Challenge) -> str:
+    def _login_at(self, url: URL) -> Login | None:
+        if url.origin() == self.endpoint.url.origin():
+            return self._login
+        if url.scheme == 'http' and not (self.endpoint.url.scheme == 'http' and self._web.hosts.plain(url.authority)):
+            return None
+        host = url.host_port_subcomponent
+        return next(iter(self._keyring.logins(f'{host}{url.path.removeprefix("/v2")}')), None)
+
+    async def _token(self, asker: URL, challenge: Challenge, login: Login | None) -> str:
         """Raises RegistryRefused if the login is wrong."""
         url = URL(challenge.realm)
-        self._check_scheme(url)
+        self._check_target(url)
+        if login is not None and (asker.scheme, url.scheme) == ('https', 'http'):
+            raise RegistryRefused(f'{asker.origin()} wants the login sent to {url.origin()}, which is not HTTPS')
         scope = challenge.scope or f'repository:{self._name}:pull'
         query = {'service': challenge.service, 'scope': scope} if challenge.service else {'scope': scope}
-        if self._login is not None and self._login.username == TOKEN_USER:
-            grant = {'grant_type': 'refresh_token', 'refresh_token': self._login.password, 'client_id': USER_AGENT}
+        if login is not None and login.username == TOKEN_USER:
+            grant = {'grant_type': 'refresh_token', 'refresh_token': login.password, 'client_id': USER_AGENT}
             answer = await self._send('POST', url, {}, query | grant)
         else:
-            headers = {'Authorization': basic(self._login)} if self._login is not None else {}
+            headers = {'Authorization': basic(login)} if login is not None else {}
             answer = await self._send('GET', url.update_query(query), headers)
         if answer.status != 200:
             raise await _refusal(answer, url, 'failed to fetch oauth token: ')
@@ -122,19 +144,21 @@ class Repository:
             raise RegistryRefused(f'{url} gave no token') from None
 
     async def _follow(self, method: str, url: URL, headers: Mapping[str, str]) -> aiohttp.ClientResponse:
-        """Follow redirects. Credentials go only to the registry, not to the storage that serves its blobs."""
         origin = url.origin()
         for _ in range(REDIRECTS_MAX):
-            auth = {'Authorization': self._authorization} if self._authorization and url.origin() == origin else {}
-            answer = await self._send(method, url, {**headers, **auth})
+            answer = await self._authorized(method, url, headers)
             if answer.status not in _MOVED or 'Location' not in answer.headers:
                 return answer
             url = url.join(URL(answer.headers['Location'], encoded=True))
             answer.release()
-            self._check_scheme(url)
+            self._check_target(url)
         raise RegistryRefused(f'{origin} redirected more than {REDIRECTS_MAX} times')
 
-    def _check_scheme(self, url: URL) -> None:
+    def _check_target(self, url: URL) -> None:
+        """Of a redirect or a token service. A tenant's registry must not lead the agent to the node's own ports."""
+        trusted = _is_inner(self.endpoint.url) or url.authority in self._web.hosts.insecure
+        if _is_inner(url) and not trusted:
+            raise RegistryRefused(f'{self.endpoint.url} leads to {url.origin()}, which is an address of the node')
         if url.scheme != 'https' and not (url.scheme == 'http' and self._plain(url)):
             raise RegistryRefused(f'{self.endpoint.url} leads to {url.with_query(None)}, which is not HTTPS')
 
@@ -153,6 +177,16 @@ class Repository:
         except (aiohttp.ClientError, TimeoutError) as e:
             text = f'failed to do request: {method.title()} "{url.with_query(None)}": {str(e) or type(e).__name__}'
             raise RegistryUnreachable(text) from e
+
+
+def _is_inner(url: URL) -> bool:
+    """Whether only this machine reaches what is at that address."""
+    try:
+        address = ipaddress.ip_address(url.host or '')
+    except ValueError:
+        return is_local(url.host or '')
+    address = getattr(address, 'ipv4_mapped', None) or address
+    return address.is_loopback or address.is_unspecified or address.is_link_local
 
 
 async def _refusal(answer: aiohttp.ClientResponse, url: URL, doing: str = '') -> RegistryRefused:

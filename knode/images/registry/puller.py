@@ -61,7 +61,7 @@ class Puller:
     def _repositories(self, reference: Reference, keyring: Keyring) -> Iterator[Repository]:
         for endpoint in self.web.hosts.endpoints(reference.host):
             logins: Sequence[Login | None] = keyring.logins(f'{endpoint.host}/{reference.repository}') or (None,)
-            yield from (Repository(self.web, endpoint, reference.repository, login) for login in logins)
+            yield from (Repository(self.web, endpoint, reference.repository, login, keyring) for login in logins)
 
     async def _unchanged(self, repository: Repository, reference: Reference) -> StoredImage | None:
         """The node's image, if the name still refers to it."""
