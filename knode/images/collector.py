@@ -74,6 +74,8 @@ class ImageCollector:
         self.disk: Callable[[Path], tuple[int, int]] = _disk
 
     async def run(self) -> NoReturn:
+        for text in self._store.registry.records.damage if self._store.registry is not None else ():
+            self._warn('ImageDamaged', text)
         while True:
             await routine.sleep(PERIOD_S)
             await self.look()
@@ -122,7 +124,7 @@ class ImageCollector:
         for image_id in list(candidates):
             if (image := candidates.get(image_id)) is None:
                 continue
-            age = self._env.clock.wall().timestamp() - self._store.last_used(image)
+            age = self._env.clock.monotonic() - self._store.last_used(image)
             expired = 0 < self._policy.maximum_age_s < age
             if expired or (freed < wanted and age >= self._policy.minimum_age_s):
                 try:

@@ -114,8 +114,9 @@ class ImageHandlers:
     async def _missing(self, request: web.Request) -> web.Response:
         config = manifests.config(await _read(request, request.content_length or 0))
         manifests.check_runnable(config, len(config.diff_ids), self._registry.place.architecture)
-        installer = await self._registry.installer()
-        return web.json_response({'missing': installer.missing(manifests.chain_ids(config.diff_ids))})
+        installer, chain = await self._registry.installer(), manifests.chain_ids(config.diff_ids)
+        await installer.store.verify(chain)
+        return web.json_response({'missing': installer.missing(chain)})
 
     async def _load(self, request: web.Request) -> web.StreamResponse:
         upload = Upload.model_validate_json(await _read(request, int(request.query.get('header', 0))))

@@ -17,7 +17,7 @@ import structlog
 
 from kcore.env import Env
 from kcore.tasks import start_detached
-from knode.errors import ImageError
+from knode.errors import ImageError, InvalidImageName
 from knode.images import catalogue
 from knode.images.catalogue import NAMED, Image
 from knode.images.environments import ID_PREFIX, SCHEME, Capabilities, Environments
@@ -109,7 +109,7 @@ class ImageStore:
         self._turns = asyncio.Semaphore(at_once or 1_000_000)
         self._pulls: dict[Pull, tuple[str, Secrets, bool, Capabilities]] = {}
         self._used: dict[str, float] = {}
-        """Wall second of the last use, by `Image.id`."""
+        """Monotonic second of the last use, by `Image.id`."""
 
     async def prepare(self) -> None:
         if self.registry is not None and ('registry' in self._sources or self.registry.records.all()):
@@ -139,7 +139,8 @@ class ImageStore:
             return self.environments.find(reference)
         if self.registry is not None and (image := self.registry.find(parse(reference))):
             return image
-        if self._sources[0] == 'catalogue' and (image := catalogue.stand_in(reference)):
+        lost = self.registry is not None and self.registry.is_incomplete(parse(reference))
+        if self._sources[0] == 'catalogue' and not lost and (image := catalogue.stand_in(reference)):
             return image
         if 'registry' in self._sources:
             return None
@@ -147,6 +148,15 @@ class ImageStore:
             f'image "{reference}" not found: this node asks no registry (--image-sources); use `kctl image load`, '
             f'host:/path, py://module:function or one of {", ".join(sorted(NAMED))}'
         )
+
+    async def verify(self, reference: str) -> str:
+        """Call it before `find`. See `RegistryImages.verify`. Raises ImageError, OSError."""
+        if self.registry is None or catalogue.is_program(reference) or reference.startswith(SCHEME):
+            return ''
+        try:
+            return await self.registry.verify(parse(reference))
+        except InvalidImageName:  # `find` reports it
+            return ''
 
     def is_pulled(self, reference: str) -> bool:
         """Whether `imagePullPolicy: Always` contacts a registry for this name."""
@@ -199,13 +209,13 @@ class ImageStore:
         return images + [Kept(i.id, i.size_bytes, i.tags, i.digests, pinned=i.loaded and bool(i.tags)) for i in stored]
 
     def touch(self, image_id: str) -> None:
-        self._used[image_id] = self._env.clock.wall().timestamp()
+        self._used[image_id] = self._env.clock.monotonic()
 
     def last_used(self, image: Kept) -> float:
-        """In wall seconds. An image from before the agent's start counts as used when it is first seen."""
+        """In monotonic seconds. An image from before the agent's start counts as used when it is first seen."""
         if image.ids.isdisjoint(self._used):
             self.touch(image.id)
-        return max(self._used.get(image_id, 0.0) for image_id in image.ids)
+        return max(self._used[image_id] for image_id in image.ids & self._used.keys())
 
     async def remove(self, image: Kept) -> int:
         """Remove an image that no container uses. Returns the bytes freed. Raises OSError, ImageError."""

@@ -32,6 +32,8 @@ class Starter:
         state, name = self._state, action.container['name']
         try:
             self._confinement.check(action.container['image'])
+            if damage := await self._host.images.verify(action.container['image']):
+                self._emit(action, 'Warning', 'ImageDamaged', damage)
             found = self._pulls.image(state.pod, action, self._now())
             if isinstance(found, Wait):
                 state.waits[name] = found

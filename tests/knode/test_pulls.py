@@ -28,6 +28,12 @@ class FakeRegistry:
     def find(self, reference):
         return self.here.get(str(reference))
 
+    async def verify(self, reference):
+        return ''
+
+    def is_incomplete(self, reference):
+        return False
+
     async def why_not(self, reference):
         return self.out_of_reach
 

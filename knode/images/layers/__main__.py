@@ -1,4 +1,4 @@
-"""The unpacker: unpacks or removes layers. Reads one JSON request from standard input and prints one JSON result.
+"""The unpacker: unpacks, checks or removes layers. Reads a JSON request from standard input and prints a JSON result.
 
 It is a separate process because it changes its user ids, mount namespace, root directory and memory limit.
 """
@@ -19,6 +19,7 @@ sys.path.insert(0, os.path.abspath(f'{__file__}/../../../..'))
 from knode import userns
 from knode.images.layers import overlay
 from knode.images.layers.apply import Applier
+from knode.images.layers.checksum import checksum
 from knode.images.layers.errors import LayerError
 from knode.images.layers.stream import LayerStream
 from knode.images.layers.tar import TarReader
@@ -66,7 +67,12 @@ def unpack(request: dict[str, Any]) -> dict[str, Any]:
     os.fchdir(draft)
     remove(overlay.WORK)
     overlay.sync(draft)
-    return asdict(applied)
+    return asdict(applied) | {'checksum': checksum(overlay.FILES)}
+
+
+def check(request: dict[str, Any]) -> dict[str, Any]:
+    os.chdir(request['directory'])
+    return {'checksum': checksum(overlay.FILES)}
 
 
 def delete(request: dict[str, Any]) -> dict[str, Any]:
@@ -82,7 +88,7 @@ def probe(request: dict[str, Any]) -> dict[str, Any]:
     return {}
 
 
-OPERATIONS = {'unpack': unpack, 'delete': delete, 'probe': probe}
+OPERATIONS = {'unpack': unpack, 'check': check, 'delete': delete, 'probe': probe}
 
 if __name__ == '__main__':
     sys.exit(main())

@@ -2,26 +2,30 @@
 
     <root>/lock                              locks between the agents that share the store
     <root>/layers-<ids>/<name>/fs            a layer; file owners depend on the kind of user ids
-    <root>/layers-<ids>/<name>/layer.json    its digests and size
+    <root>/layers-<ids>/<name>/layer.json    its digests, its size and the checksum of its files
     <root>/drafts/<owner>/…                  work in progress, removed when that agent starts
     <root>/blobs/<name>-<digest>             packed layers, complete or partial
 
 A draft becomes a layer by a rename, after its digest is verified and its files are synced. A kill or a power loss
 therefore leaves a whole layer or none. Only the agent's user may enter these directories: images have set-uid files.
+
+An agent reads each layer once before it first uses it. A damaged layer is renamed, because containers may be running on
+it. It then counts as missing, and the next sweep removes it.
 """
 
 from __future__ import annotations
 
 import os
 from collections.abc import AsyncIterator, Callable, Sequence
-from contextlib import AbstractAsyncContextManager, asynccontextmanager
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
 from dataclasses import asdict, dataclass
 from pathlib import Path
+from typing import Any
 
-import orjson
 import structlog
 
 from kcore.env import Env
+from kcore.statefile import Damaged, read_state, write_state
 from knode.images.layers import limits, unpacker
 from knode.images.layers.lock import held
 from knode.images.layers.overlay import FILES
@@ -53,6 +57,7 @@ class LayerStore:
         """owner: name of the node, unique among those that share the store."""
         self._env, self.root, self._ids = env, root, ids
         self._layers, self._drafts, self._blobs = root / f'layers-{ids}', root / 'drafts' / owner, root / 'blobs'
+        self._verified: set[str] = set()
 
     async def prepare(self) -> None:
         """Remove the drafts of an earlier agent, and check that the kernel mounts overlays here."""
@@ -72,10 +77,42 @@ class LayerStore:
         return self._layers / name_of(chain) / FILES
 
     def has(self, chain: str) -> bool:
+        return self._metadata(chain).get('chain') == chain
+
+    def _metadata(self, chain: str) -> dict[str, Any]:
         try:
-            return bool(orjson.loads(self._env.disk.read(self.path(chain).with_name(METADATA)))['chain'] == chain)
-        except FileNotFoundError:
+            return read_state(self._env.disk, self.path(chain).with_name(METADATA))
+        except (FileNotFoundError, Damaged):
+            return {}
+
+    async def verify(self, chains: Sequence[str]) -> list[str]:
+        """Check those layers that this agent has not checked yet. Returns the damaged ones, which are missing now."""
+        damaged = []
+        for chain in chains:
+            if chain not in self._verified and self.path(chain).parent.exists():
+                async with self.lock(chain):
+                    if chain not in self._verified and not await self._is_intact(chain):
+                        self._set_aside(chain)
+                        damaged.append(chain)
+        return damaged
+
+    async def _is_intact(self, chain: str) -> bool:
+        directory, metadata = self.path(chain).parent, self._metadata(chain)
+        if metadata.get('chain') != chain:
             return False
+        found = (await unpacker.call(self._env, self._ids, 'check', directory=str(directory)))['checksum']
+        if 'checksum' not in metadata:  # an older release has unpacked it
+            with suppress(OSError):  # the disk is full, and the next agent tries again
+                write_state(self._env.disk, directory / METADATA, metadata | {'checksum': found})
+        elif found != metadata['checksum']:
+            return False
+        self._verified.add(chain)
+        return True
+
+    def _set_aside(self, chain: str) -> None:
+        if (directory := self.path(chain).parent).exists():
+            log.warning('layer is damaged', directory=str(directory))
+            self._env.disk.rename(directory, self._layers / f'damaged-{self._env.new_uid()[:8]}')
 
     def blob(self, chain: str, digest: str) -> Path:
         """The download target of a layer. The same layer may be packed in several ways."""
@@ -100,8 +137,10 @@ class LayerStore:
                 diff_id=layer.diff_id, below=[name_of(chain) for chain in layer.below],
                 bytes_max=limits.bytes_max(packed), entries_max=limits.entries_max(packed),
             )  # fmt: skip
-            self._env.disk.replace(draft / METADATA, orjson.dumps({**asdict(layer), **applied}))
+            write_state(self._env.disk, draft / METADATA, {**asdict(layer), **applied})
+            self._set_aside(layer.chain)  # its metadata were damaged after it was verified
             self._env.disk.rename(draft, self.path(layer.chain).parent)
+        self._verified.add(layer.chain)
         log.info('layer unpacked', layer=layer.diff_id, packed=packed, **applied)
 
     async def sweep(self, used: Callable[[], set[str]]) -> int:

@@ -85,9 +85,22 @@ class RegistryImages:
     def find(self, reference: Reference) -> Image | None:
         """The image, if the node has it unpacked for its present kind of user ids."""
         stored = self.records.find(reference)
-        if stored is None or self._installer is None or not self._installer.store.has(stored.chain[-1]):
+        if stored is None or self._installer is None or self._installer.missing(stored.chain):
             return None
         return _image(self._installer.store, reference, stored)
+
+    def is_incomplete(self, reference: Reference) -> bool:
+        """Whether the node had the image, and has lost layers of it."""
+        stored = self.records.find(reference)
+        return stored is not None and self._installer is not None and bool(self._installer.missing(stored.chain))
+
+    async def verify(self, reference: Reference) -> str:
+        """Check the image's files, once in the life of the agent. Returns any damage, with its repair."""
+        stored = self.records.find(reference)
+        if stored is None or self._installer is None or not await self._installer.store.verify(stored.chain):
+            return ''
+        repair = 'Repeat `kctl image load` for it' if stored.loaded else 'It is pulled again'
+        return f'The files of image "{reference}" on this node were damaged. {repair}'
 
     async def pull(self, reference: Reference, keyring: Keyring, progress: Progress) -> Image:
         """Raises ImageError."""

@@ -79,6 +79,7 @@ class Installer:
         return [index for index, layer in enumerate(chain) if not self.store.has(layer)]
 
     async def _add_layers(self, incoming: Incoming, progress: Progress) -> None:
+        await self.store.verify(incoming.image.chain)
         missing = self.missing(incoming.image.chain)
         progress.layers, progress.total = len(missing), sum(incoming.sizes[index] for index in missing)
         try:

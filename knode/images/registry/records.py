@@ -15,6 +15,7 @@ import orjson
 import structlog
 
 from kcore.env import Env
+from kcore.statefile import seal, unseal
 from knode.errors import ImageError
 from knode.images.layers.store import name_of
 from knode.images.registry.manifests import ImageConfig, digest_of
@@ -23,6 +24,7 @@ from knode.images.registry.reference import Reference
 log = structlog.get_logger('knode.images')
 
 RECORD, LEASE = '.json', '.lease'
+REPAIR = 'The image is pulled again. If it came from an archive, repeat `kctl image load`'
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,6 +49,8 @@ class Records:
     env: Env
     root: Path
     node: str
+    damage: list[str] = field(default_factory=list)
+    """What `load` has found, for events."""
     _images: dict[str, StoredImage] = field(default_factory=dict)
 
     @property
@@ -60,7 +64,8 @@ class Records:
                 try:
                     image = self._read(self.directory / name)
                 except ImageError as e:
-                    log.warning('damaged image record removed', err=str(e))
+                    log.warning('damaged image record removed', err=str(e), repair=REPAIR)
+                    self.damage.append(f'{e}. {REPAIR}')
                 else:
                     self._images[image.id] = image
                     continue
@@ -103,7 +108,7 @@ class Records:
     def lease(self, image: StoredImage) -> Path:
         """Protect the image's layers until the returned file is removed."""
         file = self.directory / f'{self.env.new_uid()}{LEASE}'
-        self._replace(file, orjson.dumps(asdict(image)))
+        self._replace(file, seal(orjson.dumps(asdict(image))))
         return file
 
     def remember(self, reference: Reference) -> None:
@@ -126,14 +131,14 @@ class Records:
 
     def _read(self, file: Path) -> StoredImage:
         try:
-            fields = _with_tuples(orjson.loads(self.env.disk.read(file)))
+            fields = _with_tuples(unseal(self.env.disk.read(file)))
             return StoredImage(**{**fields, 'config': ImageConfig(**_with_tuples(fields['config']))})
         except (ValueError, KeyError, TypeError, AttributeError) as e:
             raise ImageError(f'{file} is not an image record: {e}') from e
 
     def _write(self, image: StoredImage) -> None:
         if self._images.get(image.id) != image:
-            self._replace(self._file(image.id), orjson.dumps(asdict(image)))
+            self._replace(self._file(image.id), seal(orjson.dumps(asdict(image))))
             self._images[image.id] = image
 
     def _replace(self, file: Path, data: bytes) -> None:

@@ -1,0 +1,55 @@
+"""Damaged files in the store of images: a container gets the right files, or none."""
+
+from __future__ import annotations
+
+import json
+import random
+from pathlib import Path
+
+import pytest
+
+from knode.images.store import ImageStore
+from tests.registry.content import Entry
+from tests.registry.test_images import open_images, pull  # noqa: F401 — fixture
+from tests.support.damage import flip_bit
+
+pytestmark = pytest.mark.needs('userns')
+# ruff: noqa: F811
+
+FILES = {'base': b'the lower layer', 'own': b'the upper layer'}
+
+
+async def files_of_a_container(images, name: str) -> dict[str, bytes]:
+    """What the agent does to start one."""
+    store = ImageStore(images.records.env, images.place.root, registry=images, sources=('registry',))
+    await store.verify(name)
+    image = store.find(name) or await store.pull(name).task
+    assert image.cmd == ('right',)
+    return {file.name: file.read_bytes() for layer in image.layers for file in Path(layer).iterdir()}
+
+
+@pytest.fixture
+async def stored(open_images, served):
+    served.content.image('app', '1', [[Entry(*item)] for item in FILES.items()], config={'Cmd': ['right']})
+    await pull(await open_images(), served, 'app:1')
+    return f'{served.address}/app:1'
+
+
+@pytest.mark.parametrize('seed', [0, pytest.param(1, marks=pytest.mark.needs('minutes'))])
+async def test_an_image_with_a_flipped_bit_in_any_file_is_pulled_again(open_images, stored, tmp_path, seed):
+    rng = random.Random(seed)
+    for pattern in ('layers-*/*/fs/base', 'layers-*/*/fs/own', 'layers-*/*/layer.json', 'nodes/a/*.json'):
+        flip_bit(rng.choice(sorted(p for p in (tmp_path / 'layers').glob(pattern) if 'damaged-' not in str(p))), rng)
+        assert await files_of_a_container(await open_images(), stored) == FILES
+
+
+async def test_an_older_releases_image_is_used_and_guarded_from_then_on(open_images, stored, served, tmp_path):
+    for file in (tmp_path / 'layers').rglob('*.json'):
+        file.write_text(json.dumps({k: v for k, v in json.loads(file.read_text()).items() if 'checksum' not in k}))
+    asked = len(served.requests)
+    assert await files_of_a_container(await open_images(), stored) == FILES
+    assert len(served.requests) == asked
+    next((tmp_path / 'layers').rglob('base')).chmod(0o4777)
+    images = await open_images()
+    damage = await ImageStore(images.records.env, tmp_path, registry=images).verify(stored)
+    assert damage == f'The files of image "{stored}" on this node were damaged. It is pulled again'
