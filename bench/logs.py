@@ -128,7 +128,7 @@ def measure(root: Path, pods: int, size: int) -> dict[str, dict[str, float]]:
         end = START + HOURS * HOUR
         asked = Search('lines', query, end - hours * HOUR, end, step=60 * SECOND)
         cpu, wall = time.process_time(), time.perf_counter()
-        answer = search.Searcher(copier.store, asked, 0, lambda: None).answer()
+        answer = search.Searcher(copier.store, asked, lambda: None).answer()
         found[case] = {'cpu_ms': 1e3 * (time.process_time() - cpu), 'ms': 1e3 * (time.perf_counter() - wall)}
         assert len(answer['entries']) == expected if expected else answer['ranges'][0], case
     return found | {'memory': {'added_peak_mb': rss_mb(os.getpid(), peak=True) - before}}

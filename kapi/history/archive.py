@@ -1,5 +1,7 @@
 """The segments of one API server, oldest first. Each is complete in itself, so expiry only deletes files.
 
+Their age is the time for which the server has run since, so no clock makes them expire early. Their order is that of
+their numbers: where the clock was set back, a later segment has earlier times.
 Methods block. One task writes, and any number of threads may read meanwhile.
 """
 
@@ -10,14 +12,16 @@ import shutil
 import sqlite3
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import pairwise
+from operator import itemgetter
 from pathlib import Path
 from typing import TypeVar
 
 import structlog
 
-from kapi.history.records import LEASES, SECOND, Gap, Record
+from kapi.history.records import FOREVER, LEASES, SECOND, Gap, Record
 from kapi.history.segment import Damaged, Segment, Span, cached_block
-from kcore.env import Disk
+from kcore.ages import RunningTime
+from kcore.env import Env
 
 T = TypeVar('T')
 log = structlog.get_logger('kapi.history')
@@ -29,7 +33,8 @@ SEGMENTS_MAX = 256
 FREE_BYTES_MIN = 128 * 2**20
 """The history leaves this much of its file system free, because the store may need it."""
 CLOCK_STEP_MAX = 300 * SECOND
-"""Segments that end further in the future are dropped: the clock was wrong when they were written."""
+"""If the clock is set back further than this, a new segment starts at the new time."""
+VERIFY_AGAIN_S = 600.0
 _LOST = 'one of its files was lost or damaged'
 _FILE = re.compile(r'(\d+)\.v1\.sqlite')
 
@@ -42,8 +47,11 @@ FAILURES = (sqlite3.Error, OSError, Damaged, NoRoom)
 
 
 class Archive:
-    def __init__(self, disk: Disk, directory: Path | None, *, bytes_max: int, retention: int) -> None:
-        self._disk, self._directory = disk, directory
+    def __init__(self, env: Env, directory: Path | None, *, bytes_max: int, retention: int) -> None:
+        self._disk, self._directory = env.disk, directory
+        self._running = RunningTime(env.clock)
+        self._begun_s = self._verified_s = 0.0
+        """The running times at which the active segment began, and at which all checks became due."""
         self.is_durable = directory is not None
         self._bytes_max, self._retention = bytes_max, retention
         self._all: tuple[Segment, ...] = ()
@@ -79,6 +87,9 @@ class Archive:
                 finally:
                     segment.close()
             self._all = found
+            self._running.resume(max((segment.ran_s or 0.0 for segment in self.segments), default=0.0))
+            while self.segments and not _is_intact(self.segments[-1]):
+                pass
         self._active = next(reversed(self.segments), None)
         return self._active
 
@@ -95,35 +106,43 @@ class Archive:
         """Start a segment. Raises FAILURES."""
         segment = self._segment(self._all[-1].number + 1 if self._all else 1)
         try:
-            segment.append(snapshot, span)
+            segment.append(snapshot, span, self._running.now_s())
             if segment.size > self._bytes_max // 2:
                 raise NoRoom(f'the objects alone take {segment.size} bytes, over half of the limit {self._bytes_max}')
         except FAILURES:
             self._remove(segment)
             raise
         self._all, self._active, self._snapshot_bytes = (*self._all, segment), segment, segment.size
+        self._begun_s = self._running.now_s()
         self._close_finished()
 
     def append(self, records: Iterable[Record], end: int, rv: int) -> None:
         """Raises FAILURES."""
         assert self._active is not None
         span = self._active.span
-        self._active.append(records, span._replace(end=max(end, span.end), rv=max(rv, span.rv)))
+        span = span._replace(end=max(end, span.end), rv=max(rv, span.rv))
+        self._active.append(records, span, self._running.now_s())
 
     def wants_segment(self, now: int) -> bool:
         active = self._active
         return active is not None and (
             active.size - self._snapshot_bytes > self._bytes_max // PARTS
-            or now - active.span.start > self._retention // PARTS
+            or (self._running.now_s() - self._begun_s) * SECOND > self._retention // PARTS
+            or active.span.end > now + CLOCK_STEP_MAX
         )
 
-    def trim(self, now: int) -> None:
+    def trim(self) -> None:
         """Delete damaged segments, and the oldest ones beyond the limits. Raises FAILURES."""
+        now_s = self._running.now_s()
+        if again := now_s - self._verified_s > VERIFY_AGAIN_S:
+            self._verified_s = now_s
         for segment in self._all:
-            if not segment.usable or segment.span.end > now + CLOCK_STEP_MAX:
+            if not segment.usable:
                 self._remove(segment)
+            elif again and segment is not self._active:
+                segment.verified = False
         while len(self._all) > 1 and (
-            self._all[1].span.start <= now - self._retention
+            (now_s - (self._all[0].ran_s or 0.0)) * SECOND >= self._retention
             or sum(segment.size for segment in self._all) > self._bytes_max
             or len(self._all) > SEGMENTS_MAX
             or self._disk_is_full()
@@ -169,8 +188,17 @@ class Archive:
 
     def state(self, scopes: Sequence[str], at: int) -> dict[str, Record]:
         """As `Segment.state`. Inside a gap, this is the state at the gap's start."""
-        segment = next((s for s in reversed(self.segments) if s.span.start <= at), None)
-        return segment.state(scopes, at) if segment is not None else {}
+        segments = self._up_to(at)
+        return segments[-1].state(scopes, at) if segments else {}
+
+    def _up_to(self, at: int) -> list[Segment]:
+        """The segments up to the one that knows this time: the newest that covers it, or else the one before a gap."""
+        segments = self.segments
+        begun = [(n, s.span.end) for n, s in enumerate(segments, 1) if s.span.start <= at]
+        covering = [n for n, end in begun if at <= end]
+        if not covering and begun and begun[-1][0] == len(segments):  # nothing has changed since the last write
+            return segments
+        return segments[: covering[-1] if covering else max(begun, key=itemgetter(1, 0), default=(0,))[0]]
 
     def backwards(self, scope: str, since: int, until: int) -> Iterator[Record]:
         """Remarks or milestones, newest first."""
@@ -182,8 +210,8 @@ class Archive:
         """The versions of one object, newest first. A snapshot's version appears only if it is not known otherwise."""
         newer: Span | None = None
         observed: Record | None = None
-        for segment in (s for s in reversed(self.segments) if s.span.start <= until):
-            records = segment.backwards(key, 0, until)
+        for segment in reversed(self._up_to(until)):
+            records = segment.backwards(key, 0, until if newer is None else FOREVER)
             record = next(records, None)
             if newer is not None:
                 yield from _between(record if record and record.type != 'deleted' else None, observed, newer)
@@ -193,6 +221,14 @@ class Archive:
             newer, observed = segment.span, record
         if observed is not None:
             yield observed
+
+
+def _is_intact(segment: Segment) -> bool:
+    try:
+        segment.verify()
+    except Damaged as e:
+        log.warning('history segment is damaged', err=str(e))
+    return segment.usable
 
 
 def _between(last: Record | None, observed: Record | None, newer: Span) -> Iterator[Record]:

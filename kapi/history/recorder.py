@@ -9,7 +9,6 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncGenerator, Callable, Iterable, Sequence
 from contextlib import aclosing, suppress
-from functools import partial
 from typing import NoReturn, cast
 
 import orjson
@@ -143,7 +142,7 @@ class Recorder(Observer):
         at, snapshot = self._snapshot(self.failure or 'this API server was not running')
         self._queue, self._queue_bytes, self.failure, self._writing = [], 0, '', True
         last = await self._archive.run(self._archive.open)
-        await self._archive.run(partial(self._archive.trim, at))
+        await self._archive.run(self._archive.trim)
         missed = None
         if last is not None and last.usable and self._notes.key and last.span.rv <= snapshot.rv:
             self._writer.latest = await self._archive.run(last.latest)
@@ -197,8 +196,8 @@ class Recorder(Observer):
         now, notes = self.now(), self._notes.by_revision
 
         def write() -> None:
-            self._writer.write(items, notes, end, rv)
-            self._archive.trim(now)
+            self._writer.write(items, notes, min(end, now), rv)
+            self._archive.trim()
 
         await self._archive.run(write)
         self._notes.forget(rv)

@@ -1,7 +1,8 @@
 """One SQLite database: a snapshot of all objects, then every change without a gap, in the order of time.
 
 Records are stored in zstd blocks, where similar versions cost little. The index names the blocks that hold a key.
-All methods block, and may be called from several threads.
+Each block has a checksum, which is verified at each read. The rest of the file has one too, which is verified before
+the first query. All methods block, and may be called from several threads.
 """
 
 from __future__ import annotations
@@ -10,6 +11,7 @@ import sqlite3
 import sys
 import threading
 from collections.abc import Iterable, Iterator, Sequence
+from contextlib import contextmanager
 from functools import lru_cache
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -18,6 +20,7 @@ import msgpack
 import orjson
 
 from kapi.history.records import Record
+from kcore import sqlfile
 
 if sys.version_info >= (3, 14):
     from compression import zstd
@@ -35,6 +38,7 @@ CREATE TABLE IF NOT EXISTS span (id INTEGER PRIMARY KEY, start, "end", rv, gap);
 CREATE TABLE IF NOT EXISTS blocks (id INTEGER PRIMARY KEY, until INTEGER, data BLOB);
 CREATE INDEX IF NOT EXISTS by_time ON blocks (until);
 CREATE TABLE IF NOT EXISTS keys (key TEXT, block INTEGER, PRIMARY KEY (key, block)) WITHOUT ROWID;
+CREATE TABLE IF NOT EXISTS seal (id INTEGER PRIMARY KEY, ran, blocks, checksum);
 COMMIT;
 """
 
@@ -59,6 +63,10 @@ class Segment:
         self.span = Span(0, 0, 0, '')
         self.size = 0
         self.usable = True
+        self.ran_s: float | None = None
+        """The server's running time at the last write. None: a release without checksums has written the file."""
+        self.verified = False
+        self._blocks_sum = 0
         self._lock = threading.RLock()
         self._connection: sqlite3.Connection | None = None
 
@@ -71,7 +79,7 @@ class Segment:
             self._connection = sqlite3.connect(self.path or ':memory:', timeout=0, check_same_thread=False)
             try:
                 self._connection.executescript(_SETUP)
-            except sqlite3.Error:
+            except sqlfile.FAILURES:
                 self.close()
                 raise
         return self._connection
@@ -83,14 +91,19 @@ class Segment:
                 self._connection.close()
                 self._connection = None
 
-    def _rows(self, sql: str, *values: object) -> list[Any]:
+    @contextmanager
+    def _using(self) -> Iterator[sqlite3.Connection]:
         with self._lock:
             try:
-                return self._db().execute(sql, values).fetchall()
-            except sqlite3.OperationalError:  # locked, or out of space: the content is intact
+                yield self._db()
+            except sqlfile.FAILURES as e:
+                if sqlfile.is_damage(e, self.path):
+                    raise self._damaged(e) from e
                 raise
-            except sqlite3.DatabaseError as e:
-                raise self._damaged(e) from e
+
+    def _rows(self, sql: str, *values: object) -> list[Any]:
+        with self._using() as db:
+            return db.execute(sql, values).fetchall()
 
     def _damaged(self, why: object) -> Damaged:
         self.usable = False
@@ -101,24 +114,41 @@ class Segment:
         rows = self._rows('SELECT start, "end", rv, gap FROM span')
         if not rows:
             raise self._damaged('no snapshot')
+        for ran_s, blocks_sum, checksum in self._rows('SELECT ran, blocks, checksum FROM seal'):
+            if checksum != sqlfile.row_checksum(*rows[0], ran_s, blocks_sum):
+                raise self._damaged('its checksum does not match')
+            self.ran_s, self._blocks_sum = ran_s, blocks_sum
         self.span = Span(*rows[0])
         self.size = self._rows('SELECT page_count * page_size FROM pragma_page_count, pragma_page_size')[0][0]
 
+    def verify(self) -> None:
+        """Check the index, unless that has been done. Raises Damaged."""
+        if self.verified:
+            return
+        with self._using() as db:
+            sqlfile.check_structure(db)
+            keys = dict(db.execute('SELECT block, json_group_array(key) FROM keys GROUP BY block'))
+            blocks = db.execute('SELECT id, until FROM blocks').fetchall()
+            found = sum(sqlfile.row_checksum(n, until, *sorted(orjson.loads(keys.get(n, '[]')))) for n, until in blocks)
+            if self.ran_s is not None and found != self._blocks_sum:
+                raise self._damaged('the checksum of its index does not match')
+            self._blocks_sum, self.verified = found, True
+
     def latest(self) -> int:
         """The time of the last record."""
+        self.verify()
         return int(self._rows('SELECT max(until) FROM blocks')[0][0] or self.span.start)
 
-    def append(self, records: Iterable[Record], span: Span) -> None:
+    def append(self, records: Iterable[Record], span: Span, ran_s: float) -> None:
         """All or nothing. Raises sqlite3.Error, Damaged."""
-        with self._lock, self._db() as db:
-            for block in _blocks(records):
-                data = zstd.compress(msgpack.packb(block), options=_ZSTD)
-                number = db.execute('INSERT INTO blocks (until, data) VALUES (?, ?)', (block[-1].at, data)).lastrowid
-                # One statement, because `executemany` would wait for the interpreter lock after every row.
-                keys = orjson.dumps(sorted({record.key for record in block})).decode()
-                db.execute('INSERT INTO keys SELECT value, ? FROM json_each(?)', (number, keys))
-            db.execute('REPLACE INTO span VALUES (1, ?, ?, ?, ?)', span)
-        self.load()
+        self.verify()
+        with self._lock:
+            with self._using() as db, db:
+                total = self._blocks_sum + sum(_insert(db, block) for block in _blocks(records))
+                db.execute('REPLACE INTO span VALUES (1, ?, ?, ?, ?)', span)
+                seal = ran_s, total, sqlfile.row_checksum(*span, ran_s, total)
+                db.execute('REPLACE INTO seal VALUES (1, ?, ?, ?)', seal)
+            self.load()
 
     def block(self, number: int) -> Sequence[Any]:
         try:
@@ -136,6 +166,7 @@ class Segment:
 
     def _first_after(self, at: int) -> int:
         """The first block with a record later than `at`; else the last block."""
+        self.verify()
         rows = self._rows('SELECT id FROM blocks WHERE until > ? ORDER BY until, id LIMIT 1', at)
         return int((rows or self._rows('SELECT max(id) FROM blocks'))[0][0] or 0)
 
@@ -165,6 +196,16 @@ class Segment:
 
 cached_block = lru_cache(CACHED_BLOCKS)(Segment.block)
 """A query of many objects meets the same blocks again and again. The archive clears this after each query."""
+
+
+def _insert(db: sqlite3.Connection, block: Sequence[Record]) -> int:
+    """Returns the checksum of its entries in the index."""
+    data, until = zstd.compress(msgpack.packb(block), options=_ZSTD), block[-1].at
+    number = db.execute('INSERT INTO blocks (until, data) VALUES (?, ?)', (until, data)).lastrowid
+    keys = sorted({record.key for record in block})
+    # One statement, because `executemany` would wait for the interpreter lock after every row.
+    db.execute('INSERT INTO keys SELECT value, ? FROM json_each(?)', (number, orjson.dumps(keys).decode()))
+    return sqlfile.row_checksum(number, until, *keys)
 
 
 def _within(rows: Iterable[Any], scopes: Sequence[str]) -> Iterator[Record]:

@@ -37,7 +37,7 @@ class History:
         self.enabled = config.history_retention_s > 0
         mib = config.history_max_mib if config.history_dir else min(config.history_max_mib, MEMORY_MIB_MAX)
         retention = config.history_retention_s * SECOND
-        self.archive = Archive(env.disk, config.history_dir, bytes_max=mib * 2**20, retention=retention)
+        self.archive = Archive(env, config.history_dir, bytes_max=mib * 2**20, retention=retention)
         storage = cache.storage
         self._sealer = storage if isinstance(storage, EncryptedStorage) else temporary_sealer()
         notes = Notes(storage, '' if config.storage.startswith('memory:') else env.new_uid())
@@ -94,7 +94,7 @@ class History:
     def since(self) -> int:
         """The earliest time that can be asked for."""
         segments = self.archive.segments
-        return segments[0].span.start if segments else self.recorder.now()
+        return min((segment.span.start for segment in segments), default=self.recorder.now())
 
     def gaps(self, since: int, until: int) -> list[Gap]:
         found, segments = self.archive.gaps(), self.archive.segments

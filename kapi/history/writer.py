@@ -8,7 +8,7 @@ from typing import NamedTuple
 import orjson
 
 from kapi.history import milestones
-from kapi.history.archive import Archive
+from kapi.history.archive import CLOCK_STEP_MAX, Archive
 from kapi.history.records import MILESTONE, Record, Type
 from kapi.history.segment import Span
 from kapi.storage.base import Event
@@ -43,7 +43,8 @@ class Writer:
             if isinstance(item, Snapshot):
                 if records or not item.gap:
                     self._archive.append(records, at, max(r.rv for r in records) if item.gap else item.rv)
-                at = max([estimate, *(segment.span.end for segment in self._archive.segments)])
+                end_of_last = max([estimate, *(segment.span.end for segment in self._archive.segments[-1:])])
+                at = end_of_last if end_of_last - estimate <= CLOCK_STEP_MAX else estimate
                 self._archive.begin(self._observed(item, at), Span(at, at, item.rv, item.gap))
                 records = []
                 continue

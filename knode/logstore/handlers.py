@@ -15,7 +15,7 @@ import orjson
 from aiohttp import web
 
 from kcore.env import Env
-from kcore.logql.model import AGENT_PATH, SEARCH_S, QueryError, Search, nanoseconds
+from kcore.logql.model import AGENT_PATH, SEARCH_S, QueryError, Search
 from kcore.meta.objects import Obj
 from kcore.tasks import start_detached, stop
 from knode.errors import BadRequestError
@@ -115,6 +115,5 @@ class SearchHandlers:
             if cancelled.is_set():
                 raise QueryError('cancelled')
 
-        oldest = nanoseconds(self._env.clock.wall()) - self._collector.retention.age
         async with self._threads:
-            return await to_the_end(self._env, Searcher(store, search, oldest, check).answer, cancelled.set)
+            return await to_the_end(self._env, Searcher(store, search, check).answer, cancelled.set)

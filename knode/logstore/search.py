@@ -41,9 +41,9 @@ TAIL_BYTES_MAX = 16 << 20
 
 
 class Searcher:
-    def __init__(self, store: Store, search: Search, oldest: int, check: Callable[[], None]) -> None:
-        """oldest:  earlier lines have expired. check: called often; raises to end the search."""
-        self._store, self._search, self._oldest, self._check = store, search, oldest, check
+    def __init__(self, store: Store, search: Search, check: Callable[[], None]) -> None:
+        """check: called often; raises to end the search."""
+        self._store, self._search, self._check = store, search, check
         self._scans: list[Scan] = []
         self._changes = 0
 
@@ -73,9 +73,7 @@ class Searcher:
         return found | {'warnings': [*found.get('warnings', ()), *self._warnings()]}
 
     def _scan(self, query: LogQuery, start: int, end: int) -> Scan:
-        self._scans.append(
-            Scan(self._store, query, range(max(start, self._oldest), end), self._search.grants, self._check)
-        )
+        self._scans.append(Scan(self._store, query, range(max(start, 0), end), self._search.grants, self._check))
         return self._scans[-1]
 
     def _warnings(self) -> Iterable[str]:

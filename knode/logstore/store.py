@@ -2,7 +2,8 @@
 
 A stream is the output with one set of labels. Its lines are numbered in the order of arrival, and a block holds a run
 of them. Readers address lines by number, so they need no snapshot while blocks are merged or dropped.
-All methods block, may be called from any thread, and raise sqlite3.Error.
+A block's age is the time for which the store has been open since its arrival, so no clock makes it expire early.
+All methods block, may be called from any thread, and raise `sqlfile.FAILURES`.
 """
 
 from __future__ import annotations
@@ -19,7 +20,10 @@ from typing import Any, NamedTuple
 
 import orjson
 
-from kcore.logql.model import TIME_MAX, Labels
+from kcore import sqlfile
+from kcore.ages import RunningTime
+from kcore.logql.model import SECOND, TIME_MAX, Labels
+from knode.logstore import seal
 from knode.logstore.records import Lines, by_columns, from_columns, time_of
 from knode.logstore.source import Chunk, Cursor
 from knode.logstore.words import word_list
@@ -47,6 +51,9 @@ CREATE TABLE IF NOT EXISTS cursors (path TEXT PRIMARY KEY, file BLOB, offset INT
 CREATE TABLE IF NOT EXISTS forwarded (
     stream INT REFERENCES streams ON DELETE CASCADE, target TEXT, lines INT, PRIMARY KEY (stream, target));
 CREATE TABLE IF NOT EXISTS losses (reason TEXT PRIMARY KEY, last INT);
+CREATE TABLE IF NOT EXISTS arrivals (block INTEGER PRIMARY KEY, at INT);
+CREATE TABLE IF NOT EXISTS running (id INTEGER PRIMARY KEY, seconds INT);
+CREATE TABLE IF NOT EXISTS seal (total INT);
 COMMIT;
 """
 _AT_LINE = 'FROM blocks WHERE stream = ? AND line <= ? ORDER BY line DESC LIMIT 1'
@@ -78,15 +85,28 @@ class Span(NamedTuple):
 
 
 class Store:
-    def __init__(self, path: Path, merge_span: int) -> None:
+    def __init__(self, path: Path, merge_span: int, running: RunningTime) -> None:
         """merge_span:  merging makes no block that covers more time, because a block expires as a whole."""
-        self._merge_span, self._lock = merge_span, threading.RLock()
+        self._merge_span, self._running, self._lock = merge_span, running, threading.RLock()
         self._db = sqlite3.connect(path, timeout=0, check_same_thread=False)
         try:
             self._db.executescript(_SCHEMA)
-        except sqlite3.Error:
+            seal.guard(self._db)
+            self._resume()
+        except sqlfile.FAILURES:
             self._db.close()
             raise
+
+    def _resume(self) -> None:
+        [(saved,)] = self._sql('SELECT max(at) FROM (SELECT at FROM arrivals UNION ALL SELECT seconds FROM running)')
+        self._running.resume(saved or 0)
+        with self._transaction():  # the blocks of an older release
+            select = 'SELECT rowid, last FROM blocks WHERE rowid NOT IN (SELECT block FROM arrivals)'
+            for block, last in self._sql(select):
+                self._note_arrival(block, last)
+
+    def _note_arrival(self, block: int, last: int) -> None:
+        self._sql('REPLACE INTO arrivals VALUES (?, ?)', block, int(self._running.of_stamp(last / SECOND)))
 
     def close(self) -> None:
         with self._lock:
@@ -132,6 +152,7 @@ class Store:
         packed = [None if part is None else zstd.compress(part, options=_ZSTD) for part in parts]
         row = stream, line, len(stamps), first, last, len(text), tier, *packed
         self._sql('INSERT INTO blocks VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?)', *row)
+        self._note_arrival(self._sql('SELECT last_insert_rowid()')[0][0], last)
         return last
 
     def _merge(self, stream: int, end: int) -> bool:
@@ -150,7 +171,9 @@ class Store:
             text = b'\n'.join(_unpack(packed) for _, packed in rows)
         except DamagedBlock:  # searches report it
             return False
-        self._sql('DELETE FROM blocks WHERE stream = ? AND line >= ?', stream, line)
+        merged = 'FROM blocks WHERE stream = ? AND line >= ?'
+        self._sql(f'DELETE FROM arrivals WHERE block IN (SELECT rowid {merged})', stream, line)  # noqa: S608
+        self._sql(f'DELETE {merged}', stream, line)
         self._insert(stream, line, tier + 1, stamps, text)
         return True
 
@@ -210,15 +233,18 @@ class Store:
     def stream_count(self) -> int:
         return int(self._sql('SELECT count(*) FROM streams')[0][0])
 
-    def drop_oldest(self, reason: str, *, before: int = TIME_MAX, size: int = DROP_BYTES) -> int:
-        """Drop about `size` bytes of blocks that end before a time. Returns the number of lines."""
+    def drop_oldest(self, reason: str, *, age: int | None = None, size: int = DROP_BYTES) -> int:
+        """Drop about `size` bytes of blocks, with `age` only those that are so old. Returns the number of lines."""
         dropped, size = 0, min(size, DROP_BYTES)
+        before = TIME_MAX if age is None else self._running.now_s() - age / SECOND - 1  # arrivals are rounded down
         with self._transaction():
             for rowid, stream, lines, last, stored in self._sql(
-                'SELECT rowid, stream, lines, last, length(text) FROM blocks WHERE last < ? ORDER BY last LIMIT 128',
+                'SELECT block, stream, lines, last, length(text) FROM blocks INDEXED BY blocks_by_age '
+                'CROSS JOIN arrivals ON block = blocks.rowid WHERE at < ? ORDER BY last LIMIT 128',
                 before,
             ):
                 self._sql('DELETE FROM blocks WHERE rowid = ?', rowid)
+                self._sql('DELETE FROM arrivals WHERE block = ?', rowid)
                 self._sql('REPLACE INTO losses VALUES (?, ?)', reason, last)
                 if not self._sql('SELECT 1 FROM blocks WHERE stream = ? LIMIT 1', stream):
                     self._sql('DELETE FROM streams WHERE id = ?', stream)
@@ -226,6 +252,10 @@ class Store:
                 if size <= 0:
                     break
         return dropped
+
+    def save_running_time(self) -> None:
+        with self._transaction():
+            self._sql('REPLACE INTO running VALUES (1, ?)', int(self._running.now_s()))
 
     def losses(self) -> dict[str, int]:
         """The time of the newest dropped line, by reason."""

@@ -9,8 +9,9 @@ from collections import deque
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
+from kcore import sqlfile
+from kcore.ages import RunningTime
 from kcore.env import Env
-from kcore.logql.model import nanoseconds
 from knode.logstore.settings import DATABASE, LOSSES, Metrics, Retention
 from knode.logstore.source import READ_BYTES, Chunk, Source
 from knode.logstore.store import Store
@@ -52,12 +53,12 @@ class Writer:
     def maintain(self, pods: Path) -> None:
         with self._opened() as store:
             self._fit(store)
-            oldest = max(0, nanoseconds(self._env.clock.wall()) - self._retention.age)
-            while self._drop(store, 'age', before=oldest):
+            while self._drop(store, 'age', age=self._retention.age):
                 pass
             while store.stream_count() > STREAMS_MAX and self._drop(store, 'streams'):
                 pass
             store.drop_cursors(pods)
+            store.save_running_time()
             store.shrink()
             self._metrics.size.set(store.size())
 
@@ -113,10 +114,10 @@ class Writer:
                 self._directory.mkdir(0o700, exist_ok=True)
                 if self._free() < RESERVE_BYTES:
                     self._env.disk.remove(self._reserve)
-                self.store = Store(path, self._retention.age // 8)
+                self.store = Store(path, self._retention.age // 8, RunningTime(self._env.clock))
             yield self.store
-        except sqlite3.Error as e:
-            if getattr(e, 'sqlite_errorcode', 0) & 0xFF in (sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB):
+        except sqlfile.FAILURES as e:
+            if sqlfile.is_damage(e, path):
                 self.close()
                 self._env.disk.remove(Path(f'{path}-wal'))
                 self._env.disk.rename(path, Path(f'{path}.damaged'))

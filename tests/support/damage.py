@@ -1,9 +1,16 @@
-"""Damage to files, as a failing disk does it."""
+"""What a failing machine does: flipped bits, and a wrong clock."""
 
 from __future__ import annotations
 
 import random
+from dataclasses import dataclass
+from datetime import datetime, timedelta
 from pathlib import Path
+
+from kcore.env import Clock
+
+DAY_S = 86_400
+YEAR_S = 365 * DAY_S
 
 
 def flipped(data: bytes, bit: int) -> bytes:
@@ -17,3 +24,23 @@ def flip_bit(path: Path, rng: random.Random) -> int:
     bit = rng.randrange(8 * len(data))
     path.write_bytes(flipped(data, bit))
     return bit
+
+
+def telling_bits(data: bytes, rng: random.Random, count: int) -> list[int]:
+    """Random bits of the bytes that are not zero. Most of a small database is empty."""
+    return [8 * at + rng.randrange(8) for at in rng.choices([at for at, byte in enumerate(data) if byte], k=count)]
+
+
+@dataclass
+class WrongClock:
+    """A clock that a test sets. `passed_s` moves both of its times, and `error_s` only the wall time."""
+
+    right: Clock
+    error_s: float = 0.0
+    passed_s: float = 0.0
+
+    def monotonic(self) -> float:
+        return self.right.monotonic() + self.passed_s
+
+    def wall(self) -> datetime:
+        return self.right.wall() + timedelta(seconds=self.passed_s + self.error_s)

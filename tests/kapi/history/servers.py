@@ -23,6 +23,7 @@ from kcore.meta.times import format_micro
 from kcore.sim import World
 from kctl.testing.world import InlineDisk
 from tests.kapi.conftest import Api
+from tests.support.damage import WrongClock
 
 MAPS = '/api/v1/namespaces/default/configmaps'
 
@@ -79,9 +80,9 @@ class Site:
 
         self.world.run(main())
 
-    async def start(self, name: str = 'a', **settings) -> Server:
+    async def start(self, name: str = 'a', clock_error_s: float = 0.0, **settings) -> Server:
         host, port, unused = self.world.host(name), next(self._ports), self.folder / 'tokens'
-        env = replace(host.env, disk=InlineDisk())
+        env = replace(host.env, disk=InlineDisk(), clock=WrongClock(host.env.clock, clock_error_s))
         config = ApiConfig(
             storage='kstore://shared', tls_cert=unused, tls_key=unused, client_ca=self.ca, token_auth_file=unused,
             **{'history_dir': self.folder / name, 'encryption_key_file': self.folder / 'keys', **settings},

@@ -2,20 +2,25 @@
 
 import asyncio
 import base64
+import lzma
 import random
 import shutil
 import sqlite3
 from contextlib import closing
+from pathlib import Path
 
 import orjson
 import pytest
 
 from kapi.history import archive, recorder
 from kapi.history.notes import REQUEST
-from kapi.history.records import Note
-from kapi.history.segment import zstd
+from kapi.history.records import Note, Record
+from kapi.history.segment import Span, zstd
+from kcore.env import Env
+from kcore.meta.times import format_micro
 from tests.hush import hushed
 from tests.kapi.history.servers import MAPS, user, virtual
+from tests.support.damage import DAY_S, YEAR_S, flipped, telling_bits
 
 
 def authors(history: dict) -> list[str]:
@@ -184,6 +189,62 @@ async def test_a_damaged_file_becomes_a_gap(site, damage):
         file.write_bytes(b'garbage' * 1000) if damage == 'garbage' else file.unlink()
     assert 'lost or damaged' in (await server.get(MAPS, params={'asOf': moments[1]})).headers['Warning']
     assert [await server.values(moments[0]), await server.values(moments[2])] == [{'x': '1'}, {'x': '3'}]
+
+
+@pytest.mark.parametrize('error_s', [-YEAR_S, -DAY_S, 2 * DAY_S, YEAR_S])
+@virtual
+async def test_a_start_with_a_wrong_clock_loses_nothing_and_its_changes_expire_in_time(site, error_s):
+    moments = {}
+    for value, error in (('1', 0), ('2', error_s), ('3', 0)):
+        server = await site.start(clock_error_s=error, history_retention_s=400)
+        await server.set('x', value)
+        await asyncio.sleep(2)
+        moments[value] = format_micro(server.api.env.clock.wall())
+        assert await server.values('1s') == {'x': value}
+        await site.stop()
+    server = await site.start(history_retention_s=400)
+    past = '123' if error_s < 0 else '13'  # nobody can ask for the future
+    assert [await server.values(moments[value]) for value in past] == [{'x': value} for value in past]
+    assert len((await server.history(f'{MAPS}/x'))['changes']) == 3
+    written = site.files()[:3]
+    for n in range(10):
+        await server.set('y', str(n))
+        await asyncio.sleep(50)
+    assert not [file for file in written if file.exists()]
+
+
+@pytest.mark.parametrize('count', [150, pytest.param(1000, marks=pytest.mark.needs('minutes'))])
+def test_a_segment_with_a_flipped_bit_gives_the_right_state_or_is_left_out(tmp_path, count):
+    def opened() -> archive.Archive:
+        made = archive.Archive(Env.real(), tmp_path, bytes_max=2**30, retention=2**50)
+        made.open()
+        return made
+
+    def answers() -> list:
+        with closing(opened()) as found:
+            states = found.read(lambda: [found.state([f'/k/{at % 5}'], at) for at in range(100, 120)])
+            return [states, found.segments[0].span] if found.segments else []
+
+    with closing(opened()) as written:
+        written.begin([], Span(100, 100, 1, ''))
+        for at in range(100, 120):
+            written.append([Record(f'/k/{at % 5}', at, 'updated', at, b'%d' % at)], at, at)
+    [file], right = tmp_path.glob('*.sqlite'), answers()
+    data = file.read_bytes()
+    for bit in telling_bits(data, random.Random(count), count):
+        file.write_bytes(flipped(data, bit))
+        assert answers() in (right, []), bit
+
+
+def test_the_history_of_an_older_release_is_read_and_continued(tmp_path):
+    data = (Path(__file__).parents[2] / 'golden' / 'node-7e61afc' / 'history.sqlite.xz').read_bytes()
+    (tmp_path / '0000000001.v1.sqlite').write_bytes(lzma.decompress(data))
+    for value in (b'old', b'new'):
+        with closing(archive.Archive(Env.real(), tmp_path, bytes_max=2**30, retention=2**50)) as found:
+            found.open()
+            found.trim()
+            assert found.state(['/k/'], 200)['/k/a'].value == value
+            found.append([Record('/k/a', 150, 'updated', 3, b'new')], 150, 3)
 
 
 @virtual

@@ -60,7 +60,7 @@ class Node:
         while await self.collector.current() and self.collector.behind:
             pass
         search = Search(**{'kind': 'lines', 'query': query, 'start': 0, 'end': TIME_MAX, 'limit': 5000, **given})
-        return orjson.loads(orjson.dumps(Searcher(self.collector.store, search, 0, lambda: None).answer()))
+        return orjson.loads(orjson.dumps(Searcher(self.collector.store, search, lambda: None).answer()))
 
     async def lines(self, query: str = '{}', **given: object) -> list[str]:
         return [line for _, line, _ in (await self.search(query, **{'forward': True, **given}))['entries']]

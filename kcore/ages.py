@@ -1,0 +1,63 @@
+"""Ages that decide a deletion, on a machine whose clock may be wrong for a start.
+
+A time stamp cannot tell whether its own clock or today's is the wrong one. So an age that cannot be believed is not
+used: the thing is taken as new, and its time is counted on the monotonic clock. It is then neither deleted at once nor
+kept for ever.
+"""
+
+from __future__ import annotations
+
+from datetime import datetime, timedelta
+
+from kcore.env import Clock
+
+SKEW_S = 300.0
+"""The clocks of two machines may differ by this much, and both be right."""
+UNWATCHED_S_MAX = 30 * 86_400.0
+"""More time than this is not believed to have passed while nobody watched."""
+
+
+class Deadlines:
+    """For deletions that the API defines by wall time."""
+
+    def __init__(self, clock: Clock) -> None:
+        self._clock, self._began = clock, clock.monotonic()
+        self._doubted: dict[str, float] = {}
+        """Since which monotonic second, by key."""
+
+    def left_s(self, key: str, stamped: datetime, by_wall_s: float) -> float:
+        """Seconds until the deletion; 0 or less for now.
+
+        stamped:    when the time to live began.
+        by_wall_s:  what is left of it by the wall clock.
+        """
+        now, age_s = self._clock.monotonic(), (self._clock.wall() - stamped).total_seconds()
+        watched = age_s <= now - self._began + SKEW_S
+        if age_s >= -SKEW_S and (watched or by_wall_s >= -UNWATCHED_S_MAX):
+            self._doubted.pop(key, None)
+            return by_wall_s
+        return age_s + by_wall_s - (now - self._doubted.setdefault(key, now))
+
+    def believed(self, key: str, stamped: datetime) -> datetime:
+        """The time stamp, or else the time at which it was first seen."""
+        now = self._clock.wall()
+        return now + timedelta(seconds=self.left_s(key, stamped, (stamped - now).total_seconds()))
+
+
+class RunningTime:
+    """Seconds for which a component has run, in all its starts. Its files keep the count, and their ages are in it."""
+
+    def __init__(self, clock: Clock) -> None:
+        self._clock, self._zero = clock, clock.monotonic()
+
+    def now_s(self) -> float:
+        return self._clock.monotonic() - self._zero
+
+    def resume(self, saved_s: float) -> None:
+        """Count on from a saved value, unless the count is further already."""
+        self._zero = min(self._zero, self._clock.monotonic() - saved_s)
+
+    def of_stamp(self, wall_s: float) -> float:
+        """The running time of something that has just arrived with this time stamp."""
+        age_s = self._clock.wall().timestamp() - wall_s
+        return self.now_s() - (age_s if 0 <= age_s <= UNWATCHED_S_MAX else 0.0)
