@@ -22,6 +22,7 @@ from kcontrol.config import ControlConfig
 from kcontrol.expectations import Expectations
 from kcontrol.figures import Figures
 from kcontrol.templates import Templates
+from kcore.ages import Deadlines
 from kcore.env import Env
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, controller_of, key_of, namespace_of, status_of
@@ -154,6 +155,13 @@ class Ctx:
     templates: Templates = field(default_factory=Templates)
     not_before: dict[str, float] = field(default_factory=dict)
     """By key in work: the monotonic second before which it is not reconciled again."""
+
+    @property
+    def deadlines(self) -> Deadlines:
+        """Every deletion by age asks it first."""
+        if 'deadlines' not in self.state:
+            self.state['deadlines'] = Deadlines(self.env.clock)
+        return cast('Deadlines', self.state['deadlines'])
 
     def pace(self, key: str, objects: int, *, weight: float = 1.0) -> None:
         """Declare that this pass handles so many objects, each `weight` times as costly as a ReplicaSet's pod.

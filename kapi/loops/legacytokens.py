@@ -5,8 +5,6 @@ Source: pkg/serviceaccount/legacy.go (patchSecretWithLastUsedDate).
 
 from __future__ import annotations
 
-from datetime import timedelta
-
 import structlog
 
 from kapi.errors import ApiError
@@ -14,7 +12,7 @@ from kapi.kinds.core.secret import KIND
 from kapi.registry.own import OwnWrites
 from kapi.storage.base import StorageError
 from kcore.meta.objects import Obj, key_of, labels_of
-from kcore.meta.tokensecrets import LAST_USED, day
+from kcore.meta.tokensecrets import LAST_USED, day, parse_day
 
 log = structlog.get_logger('kapi.authn')
 
@@ -22,12 +20,17 @@ log = structlog.get_logger('kapi.authn')
 async def note_use(own: OwnWrites, secret: Obj) -> None:
     """Writes at most once a day. The token stays valid if the write fails."""
     now = own.clock.wall()
-    recent = day(now), day(now + timedelta(days=1))  # another server's clock may be ahead
-    if labels_of(secret).get(LAST_USED) in recent:
+
+    def is_noted(found: Obj) -> bool:
+        """A later day stays: a clock that is behind must not make the token look unused."""
+        used = labels_of(found).get(LAST_USED)
+        return parse_day(used) is not None and str(used) >= day(now)
+
+    if is_noted(secret):
         return
 
     def label(current: Obj) -> None:
-        if labels_of(current).get(LAST_USED) not in recent:
+        if not is_noted(current):
             current['metadata']['labels'] = {**labels_of(current), LAST_USED: day(now)}
 
     try:

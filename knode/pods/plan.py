@@ -139,6 +139,8 @@ def _consider(view: View, container: Obj, kind: Kind, starts: list[Action], wake
         due, backoff_s = 0.0, next_backoff(None)
     else:
         due, backoff_s = resume_at(r) if r is not None else 0.0, next_backoff(r)
+    if due > view.now + BACKOFF_CAP_S + 1:  # the clock was ahead when it ended, or is behind now
+        due = 0.0
     wait = view.waits.get(name)
     if wait is not None:
         due = max(due, wait.retry_at)

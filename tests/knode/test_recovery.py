@@ -10,11 +10,13 @@ import pytest
 
 from kcore.meta.gvk import EVENTS, PODS, SECRETS
 from kctl.local.pods import kill_pods
+from knode.pods.model import Start
+from knode.pods.plan import decide
 from knode.volumes.memory import LINK
 from tests.hush import hushed
 from tests.knode.agent_world import World, pod
 from tests.knode.test_agent_e2e import client, running, wait_for, world  # noqa: F401 — fixtures
-from tests.support.damage import flip_bit
+from tests.support.damage import YEAR_S, flip_bit
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.e2e, pytest.mark.timeout(300)]
@@ -110,3 +112,8 @@ async def test_a_logout_that_empties_dev_shm_leaves_a_running_pod_its_secrets(wo
     await until(seen.read_text, lambda text: text == hushed('two'))
     assert container(await wait_for(client, 'p', running))['restartCount'] == 0
     await remove(client, 'p')
+
+
+def test_a_container_that_ended_while_the_clock_was_ahead_is_restarted(make_pod, make_record, make_view):
+    ended = make_record(ended=1, age=-YEAR_S, backoff_s=10.0)
+    assert [type(action) for action in decide(make_view(make_pod(), ended)).actions] == [Start]

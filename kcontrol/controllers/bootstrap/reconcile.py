@@ -79,8 +79,11 @@ async def clean(c: Ctx, key: str) -> Result | None:
     if secret is None or not is_token(secret) or deleting(secret):
         return None
     left = expires_in_s(secret, c.now())
-    if left is None or left > 0:
-        return Result(left) if left is not None else None
+    if left is None:
+        return None
+    meta = secret['metadata']
+    if (left := c.deadlines.left_s(meta['uid'], parse_time(meta['creationTimestamp']), left)) > 0:
+        return Result(left)
     try:
         await c.delete(SECRETS, secret)
     except NotFound:

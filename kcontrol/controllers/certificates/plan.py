@@ -148,6 +148,13 @@ def expired_in_s(csr: Obj, certificate: x509.Certificate | None, now: datetime) 
     return min(waits, default=None)
 
 
+def last_changed(csr: Obj) -> datetime:
+    """The time of its last condition, or else of its creation."""
+    last = (status_of(csr).get('conditions') or [{}])[-1]
+    at = last.get('lastUpdateTime') or last.get('lastTransitionTime')
+    return parse_time(at or csr['metadata']['creationTimestamp'])
+
+
 def _left(since: datetime, seconds: float, now: datetime) -> float:
     return (since + timedelta(seconds=seconds) - now).total_seconds()
 

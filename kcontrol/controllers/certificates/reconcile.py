@@ -135,8 +135,10 @@ async def clean(c: Ctx, key: str) -> Result | None:
     if csr is None:
         return None
     left = p.expired_in_s(csr, issued(csr), c.now())
-    if left is None or left > 0:
-        return Result(left) if left is not None else None
+    if left is None:
+        return None
+    if (left := c.deadlines.left_s(csr['metadata']['uid'], p.last_changed(csr), left)) > 0:
+        return Result(left)
     try:
         await c.delete(CERTIFICATESIGNINGREQUESTS, csr)
     except NotFound:

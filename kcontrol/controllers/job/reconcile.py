@@ -24,6 +24,7 @@ from kcontrol.kinds import JOBS
 from kcontrol.pods import Failed, create_pods, delete_pods
 from kcore.meta.gvk import PODS
 from kcore.meta.objects import Obj, deleting, name_of, namespace_of, owner_ref, status_of
+from kcore.meta.times import parse_time
 
 CATCH_UP_S = 5.0
 """Safety net: the event that shows our own write brings us back much earlier."""
@@ -55,7 +56,8 @@ async def _sync(c: Ctx, key: str, job: Obj) -> Result | None:
     pods = await carry_out(c, plan_claim(job, candidates), job, JOBS, PODS, finalizer=FINALIZER)
     c.pace(key, len(candidates), weight=2)
     step = plan(job, pods, c.now())
-    if finished(job) is not None and step.recheck_s is not None and step.recheck_s <= 0:
+    recheck_s = step.recheck_s if finished(job) is None else _ttl_left_s(c, job)
+    if finished(job) is not None and recheck_s is not None and recheck_s <= 0:
         return await _expire(c, job)
     # The uids of ended pods must be in the status before their finalizers go.
     await c.patch_status(JOBS, job, step.status)
@@ -71,12 +73,18 @@ async def _sync(c: Ctx, key: str, job: Obj) -> Result | None:
             await _create(c, job, step)
     except Failed as e:
         raise e.cause from e
-    return Result(step.recheck_s) if step.recheck_s is not None else None
+    return Result(recheck_s) if recheck_s is not None else None
+
+
+def _ttl_left_s(c: Ctx, job: Obj) -> float | None:
+    if (left_s := ttl_left_s(job, c.now())) is None:
+        return None
+    return c.deadlines.left_s(job['metadata']['uid'], parse_time((finished(job) or {})['lastTransitionTime']), left_s)
 
 
 async def _expire(c: Ctx, job: Obj) -> Result | None:
     """Delete a finished Job when its time to live is over, whichever controller ran it."""
-    left_s = ttl_left_s(job, c.now())
+    left_s = _ttl_left_s(c, job)
     if left_s is None or deleting(job):
         return None
     if left_s > 0:

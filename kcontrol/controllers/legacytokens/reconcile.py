@@ -27,8 +27,8 @@ async def run(c: Ctx) -> NoReturn:
     for informer in [c.informer(resource) for resource in NEEDS]:
         await informer.synced()
     while True:
+        await asyncio.sleep(PERIOD_S)  # first, so that a clock that is wrong at the start has a day to be corrected
         await sweep(c)
-        await asyncio.sleep(PERIOD_S)
 
 
 async def sweep(c: Ctx) -> None:

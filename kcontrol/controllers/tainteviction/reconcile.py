@@ -12,7 +12,7 @@ from kcontrol.controllers.tainteviction.plan import Seen, dated, evict_in_s, fir
 from kcontrol.figures import EVICTED_PODS, EVICTION_LATENESS_S
 from kcore.meta.gvk import NODES, PODS
 from kcore.meta.objects import Obj, deleting, is_pod_finished, key_of, name_of, spec_of, status_of
-from kcore.meta.times import format_time
+from kcore.meta.times import format_micro, format_time, parse_time
 
 MESSAGE = 'Taint manager: deleting due to NoExecute taint'
 
@@ -35,7 +35,11 @@ def _wait_s(c: Ctx, pod: Obj) -> float | None:
     node = c.get(NODES, str(spec_of(pod).get('nodeName') or ''))
     if node is None:
         return None
-    return evict_in_s(pod, dated(no_execute(node), c.state.get('seen', {}).get(name_of(node), {})), c.now())
+    taints = dated(no_execute(node), c.state.get('seen', {}).get(name_of(node), {}))
+    for taint in (t for t in taints if t.get('timeAdded')):
+        key = f'{name_of(node)} {taint["key"]} {taint["timeAdded"]}'
+        taint['timeAdded'] = format_micro(c.deadlines.believed(key, parse_time(taint['timeAdded'])))
+    return evict_in_s(pod, taints, c.now())
 
 
 def pod_that_may_go(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
