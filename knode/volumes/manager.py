@@ -48,6 +48,7 @@ class Volumes:
         """Of what is mounted: metadata, and whether it can change; None: there is no such object."""
         self._tokens = Tokens(host)
         self._unwritten: dict[Path, Callable[[Path], object]] = {}
+        self._sizes: dict[str, int] = {}
 
     def path(self, name: str) -> Path:
         return self._paths.volumes / name
@@ -110,7 +111,7 @@ class Volumes:
         return found
 
     async def _set_up(self, pod: Obj, spec: Obj) -> None:
-        volume = Volume(self._host, self._state, pod, spec, self._fetch, self._tokens, self._unwritten)
+        volume = Volume(self._host, self._state, pod, spec, self._fetch, self._tokens, self._unwritten, self._sizes)
         if volume.type not in TYPES:
             raise VolumeError(f'volume type {volume.type} is not supported by this node')
         await TYPES[volume.type](volume)

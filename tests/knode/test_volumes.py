@@ -394,3 +394,14 @@ async def test_volumes_that_a_logout_has_deleted_are_written_again_and_mounted_a
     assert emit.call_args.args[1:3] == ('Warning', 'VolumesLost')
     assert content(volumes.path('v')) == content(volumes.path('map'))
     assert state.driver.stop.await_count == restarted
+
+
+async def test_a_pod_cannot_multiply_one_key_beyond_the_limit(volumes, make_pod, monkeypatch):
+    monkeypatch.setattr('knode.volumes.types.content.POD_BYTES_MAX', 1 << 20)
+    volumes.objects.maps['big'] = {'k': 'x' * 100_000}
+    source = {'name': 'big', 'items': [{'key': 'k', 'path': str(n)} for n in range(6)]}
+    pod = make_pod(volumes=[{'name': name, 'configMap': source} for name in 'ab'])
+    with pytest.raises(VolumeError, match=r'volume "b" : .* exceed 1 MiB'):
+        await volumes.set_up(pod)
+    assert not volumes.path('b').exists()
+    assert await volumes.refresh(make_pod(volumes=pod['spec']['volumes'][:1]))

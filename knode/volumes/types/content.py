@@ -21,12 +21,21 @@ from knode.volumes.types.volume import Volume
 
 DEFAULT_MODE = 0o644
 CONTENT_KINDS = ('configMap', 'secret', 'downwardAPI', 'projected')
+POD_BYTES_MAX, FILE_BYTES_MIN = 64 << 20, 4096
+"""Of all such volumes of a pod, in which a file counts as a page or more. A small spec can name one key many times."""
 
 
 async def content(volume: Volume) -> None:
     mode, files = int(volume.source.get('defaultMode', DEFAULT_MODE)), dict[str, File]()
+    name, size = volume.spec['name'], 0
+    room = POD_BYTES_MAX - sum(volume.sizes.values()) + volume.sizes.get(name, 0)
     for source in (volume.source.get('sources') or ()) if volume.type == 'projected' else [volume.spec]:
-        files |= await _source(volume, source, mode)
+        found = await _source(volume, source, mode)
+        size += sum(max(len(file.content), FILE_BYTES_MIN) for file in found.values())
+        if size > room:
+            raise VolumeError(f"the pod's ConfigMap, Secret and projected volumes exceed {POD_BYTES_MAX >> 20} MiB")
+        files |= found
+    volume.sizes[name] = size
     write = partial(payload.write, payload=files, stamp=volume.host.env.new_uid(), gid=volume.gid)
     volume.unwritten.pop(volume.path, None)
     if home := _in_memory(volume, volume.path) if volume.type in held.KINDS else volume.path:

@@ -27,6 +27,8 @@ class Volume:
     tokens: Tokens
     unwritten: dict[Path, Callable[[Path], object]]
     """By the path of each volume that waits for a sandbox to hold it: what writes its files to a directory."""
+    sizes: dict[str, int]
+    """Bytes of the pod's volumes that are made of API objects, by name."""
 
     @property
     def type(self) -> str:
