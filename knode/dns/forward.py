@@ -8,7 +8,7 @@ from typing import Any
 
 PORT = 53
 FORWARDS_MAX = 256
-"""Questions on their way at once; one more fails."""
+"""Questions on their way at once. Clients share them fairly."""
 TRY_S = 2.0
 """What each server may take, before the next one is asked."""
 ROUNDS = 2
@@ -24,24 +24,17 @@ class Forwarder:
     def __init__(self, servers: Callable[[], list[str]]) -> None:
         """servers: addresses, or address#port; asked for anew with each question, since a machine moves."""
         self._servers = servers
-        self._running = 0
 
     async def ask(self, query: bytes, *, stream: bool) -> bytes:
         """The answer's bytes. stream: over TCP, as the question came. Raises Unanswered."""
-        if self._running >= FORWARDS_MAX:
-            raise Unanswered('too many questions on their way')
-        self._running += 1
-        try:
-            how = _over_tcp if stream else _over_udp
-            for server in self._servers() * ROUNDS:
-                host, _, port = server.partition('#')
-                try:
-                    async with asyncio.timeout(TRY_S):
-                        return await how(host, int(port or PORT), query)
-                except (OSError, TimeoutError, asyncio.IncompleteReadError):
-                    continue
-        finally:
-            self._running -= 1
+        how = _over_tcp if stream else _over_udp
+        for server in self._servers() * ROUNDS:
+            host, _, port = server.partition('#')
+            try:
+                async with asyncio.timeout(TRY_S):
+                    return await how(host, int(port or PORT), query)
+            except (OSError, TimeoutError, asyncio.IncompleteReadError):
+                continue
         raise Unanswered('no name server of the machine answers')
 
 

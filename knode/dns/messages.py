@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from dataclasses import dataclass
 
 import dns.exception
@@ -19,6 +20,9 @@ UDP_BYTES = 512
 """What a datagram may hold whose sender says nothing of it."""
 UDP_BYTES_MAX = 4096
 TCP_BYTES_MAX = 65_535
+RECORD_BYTES_MIN = 14
+TRANSFERS = (dns.rdatatype.AXFR, dns.rdatatype.IXFR)
+"""Not forwarded: the machine's name server may grant them to localhost."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,7 +51,7 @@ def parse(data: bytes) -> Query | bytes | None:
     if len(message.question) != 1:
         return failure(message, dns.rcode.FORMERR)
     question = message.question[0]
-    if question.rdclass != dns.rdataclass.IN:
+    if question.rdclass != dns.rdataclass.IN or question.rdtype in TRANSFERS:
         return failure(message, dns.rcode.REFUSED)
     name = question.name.to_text(omit_final_dot=True).lower()
     return Query(message, '' if name == '.' else name, dns.rdatatype.to_text(question.rdtype))
@@ -64,22 +68,19 @@ def build(query: Query, answer: Answer, authority: Record, room: int) -> bytes:
     response = dns.message.make_response(query.message, recursion_available=True)
     response.flags |= dns.flags.AA
     response.set_rcode(dns.rcode.from_text(answer.code))
-    for record in answer.records:
-        _add(response.answer, record)
-    for record in answer.extra:
-        _add(response.additional, record)
-    if not answer.records:
-        _add(response.authority, authority)
+    if len(answer.records) * RECORD_BYTES_MIN > room:
+        response.flags |= dns.flags.TC
+    else:
+        response.answer, response.additional = _sets(answer.records), _sets(answer.extra)
+        response.authority = [] if answer.records else _sets([authority])
     return wire(response, room)
 
 
-def _add(section: list[dns.rrset.RRset], record: Record) -> None:
-    made = dns.rrset.from_text(f'{record.name}.', TTL_S, 'IN', record.type, record.data)
-    held = next((s for s in section if (s.name, s.rdtype) == (made.name, made.rdtype)), None)
-    if held is None:
-        section.append(made)
-    else:
-        held.add(made[0])
+def _sets(records: Iterable[Record]) -> list[dns.rrset.RRset]:
+    grouped: dict[tuple[str, str], list[str]] = {}
+    for record in records:
+        grouped.setdefault((record.name, record.type), []).append(record.data)
+    return [dns.rrset.from_text_list(f'{name}.', TTL_S, 'IN', kind, data) for (name, kind), data in grouped.items()]
 
 
 def wire(response: dns.message.Message, room: int) -> bytes:

@@ -1,7 +1,7 @@
 """The name server of one agent: UDP and TCP at an address of the node, behind the Service `kube-system/kube-dns`.
 
-Cluster names are answered in the event-loop iteration that received the query. A task forwards other queries to the
-machine's name servers.
+Cluster names are answered in the event-loop iteration that received the datagram. A task forwards other queries to
+the machine's name servers.
 """
 
 from __future__ import annotations
@@ -19,7 +19,9 @@ from kcore.env import Env
 from kcore.tasks import start
 from knode.dns.forward import FORWARDS_MAX, Forwarder, Unanswered
 from knode.dns.zone import Answer, Zone
+from knode.proxy.backlog import Backlog, Slicer
 from knode.proxy.listeners import Listeners
+from knode.proxy.shares import Shares
 
 if TYPE_CHECKING:
     from knode.dns.messages import Query
@@ -27,11 +29,13 @@ if TYPE_CHECKING:
 log = structlog.get_logger('knode.dns')
 
 CONNECTIONS_MAX = 128
-"""TCP connections at once; one more is closed."""
+"""TCP connections at once. Clients share them fairly."""
 IDLE_S = 10.0
 """A TCP connection without a question is closed after this."""
 WAITING_BYTES_MAX = 256 * 1024
 """Answers that a TCP client has not taken; its connection is closed."""
+COUNTED_TYPES = frozenset({'A', 'AAAA', 'ANY', 'CNAME', 'HTTPS', 'MX', 'NS', 'PTR', 'SOA', 'SRV', 'TXT'})
+"""All others share one series of the metrics."""
 DURATION_S = tuple(0.00025 * 2**n for n in range(16))
 
 Reply = Callable[[bytes], None]
@@ -41,8 +45,9 @@ class DnsServer:
     def __init__(self, env: Env, zone: Zone, forwarder: Forwarder, registry: CollectorRegistry) -> None:
         self._env, self._zone, self._forwarder = env, zone, forwarder
         self._group: asyncio.TaskGroup | None = None
-        self._tasks = 0
-        self._connections = 0
+        self._asking, self.streams = Shares[asyncio.Task[None]](), Shares['_Stream']()
+        self.waiting = Backlog['_Stream']()
+        """TCP connections that may hold a whole question."""
         labels = ('server', 'zone', 'view')
         self._requests = Counter(
             'coredns_dns_requests', 'Counter of DNS requests made per zone, protocol and family.',
@@ -75,7 +80,11 @@ class DnsServer:
                 log.info('name server serves', address=f'{host}:{port}')
                 async with asyncio.TaskGroup() as group:
                     self._group = group
-                    await asyncio.Event().wait()
+                    slicer = Slicer(self._env.clock)
+                    while True:
+                        await self.waiting.wait()
+                        self.waiting.take().answer_one()
+                        await slicer.pause()
             finally:
                 self._group = None
                 server.close()
@@ -87,7 +96,7 @@ class DnsServer:
         """What serves a further UDP socket while `run` does."""
         return _Datagrams(self)
 
-    def handle_query(self, data: bytes, reply: Reply, *, stream: bool) -> None:
+    def handle_query(self, data: bytes, reply: Reply, client: str, *, stream: bool) -> None:
         began = self._env.clock.monotonic()
         query = self._messages.parse(data)
         if query is None:
@@ -98,7 +107,8 @@ class DnsServer:
         zone = self._zone.zone_for(query.name)
         answer = zone.answer(query.name, query.type)
         where = ('dns://:53', f'{zone.domain}.' if answer is not None else '.', '')
-        self._requests.labels(*where, 'tcp' if stream else 'udp', '1', query.type).inc()
+        counted = query.type if query.type in COUNTED_TYPES else 'other'
+        self._requests.labels(*where, 'tcp' if stream else 'udp', '1', counted).inc()
 
         def done(answer: bytes, plugin: str) -> None:
             self._responses.labels(*where, self._code(answer), plugin).inc()
@@ -107,11 +117,18 @@ class DnsServer:
 
         if answer is not None and not answer.alias:
             done(self._built(query, answer, stream=stream), 'kubernetes')
-        elif self._group is None or self._tasks >= FORWARDS_MAX:
+        elif self._group is None or not self._may_forward(client):
             done(self._messages.failure(query.message), 'forward')
         else:
-            self._tasks += 1
-            start(self._group, 'dns question', self._ask(data, query, answer, done, stream=stream))
+            task = start(self._group, 'dns question', self._ask(data, query, answer, done, stream=stream))
+            self._asking.add(task, client)
+            task.add_done_callback(self._asking.discard)
+
+    def _may_forward(self, client: str) -> bool:
+        if len(self._asking) >= FORWARDS_MAX and (evicted := self._asking.giving_way(client)):
+            self._asking.discard(evicted)
+            evicted.cancel()
+        return len(self._asking) < FORWARDS_MAX
 
     def _code(self, answer: bytes) -> str:
         return str(self._messages.code(answer))
@@ -131,18 +148,11 @@ class DnsServer:
         except Unanswered as e:
             log.info('question was not answered', name=query.name, type=query.type, err=str(e))
             found = None
-        finally:
-            self._tasks -= 1
         if answer is not None:
             records = answer.records + (self._messages.records(found) if found else ())
             done(self._built(query, Answer(records=records), stream=stream), 'kubernetes')
         else:
             done(found or self._messages.failure(query.message), 'forward')
-
-    def admit(self, by: int) -> bool:
-        """Count a TCP connection in (1) or out (-1). False: there is no room."""
-        self._connections += by
-        return self._connections <= CONNECTIONS_MAX
 
 
 class _Datagrams(asyncio.DatagramProtocol):
@@ -157,7 +167,7 @@ class _Datagrams(asyncio.DatagramProtocol):
             if not self._transport.is_closing():
                 self._transport.sendto(answer, addr)
 
-        self._server.handle_query(data, reply, stream=False)
+        self._server.handle_query(data, reply, addr[0], stream=False)
 
 
 class _Stream(asyncio.Protocol):
@@ -170,19 +180,30 @@ class _Stream(asyncio.Protocol):
         self._transport: asyncio.Transport = transport
         self._loop = asyncio.get_running_loop()
         self._timer = self._loop.call_later(IDLE_S, transport.abort)
-        if not self._server.admit(1):
-            transport.abort()
+        self._client, streams = (transport.get_extra_info('peername') or ('',))[0], self._server.streams
+        if len(streams) >= CONNECTIONS_MAX:
+            evicted = streams.giving_way(self._client) or self
+            streams.discard(evicted)
+            evicted._transport.abort()
+        if not transport.is_closing():
+            streams.add(self, self._client)
 
     def data_received(self, data: bytes) -> None:
         self._timer.cancel()
         self._timer = self._loop.call_later(IDLE_S, self._transport.abort)
         self._held += data
-        while len(self._held) >= 2:
-            end = 2 + int.from_bytes(self._held[:2])
-            if len(self._held) < end:
-                return
-            query, self._held = self._held[2:end], self._held[end:]
-            self._server.handle_query(query, self._reply, stream=True)
+        self._transport.pause_reading()
+        self._server.waiting.put(self._client, self)
+
+    def answer_one(self) -> None:
+        """Clients take turns, because one segment may hold thousands of questions."""
+        end = 2 + int.from_bytes(self._held[:2])
+        if len(self._held) < end or self._transport.is_closing():
+            self._transport.resume_reading()
+            return
+        query, self._held = self._held[2:end], self._held[end:]
+        self._server.waiting.put(self._client, self)
+        self._server.handle_query(query, self._reply, self._client, stream=True)
 
     def _reply(self, answer: bytes) -> None:
         if self._transport.is_closing():
@@ -193,4 +214,4 @@ class _Stream(asyncio.Protocol):
 
     def connection_lost(self, exc: Exception | None) -> None:
         self._timer.cancel()
-        self._server.admit(-1)
+        self._server.streams.discard(self)

@@ -9,6 +9,7 @@ from __future__ import annotations
 import ipaddress
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
+from itertools import islice
 from typing import Literal
 
 from kcore.meta.objects import Obj, key_of, labels_of, name_of, namespace_of
@@ -17,6 +18,8 @@ VERSION = '1.1.0'
 TTL_S = 5
 ALIASES_MAX = 8
 """CNAME records in one answer."""
+ADDRESSES_MAX, TARGETS_MAX = 4_000, 1_000
+"""A and SRV records in one answer. More would not fit into a message."""
 WEIGHT = 100
 REVERSE = 'in-addr.arpa'
 SERVICE_LABEL = 'kubernetes.io/service-name'
@@ -158,7 +161,7 @@ class Zone:
             return UNKNOWN
         if kind == 'SRV':
             target = self._name(service)
-            records = tuple(Record(name, 'SRV', f'0 {WEIGHT} {p["port"]} {target}.') for p in ports)
+            records = tuple(Record(name, 'SRV', f'0 {WEIGHT} {p["port"]} {target}.') for p in ports[:TARGETS_MAX])
             return Answer(records=records, extra=(Record(target, 'A', spec['clusterIP']),))
         return self._addresses(name, kind, [spec['clusterIP']])
 
@@ -189,11 +192,14 @@ class Zone:
         if not ready:
             return UNKNOWN
         if kind == 'SRV':
-            return self._targets(name, self._ports(service, None, hostname), service)
+            return self._targets(name, islice(self._ports(service, None, hostname), TARGETS_MAX), service)
         return self._addresses(name, kind, ready)
 
     def _headless(self, name: str, kind: str, service: Obj, port: tuple[str, str] | None) -> Answer:
-        found = list(self._ports(service, port, None))
+        if kind == 'SRV':
+            found = [*islice(self._ports(service, port, None), TARGETS_MAX)]
+        else:
+            found = [*islice(self._ports(service, port, None, each_max=1), ADDRESSES_MAX if kind == 'A' else 1)]
         if not found:
             return UNKNOWN
         if kind == 'SRV':
@@ -210,7 +216,7 @@ class Zone:
         return Answer(records=tuple(dict.fromkeys(records)), extra=tuple(dict.fromkeys(extra)))
 
     def _ports(
-        self, service: Obj, port: tuple[str, str] | None, hostname: str | None
+        self, service: Obj, port: tuple[str, str] | None, hostname: str | None, each_max: int = TARGETS_MAX
     ) -> Iterator[tuple[int, Endpoint]]:
         """Each port of each endpoint that is ready; 0 where a slice has none, as of a Service without ports."""
         for piece in self._pieces(service):
@@ -219,7 +225,7 @@ class Zone:
                 numbers = [0]
             for endpoint in _ready(piece):
                 if hostname in (None, endpoint.hostname):
-                    yield from ((number, endpoint) for number in numbers)
+                    yield from ((number, endpoint) for number in numbers[:each_max])
 
     def _endpoints(self, service: Obj) -> Iterator[Endpoint]:
         for piece in self._pieces(service):

@@ -5,7 +5,9 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
+import socket
 from collections.abc import AsyncIterator
+from dataclasses import replace
 from types import SimpleNamespace
 from typing import Any
 
@@ -25,6 +27,7 @@ from knode.dns import server as module
 from knode.dns.forward import Forwarder
 from knode.dns.server import DnsServer
 from knode.dns.zone import Answer, Record, Sources, Zone
+from tests.support.cost import steps
 from tests.support.waiting import until
 
 NET = f'127.{40 + os.getpid() % 20}.{os.getpid() // 20 % 250}'
@@ -63,7 +66,7 @@ class Outside(asyncio.DatagramProtocol):
 
     def __init__(self) -> None:
         self.asked: list[str] = []
-        self.silent = False
+        self.silent, self.ignored = False, 0
 
     def connection_made(self, transport: Any) -> None:
         self.transport = transport
@@ -80,6 +83,7 @@ class Outside(asyncio.DatagramProtocol):
         return response.to_wire()
 
     def datagram_received(self, data: bytes, addr: Any) -> None:
+        self.ignored += self.silent
         if not self.silent:
             self.transport.sendto(self.answer(data), addr)
 
@@ -279,3 +283,31 @@ def test_every_question_about_the_zone_has_an_answer_that_can_be_written(labels,
 def test_records_of_others_are_read_whatever_they_are():
     assert messages.records(b'nonsense') == ()
     assert Answer(records=(Record('a', 'A', '1.2.3.4'),)).code == 'NOERROR'
+
+
+async def test_a_zone_transfer_is_not_forwarded(world):
+    assert (await ask('example.com', 'AXFR')).rcode() == dns.rcode.REFUSED
+    assert not world.outside.asked
+
+
+async def test_a_client_that_has_all_forwarded_questions_gives_way_to_another(world, monkeypatch):
+    monkeypatch.setattr(module, 'FORWARDS_MAX', 2)
+    world.outside.silent = True
+    with socket.socket(type=socket.SOCK_DGRAM) as greedy:
+        greedy.bind((f'{NET}.203', 0))
+        for _ in range(2):
+            greedy.sendto(dns.message.make_query('example.com', 'A').to_wire(), (HOST, PORT))
+        await until(lambda: world.outside.ignored == 2)
+    world.outside.silent = False
+    assert addresses(await ask('example.com')) == ['93.184.216.34']
+
+
+@pytest.mark.parametrize('kind', ['A', 'SRV'])
+def test_the_cost_of_an_answer_is_linear_in_ports_and_endpoints(kind):
+    def cost(count):
+        ports = [{'name': f'p{n}', 'port': n + 1} for n in range(count if kind == 'A' else 1)]
+        zone = Zone(replace(SOURCES, slices=lambda key: [piece(count) | {'ports': ports}]), 'cluster.local', '')
+        query = messages.parse(dns.message.make_query('many.ns.svc.cluster.local', kind).to_wire())
+        return steps(lambda: messages.build(query, zone.answer(query.name, kind), zone.authority(), 65_535))
+
+    assert cost(240) < 5 * cost(60)
