@@ -6,9 +6,9 @@ from kapi.history.changes import Ref
 from kapi.history.reader import Reader
 from kapi.kinds.policy import poddisruptionbudget
 from kapi.kinds.storage import storageclass
-from kapi.why.findings import Finding, Findings, ago, counted, events_of
-from kcore.meta.gvk import PODS
-from kcore.meta.objects import Obj, condition_is, get_condition, labels_of, namespace_of, spec_of, status_of
+from kapi.why.findings import Finding, Findings, ago, counted, events_of, listed
+from kcore.meta.gvk import NODES, PERSISTENTVOLUMES, PODS
+from kcore.meta.objects import Obj, condition_is, get_condition, get_path, labels_of, namespace_of, spec_of, status_of
 from kcore.meta.selectors import from_label_selector
 
 BUDGETS = poddisruptionbudget.KIND.resource
@@ -48,7 +48,9 @@ async def node(reader: Reader, ref: Ref, obj: Obj) -> Findings:
 async def claim(reader: Reader, ref: Ref, obj: Obj) -> Findings:
     spec, phase = spec_of(obj), status_of(obj).get('phase')
     if phase == 'Bound':
-        yield Finding(ref, 'Bound', f'The claim is bound to volume {spec.get("volumeName")}.', severity='info')
+        yield await _stranded(reader, ref, spec.get('volumeName') or '') or Finding(
+            ref, 'Bound', f'The claim is bound to volume {spec.get("volumeName")}.', severity='info'
+        )
         return
     event: Obj = next(iter(await events_of(reader, obj)), {})
     name, details = spec.get('storageClassName'), [event.get('message')]
@@ -65,6 +67,27 @@ async def claim(reader: Reader, ref: Ref, obj: Obj) -> Findings:
     else:
         advice = ['Create a PersistentVolume with its class, size and access modes, or use a class with a provisioner.']
         yield Finding(ref, 'ClaimUnbound', f'Claim {ref.name} has no volume.', details, advice)
+
+
+async def _stranded(reader: Reader, ref: Ref, name: str) -> Finding | None:
+    """If no node has the volume of a bound claim. That takes the rights to read the volume and to list nodes."""
+    source = Ref(PERSISTENTVOLUMES, '', name)
+    volume = await reader.get(source) if await reader.allowed(source) and await reader.allowed(Ref(NODES)) else None
+    terms = get_path(volume or {}, 'spec.nodeAffinity.required.nodeSelectorTerms') or ()
+    rules = [[r for r in term.get('matchExpressions') or () if r['operator'] == 'In'] for term in terms]
+    if not rules or any(
+        all(labels_of(node).get(r['key']) in r['values'] for r in wanted)
+        for node in await reader.objects(NODES)
+        for wanted in rules
+    ):
+        return None
+    needs = [f'It needs a node with {r["key"]}={listed(r["values"])}.' for r in rules[0]]
+    advice = [
+        'To use the data, join that machine again, or copy its volume directory to a new machine and join that one.',
+        f'To give the data up for good, run `kctl delete {ref.args}` and delete the pods that use the claim.',
+    ]
+    message = f'The node that has the volume of claim {ref.name} is no longer in the cluster.'
+    return Finding(ref, 'VolumeNodeGone', message, needs, advice)
 
 
 async def budget(_: Reader, ref: Ref, obj: Obj) -> Findings:

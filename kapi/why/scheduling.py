@@ -28,7 +28,10 @@ _ADVICE = {
     'anti-affinity': 'A podAntiAffinity keeps pods apart. Add a node, run fewer replicas, or make the rule preferred.',
     'missing required label': 'Label the nodes with the topologyKey of the topologySpreadConstraints.',
     'topology spread': 'Raise maxSkew in topologySpreadConstraints, or set whenUnsatisfiable: ScheduleAnyway.',
-    'volume node affinity': 'A volume of the pod exists only on certain nodes. Let the pod run on one of them.',
+    'volume node affinity': (
+        'A volume of the pod exists only on certain nodes, and the pod has to run there. If such a node was removed, '
+        'join its machine again, or give the data up by deleting the claim and the pod.'
+    ),
     'persistent volumes to bind': 'Create a PersistentVolume that fits the claim, or use a class with a provisioner.',
     'free storage': 'Request less storage in the claim.',
     'no nodes available': 'The cluster has no nodes. `kctl cluster status` shows whether their agents run.',

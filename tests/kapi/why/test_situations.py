@@ -332,3 +332,19 @@ async def test_every_object_is_explained_and_a_custom_resource_may_have_any_shap
         root = 'apis' if '/' in ref['apiVersion'] else 'api'
         answer = await cluster.ask(f'why/{root}/{ref["apiVersion"]}/namespaces/default/{ref["resource"]}/{ref["name"]}')
         assert answer['state'] == 'ok', answer
+
+
+async def test_a_pod_whose_volume_was_on_a_removed_node_hears_how_to_get_it_back_or_give_it_up():
+    size = {'accessModes': ['ReadWriteOnce'], 'storageClassName': ''}
+    rule = {'key': 'kubernetes.io/hostname', 'operator': 'In', 'values': ['km3']}
+    affinity = {'required': {'nodeSelectorTerms': [{'matchExpressions': [rule]}]}}
+    volume = size | {'capacity': {'storage': '1Gi'}, 'local': {'path': '/data'}, 'nodeAffinity': affinity}
+    async with Stage() as stage:
+        await stage.set_up(
+            make('PersistentVolume', 'v', spec=volume),
+            make('PersistentVolumeClaim', 'data', spec=size | {'resources': {'requests': {'storage': '1Gi'}}}),
+            pod({'volumes': [{'name': 'v', 'persistentVolumeClaim': {'claimName': 'data'}}]}),
+        )
+        await stage.says(
+            'pod/x', 'is no longer in the cluster', 'hostname=km3', 'join that machine', 'give the data up'
+        )
