@@ -18,6 +18,8 @@ from kcore.meta.times import parse_duration
 
 YEARS = 5
 """A schedule without a time in so many years has none."""
+CHARS_MAX = 1_024
+"""Of a schedule. One that lists every value of every field has less than half of that."""
 _SECOND, _MINUTE, _HOUR, _DAY = (timedelta(seconds=s) for s in (1, 60, 3600, 86400))
 _ZONE = re.compile(r'(?:CRON_)?TZ=(\S*)\s+(.*)', re.DOTALL)
 _NUMBER = re.compile(r'[+-]?[0-9]+')
@@ -50,6 +52,8 @@ def parse(text: str, zone: tzinfo = UTC) -> Schedule:
     """Raises ValueError with upstream's words. A `TZ=` before the fields, as old objects have it, overrides `zone`."""
     if not text:
         raise ValueError('empty spec string')
+    if len(text) > CHARS_MAX:
+        raise ValueError(f'the schedule has {len(text)} characters, the limit is {CHARS_MAX}')
     if (prefix := _ZONE.fullmatch(text)) is not None:
         zone, text = load_zone(prefix[1]), prefix[2].strip()
     if text.startswith('@every '):

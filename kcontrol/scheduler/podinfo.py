@@ -34,11 +34,6 @@ class HostPort(NamedTuple):
     protocol: str
     port: int
 
-    def conflicts(self, other: HostPort) -> bool:
-        if (self.protocol, self.port) != (other.protocol, other.port):
-            return False
-        return not self.ip or not other.ip or self.ip == other.ip
-
 
 class PodInfo(NamedTuple):
     """Everything that scheduling needs to know of a pod. Identity is `uid`; two versions are two objects."""

@@ -16,8 +16,9 @@ from decimal import Decimal
 from kcore.meta import quantity
 from kcore.meta.objects import Obj
 from knode.errors import ContainerConfigError
-from knode.pods.expand import expand
+from knode.pods.expand import expand, within
 
+_POINTER_BYTES = 8
 _SUBSCRIPT = re.compile(r"metadata\.(labels|annotations)\['(.*)'\]")
 
 
@@ -60,23 +61,28 @@ def references(container: Obj) -> tuple[set[str], set[str]]:
 
 def environment(pod: Obj, container: Obj, facts: Downward, sources: Sources) -> dict[str, str]:
     """Raises ContainerConfigError in Kubernetes' words when something referred to is missing."""
-    links = (pod['spec'].get('enableServiceLinks')) is not False
-    known = dict(service_variables(sources.services, pod['metadata']['namespace'], links=links))
-    result: dict[str, str] = dict(known)
-    for source in container.get('envFrom') or ():
-        result.update(_from_source(pod, source, sources))
-    known |= result
-    for entry in container.get('env') or ():
-        name = entry['name']
-        value_from = entry.get('valueFrom')
-        if value_from:
-            value = _value_from(pod, container, value_from, facts, sources)
-            if value is None:
-                continue
-        else:
-            value = expand(entry.get('value') or '', known)
-        result[name] = known[name] = value
+    result: dict[str, str] = {}
+    size = 0
+    for name, value in _definitions(pod, container, facts, sources, result):
+        size += len(name) + len(value) + _POINTER_BYTES
+        within(size, "the container's environment variables, with those of Services,")
+        result[name] = value
     return result
+
+
+def _definitions(
+    pod: Obj, container: Obj, facts: Downward, sources: Sources, known: Mapping[str, str]
+) -> Iterator[tuple[str, str]]:
+    """known: the caller adds each definition before it takes the next."""
+    links = (pod['spec'].get('enableServiceLinks')) is not False
+    yield from service_variables(sources.services, pod['metadata']['namespace'], links=links)
+    for source in container.get('envFrom') or ():
+        yield from _from_source(pod, source, sources)
+    for entry in container.get('env') or ():
+        if not entry.get('valueFrom'):
+            yield entry['name'], expand(entry.get('value') or '', known)
+        elif (value := _value_from(pod, container, entry['valueFrom'], facts, sources)) is not None:
+            yield entry['name'], value
 
 
 def _from_source(pod: Obj, source: Obj, sources: Sources) -> Iterator[tuple[str, str]]:
@@ -88,15 +94,12 @@ def _from_source(pod: Obj, source: Obj, sources: Sources) -> Iterator[tuple[str,
         if ref.get('optional'):
             return
         raise ContainerConfigError(f'{kind} "{ref["name"]}" not found')
-    for key, value in sorted(_data(found, kind).items()):
-        yield f'{prefix}{key}', value
+    for key, value in sorted((found.get('data') or {}).items()):
+        yield f'{prefix}{key}', _text(value, kind)
 
 
-def _data(obj: Obj, kind: str) -> dict[str, str]:
-    data = obj.get('data') or {}
-    if kind == 'configmap':
-        return dict(data)
-    return {k: decode_secret(v).decode('utf-8', 'surrogateescape') for k, v in data.items()}
+def _text(value: str, kind: str) -> str:
+    return value if kind == 'configmap' else decode_secret(value).decode('utf-8', 'surrogateescape')
 
 
 def decode_secret(value: str) -> bytes:
@@ -120,13 +123,13 @@ def _value_from(pod: Obj, container: Obj, value_from: Obj, facts: Downward, sour
         if ref.get('optional'):
             return None
         raise ContainerConfigError(f'{kind} "{ref["name"]}" not found')
-    data = _data(found, kind)
+    data = found.get('data') or {}
     if ref['key'] not in data:
         if ref.get('optional'):
             return None
         where = f'{pod["metadata"]["namespace"]}/{ref["name"]}'
         raise ContainerConfigError(f"couldn't find key {ref['key']} in {shown} {where}")
-    return data[ref['key']]
+    return _text(data[ref['key']], kind)
 
 
 def field_value(pod: Obj, path: str, facts: Downward) -> str:

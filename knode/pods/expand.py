@@ -10,19 +10,40 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 
+from knode.errors import ContainerConfigError
+
+CHARS_MAX = 4 * 1024 * 1024
+"""Of a container's variables, and of its command. By default Linux starts a program with 2 MiB of both (execve(2))."""
 _REFERENCE = re.compile(r'\$(?:\$|\(([^)]*)\))')
 
 
 def names(text: str) -> list[str]:
     """The variables that `text` refers to."""
-    return [found[1] for found in _REFERENCE.finditer(text) if found[1] is not None]
+    return [found[1] for found in _REFERENCE.finditer(_split(text)[0]) if found[1] is not None]
 
 
-def expand(text: str, variables: Mapping[str, str]) -> str:
+def expand(text: str, variables: Mapping[str, str], limit: int = CHARS_MAX) -> str:
+    """Raises ContainerConfigError if the inserted values have more than `limit` characters."""
+    inserted = 0
+
     def replace(found: re.Match[str]) -> str:
-        name = found[1]
-        if name is None:
-            return '$'
-        return variables.get(name, found[0])
+        nonlocal inserted
+        value = '$' if found[1] is None else variables.get(found[1], found[0])
+        inserted += len(value)
+        within(inserted, 'the values of $(NAME) references', limit)
+        return value
 
-    return _REFERENCE.sub(replace, text)
+    head, tail = _split(text)
+    return _REFERENCE.sub(replace, head) + tail.replace('$$', '$')
+
+
+def within(size: int, what: str, limit: int = CHARS_MAX) -> None:
+    """Raises ContainerConfigError."""
+    if size > limit:
+        raise ContainerConfigError(f'{what} are longer than the limit of {limit} characters')
+
+
+def _split(text: str) -> tuple[str, str]:
+    """No reference ends after the last parenthesis. There each `$(` would search the rest of the text."""
+    end = text.rfind(')') + 1
+    return text[:end], text[end:]

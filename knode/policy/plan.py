@@ -25,6 +25,7 @@ class Policy:
         self.selector = selector_of(policy)
         self.groups: set[str] = set()
         """The policy has to be resolved again when the slices of one of these change."""
+        self._members: dict[Group, Ranges] = {}
         self._named_ingress: dict[tuple[str, str], list[Ranges]] = {}
         self.directions: dict[str, list[Permit]] = {
             direction: [p for rule in rules_of(policy, direction) for p in self._rule(direction, *rule)]
@@ -57,7 +58,9 @@ class Policy:
     def _addresses(self, peer: Obj) -> Iterable[tuple[int, int]]:
         if block := peer.get('ipBlock'):
             return _block(block)
-        return (span for piece in self._slices_of(Group.of(peer, self._namespace)) for span in _members(piece))
+        if (group := Group.of(peer, self._namespace)) not in self._members:
+            self._members[group] = merged(span for piece in self._slices_of(group) for span in _members(piece))
+        return self._members[group]
 
     def _slices_of(self, group: Group) -> Iterable[Obj]:
         self.groups.add(name := group.name)

@@ -103,3 +103,17 @@ def test_services_of_the_namespace_appear_as_variables(make_pod):
     assert got['MY_DB_SERVICE_HOST'] == '127.96.0.9'
     assert got['MY_DB_SERVICE_PORT_SQL'] == '5432'
     assert got['MY_DB_PORT_5432_TCP'] == 'tcp://127.96.0.9:5432'
+
+
+def test_variables_that_double_each_other_or_repeat_a_source_end_at_the_limit(make_pod):
+    doubling = [{'name': 'A', 'value': 'a'}, *[{'name': 'A', 'value': '$(A)$(A)'}] * 24]
+    with pytest.raises(ContainerConfigError, match='longer than the limit of 4194304 characters'):
+        env_of(make_pod, env=doubling)
+    sources = Sources(config_maps={'m': {'data': {'k': 'x' * 1_000_000}}})
+    with pytest.raises(ContainerConfigError, match='longer than the limit'):
+        env_of(make_pod, sources, envFrom=[{'prefix': f'p{n}', 'configMapRef': {'name': 'm'}} for n in range(5)])
+
+
+def test_references_that_never_close_are_not_searched_for_their_end():
+    """Each `$(` would scan the rest: an hour for this text."""
+    assert expand('$(A)$$' + '$(' * 700_000, {'A': 'a'}) == 'a$' + '$(' * 700_000

@@ -12,6 +12,9 @@ from kcore.meta.gvk import NETWORKPOLICIES
 from kcore.meta.objects import Obj
 from kcore.meta.peers import NAMED_PAIRS_MAX, named_pairs
 
+SELECTORS_MAX = 1_000
+"""Peers with selectors in one policy. Each becomes an EndpointSlice that all nodes watch."""
+
 
 class NetworkPolicyStrategy(BuiltinStrategy):
     def default(self, obj: Obj) -> None:
@@ -36,6 +39,8 @@ class NetworkPolicyStrategy(BuiltinStrategy):
                 _port(port)
             for peer in rule.each('from', 'to'):
                 _peer(peer)
+        if (count := _selectors(spec.value)) > max(SELECTORS_MAX, _selectors(spec.old or {})):
+            spec.forbidden(f'the rules have {count} peers with selectors, the limit is {SELECTORS_MAX}')
         egress = spec['egress']
         if (pairs := named_pairs(egress.value)) > NAMED_PAIRS_MAX and pairs > named_pairs(egress.old):
             egress.forbidden(f'the rules have {pairs} pairs of a peer and a named port, the limit is {NAMED_PAIRS_MAX}')
@@ -45,6 +50,11 @@ class NetworkPolicyStrategy(BuiltinStrategy):
         for block in (peer['ipBlock'] for peer in peers if 'ipBlock' in peer):
             for cidr in (block['cidr'], *block['except']):
                 warn_cidr(cidr)
+
+
+def _selectors(spec: Obj) -> int:
+    rules = (*(spec.get('ingress') or ()), *(spec.get('egress') or ()))
+    return sum('ipBlock' not in peer for rule in rules for peer in rule.get('from') or rule.get('to') or ())
 
 
 def _port(port: Field) -> None:

@@ -10,6 +10,7 @@ from kapi.kinds.podspec.annotated import check_pod_annotations, check_profiles_a
 from kapi.kinds.podspec.containers import check_containers
 from kapi.kinds.podspec.placement import check_affinity, check_spread, check_tolerations
 from kapi.kinds.podspec.security import check_os, check_pod_security
+from kapi.kinds.podspec.sizes import check_sizes
 from kapi.kinds.podspec.volumes import check_volumes
 from kapi.kinds.resources import check_overhead, check_resources
 from kapi.kinds.rules import check_annotations, check_labels
@@ -37,6 +38,7 @@ def check_pod_spec(spec: Field) -> None:
     check_containers(spec)
     if not spec:
         return
+    check_sizes(spec)
     check_pod_security(spec)
     for key in spec.value:
         if key in _CHECKS:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from typing import Any
 
 from kcore.meta.objects import (
@@ -42,27 +42,32 @@ def publishes_unready(service: Obj) -> bool:
     return bool(spec_of(service).get('publishNotReadyAddresses'))
 
 
-def ports_of(service: Obj, pod: Obj) -> tuple[Port, ...]:
-    """The service's ports as this pod has them; a port name that the pod lacks is left out."""
-    ports: list[Port] = []
-    for port in spec_of(service).get('ports') or ():
-        number = _target(port, pod)
-        if number is not None:
-            protocol = str(port.get('protocol') or 'TCP')
-            ports.append((str(port.get('name') or ''), number, protocol, str(port.get('appProtocol') or '')))
-    return tuple(ports)
+def by_ports(service: Obj, pods: Iterable[Obj]) -> dict[tuple[Port, ...], list[Obj]]:
+    """The pods, by the Service's ports as they have them; a port name that a pod lacks is left out."""
+    declared = spec_of(service).get('ports') or ()
+    names = {port['targetPort'] for port in declared if isinstance(port.get('targetPort'), str)}
+    alike: dict[frozenset[tuple[tuple[str, str], int]], list[Obj]] = {}
+    for pod in pods:
+        numbers: dict[tuple[str, str], int] = {}
+        for port in (p for c in (long_running(spec_of(pod)) if names else ()) for p in c.get('ports') or ()):
+            if port.get('name') in names:
+                numbers.setdefault((port['name'], _protocol(port)), int(port['containerPort']))
+        alike.setdefault(frozenset(numbers.items()), []).append(pod)
+    found: dict[tuple[Port, ...], list[Obj]] = {}
+    for named, members in alike.items():
+        found.setdefault((*_ports(declared, dict(named)),), []).extend(members)
+    return found
 
 
-def _target(port: Obj, pod: Obj) -> int | None:
-    target = port.get('targetPort') or port.get('port')
-    if isinstance(target, int):
-        return target
-    for container in long_running(spec_of(pod)):
-        for declared in container.get('ports') or ():
-            same = (declared.get('protocol') or 'TCP') == (port.get('protocol') or 'TCP')
-            if declared.get('name') == target and same:
-                return int(declared['containerPort'])
-    return None
+def _ports(declared: Iterable[Obj], named: dict[tuple[str, str], int]) -> Iterator[Port]:
+    for port in declared:
+        target = port.get('targetPort') or port['port']
+        if (number := target if isinstance(target, int) else named.get((target, _protocol(port)))) is not None:
+            yield str(port.get('name') or ''), number, _protocol(port), str(port.get('appProtocol') or '')
+
+
+def _protocol(port: Obj) -> str:
+    return str(port.get('protocol') or 'TCP')
 
 
 def address_of(pod: Obj, service: Obj) -> Obj:
@@ -87,8 +92,7 @@ def hostname_of(pod: Obj, service: Obj) -> str:
 
 def subsets(service: Obj, pods: Iterable[Obj]) -> tuple[list[Obj], bool]:
     """(subsets in canonical order, whether addresses had to be cut off). Source: pkg/api/v1/endpoints/util.go."""
-    # Pods of a node's own network share its address: only the uid tells their order.
-    fit = sorted((p for p in pods if eligible(p, service)), key=lambda p: (str(p['status']['podIP']), uid_of(p)))
+    fit = [pod for pod in pods if eligible(pod, service)]
     found = [_subset(service, ports, members) for ports, members in _groups(service, fit) if members]
     truncated = _cut(found)
     return [s for s in found if s.keys() & {*_FIELDS}], truncated
@@ -98,19 +102,21 @@ def _groups(service: Obj, pods: list[Obj]) -> list[tuple[list[Port], list[Obj]]]
     """Ports that the same pods offer, with these; of a service without ports all pods."""
     if not spec_of(service).get('ports'):
         return [([], pods)]
-    offered: dict[Port, list[Obj]] = {}
-    for pod in pods:
-        for port in ports_of(service, pod):
-            offered.setdefault(port, []).append(pod)
-    shared: dict[tuple[str, ...], tuple[list[Port], list[Obj]]] = {}
-    for port, members in sorted(offered.items(), key=lambda item: item[0]):
-        shared.setdefault(tuple(map(uid_of, members)), ([], members))[0].append(port)
-    return [*shared.values()]
+    groups = [*by_ports(service, pods).items()]
+    offered: dict[Port, list[int]] = {}
+    for number, (ports, _) in enumerate(groups):
+        for port in ports:
+            offered.setdefault(port, []).append(number)
+    shared: dict[tuple[int, ...], list[Port]] = {}
+    for port, numbers in sorted(offered.items()):
+        shared.setdefault(tuple(numbers), []).append(port)
+    return [(ports, [pod for n in numbers for pod in groups[n][1]]) for numbers, ports in shared.items()]
 
 
 def _subset(service: Obj, ports: list[Port], pods: list[Obj]) -> Obj:
     subset: Obj = {}
-    for pod in pods:
+    # Pods of a node's own network share its address: only the uid tells their order.
+    for pod in sorted(pods, key=lambda p: (str(p['status']['podIP']), uid_of(p))):
         field = 'addresses' if is_pod_ready(pod) or publishes_unready(service) else 'notReadyAddresses'
         subset.setdefault(field, []).append(address_of(pod, service))
     return subset | ({'ports': [_port(p) for p in ports]} if ports else {})

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import dataclass
 
-from kcontrol.controllers.endpoints.plan import Port, hostname_of, ports_of, publishes_unready
+from kcontrol.controllers.endpoints.plan import Port, by_ports, hostname_of, publishes_unready
 from kcore.meta.gvk import SERVICES
 from kcore.meta.objects import (
     Obj,
@@ -70,12 +70,13 @@ def plan(service: Obj, pods: Iterable[Obj], slices: Iterable[Obj], zones: dict[s
 
     A Service that is being deleted gets no new slices, as in k8s.io/endpointslice (`finalize`).
     """
-    wanted: dict[tuple[Port, ...], dict[str, Obj]] = {}
-    for pod in sorted(pods, key=name_of):
-        if not status_of(pod).get('podIP') or is_pod_finished(pod):
-            continue
-        zone = zones.get(str(spec_of(pod).get('nodeName') or ''), '')
-        wanted.setdefault(ports_of(service, pod), {})[uid_of(pod)] = endpoint(pod, service, zone)
+    addressed = (pod for pod in sorted(pods, key=name_of) if status_of(pod).get('podIP') and not is_pod_finished(pod))
+    wanted = {
+        ports: {
+            uid_of(pod): endpoint(pod, service, zones.get(spec_of(pod).get('nodeName') or '', '')) for pod in members
+        }
+        for ports, members in by_ports(service, addressed).items()
+    }
     if not wanted:
         wanted = {(): {}}  # a service without pods still has one, empty, slice
     present: dict[tuple[Port, ...], list[Obj]] = {}

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 
 from kcore.meta.objects import Obj, annotations_of
 
@@ -10,13 +10,16 @@ INDEX = 'batch.kubernetes.io/job-completion-index'
 
 
 def parse(text: str | None) -> set[int]:
+    """Only for what has happened: the ranges of a spec may hold billions."""
+    return {index for span in spans(text) for index in span}
+
+
+def spans(text: str | None) -> Iterator[range]:
     """Unreadable parts are skipped: a status must never stop a Job."""
-    found: set[int] = set()
     for part in (text or '').split(','):
         first, _, last = part.partition('-')
         if first.isdigit() and (last or first).isdigit():
-            found.update(range(int(first), int(last or first) + 1))
-    return found
+            yield range(int(first), int(last or first) + 1)
 
 
 def show(indexes: Iterable[int]) -> str:

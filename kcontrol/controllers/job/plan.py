@@ -8,9 +8,10 @@ Source: pkg/controller/job/job_controller.go (syncJob, trackJobStatusAndRemoveFi
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import datetime
+from itertools import islice
 from typing import Any
 
 from kcontrol.controllers.job.indexes import index_of, parse, show
@@ -204,7 +205,8 @@ def _shown(counted: Tally) -> Obj:
 def _count_stopped(job: Obj, counted: Tally, active: Sequence[Obj]) -> None:
     """Pods that run when their Job fails have failed with it."""
     known = counted.uncounted['failed']
-    known += [uid_of(p) for p in active if tracked(p) and uid_of(p) not in known and action_of(job, p)[0] != 'Ignore']
+    seen = set(known)
+    known += [uid_of(p) for p in active if tracked(p) and uid_of(p) not in seen and action_of(job, p)[0] != 'Ignore']
 
 
 def _failure(job: Obj, counted: Tally, running: Sequence[Obj], now: datetime) -> Verdict | None:
@@ -305,7 +307,7 @@ def _carry_on(
         return replace(base, recheck_s=_sooner(pause or None, deadline))
     create: tuple[int | None, ...] = (None,) * min(missing, CREATE_MAX)
     if indexed(job):
-        create = tuple(free_indexes(job, counted.completed, active)[: min(missing, CREATE_MAX)])
+        create = tuple(islice(free_indexes(job, counted.completed, active), len(create)))
     return replace(base, create=create)
 
 
@@ -327,7 +329,8 @@ def _by_index(
     ended = waiting(job, [p for p in everything if tracked(p) and failed(job, p)], over, active)
     held = {uid_of(p) for p in ended.values()}
     pauses = {i: pause_s(job, p, now) for i, p in ended.items()}
-    ready = [i for i in free_indexes(job, over, active) if pauses.get(i, 0.0) <= 0][: max(0, min(missing, CREATE_MAX))]
+    free = (i for i in free_indexes(job, over, active) if pauses.get(i, 0.0) <= 0)
+    ready = [*islice(free, max(0, min(missing, CREATE_MAX)))]
     deadline = _deadline_left_s(job, now)
     return {
         'release': tuple(p for p in counted.release if uid_of(p) not in held),
@@ -351,10 +354,10 @@ def _wanted(job: Obj, counted: Tally, active: Sequence[Obj]) -> int:
     return min(parallelism, max(0, _goal(job) - done - len(counted.failed_indexes)))
 
 
-def free_indexes(job: Obj, completed: set[int], active: Iterable[Obj]) -> list[int]:
+def free_indexes(job: Obj, completed: set[int], active: Iterable[Obj]) -> Iterator[int]:
     """Indexes that neither succeeded nor have a pod, the lowest first."""
     taken = completed | {i for p in active if (i := index_of(p)) is not None}
-    return [i for i in range(_goal(job)) if i not in taken]
+    return (i for i in range(_goal(job)) if i not in taken)
 
 
 def backoff_left_s(pods: Iterable[Obj], now: datetime) -> float:

@@ -5,9 +5,10 @@ Source: pkg/controller/job/pod_failure_policy.go, success_policy.go.
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from typing import Literal
 
-from kcontrol.controllers.job.indexes import parse
+from kcontrol.controllers.job.indexes import spans
 from kcore.meta.objects import Obj, key_of, spec_of, status_of
 
 Action = Literal['Count', 'Ignore', 'FailJob', 'FailIndex']
@@ -57,10 +58,12 @@ def _condition_match(rule: Obj, pod: Obj, number: int) -> str:
 def success_rule(job: Obj, completed: set[int]) -> str:
     """The message of the first success rule that the completed indexes satisfy, '' when none is."""
     policy = spec_of(job).get('successPolicy') or {}
+    done = sorted(completed) if policy else []
     for number, rule in enumerate(policy.get('rules') or ()):
         wanted, count = rule.get('succeededIndexes'), rule.get('succeededCount')
-        among = completed & parse(wanted) if wanted else completed
-        enough = len(among) >= int(count) if count is not None else wanted is not None and among == parse(wanted)
+        ranges = [*spans(wanted)]
+        among = sum(bisect_left(done, r.stop) - bisect_left(done, r.start) for r in ranges) if wanted else len(done)
+        enough = among >= int(count) if count is not None else wanted is not None and among == sum(map(len, ranges))
         if enough:
             return f'Matched rules at index {number}'
     return ''

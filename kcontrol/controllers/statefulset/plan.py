@@ -16,6 +16,9 @@ from kcontrol.controllers.replicaset.plan import available_in_s, next_available_
 from kcontrol.controllers.statefulset.identity import ordinal_of, revision_of, start_of, wanted
 from kcore.meta.objects import Obj, deleting, is_pod_finished, is_pod_ready, status_of
 
+CREATE_MAX = 500
+"""Pods created in one pass."""
+
 
 @dataclass(frozen=True, slots=True)
 class Create:
@@ -78,6 +81,8 @@ def plan(view: View) -> Plan:
     delete: list[Obj] = []
     for ordinal in wanted(view.owner):
         pod = view.pods.get(ordinal)
+        if len(create) == CREATE_MAX:
+            break
         if pod is None:
             create.append(Create(ordinal, _from_current(view, ordinal)))
         elif is_pod_finished(pod) and not deleting(pod):

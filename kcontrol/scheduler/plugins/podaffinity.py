@@ -58,7 +58,7 @@ def check_pods(pod: PodInfo, cache: Cache) -> Filter | None:
     if not required and not held:
         return None
     table, wanted = cache.table, [term for term in required if not term.repels]
-    together = [_selected(wanted, term.topology_key, cache) for term in wanted]
+    together = [_selected(wanted, key, cache) for key in dict.fromkeys(term.topology_key for term in wanted)]
     apart = [(BAD_COMPANY, _selected([term], term.topology_key, cache)) for term in required if term.repels]
     apart += [(UNWANTED, _Presence(tally, partial(_holds, term), term.topology_key, cache)) for term, tally in held]
     own_kind = all(_selects(term, pod, cache) for term in wanted)

@@ -2,32 +2,45 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 
 from kcontrol.scheduler.cache import Cache
 from kcontrol.scheduler.framework import Filter, Happening, Plugin, Rejection, always
 from kcontrol.scheduler.podinfo import HostPort, PodInfo
 
 REJECTED = Rejection(("node(s) didn't have free ports for the requested pod ports",))
+Addresses = dict[tuple[str, int], set[str]]
+"""By protocol and port."""
 
 
 def check_ports(pod: PodInfo, cache: Cache) -> Filter | None:
     if not pod.ports:
         return None
-    taken = 0
-    for _, protocol, port in pod.ports:
-        for addresses, nodes in cache.table.ports.by_value((protocol, port)).items():
-            if _collides(pod, (HostPort(ip, protocol, port) for ip in addresses)):
+    taken, wanted = 0, _by_number(pod.ports)
+    for number, own in wanted.items():
+        for addresses, nodes in cache.table.ports.by_value(number).items():
+            if any(_overlaps(own, ip) for ip in addresses):
                 taken |= nodes
-    return Filter({REJECTED: taken}, lambda node: REJECTED if _collides(pod, node.ports) else None)
+    return Filter({REJECTED: taken}, lambda node: REJECTED if _collides(wanted, node.ports) else None)
 
 
-def _collides(pod: PodInfo, ports: Iterable[HostPort]) -> bool:
-    return any(wanted.conflicts(used) for used in ports for wanted in pod.ports)
+def _by_number(ports: Iterable[HostPort]) -> Addresses:
+    found: Addresses = {}
+    for ip, protocol, port in ports:
+        found.setdefault((protocol, port), set()).add(ip)
+    return found
+
+
+def _overlaps(addresses: Collection[str], ip: str) -> bool:
+    return bool(addresses) and (not ip or '' in addresses or ip in addresses)
+
+
+def _collides(wanted: Addresses, ports: Iterable[HostPort]) -> bool:
+    return any(_overlaps(wanted.get((protocol, port), ()), ip) for ip, protocol, port in ports)
 
 
 def _freed_a_port(pod: PodInfo, other: PodInfo, _cache: Cache) -> bool:
-    return _collides(pod, other.ports)
+    return bool(other.ports) and _collides(_by_number(pod.ports), other.ports)
 
 
 PLUGIN = Plugin('NodePorts', check_ports, hints={Happening.NODE_ADD: always, Happening.POD_DELETE: _freed_a_port})

@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
 
 from kcore.meta.objects import Obj
 from knode.errors import RunError
 from knode.images.catalogue import Image
 from knode.pods.environment import environment, references
-from knode.pods.expand import expand
+from knode.pods.expand import expand, within
 from knode.pods.host import Host
 from knode.pods.state import PodState
 from knode.pods.steps.step import Container, Described
@@ -27,10 +27,17 @@ class Command:
         return replace(spec, env={**spec.env, **env}, argv=arguments(c, container.image, env)), ()
 
 
+def _expanded(words: Iterable[str], env: Mapping[str, str]) -> Iterator[str]:
+    size = 0
+    for word in (expand(word, env) for word in words):
+        size += len(word)
+        within(size, "the container's arguments")
+        yield word
+
+
 def arguments(c: Obj, image: Image, env: Mapping[str, str]) -> list[str]:
     """Raises RunError when neither the pod nor the image names a command."""
-    command = [expand(a, env) for a in c.get('command') or ()]
-    args = [expand(a, env) for a in c.get('args') or ()]
+    command, args = ([*_expanded(c.get(key) or (), env)] for key in ('command', 'args'))
     argv = command + args if command else [*image.entrypoint, *(args or image.cmd)]
     if not argv:
         raise RunError('no command specified')

@@ -71,7 +71,7 @@ def sub_path(m: Obj, env: Mapping[str, str]) -> str:
         missing = sorted({n for n in names(expression) if not env.get(n)})
         if missing:
             raise ContainerConfigError(f'missing value for {", ".join(missing)}')
-        sub = expand(expression, env)
+        sub = expand(expression, env, limit=4096)  # PATH_MAX
     else:
         sub = m.get('subPath') or ''
     if sub.startswith('/'):

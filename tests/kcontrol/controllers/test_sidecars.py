@@ -1,6 +1,6 @@
 """Controllers count sidecars and init containers wherever Kubernetes does."""
 
-from kcontrol.controllers.endpoints.plan import ports_of
+from kcontrol.controllers.endpoints.plan import by_ports
 from kcontrol.controllers.job.perindex import ended_at
 from kcontrol.controllers.replicaset.plan import rank_victims
 from kcore.meta.times import format_time
@@ -17,8 +17,8 @@ def pod(uid: str, restart: str | None = 'Always', **status) -> dict:
 
 def test_a_service_finds_a_named_port_on_a_sidecar_but_not_on_an_init_container():
     service = {'spec': {'ports': [{'port': 80, 'targetPort': 'proxy'}]}}
-    assert ports_of(service, pod('a')) == (('', 15001, 'TCP', ''),)
-    assert ports_of(service, pod('a', restart=None)) == ()
+    assert [*by_ports(service, [pod('a')])] == [(('', 15001, 'TCP', ''),)]
+    assert [*by_ports(service, [pod('a', restart=None)])] == [()]
 
 
 def test_scaling_down_removes_the_pod_whose_sidecar_restarts(now):
