@@ -214,7 +214,7 @@ class Agent:
             rows = table(self._drivers[DEFAULT].capabilities, self._images.refusal, self._env.disk)
             keeper.annotations[CAPABILITIES] = encoded(rows)
             images = ImageHandlers(self._images, self._images_in_use).routes() if self._images.registry else ()
-            await server.start(*images, *self._logs.routes)
+            await server.start(*images, *self._logs.routes, *self._volumes.routes)
             keeper.port = server.port
             log.info('agent serves', node=config.name, address=keeper.address, port=server.port)
             if self._network is not None:

@@ -20,6 +20,8 @@ from kcore.meta.localvolumes import CAPACITY, LOCALVOLUMES, STORE, shown
 from kcore.meta.objects import Obj, name_of, status_of
 from kcore.tasks import start_restarting
 from knode.config import NodeConfig
+from knode.storage.handlers import VolumeHandlers
+from knode.storage.operations import SCRATCH
 from knode.storage.store import Call, Store, perform
 
 log = structlog.get_logger('knode.storage')
@@ -36,6 +38,7 @@ class VolumeKeeper:
         self._announce = announce
         self._config, self._client, self._env = config, client, client.env
         self.store = Store((config.volume_dir or config.data_dir / 'persistent-volumes').absolute())
+        self.routes = VolumeHandlers(self.store, self._env).routes()
         self._id = ''
         self._queue: WorkQueue[str] = WorkQueue(self._env, base_s=RETRY_BASE_S, cap_s=RETRY_CAP_S)
         self._informer = Informer(
@@ -108,6 +111,8 @@ class VolumeKeeper:
         took_s = 0.0
         while True:
             await routine.sleep(max(self._config.volume_stats_period_s, took_s * PAUSE_FACTOR))
+            if self._env.disk.listdir(self.store.root / SCRATCH):
+                await perform(('sweep', str(self.store.root)))
             volumes = [v for v in self._informer.store.list() if self._is_measured(v)]
             calls = [('measure', self.store.home(name_of(v))) for v in volumes]
             began = self._env.clock.monotonic()

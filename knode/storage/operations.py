@@ -10,16 +10,21 @@ import contextlib
 import errno
 import fcntl
 import os
+import tempfile
 from collections.abc import Iterator
 from typing import Any
 
 from knode.images.layers.overlay import sync
 from knode.images.layers.tree import remove
-from knode.storage import quota, trees
+from knode.storage import archive, quota, trees
 
 DATA, DRAFT = 'data', 'draft'
 COPY_ATTEMPTS = 3
 """A copy is repeated if its source changed meanwhile. The last one is kept, and reported as torn."""
+SCRATCH = '.scratch'
+"""The directory of a store for copies that are being sent or received."""
+FREE_SHARE_MIN = 0.2
+"""Of the disk, after a copy for a backup. With less, the node would soon remove images and evict pods."""
 Status = dict[str, Any]
 
 
@@ -64,6 +69,75 @@ def _copy(source: str, draft: str) -> bool:
             if trees.fingerprint(data) == before:
                 return False
     return True
+
+
+def export(home: str, snapshot: bool, fd: int) -> Status:
+    """Write a volume's archive. A copy is quicker than the network and can be repeated, so one is made if it fits."""
+    data, disk = f'{home}/{DATA}', os.statvfs(store := os.path.dirname(home))
+    with _locked(home, fcntl.LOCK_SH), os.fdopen(fd, 'wb') as out:
+        room = (disk.f_bavail - disk.f_blocks * FREE_SHARE_MIN) * disk.f_frsize
+        if not snapshot and (trees.used_bytes(data) < room or trees.has_reflinks(store)):
+            with contextlib.ExitStack() as stack:
+                try:
+                    torn = _copy(home, draft := f'{stack.enter_context(_scratch(store))}/{DRAFT}')
+                except OSError as e:
+                    if e.errno not in (errno.ENOSPC, errno.EDQUOT, errno.ENAMETOOLONG):  # these concern only a copy
+                        raise
+                else:
+                    archive.pack(draft, out)
+                    return {'torn': torn}
+        before = trees.fingerprint(data)
+        archive.pack(data, out)
+        return {'torn': trees.fingerprint(data) != before}
+
+
+def unpack(home: str, size: int, fd: int) -> Status:
+    """Make a new home from an archive."""
+    os.mkdir(home, 0o700)
+    with trees.opened(home) as directory, os.fdopen(fd, 'rb') as source:
+        quota.start_project(directory)
+        disowned = archive.unpack(source, f'{home}/{DATA}')
+        quota.limit(directory, size)
+        sync(directory)
+    return {'disowned': disowned}
+
+
+def replace(home: str, size: int, aside: str, fd: int) -> Status:
+    """Give a volume the data of an archive, once that has arrived whole."""
+    with _scratch(os.path.dirname(home)) as scratch:
+        return unpack(new := f'{scratch}/{DRAFT}', size, fd) | put_in_place(new, home, aside)
+
+
+def put_in_place(new: str, home: str, aside: str) -> Status:
+    """Make `new` the volume's home. An existing one becomes `aside`."""
+    if kept := os.path.lexists(home):
+        os.makedirs(os.path.dirname(aside), 0o700, exist_ok=True)
+        with _locked(home, fcntl.LOCK_EX):
+            os.rename(home, aside)
+    os.rename(new, home)
+    with trees.opened(home) as fd:
+        sync(fd)
+    return {'kept': aside if kept else ''}
+
+
+def sweep(store: str) -> Status:
+    """Remove the copies of transfers that were killed, unless a transfer runs."""
+    with contextlib.suppress(BlockingIOError), _locked(f'{store}/{SCRATCH}', fcntl.LOCK_EX | fcntl.LOCK_NB) as fd:
+        for name in os.listdir(fd):
+            remove(f'{store}/{SCRATCH}/{name}')
+    return {}
+
+
+@contextlib.contextmanager
+def _scratch(store: str) -> Iterator[str]:
+    os.makedirs(f'{store}/{SCRATCH}', 0o700, exist_ok=True)
+    sweep(store)
+    with _locked(f'{store}/{SCRATCH}', fcntl.LOCK_SH):
+        own = tempfile.mkdtemp(dir=f'{store}/{SCRATCH}')
+        try:
+            yield own
+        finally:
+            remove(own)
 
 
 def resize(home: str, size: int) -> Status:

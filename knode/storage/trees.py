@@ -36,6 +36,15 @@ class Entry(NamedTuple):
         return f'/proc/self/fd/{self.fd}'
 
 
+class Attributes(NamedTuple):
+    mode: int
+    uid: int
+    gid: int
+    atime_ns: int
+    mtime_ns: int
+    extended: dict[str, bytes]
+
+
 def walk(name: str, parent: int | None = None, path: str = '.') -> Iterator[Entry]:
     """All files of a tree, each directory after its content. Files that vanish meanwhile are left out."""
     if path.count('/') > DEPTH_MAX:
@@ -79,7 +88,7 @@ def copy(root: str, target: str) -> None:
             os.mkfifo(new)
         elif not stat.S_ISDIR(mode):
             continue
-        _copy_attributes(entry, new)
+        set_attributes(new, attributes_of(entry))
 
 
 def has_reflinks(directory: str) -> bool:
@@ -95,26 +104,46 @@ def _copy_content(old: str, new: str) -> None:
         with contextlib.suppress(OSError):  # this file system has no reflinks
             fcntl.ioctl(target, FICLONE, source)
             return
-        size, at = os.fstat(source).st_size, 0
-        with _ignoring(errno.ENXIO):  # the rest is a hole
-            while (at := os.lseek(source, at, os.SEEK_DATA)) < size:
-                count = min(os.lseek(source, at, os.SEEK_HOLE) - at, CHUNK_BYTES)
-                os.lseek(target, at, os.SEEK_SET)
-                at += os.sendfile(target, source, at, count)
+        size = os.fstat(source).st_size
+        for begin, count in extents(source, size, CHUNK_BYTES):
+            at = os.lseek(target, begin, os.SEEK_SET)
+            while at < begin + count and (sent := os.sendfile(target, source, at, begin + count - at)):
+                at += sent
         os.ftruncate(target, size)
 
 
-def _copy_attributes(entry: Entry, new: str) -> None:
-    old = entry.stat
-    with _ignoring(errno.EINVAL, errno.EPERM):  # an owner that this user cannot give
-        os.chown(new, old.st_uid, old.st_gid, follow_symlinks=False)
-    if not stat.S_ISLNK(old.st_mode):
-        with _ignoring(errno.ENOTSUP):
-            for name in os.listxattr(entry.pinned):
-                with _ignoring(errno.EPERM, errno.EACCES, errno.ENODATA):
-                    os.setxattr(new, name, os.getxattr(entry.pinned, name))
-        os.chmod(new, stat.S_IMODE(old.st_mode))
-    os.utime(new, ns=(old.st_atime_ns, old.st_mtime_ns), follow_symlinks=False)
+def extents(fd: int, size: int, bytes_max: int) -> Iterator[tuple[int, int]]:
+    """Offsets and lengths of what is not a hole in a file's first `size` bytes."""
+    at = 0
+    with _ignoring(errno.ENXIO):  # the rest is a hole
+        while (at := os.lseek(fd, at, os.SEEK_DATA)) < size:
+            end = min(os.lseek(fd, at, os.SEEK_HOLE), size)
+            yield from ((begin, min(bytes_max, end - begin)) for begin in range(at, end, bytes_max))
+            at = end
+
+
+def attributes_of(entry: Entry) -> Attributes:
+    s, extended = entry.stat, {}
+    with _ignoring(errno.ENOTSUP):
+        for name in () if stat.S_ISLNK(s.st_mode) else os.listxattr(entry.pinned):
+            with _ignoring(errno.EPERM, errno.EACCES, errno.ENODATA):
+                extended[name] = os.getxattr(entry.pinned, name)
+    return Attributes(s.st_mode, s.st_uid, s.st_gid, s.st_atime_ns, s.st_mtime_ns, extended)
+
+
+def set_attributes(new: str, wanted: Attributes) -> bool:
+    """Returns False if this user cannot give the file that owner."""
+    owned = False
+    with _ignoring(errno.EINVAL, errno.EPERM):
+        os.chown(new, wanted.uid, wanted.gid, follow_symlinks=False)
+        owned = True
+    if not stat.S_ISLNK(wanted.mode):
+        for name, value in wanted.extended.items():
+            with _ignoring(errno.ENOTSUP, errno.EPERM, errno.EACCES, errno.EINVAL):  # EINVAL: an ACL's unknown user
+                os.setxattr(new, name, value)
+        os.chmod(new, stat.S_IMODE(wanted.mode))
+    os.utime(new, ns=(wanted.atime_ns, wanted.mtime_ns), follow_symlinks=False)
+    return owned
 
 
 def give_to_group(root: str, gid: int, *, always: bool) -> None:
