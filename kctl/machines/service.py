@@ -2,21 +2,28 @@
 
 from __future__ import annotations
 
+import asyncio
 import os
 import re
+import shlex
 import subprocess
 import sys
+from collections.abc import Mapping
 from pathlib import Path
 
 from kcore.env import Env
 from kctl.local import clusters, hints
 from kctl.local.layout import ClusterError, MachineLayout
+from kctl.machines import variables
 
 NAME = 'kubeling.service'
 BOOTED = Path('/run/systemd/system')
 """Exists if systemd is the init system. Source: sd_booted(3)."""
-VARIABLES = re.compile(r'K(STORE|API|CONTROL|NODE)_\w+|(?i:(https?|no)_proxy)')
-"""Copied from the installing shell into a private file: they may hold passwords, and every user can read a unit."""
+START_S, POLL_S = 60.0, 0.25
+SETTLED_S = 3.0
+"""A machine that runs this long has passed the checks of its start."""
+EXIT_EXEC = 203
+"""systemd could not execute the program. Source: systemd.exec(5), "Process exit codes"."""
 UNIT = """[Unit]
 Description=Kubeling
 Wants=network-online.target
@@ -27,6 +34,8 @@ After=network-online.target time-sync.target
 {settings}
 Restart=on-failure
 RestartSec=5
+# A server that has given way to a recovered one.
+RestartPreventExitStatus=3
 # The supervisor stops components and pods in order. If it crashes, the pods keep running.
 KillMode=process
 OOMPolicy=continue
@@ -60,6 +69,8 @@ def unit(layout: MachineLayout, *, user: bool) -> str:
         'Environment=' + _quoted(f'PATH={os.environ.get("PATH", os.defpath)}'),
         'EnvironmentFile=-' + str(_variables_file(user=user)).replace('%', '%%'),
     ]
+    if re.fullmatch(r'[^\n]*[^\s\\]', directory := os.getcwd()):  # for relative paths in variables; it has no quoting
+        settings.append('WorkingDirectory=-' + directory.replace('%', '%%'))
     if not user:
         settings.append(f'User={layout.data.stat().st_uid}')
     target = 'default.target' if user else 'multi-user.target'
@@ -75,30 +86,39 @@ def _variables_file(*, user: bool) -> Path:
     return _file(user=user).with_suffix('.env')
 
 
-def _variables() -> bytes:
-    escaped = {k: re.sub(r'["\\`$]', r'\\\g<0>', v) for k, v in os.environ.items() if VARIABLES.fullmatch(k)}
-    return ''.join(f'{k}="{v}"\n' for k, v in sorted(escaped.items())).encode()
+def _assignments(kept: Mapping[str, str]) -> bytes:
+    """They go into a private file: they may hold passwords, and every user can read a unit."""
+    escaped = {name: re.sub(r'["\\`$]', r'\\\g<0>', value) for name, value in kept.items()}
+    return os.fsencode(''.join(f'{name}="{value}"\n' for name, value in escaped.items()))
 
 
-def _systemctl(*words: str, user: bool) -> None:
-    program = ['systemctl', *(['--user'] if user else []), *words]
-    done = subprocess.run(program, capture_output=True, text=True, check=False)  # noqa: S603 — constant words
+def _run(program: str, *words: str, user: bool) -> subprocess.CompletedProcess[str]:
+    argv = [program, *(['--user'] if user else []), *words]
+    return subprocess.run(argv, stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False)  # noqa: S603
+
+
+def _systemctl(*words: str, user: bool) -> str:
+    done = _run('systemctl', *words, user=user)
     if done.returncode:
-        raise ClusterError(f'`{" ".join(program)}` failed: {done.stderr.strip()}')
+        raise ClusterError(f'`{" ".join(done.args)}` failed: {done.stderr.strip()}')
+    return done.stdout
 
 
 def install(layout: MachineLayout, env: Env, *, user: bool) -> str:
     """Returns what was done and what is left to do. Raises ClusterError, OSError."""
-    file, systemctl = _file(user=user), 'systemctl --user' if user else 'systemctl'
+    file, systemctl, kept = _file(user=user), 'systemctl --user' if user else 'systemctl', variables.kept()
     env.disk.mkdir(file.parent, 0o755)
-    env.disk.replace(_variables_file(user=user), _variables(), 0o600)
-    env.disk.replace(file, unit(layout, user=user).encode(), 0o644)
+    env.disk.replace(_variables_file(user=user), _assignments(kept), 0o600)
+    env.disk.replace(file, os.fsencode(unit(layout, user=user)), 0o644)
+    keeps = f'It keeps these variables of this shell: {", ".join(["PATH", *kept])}.'
     if not env.disk.exists(BOOTED):
-        return f'Wrote {file}. systemd is not running; once it is, run `{systemctl} enable --now kubeling`.'
+        return f'Wrote {file}. systemd is not running; once it is, run `{systemctl} enable --now kubeling`.\n{keeps}'
     runs = bool(clusters.of(layout, env))
     _systemctl('daemon-reload', user=user)
     _systemctl('enable', *([] if runs else ['--now']), NAME, user=user)
-    lines = [f'Wrote and enabled {file}.']
+    if why := _rehearse(layout, user=user) if runs else asyncio.run(_await_start(layout, env, user=user)):
+        raise ClusterError(f'{file} is written and enabled, but {why}')
+    lines = [f'Wrote and enabled {file}.' if runs else f'Wrote, enabled and started {file}.', keeps]
     if runs:
         lines.append(
             f'To move the running machine to systemd: {hints.cluster(layout, "down")} && {systemctl} start kubeling'
@@ -106,6 +126,48 @@ def install(layout: MachineLayout, env: Env, *, user: bool) -> str:
     if user:
         lines.append('To run it while you are logged out: loginctl enable-linger')
     return '\n'.join(lines)
+
+
+async def _await_start(layout: MachineLayout, env: Env, *, user: bool) -> str:
+    """Why the unit has not come up; empty if it has. systemd calls a unit active before it executes the program."""
+    began = absent = env.clock.monotonic()
+    journal = f'see `journalctl{" --user" * user} -u kubeling`.'
+    while (now := env.clock.monotonic()) - absent < SETTLED_S:
+        shown = _systemctl('show', '--property=SubState,ExecMainStatus', NAME, user=user)
+        state = dict(line.partition('=')[::2] for line in shown.splitlines())
+        if (status := state.get('ExecMainStatus')) == str(EXIT_EXEC):
+            return _not_executable()
+        if state.get('SubState') != 'running':
+            return f'it has ended with status {status}; {journal}'
+        if not clusters.of(layout, env):
+            if now - began > START_S:
+                return f'the machine does not run after {START_S:g} s; {journal}'
+            absent = now
+        await asyncio.sleep(POLL_S)
+    return ''
+
+
+def _rehearse(layout: MachineLayout, *, user: bool) -> str:
+    """The unit cannot start beside the running machine, so a transient one tries its program. See systemd-run(1)."""
+    owner = [] if user else [f'--uid={layout.data.stat().st_uid}']
+    program = (sys.executable, '-P', '-m', 'kctl', '--version')
+    done = _run('systemd-run', '--wait', '--collect', '--quiet', *owner, *program, user=user)
+    if done.returncode == EXIT_EXEC:
+        return _not_executable()
+    failure = f'`{shlex.join(done.args)}` fails with status {done.returncode}, and so may the unit. {done.stderr}'
+    return failure.strip() if done.returncode else ''
+
+
+def _not_executable() -> str:
+    """Source of the remedy: semanage-fcontext(8); hhd-dev/hhd pull 168."""
+    folder = os.path.dirname(sys.executable)
+    return (
+        f'systemd cannot execute {sys.executable} (status 203/EXEC). With SELinux, as on Fedora and RHEL, a system '
+        'unit may not execute files below a home directory. Install a unit with --user, or label the programs:\n'
+        f'  sudo semanage fcontext -a -t bin_t {shlex.quote(re.escape(folder) + "(/.*)?")}\n'
+        f'  sudo restorecon -R {shlex.quote(folder)}\n'
+        "Without SELinux, check that the unit's user may execute that file. Then repeat this command."
+    )
 
 
 def repoint(layout: MachineLayout, env: Env) -> None:

@@ -1,0 +1,29 @@
+"""The variables of the installing shell that a systemd unit needs, so that the machine works as it did by hand.
+
+`tests/kctl/machines/test_service.py` fails when a component reads a variable that is neither kept nor dismissed.
+"""
+
+from __future__ import annotations
+
+import os
+import ssl
+
+from kctl.local.components import ENTRIES
+from kingress.config import IngressConfig
+
+NAMES = frozenset({'DOCKER_CONFIG', 'LANG', 'LC_ALL', 'TZ', 'TMPDIR', 'REQUESTS_CA_BUNDLE', 'CURL_CA_BUNDLE'})
+"""Read by components, by Python, and by pip for `venv:` images."""
+
+
+def kept() -> dict[str, str]:
+    """Settings and proxies are read in any case of letters. Source: pydantic-settings, `urllib.request.getproxies`."""
+    configs = (IngressConfig, *(entry.load()[1] for entry in ENTRIES.values()))
+    prefixes = ('PIP_', *(config.model_config['env_prefix'] for config in configs))
+    openssl = ssl.get_default_verify_paths()
+    names = NAMES | {openssl.openssl_cafile_env, openssl.openssl_capath_env}
+    return {
+        name: value
+        for name, value in sorted(os.environ.items())
+        if name.isidentifier()
+        and (name in names or name.upper().startswith(prefixes) or name.upper().endswith('_PROXY'))
+    }
