@@ -56,7 +56,7 @@ class Scheduler:
         return self._passed(self._last, now) or self._env.clock.monotonic() >= self._extra_s
 
     def _passed(self, last: datetime, now: datetime) -> bool:
-        following = self._schedule and self._schedule.next(last)
+        following = self._schedule.next(last) if self._schedule else None
         return following is not None and following <= now
 
     def _start(self) -> subprocess.Popen[bytes]:

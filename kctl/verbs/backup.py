@@ -3,81 +3,96 @@
 from __future__ import annotations
 
 import asyncio
-import os
 import shlex
 import sys
 from pathlib import Path
+from typing import Any
 
 import click
 
 from kcore import imports
 from kcore.env import Env
-from kctl.local.layout import ClusterError, Layout, MachineLayout
-from kctl.verbs.lib.clusters import DATA_DIR, data_dir_option, loaded, one_line_errors
-from kctl.verbs.lib.machines import machine_in, secret_from
-
-PASSPHRASE_VARIABLE = 'KUBELING_BACKUP_PASSPHRASE'  # noqa: S105 — a name
-PASSPHRASE_FILE = click.option(
-    '--passphrase-file',
-    type=click.Path(dir_okay=False, allow_dash=True, path_type=Path),
-    help=f'File with the passphrase; - for standard input. Default: ${PASSPHRASE_VARIABLE}, else a prompt.',
-)
-
-
-def _passphrase(file: Path | None, env: Env, *, new: bool) -> str:
-    if file is not None:
-        found = secret_from(file, '--passphrase-file', 'Passphrase', env)
-    elif not (found := os.environ.get(PASSPHRASE_VARIABLE, '')) and sys.stdin.isatty():
-        found = click.prompt('Passphrase', hide_input=True, confirmation_prompt=new, err=True)
-    if not found.strip():
-        raise ClusterError(f'a backup needs a passphrase; give --passphrase-file or set {PASSPHRASE_VARIABLE}.')
-    return found.strip()
+from kctl.local.layout import NODES_MAX, ClusterError, Layout, MachineLayout
+from kctl.verbs.lib.clusters import DATA_DIR, NOT_EMPTY, data_dir_option, loaded, one_line_errors
+from kctl.verbs.lib.machines import machine_in, require_usable
+from kctl.verbs.lib.passphrases import PASSPHRASE_FILE, passphrase
 
 
 @click.command()
-@click.argument('file', type=click.Path(path_type=Path))
+@click.argument('file', type=NOT_EMPTY)
 @DATA_DIR
 @PASSPHRASE_FILE
+@click.option('--volumes/--no-volumes', default=True, help='Whether the data of volumes and snapshots are included.')
 @one_line_errors
-def backup(file: Path, data_dir: Path, passphrase_file: Path | None) -> None:
-    """Write the cluster's objects and keys to an encrypted FILE, or to a new file in that directory."""
+def backup(file: str, data_dir: Path, passphrase_file: Path | None, *, volumes: bool) -> None:
+    """Write the cluster's objects, keys and volumes to an encrypted FILE, or to a new file in that directory.
+
+    If a volume cannot be read, the file holds the rest and the exit code is 1.
+    """
     with imports.quickly():
-        from kctl.machines import backups  # noqa: PLC0415
+        from kctl.backup import journal  # noqa: PLC0415
+        from kctl.backup.save import default_name, save  # noqa: PLC0415
 
     env = Env.real()
     layout = loaded(data_dir, env)
     if isinstance(layout, MachineLayout):
         layout = machine_in(data_dir, env, server=True)
-    if file.is_dir():
-        file /= f'{layout.context}-{env.clock.wall():%Y%m%d-%H%M%S}.backup'
-    size = asyncio.run(backups.save(layout, file, _passphrase(passphrase_file, env, new=True), env))
-    holds = 'all objects and keys, but no volumes' if layout.stores else 'only the keys; back up the external store too'
-    print(f'{file} ({size / 1e6:.1f} MB) holds {holds}.')
+    path = Path(file, default_name(layout, env)) if Path(file).is_dir() else Path(file)
+    saved = save(layout, path, passphrase(passphrase_file, env, new=True), env, volumes=volumes)
+    holds = f'{"all objects and keys" if layout.stores else "the keys"}, and {saved.volumes} volumes and snapshots'
+    rest = '' if layout.stores else '; back up the external store too'
+    print(f'{path} ({path.stat().st_size / 1e6:.1f} MB) holds {holds}{rest}.', *saved.notes, sep='\n')
+    if saved.missing:
+        raise ClusterError('\n'.join(['the backup is incomplete.', *saved.missing]))
+    if volumes:
+        try:
+            require_usable(layout, env)
+            with journal.changed(layout, env) as entries:
+                entries.succeed(path, env)
+        except (ClusterError, OSError) as e:
+            print(f'The backup is good, but its time was not recorded: {e}', file=sys.stderr)
 
 
 @click.command()
 @click.argument('file', type=click.Path(exists=True, dir_okay=False, path_type=Path))
 @data_dir_option(Path('.kubeling'))
 @PASSPHRASE_FILE
-@click.option('--name', help='Name of this machine. Default: the host name.')
-@click.option('--address', metavar='IP', help='Where the other machines reach this one. Default: found by routing.')
+@click.option('--name', type=NOT_EMPTY, help='Name of this machine. Default: the host name.')
+@click.option(
+    '--address',
+    type=NOT_EMPTY,
+    metavar='IP',
+    help='Where the other machines reach this one. Default: found by routing.',
+)
+@click.option('--nodes', type=click.IntRange(1, NODES_MAX), help='Node agents of a local cluster. Default: as before.')
+@click.option(
+    '--leave', multiple=True, type=NOT_EMPTY, metavar='NAME',
+    help='A machine, volume or NAMESPACE/CLAIM whose data stay as and where they are; may be repeated.',
+)  # fmt: skip
+@click.option('--volumes/--no-volumes', default=True, help='Whether the data of volumes and snapshots are restored.')
+@click.option('--check', is_flag=True, help='Only verify the file and list what it holds.')
 @click.option('--force', is_flag=True, help='Replace the stopped cluster in the data directory.')
 @one_line_errors
 def restore(
-    file: Path, data_dir: Path, passphrase_file: Path | None, *, name: str | None, address: str | None, force: bool
+    file: Path, data_dir: Path, passphrase_file: Path | None, *, check: bool, force: bool, **given: Any
 ) -> None:
     """Recreate a cluster from a backup, with this machine as its only server."""
     with imports.quickly():
+        from kctl.backup import restore as restoring  # noqa: PLC0415
+        from kctl.local import configfile, intact  # noqa: PLC0415
         from kctl.local.lock import exclusive  # noqa: PLC0415
-        from kctl.machines import backups, launch  # noqa: PLC0415
-        from kctl.machines.settings import Options  # noqa: PLC0415
+        from kctl.machines import launch  # noqa: PLC0415
 
     env, data = Env.real(), data_dir.resolve()
+    if check:
+        return print(*restoring.describe(file, passphrase(passphrase_file, env, new=False)), sep='\n')
+    wishes = restoring.Wishes(**given | {'leave': frozenset(given['leave'])})
     with exclusive(Layout(data), env):
         launch.require_stopped(data, env)
-        if Layout.load(data, env) is not None and not force:
+        if not force and (env.disk.exists(data / 'cluster.json') or intact.remains(data)):
             raise ClusterError(f'{data} holds a cluster; add --force to replace it, or name another --data-dir.')
-        passphrase = _passphrase(passphrase_file, env, new=False)
-        layout = asyncio.run(backups.restore(file, passphrase, data, Options(name=name, address=address), env))
-    verb = 'server' if isinstance(layout, MachineLayout) else 'cluster up'
-    print(f'The cluster is restored. Start it with: kctl {verb} --data-dir {shlex.quote(str(data_dir))}')
+        configfile.export(data, env)  # it may name the directory of volumes
+        done = asyncio.run(restoring.restore(file, passphrase(passphrase_file, env, new=False), data, wishes, env))
+    verb = 'server' if isinstance(done.layout, MachineLayout) else 'cluster up'
+    start = f'The cluster is restored. Start it with: kctl {verb} --data-dir {shlex.quote(str(data_dir))}'
+    return print(f'{len(done.volumes)} volumes and snapshots are restored.', *done.notes, start, sep='\n')

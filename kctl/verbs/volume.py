@@ -1,4 +1,4 @@
-"""`kctl volume`: where the data of claims and snapshots are, and removing retained data."""
+"""`kctl volume`: list the data of claims and snapshots, save and restore them, and remove retained ones."""
 
 from __future__ import annotations
 
@@ -7,11 +7,15 @@ from pathlib import Path
 
 import click
 
+from kcore import imports
+from kcore.env import Env
 from kcore.meta.gvk import PERSISTENTVOLUMES
 from kcore.meta.localvolumes import DRIVER, LOCALVOLUMES, SNAPSHOTCONTENTS, claim_key, directory_of, shown
 from kcore.meta.objects import Obj, annotations_of, get_path, name_of, status_of
 from kctl.printers import aligned
+from kctl.verbs.lib.clusters import NOT_EMPTY, one_line_errors
 from kctl.verbs.lib.errors import CliError, Refused, Unreachable
+from kctl.verbs.lib.passphrases import PASSPHRASE_FILE, passphrase
 from kctl.verbs.lib.session import Flags, Session, Verb, say, warn, with_session
 
 MARK = 'storageclass.kubernetes.io/is-default-class'
@@ -20,7 +24,7 @@ HEADER = ['NAME', 'FOR', 'STATUS', 'SIZE', 'USED', 'ENFORCED', 'NODE', 'PATH']
 
 @click.group('volume')
 def command() -> None:
-    """The data of claims and snapshots: `volume ls`, `volume rm`."""
+    """The data of claims and snapshots: `volume ls`, `save`, `restore` and `rm`."""
 
 
 @command.command('ls', cls=Verb)
@@ -47,7 +51,7 @@ def ls(session: Session, no_headers: bool) -> None:
 
 @command.command('rm', cls=Verb)
 @with_session
-@click.argument('name')
+@click.argument('name', type=NOT_EMPTY)
 def rm(session: Session, name: str) -> None:
     """Delete the data of a volume or snapshot whose status is Retained."""
     local = session.http.get(LOCALVOLUMES.path(name=name))
@@ -63,6 +67,41 @@ def rm(session: Session, name: str) -> None:
         headers={'Content-Type': 'application/merge-patch+json'},
     )
     say(f'{name} is being deleted')
+
+
+@command.command('save', cls=Verb)
+@with_session
+@click.argument('name', type=NOT_EMPTY)
+@click.argument('file', type=NOT_EMPTY)
+@PASSPHRASE_FILE
+@one_line_errors
+def save(session: Session, name: str, file: str, passphrase_file: Path | None) -> None:
+    """Write the data of a claim, snapshot or volume to an encrypted FILE."""
+    with imports.quickly():
+        from kctl.backup import single, volumes  # noqa: PLC0415
+
+    env, fleet = Env.real(), volumes.Fleet(session.http)
+    volume = single.find(fleet, name, session.namespace)
+    notes = single.save(fleet, volume, Path(file), passphrase(passphrase_file, env, new=True), env)
+    say('\n'.join([f'{volume} is saved in {file}.', *notes]))
+
+
+@command.command('restore', cls=Verb)
+@with_session
+@click.argument('name', type=NOT_EMPTY)
+@click.argument('file', type=click.Path(exists=True, dir_okay=False, path_type=Path))
+@click.option('--from', 'source', type=NOT_EMPTY, metavar='NAME', help='Another volume or NAMESPACE/CLAIM of FILE.')
+@PASSPHRASE_FILE
+@one_line_errors
+def restore(session: Session, name: str, file: Path, source: str | None, passphrase_file: Path | None) -> None:
+    """Replace the data of an unused claim from a FILE of `volume save` or `kctl backup`. The old data are kept."""
+    with imports.quickly():
+        from kctl.backup import single, volumes  # noqa: PLC0415
+
+    fleet = volumes.Fleet(session.http)
+    volume, secret = single.find(fleet, name, session.namespace), passphrase(passphrase_file, Env.real(), new=False)
+    notes = single.restore(session.http, fleet, volume, file, secret, source=source or '')
+    say('\n'.join([f'{volume} is restored.', *notes]))
 
 
 def hint_at_start(kubeconfig: Path) -> str:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from dataclasses import replace
 from unittest.mock import AsyncMock
 
@@ -10,10 +11,10 @@ import pytest
 from kapi.storage.base import Compacted
 from kapi.storage.cache import MASTER_LEASES, REGISTRY
 from kcore.env import Env
+from kctl.backup.restore import Wishes, restore
+from kctl.backup.save import save
 from kctl.local.components import Plan
 from kctl.local.layout import ClusterError, Layout
-from kctl.machines import backups
-from kctl.machines.settings import Options
 from kctl.store import copying, external
 from kctl.store.move import Move, destination
 from tests.etcd import running
@@ -149,8 +150,8 @@ async def test_an_api_server_does_not_start_on_an_emptied_etcd(etcd, tmp_path):
 
 
 async def test_a_backup_of_an_etcd_that_the_cluster_has_left_does_not_replace_it(etcd, old):
-    await backups.save(old, file := old.data / 'backup', 'secret', ENV)
+    await asyncio.to_thread(save, old, file := old.data / 'backup', 'secret', ENV, volumes=False)
     await move(old.data, url := etcd.url())
     with pytest.raises(ClusterError, match='have moved to another store'):
-        await backups.restore(file, 'secret', old.data, Options(), ENV)
+        await restore(file, 'secret', old.data, Wishes(), ENV)
     assert Layout.load(old.data, ENV).storage == url

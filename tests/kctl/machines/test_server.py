@@ -1,4 +1,4 @@
-"""A server's directory: its flags, keys, roster, backups and systemd unit."""
+"""A server's directory: its flags, keys, roster and systemd unit."""
 
 import base64
 import contextlib
@@ -16,7 +16,7 @@ from kctl.local import places
 from kctl.local.components import ENTRIES, Plan
 from kctl.local.layout import ClusterError, Layout
 from kctl.local.pki import Authority
-from kctl.machines import backups, founding, rotation, sealing, service, settings
+from kctl.machines import founding, rotation, sealing, service, settings
 from kctl.machines.duties import ServerDuties
 from kctl.machines.keys import SharedKeys
 from kctl.machines.plan import ServerPlan
@@ -105,32 +105,6 @@ def test_every_cut_and_every_flipped_bit_of_a_sealed_stream_is_detected():
             sealing.unseal(damaged, 'key')
 
 
-async def test_a_backup_hides_the_keys_and_a_wrong_passphrase_changes_nothing(layout, env, tmp_path):
-    file, before = tmp_path / 'backup', SharedKeys.read(layout.pki, env)
-    await backups.save(layout, file, 'right', env)
-    assert b'PRIVATE KEY' not in file.read_bytes()
-    with pytest.raises(ClusterError, match='has another passphrase'):
-        await backups.restore(file, 'wrong', layout.data, OPTIONS, env)
-    assert (Layout.load(layout.data, env), SharedKeys.read(layout.pki, env)) == (layout, before)
-
-
-@pytest.mark.e2e
-async def test_a_local_cluster_is_restored_with_all_its_members_at_a_later_revision(tmp_path, base):
-    env, file = Env.real(), tmp_path / 'backup'
-    old = places.choose(Layout(tmp_path / 'old', nodes=0, port_base=base), env, movable=False)
-    Plan(old, env).prepare()
-    old.save(env)
-    async with founding.running_store(old, Plan(old, env), env) as store:
-        await store.put(b'key', b'saved')
-        await backups.save(old, file, 'secret', env)
-        later = await store.put(b'key', b'lost')
-    new = await backups.restore(file, 'secret', tmp_path / 'new', Options(), env)
-    async with founding.running_store(new, Plan(new, env), env) as store:
-        found = await store.get(b'key')
-        assert (found.kv.value, len((await store.status())['voters'])) == (b'saved', 3)
-        assert found.revision > later.revision
-
-
 @pytest.mark.needs('systemd')
 def test_systemd_accepts_the_unit(layout, tmp_path):
     (unit := tmp_path / service.NAME).write_text(service.unit(layout, user=False))
@@ -190,13 +164,6 @@ async def test_a_rotation_that_another_has_overtaken_drops_no_key(layout, env, m
     for call in client.create.call_args_list[-2:]:
         keys = SharedKeys.from_secret(call.args[1], keys.files['transfer.key'])
     assert keys.files['encryption.keys'].endswith(theirs[0].files['encryption.keys'])
-
-
-async def test_a_restore_keeps_the_earlier_layout_and_roster(layout, env, tmp_path):
-    before = {name: (layout.data / name).read_text() for name in ('cluster.json', 'roster.json')}
-    await backups.save(layout, tmp_path / 'backup', 'secret', env)
-    await backups.restore(tmp_path / 'backup', 'secret', layout.data, OPTIONS, env)
-    assert {file.name: file.read_text() for file in layout.data.glob('pki.*/*.json')} == before
 
 
 @pytest.mark.e2e

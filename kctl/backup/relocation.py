@@ -1,0 +1,105 @@
+"""Makes the objects of a restored store follow their volumes to this machine.
+
+The API would refuse: a volume's node affinity and a pod's node are immutable. So the stopped store is edited.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterator
+from dataclasses import dataclass
+from pathlib import Path
+
+import orjson
+
+from kcore.meta.localvolumes import LOCALVOLUMES, STORE, claim_key
+from kcore.meta.objects import Obj, controller_of, get_path, is_pod_finished, name_of, namespace_of
+from kstore import wire
+from kstore.engine.disk import LmdbBackend
+from kstore.engine.layers import Engine
+from kstore.model import KeyValue
+from kstore.mvcc import txn
+from kstore.state.fsm import StoreFsm
+
+HOSTNAME = 'kubernetes.io/hostname'
+Listing = Callable[[str], Iterator[tuple[bytes, Obj]]]
+"""Takes the plural of a kind, with its group before it; yields keys and objects."""
+
+
+@dataclass(frozen=True, slots=True)
+class Relocation:
+    volumes: Collection[str]
+    """Those that are restored into this machine's store."""
+    store: str
+    """Its id."""
+    nodes: list[str]
+    """Of this machine."""
+    gone: Collection[str]
+    """Nodes that a cluster of one machine no longer has."""
+
+    def changes(self, listed: Listing) -> Iterator[tuple[bytes, Obj | None]]:
+        """Keys with their new objects; None deletes."""
+        claims = set[str]()
+        for key, volume in listed('persistentvolumes'):
+            if moved := name_of(volume) in self.volumes:
+                claims.add(claim_key(volume))
+                volume['metadata'].setdefault('annotations', {})[STORE] = self.store
+            if self._pin(volume, moved=moved) or moved:
+                yield key, volume
+        for key, local in listed(f'{LOCALVOLUMES.group}/{LOCALVOLUMES.plural}'):
+            if name_of(local) in self.volumes:
+                local['spec'] |= {'store': self.store, 'nodeName': self._here(local['spec']['nodeName'])}
+                yield key, local
+        for key, pod in listed('pods'):
+            if self._must_move(pod, claims):
+                pod['spec']['nodeName'], pod['status'] = self.nodes[0], {'phase': 'Pending'}
+                yield key, None if controller_of(pod) else pod  # its controller and the scheduler do better
+        yield from ((key, None) for key, node in listed('nodes') if name_of(node) in self.gone)
+
+    def _here(self, node: str) -> str:
+        return node if node in self.nodes else self.nodes[0]
+
+    def _pin(self, volume: Obj, *, moved: bool) -> bool:
+        """Change a volume's node affinity. Returns whether it did."""
+        changed = False
+        for term in get_path(volume, 'spec.nodeAffinity.required.nodeSelectorTerms') or ():
+            for rule in (rule for rule in term.get('matchExpressions') or () if rule['operator'] == 'In'):
+                values = rule['values']
+                if rule['key'] == HOSTNAME:
+                    rule['values'] = [self._here(node) if moved or node in self.gone else node for node in values]
+                elif rule['key'] == STORE and moved:
+                    rule['values'] = [self.store]
+                changed |= rule['values'] != values
+        return changed
+
+    def _must_move(self, pod: Obj, claims: set[str]) -> bool:
+        node = pod['spec'].get('nodeName')
+        if not node or node in self.nodes or is_pod_finished(pod):
+            return False
+        return node in self.gone or bool(claims_of(pod) & claims)
+
+    async def apply(self, member: Path) -> None:
+        """Edit the directory of a stopped member. Equal members stay equal. Raises OSError."""
+        engine = Engine(LmdbBackend(member / 'state'))
+        try:
+            store = (fsm := StoreFsm(engine)).store
+
+            def listed(plural: str) -> Iterator[tuple[bytes, Obj]]:
+                for key in store.keys(f'/registry/{plural}/'.encode(), f'/registry/{plural}0'.encode()):
+                    yield key, orjson.loads(KeyValue(*wire.unpack(store.current(key) or b'')).value)
+
+            for key, obj in self.changes(listed):
+                txn.run(store, [txn.parse_put(key, orjson.dumps(obj)) if obj else txn.parse_delete(key)], [])
+            await fsm.flush()
+        finally:
+            engine.close()
+
+
+def claims_of(pod: Obj) -> set[str]:
+    """The keys of the claims that a pod mounts. Source of an ephemeral volume's: k8s.io/component-helpers."""
+    names = (
+        f'{name_of(pod)}-{volume["name"]}'
+        if 'ephemeral' in volume
+        else get_path(volume, 'persistentVolumeClaim.claimName')
+        for volume in pod['spec'].get('volumes') or ()
+    )
+    return {f'{namespace_of(pod)}/{name}' for name in names if name}

@@ -1,0 +1,98 @@
+"""`kctl backup`: the keys, the store and the volumes of a cluster, in one file."""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import closing
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from kclient.kubeconfig import load
+from kcore.env import Env
+from kctl.backup.file import Writer, writing
+from kctl.backup.volumes import TORN, Fleet
+from kctl.local.layout import ClusterError, Layout, MachineLayout
+from kctl.machines.keys import SharedKeys
+from kctl.machines.members import store_client
+from kctl.machines.plan import ServerPlan
+from kctl.machines.roster import Roster
+from kctl.verbs.lib.errors import Refused, Unreachable
+from kctl.verbs.lib.http import Http
+from kstore.errors import StoreError
+
+NOTE_CHARS_MAX = 2000
+STORE_ATTEMPTS = 5
+"""A member abandons a snapshot when the connection breaks, or when its tables must grow."""
+
+
+@dataclass(slots=True)
+class Saved:
+    volumes: int = 0
+    missing: list[str] = field(default_factory=list)
+    """Sentences about what should be in the backup and is not."""
+    notes: list[str] = field(default_factory=list)
+    """Other sentences that whoever makes or restores the backup should read."""
+
+
+def default_name(layout: Layout, env: Env) -> str:
+    """Servers may share a directory."""
+    machine = f'-{layout.machine}' if isinstance(layout, MachineLayout) else ''
+    return f'{layout.context}-{env.clock.wall():%Y%m%d-%H%M%S}{machine}.backup'
+
+
+def save(layout: Layout, file: Path, passphrase: str, env: Env, *, volumes: bool = True) -> Saved:
+    """Raises ClusterError, StoreError, OSError."""
+    keys = SharedKeys.read(layout.pki, env)
+    head = {'layout': env.disk.read(layout.data / 'cluster.json').decode(), 'keys': keys.files}
+    if isinstance(layout, MachineLayout):
+        head['roster'] = Roster.load(layout, env).model_dump_json()
+    with writing(file, head, passphrase, env) as writer:
+        if layout.stores:
+            asyncio.run(_save_store(layout, writer, env))
+        if SharedKeys.read(layout.pki, env) != keys:
+            raise ClusterError('the keys were rotated during the backup; repeat it.')
+        saved = _save_volumes(layout, writer, env) if volumes else Saved()
+        for sentence in (*saved.missing, *saved.notes):
+            writer.begin({'kind': 'note', 'text': sentence[:NOTE_CHARS_MAX]})
+            writer.end({})
+    return saved
+
+
+async def _save_store(layout: Layout, writer: Writer, env: Env) -> None:
+    members = [layout.address('store', n) for n in range(1, layout.stores + 1)]
+    if isinstance(layout, MachineLayout):
+        members = list(ServerPlan(layout, env).members().values())
+    async with store_client(layout, members, env) as store:
+        for attempt in range(1, STORE_ATTEMPTS + 1):
+            await store.revision()
+            writer.begin({'kind': 'store'})
+            try:
+                async for chunk in store.snapshot():
+                    writer.write(chunk)
+            except StoreError as e:
+                if attempt == STORE_ATTEMPTS:
+                    raise
+                writer.end({'error': str(e)})
+            else:
+                return writer.end({})
+
+
+def _save_volumes(layout: Layout, writer: Writer, env: Env) -> Saved:
+    """After the objects, so that each volume that they name exists."""
+    saved = Saved()
+    with closing(Http(load(layout.kubeconfig, env), ())) as http:
+        try:
+            fleet = Fleet(http)
+        except (Refused, Unreachable) as e:
+            return Saved(missing=[f'No volume is in the backup, because the API did not list them: {e}'])
+        for volume in fleet.volumes.values():
+            outcome = fleet.save(volume, writer)
+            if 'error' in outcome:
+                saved.missing.append(f'Volume {volume} is not in the backup: {outcome["error"]}')
+                continue
+            saved.volumes += 1
+            if outcome.get('torn'):
+                saved.notes.append(f'Volume {volume} {TORN}.')
+        saved.notes += [f'The hand-made volume {one} needs a file backup of your own.' for one in fleet.hand_made]
+        saved.notes += [f'A new machine needs `kctl image load` for {name}.' for name in fleet.loaded_images()]
+    return saved

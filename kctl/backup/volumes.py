@@ -1,0 +1,168 @@
+"""Volumes on their way between a backup and the nodes. The server is `knode.storage.handlers`."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import closing
+
+import orjson
+from pydantic import BaseModel, Field, NonNegativeInt, ValidationError
+
+from kcore.meta.gvk import NODES, PERSISTENTVOLUMES, Resource
+from kcore.meta.localvolumes import LOCALVOLUMES, SIMULATED, claim_key, directory_of, store_of, store_of_node
+from kcore.meta.objects import Obj, condition_is, name_of, status_of
+from kctl.backup.file import Part, Writer
+from kctl.local.layout import ClusterError
+from kctl.verbs.lib.errors import Refused, Unreachable
+from kctl.verbs.lib.http import Http
+from knode.storage.handlers import BEAT_S, FRAME, NAME, RESULT
+
+SILENCE_S = 12 * BEAT_S
+FRAME_BYTES_MAX = 1 << 20
+TORN = 'changed while it was read, so its files are not from one moment'
+
+
+class Volume(BaseModel):
+    """What a backup knows of a volume or snapshot."""
+
+    name: str = Field(pattern=f'^{NAME}$', max_length=253)
+    owner: str
+    """Namespace and name of its claim or VolumeSnapshot."""
+    store: str = Field(pattern=r'^[\w.-]{1,63}$')
+    nodes: list[str]
+    """Those of its store."""
+    size: NonNegativeInt
+    snapshot: bool = False
+
+    def __str__(self) -> str:
+        return f'{self.name} ({self.owner})' if self.owner else self.name
+
+    @staticmethod
+    def of(part: Part) -> Volume:
+        """Raises ClusterError."""
+        try:
+            return Volume.model_validate(part.about)
+        except ValidationError as e:
+            raise ClusterError(f'the backup is damaged: a volume has a wrong {e.errors()[0]["loc"][0]}.') from None
+
+
+class Fleet:
+    """The volumes of a running cluster, and its nodes. Raises Refused, Unreachable."""
+
+    def __init__(self, http: Http) -> None:
+        self._http = http
+        self._nodes = {name_of(node): node for node in self._list(NODES)}
+        self._silent: dict[str, str] = {}
+        """Why a node was given up. It is not asked for each of its volumes."""
+        persistent = {name_of(volume): volume for volume in self._list(PERSISTENTVOLUMES)}
+        self.hand_made = [
+            f'{name} ({directory_of(volume) or "not a directory"})'
+            for name, volume in persistent.items()
+            if not store_of(volume)
+        ]
+        stores: dict[str, list[str]] = {}
+        for name, node in self._nodes.items():
+            stores.setdefault(store_of_node(node), []).append(name)
+        self.volumes: dict[str, Volume] = {}
+        for local in filter(_has_data, self._list(LOCALVOLUMES)):
+            name, spec = name_of(local), local['spec']
+            self.volumes[name] = Volume(
+                name=name, owner=claim_key(persistent.get(name, {})) or spec.get('owner', ''), store=spec['store'],
+                nodes=sorted(stores.get(spec['store'], ()), key=spec['nodeName'].__ne__), size=spec['size'],
+                snapshot=spec.get('snapshot', False),
+            )  # fmt: skip
+
+    def _list(self, resource: Resource) -> list[Obj]:
+        try:
+            return self._http.get(resource.path()).get('items') or []
+        except Refused as e:
+            if e.code != 404:  # its add-on is disabled
+                raise
+            return []
+
+    def save(self, volume: Volume, writer: Writer) -> Obj:
+        """Write a volume as a part, from any node of its store. Returns the outcome."""
+        outcome = {'error': 'no node has its volume store'}
+        for node in volume.nodes:
+            if node in self._silent:
+                outcome = {'error': self._silent[node]}
+                continue
+            writer.begin({'kind': 'volume', **volume.model_dump()})
+            outcome = self._call(node, f'{volume.name}/export', {'snapshot': volume.snapshot}, b'', writer.write)
+            writer.end(outcome)
+            if node not in self._silent:
+                break
+        return outcome
+
+    def replace(self, volume: Volume, archive: Iterator[bytes]) -> Obj:
+        """Returns the outcome. Raises ClusterError."""
+        if not volume.nodes:
+            raise ClusterError(f'no node has the volume store of {volume}.')
+        outcome = self._call(volume.nodes[0], f'{volume.name}/import', {'size': volume.size}, archive, len)
+        if 'error' in outcome:
+            raise ClusterError(f'{volume} was not restored: {outcome["error"]}.')
+        return outcome
+
+    def loaded_images(self) -> list[str]:
+        """Names of the images that no registry may have, as far as the nodes answer."""
+        names = set[str]()
+        for name, node in self._nodes.items():
+            if name not in self._silent and store_of_node(node) not in ('', SIMULATED) and condition_is(node, 'Ready'):
+                try:
+                    images = self._http.get(f'{NODES.path(name=name)}/proxy/images')['items']
+                except (Refused, Unreachable):
+                    continue
+                names.update(tag for image in images if image['pinned'] for tag in image['tags'])
+        return sorted(names)
+
+    def _call(
+        self, node: str, path: str, query: Obj, body: bytes | Iterator[bytes], take: Callable[[bytes], object]
+    ) -> Obj:
+        url = f'{NODES.path(name=node)}/proxy/volumes/{path}'
+        try:
+            with closing(self._http.stream(url, query, body=body, silence_s=SILENCE_S)) as chunks:
+                outcome = _unframe(chunks, take)
+        except (Refused, Unreachable) as e:
+            why = 'it runs a release that does not send volumes' if getattr(e, 'code', 0) == 404 else e
+            self._silent[node] = f'node {node}: {why}'
+            return {'error': self._silent[node]}
+        return {'error': f'node {node}: {outcome["error"]}'} if 'error' in outcome else outcome
+
+
+def _has_data(local: Obj) -> bool:
+    spec = local['spec']
+    unmade = spec.get('new') and status_of(local).get('phase') != 'Ready'
+    return not (unmade or spec.get('deleted') or spec.get('recycle') or spec['store'] == SIMULATED)
+
+
+def _unframe(chunks: Iterable[bytes], take: Callable[[bytes], object]) -> Obj:
+    """Returns the result that ends a node's answer. Raises Unreachable."""
+    rest = bytearray()
+    for chunk in chunks:
+        rest += chunk
+        while len(rest) >= FRAME.size:
+            kind, size = FRAME.unpack_from(rest)
+            if size > FRAME_BYTES_MAX:
+                raise Unreachable('its answer is malformed')
+            if len(rest) < (end := FRAME.size + size):
+                break
+            data = bytes(rest[FRAME.size : end])
+            del rest[:end]
+            if kind == RESULT:
+                return _result(data)
+            take(data)
+    raise Unreachable('it closed the connection')
+
+
+def _result(data: bytes) -> Obj:
+    try:
+        return dict(orjson.loads(data))
+    except (ValueError, TypeError):
+        raise Unreachable('its answer is malformed') from None
+
+
+def disowned(volume: Volume, outcome: Obj) -> list[str]:
+    """A warning if a restored volume has lost owners."""
+    if not outcome.get('disowned'):
+        return []
+    return [f"{outcome['disowned']} files of {volume} belong to the node's user, who cannot give them their owners."]

@@ -1,0 +1,173 @@
+"""Scheduled backups: when they run, what they delete, and how they fail."""
+
+import errno
+import fcntl
+import os
+from dataclasses import replace
+from datetime import timedelta
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+
+from kctl.backup import file, journal, options, rounds, save
+from kctl.backup.journal import Journal
+from kctl.backup.schedule import CATCH_UP_S, RETRY_S, Scheduler
+from kctl.local.layout import ClusterError
+
+YEAR = timedelta(days=365)
+
+
+@pytest.fixture
+def missing(monkeypatch):
+    """What the next backups lack. No API server runs here."""
+    monkeypatch.setattr(save, '_save_volumes', lambda *_: save.Saved(missing=list(sentences)))
+    return (sentences := [])
+
+
+@pytest.fixture
+def layout(layout, env, tmp_path, missing):
+    (tmp_path / 'passphrase').write_bytes(b'\xef\xbb\xbfsecret\r\n')
+    scheduled = replace(
+        layout, backup_schedule='@every 24h', backup_dir=f'{tmp_path}/backups', backup_keep=2,
+        backup_passphrase_file=f'{tmp_path}/passphrase',
+    )  # fmt: skip
+    options.check(scheduled, env)
+    return scheduled
+
+
+def back_up(layout, env, after=timedelta(days=1)):
+    """Returns the new file."""
+    env.clock.now += after
+    rounds.run(layout, env, Journal.load(layout, env).attempted)
+    return Path(layout.backup_dir, save.default_name(layout, env))
+
+
+def listed(directory):
+    return set(Path(directory).iterdir())
+
+
+@pytest.mark.parametrize('jump', [10 * YEAR, -10 * YEAR])
+def test_the_latest_backups_stay_whatever_the_clock_said(layout, env, jump):
+    made = [back_up(layout, env, after) for after in (YEAR, jump, YEAR - jump, YEAR)]
+    assert listed(layout.backup_dir) == set(made[-2:])
+    assert file.contents(made[-1], 'secret')
+
+
+def test_retention_deletes_only_what_the_schedule_made(layout, env):
+    replaced = back_up(layout, env)
+    replaced.write_text("the operator's own")
+    env.clock.now += YEAR
+    save.save(layout, by_hand := replaced.with_name(save.default_name(layout, env)), 'secret', env)
+    made = [back_up(layout, env) for _ in range(3)]
+    assert listed(layout.backup_dir) == {replaced, by_hand, *made[1:]}
+    (layout.data / journal.FILE).write_text('{"made": [')
+    assert 'is damaged' in Journal.load(layout, env).error
+    assert listed(layout.backup_dir) | {back_up(layout, env)} == listed(layout.backup_dir)
+
+
+def test_incomplete_backups_are_reported_and_displace_no_complete_one(layout, env, missing):
+    complete = [back_up(layout, env) for _ in range(2)]
+    missing.append('Volume v is not in the backup')
+    incomplete = [back_up(layout, env) for _ in range(3)]
+    assert listed(layout.backup_dir) == {*complete, *incomplete[1:]}
+    assert Journal.load(layout, env).summary(env.clock.now) == (
+        f'The last complete backup is 72.0 hours old: {complete[1]}. '
+        'The last scheduled backup failed: Volume v is not in the backup.'
+    )
+
+
+@pytest.mark.parametrize('unnamed', [os.O_TMPFILE, None], ids=['with unnamed files', 'as on NFS'])
+def test_a_backup_that_fails_or_reads_back_wrong_leaves_nothing_and_deletes_nothing(layout, env, monkeypatch, unnamed):
+    def like_nfs(path, flags, *rest, real=os.open, **more):
+        if flags & os.O_TMPFILE == os.O_TMPFILE:
+            raise OSError(errno.EOPNOTSUPP, 'not supported')
+        return real(path, flags, *rest, **more)
+
+    def full(_):
+        raise OSError(errno.ENOSPC, 'No space left on device')
+
+    if not unnamed:
+        monkeypatch.setattr(os, 'open', like_nfs)
+    Path(layout.backup_dir, f'{file.DRAFT}of-a-killed-process').touch()
+    good = {back_up(layout, env) for _ in range(2)}
+    for close, why in ((full, 'No space left'), (lambda writer: writer.write(b'no end'), 'read back from the disk')):
+        monkeypatch.setattr(file.Writer, 'close', close)
+        back_up(layout, env)
+        assert why in Journal.load(layout, env).error
+        assert listed(layout.backup_dir) == good
+
+
+def test_copies_go_to_a_second_directory_and_to_a_command_and_their_failures_are_reported(layout, env, tmp_path):
+    second, third = tmp_path / 'it\'s "$second"', tmp_path / 'third'
+    layout = replace(layout, backup_dir=str(second), backup_copy_dir=layout.backup_dir)
+    layout = replace(layout, backup_command=f'cp "$1" {third}/')
+    options.check(layout, env)
+    back_up(layout, env)
+    assert '--backup-command ended with status 1' in Journal.load(layout, env).error
+    third.mkdir()
+    names = {back_up(layout, env).name for _ in range(2)}
+    assert [{path.name for path in listed(folder)} for folder in (second, layout.backup_copy_dir, third)] == [names] * 3
+    assert not Journal.load(layout, env).error
+
+
+def test_a_backup_whose_process_has_died_is_reported(layout, env):
+    with journal.run_lock(layout, fcntl.LOCK_EX):
+        with journal.changed(layout, env) as entries:
+            entries.running = True
+        assert not Journal.load(layout, env).error
+    assert 'was interrupted' in Journal.load(layout, env).error
+
+
+@pytest.mark.parametrize(
+    ('last', 'hours'),
+    [
+        (None, [0, 24]),
+        (timedelta(hours=-20), [4, 28]),
+        (timedelta(days=-3), [0, 24]),
+        (-10 * YEAR, [0, 24]),
+        (10 * YEAR, [0, 24]),
+    ],
+)
+def test_a_start_makes_up_for_one_missed_backup_and_then_follows_the_schedule(layout, env, monkeypatch, last, hours):
+    start, made = env.clock.now, []
+
+    def run(_):
+        made.append(round((env.clock.now - start) / timedelta(hours=1)))
+        back_up(layout, env, timedelta())
+        return SimpleNamespace(poll=lambda: 0)
+
+    if last is not None:
+        back_up(layout, env, last)
+        env.clock.now = start
+    monkeypatch.setattr(Scheduler, '_start', run)
+    scheduler = Scheduler(layout, env, pytest.fail)
+    while env.clock.now < start + timedelta(hours=30):
+        env.clock.now += timedelta(seconds=CATCH_UP_S)
+        scheduler.tick()
+    assert made == hours
+
+
+def test_a_backup_that_cannot_begin_is_reported_and_tried_again(layout, env, monkeypatch):
+    monkeypatch.setattr(Scheduler, '_start', lambda _: SimpleNamespace(poll=lambda: 1))
+    scheduler = Scheduler(layout, env, lambda *report: reports.append(report))
+    reports = []
+    for seconds in (CATCH_UP_S, 1, RETRY_S - 1, 1, 1):
+        env.clock.now += timedelta(seconds=seconds)
+        scheduler.tick()
+    assert [why.partition(';')[0] for *_, why in reports] == ['it could not begin'] * 2
+
+
+@pytest.mark.parametrize(
+    ('given', 'why'),
+    [
+        ({'backup_schedule': 'daily'}, 'expected exactly 5 fields'),
+        ({'backup_schedule': '0 0 30 2 *'}, 'never comes'),
+        ({'backup_dir': ''}, 'needs --backup-dir'),
+        ({'backup_dir': os.devnull}, 'cannot be written'),
+        ({'backup_passphrase_file': os.devnull}, 'is empty'),
+    ],
+)
+def test_a_schedule_that_cannot_work_is_refused(layout, env, given, why):
+    with pytest.raises(ClusterError, match=why):
+        options.check(replace(layout, **given), env)
