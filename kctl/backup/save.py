@@ -87,12 +87,13 @@ def _save_volumes(layout: Layout, writer: Writer, env: Env) -> Saved:
             return Saved(missing=[f'No volume is in the backup, because the API did not list them: {e}'])
         for volume in fleet.volumes.values():
             outcome = fleet.save(volume, writer)
-            if 'error' in outcome:
+            if 'error' not in outcome:
+                saved.volumes += 1
+                saved.notes += [f'Volume {volume} {TORN}.'] if outcome.get('torn') else []
+            elif fleet.is_deleted(volume):
+                saved.notes.append(f'Volume {volume} was deleted during the backup.')
+            else:
                 saved.missing.append(f'Volume {volume} is not in the backup: {outcome["error"]}')
-                continue
-            saved.volumes += 1
-            if outcome.get('torn'):
-                saved.notes.append(f'Volume {volume} {TORN}.')
         saved.notes += [f'The hand-made volume {one} needs a file backup of your own.' for one in fleet.hand_made]
         saved.notes += [f'A new machine needs `kctl image load` for {name}.' for name in fleet.loaded_images()]
     return saved

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import closing
 
 import orjson
 from pydantic import BaseModel, Field, NonNegativeInt, ValidationError
@@ -94,6 +93,13 @@ class Fleet:
                 break
         return outcome
 
+    def is_deleted(self, volume: Volume) -> bool:
+        """Whether it is known to have been deleted since it was listed."""
+        try:
+            return not _has_data(self._http.get(LOCALVOLUMES.path(name=volume.name)))
+        except (Refused, Unreachable) as e:
+            return isinstance(e, Refused) and e.code == 404
+
     def replace(self, volume: Volume, archive: Iterator[bytes]) -> Obj:
         """Returns the outcome. Raises ClusterError."""
         if not volume.nodes:
@@ -120,10 +126,9 @@ class Fleet:
     ) -> Obj:
         url = f'{NODES.path(name=node)}/proxy/volumes/{path}'
         try:
-            with closing(self._http.stream(url, query, body=body, silence_s=SILENCE_S)) as chunks:
-                outcome = _unframe(chunks, take)
+            outcome = _unframe(self._http.stream(url, query, body=body, silence_s=SILENCE_S), take)
         except (Refused, Unreachable) as e:
-            why = 'it runs a release that does not send volumes' if getattr(e, 'code', 0) == 404 else e
+            why = 'it runs a release that does not send volumes' if isinstance(e, Refused) and e.code == 404 else e
             self._silent[node] = f'node {node}: {why}'
             return {'error': self._silent[node]}
         return {'error': f'node {node}: {outcome["error"]}'} if 'error' in outcome else outcome

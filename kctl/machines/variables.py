@@ -8,6 +8,7 @@ from __future__ import annotations
 import os
 import ssl
 
+from kcore.config import Config
 from kctl.local.components import ENTRIES
 from kingress.config import IngressConfig
 
@@ -17,7 +18,7 @@ NAMES = frozenset({'DOCKER_CONFIG', 'LANG', 'LC_ALL', 'TZ', 'TMPDIR', 'REQUESTS_
 
 def kept() -> dict[str, str]:
     """Settings and proxies are read in any case of letters. Source: pydantic-settings, `urllib.request.getproxies`."""
-    configs = (IngressConfig, *(entry.load()[1] for entry in ENTRIES.values()))
+    configs: list[type[Config]] = [IngressConfig, *(entry.load()[1] for entry in ENTRIES.values())]
     prefixes = ('PIP_', *(config.model_config['env_prefix'] for config in configs))
     openssl = ssl.get_default_verify_paths()
     names = NAMES | {openssl.openssl_cafile_env, openssl.openssl_capath_env}

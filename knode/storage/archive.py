@@ -60,7 +60,8 @@ def unpack(source: BinaryIO, root: str) -> int:
     disowned, path = 0, ''
     try:
         while path != '.':
-            head = json.loads(_read(source, *LENGTH.unpack(_read(source, LENGTH.size)), ENTRY_BYTES_MAX))
+            (length,) = LENGTH.unpack(_read(source, LENGTH.size))
+            head = json.loads(_read(source, length, ENTRY_BYTES_MAX))
             *numbers, extended = head['attributes']
             attributes = trees.Attributes._make([*numbers, {k: base64.b64decode(v) for k, v in extended.items()}])
             with _place(root, path := head['path'], directory=stat.S_ISDIR(attributes.mode)) as new:

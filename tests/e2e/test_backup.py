@@ -70,7 +70,7 @@ def image(tmp_path):
 def schedule(tmp_path):
     (tmp_path / 'passphrase').write_text('secret\n')
     return (
-        '--backup-schedule=@every 1s', f'--backup-dir={tmp_path}/backups', '--backup-keep=2',
+        '--backup-schedule=@every 5s', f'--backup-dir={tmp_path}/backups', '--backup-keep=2',
         f'--backup-passphrase-file={tmp_path}/passphrase',
     )  # fmt: skip
 
