@@ -15,7 +15,7 @@ from kclient.errors import Forbidden
 from tests.containers.conftest import ORDINARY, USERS
 from tests.containers.test_refusals import WITHOUT_NAMESPACES
 from tests.e2e.conftest import ROOT, new_cluster  # noqa: F401 — fixture
-from tests.tenants.trials import NO_NAMESPACES, TRIALS
+from tests.tenants.trials import ELSEWHERE, NO_NAMESPACES, TRIALS
 from tests.tenants.world import MARKER, Refused, Site, marker_server, tenant
 
 LEVELS = ('privileged', 'baseline', 'restricted')
@@ -29,14 +29,17 @@ def table():
 
 
 def test_every_row_has_a_trial_and_every_trial_a_row():
-    assert sorted(table()) == sorted(TRIALS)
+    assert sorted(table()) == sorted([*TRIALS, *ELSEWHERE])
+    for test in ELSEWHERE.values():
+        file, _, name = test.partition('::')
+        assert f'def {name}(' in (ROOT / file).read_text()
 
 
 @pytest.fixture
 def site(new_cluster):  # noqa: F811
     with contextlib.ExitStack() as stack:
         files = []
-        for parent in (None, '/dev/shm'):
+        for parent in ('/tmp', '/dev/shm'):
             directory = Path(stack.enter_context(tempfile.TemporaryDirectory(dir=parent)))
             directory.chmod(0o755)
             files.append(directory / 'marker.txt')
@@ -68,13 +71,15 @@ async def verdicts(site, rows):
 @pytest.mark.timeout(400)
 @pytest.mark.parametrize('user', USERS)
 async def test_a_tenant_gets_what_the_table_says(site, user, registry):
-    cluster, expected = site.cluster, table()
+    cluster = site.cluster
     cluster.prefix = ORDINARY if user == 'ordinary' and os.geteuid() == 0 else ()
     cluster.settings['PATH'] = f'{cluster.environment["PATH"]}:/{MARKER}'
     cluster.up('--stores', '1', '--nodes', '1', '--image-sources', 'catalogue,registry')
     cluster.kctl('image', 'pull', image := registry.image('shell'))
-    del expected[NO_NAMESPACES]
-    assert await verdicts(replace(site, image=image), list(expected)) == expected
+    expected = {row: said for row, said in table().items() if row not in {NO_NAMESPACES, *ELSEWHERE}}
+    found = await verdicts(replace(site, image=image), list(expected))
+    wrong = [f'{row}: {found[row]}' for row in expected if found[row] != expected[row]]
+    assert not wrong, '\n'.join(wrong)
 
 
 @pytest.mark.e2e

@@ -12,7 +12,7 @@ import aiohttp
 
 from kclient.errors import Forbidden
 from kcore.meta.federation import EXPORTS, POLICIES
-from kcore.meta.gvk import CONFIGMAPS, ENDPOINTS, EVENTS, NAMESPACES, NODES, PODS, SERVICES, Resource
+from kcore.meta.gvk import CONFIGMAPS, ENDPOINTS, EVENTS, NAMESPACES, PODS, SERVICES, Resource
 from kcore.meta.localvolumes import LOCALVOLUMES
 from kcore.meta.programs import HELLO, NETWORK
 from tests.conformance.pods import PATIENTLY, World
@@ -24,6 +24,18 @@ INGRESSES = Resource('networking.k8s.io', 'v1', 'ingresses', 'Ingress')
 FAULTRULES = Resource('testing.kubeling.dev', 'v1', 'faultrules', 'FaultRule', namespaced=False)
 NO_NAMESPACES = 'a node without namespaces'
 """This row is tried on a cluster of its own."""
+ELSEWHERE = {
+    'an Ingress with a snippet, on a shared host': (
+        'tests/kingress/test_guards.py::test_a_protection_of_a_whole_host_closes_the_host_for_its_namespace'
+    ),
+    "an Ingress with another namespace's host in `tls.hosts`": (
+        'tests/kingress/test_guards.py::test_a_namespace_without_a_rule_for_a_host_does_not_replace_its_certificate'
+    ),
+    'a workload that the federation propagates': (
+        'tests/federation/test_hub.py::test_a_namespace_arrives_with_its_labels_before_any_workload_and_they_follow'
+    ),
+}
+"""Rows that do not depend on the level or on the cluster's user, and the tests that try them."""
 
 
 def trial(row):
@@ -77,10 +89,11 @@ async def stand_in(t):
 @trial('a program of the machine in a pod that is older than the label')
 async def older_pod(t):
     async with tenant(t.site, t.level, prefix='late', enforced=False) as late:
-        gate = {late.namespace: 'open'}
-        await late.start('older', f'cat {t.site.file}', image='host:/bin/sh', spec={'nodeSelector': gate})
+        await late.start('older', f'cat {t.site.file}', image='host:/bin/sh', spec={'schedulerName': 'none'})
         await late.enforce()
-        await t.admin.patch(NODES, 'node-1', {'metadata': {'labels': gate}})
+        meta = {'name': 'older', 'namespace': late.namespace}
+        binding = {'apiVersion': 'v1', 'kind': 'Binding', 'metadata': meta, 'target': {'name': 'node-1'}}
+        await t.admin.create(PODS, binding, subresource='binding', name='older')
         return await late.result('older')
 
 
