@@ -128,13 +128,14 @@ def _fits_term(term: Obj, labels: Mapping[str, str], name: str) -> bool:
 
 
 def _ports(pod: Obj, others: Iterable[Obj]) -> Verdict | None:
-    mine = _host_ports(pod)
+    mine: dict[tuple[str, int], set[str]] = {}
+    for ip, protocol, number in _host_ports(pod):
+        mine.setdefault((protocol, number), set()).add(ip)
     for other in others if mine else ():
         for ip, protocol, number in _host_ports(other):
-            for my_ip, my_protocol, my_number in mine:
-                same = (my_protocol, my_number) == (protocol, number)
-                if same and (my_ip == ip or '0.0.0.0' in {my_ip, ip}):  # noqa: S104 — a wish in a spec, no bind
-                    return _predicate('NodePorts', "node(s) didn't have free ports for the requested pod ports")
+            ips = mine.get((protocol, number))
+            if ips and (ip in ips or '0.0.0.0' in ips or ip == '0.0.0.0'):  # noqa: S104 — a wish in a spec, no bind
+                return _predicate('NodePorts', "node(s) didn't have free ports for the requested pod ports")
     return None
 
 

@@ -84,6 +84,17 @@ async def test_a_tenant_gets_what_the_table_says(site, user, registry):
 
 @pytest.mark.e2e
 @pytest.mark.needs('minutes', 'userns')
+async def test_a_cluster_that_refuses_programs_runs_the_example_and_confined_stand_ins(site):
+    site.cluster.up('--stores', '1', '--nodes', '1', '--machine-programs', 'refuse')
+    site.cluster.kctl('apply', '-f', 'kctl/examples/hello.yaml')
+    rows = ['a `host:` image', 'a stand-in']
+    async with tenant(site, 'privileged') as t:
+        assert [await verdict(row, t) for row in rows] == ['refused', 'confined']
+    site.cluster.kctl('rollout', 'status', 'deployment/hello')
+
+
+@pytest.mark.e2e
+@pytest.mark.needs('minutes', 'userns')
 async def test_a_node_without_namespaces_runs_nothing_for_a_tenant(site):
     site.cluster.prefix = WITHOUT_NAMESPACES
     site.cluster.up('--stores', '1', '--nodes', '1')

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import socket
 import threading
 from dataclasses import dataclass, replace
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -52,7 +53,10 @@ class _Answer(BaseHTTPRequestHandler):
 @contextlib.contextmanager
 def marker_server(host):
     """A program of the machine that tells the marker, and remembers what it was asked."""
-    with ThreadingHTTPServer((host, 0), _Answer) as server:
+    with ThreadingHTTPServer((host, 0), _Answer, bind_and_activate=False) as server:
+        server.socket.setsockopt(socket.SOL_SOCKET, socket.SO_BINDTODEVICE, b'lo')  # closed to other machines
+        server.server_bind()
+        server.server_activate()
         server.paths = []
         thread = threading.Thread(target=server.serve_forever, args=(0.05,))
         thread.start()
@@ -157,11 +161,11 @@ class Tenant(World):
         headers = {'Authorization': f'Bearer {token or config.token}'}
         async with (
             aiohttp.ClientSession(headers=headers) as session,
-            session.ws_connect(config.servers[0] + path, ssl=False, protocols=['v4.channel.k8s.io']) as socket,
+            session.ws_connect(config.servers[0] + path, ssl=False, protocols=['v4.channel.k8s.io']) as channels,
         ):
             if send:
-                await socket.send_bytes(send)
-            return b''.join([message.data[1:] async for message in socket]).decode(errors='replace')
+                await channels.send_bytes(send)
+            return b''.join([message.data[1:] async for message in channels]).decode(errors='replace')
 
     async def token(self, account, kind, role):
         """Of a new account with this role in the namespace."""

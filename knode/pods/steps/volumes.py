@@ -36,7 +36,7 @@ async def volumes(state: PodState, container: Container, spec: ContainerSpec) ->
     for m in container.spec.get('volumeMounts') or ():
         _check(m, known, isolates=isolates)
         root, sub = state.paths.volumes / m['name'], sub_path(m, spec.env)
-        if sub and can.simulated:
+        if sub and can.simulated and (root / sub).resolve().is_relative_to(root.resolve()):  # real pods leave links
             with contextlib.suppress(FileExistsError):
                 (root / sub).mkdir(parents=True)
         elif sub and str(root) not in in_memory(state):  # what is in memory is only reached from inside the pod
