@@ -20,7 +20,7 @@ from kctl.local.intact import RESTORE
 from kctl.local.layout import ClusterError, Layout, Role
 from kctl.local.progress import Progress
 from kctl.local.simulated import delete_surplus
-from kctl.local.waiting import START_TIMEOUT_S, Watcher, holds
+from kctl.local.waiting import START_TIMEOUT_S, STORE_START_S, Watcher, holds
 
 
 class Reports:
@@ -122,7 +122,7 @@ async def _components(layout: Layout, reports: Reports, progress: Progress) -> N
         ('simulator', layout.simulators, layout.simulators, f'{simulated} simulated node{"s" * (simulated != 1)}'),
     )
     for role, count, need, what in (part for part in parts if part[1]):
-        timeout_s = START_TIMEOUT_S * (count if role == 'simulator' else 1)
+        timeout_s = STORE_START_S if role == 'store' else START_TIMEOUT_S * (count if role == 'simulator' else 1)
         names = {name_of(role, n) for n in range(1, count + 1)}
         try:
             await progress.wait(what, reports.until_ready(names, need), timeout_s=timeout_s)

@@ -11,6 +11,8 @@ from kcore.meta.objects import Obj, get_condition
 from kctl.local.layout import ClusterError
 from kctl.local.progress import Progress
 
+STORE_START_S = 120.0
+"""A member verifies all its tables before it serves."""
 START_TIMEOUT_S = 60.0
 
 

@@ -22,6 +22,7 @@ from kctl.local import intact
 from kctl.local.cluster import check_ports, check_storage, has_own_store
 from kctl.local.components import Plan, everyone
 from kctl.local.layout import PORT_BASE, ClusterError, Layout, MachineLayout, join
+from kctl.local.waiting import STORE_START_S
 from kctl.machines import overview, retirement, split
 from kctl.machines.greeting import say
 from kctl.machines.keys import SharedKeys
@@ -38,7 +39,6 @@ from kstore.ops import backup
 
 REVISION_BUMP = 1_000_000_000
 """Keeps resource versions from going backwards, and makes watching clients list again."""
-STORE_START_S = 60.0
 
 
 def new_cluster(data: Path, options: Options, env: Env) -> MachineLayout:

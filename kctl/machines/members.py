@@ -31,7 +31,10 @@ def new_id(env: Env) -> int:
 def store_client(
     layout: Layout, addresses: Iterable[tuple[str, int]], env: Env, deadline_s: float = ASK_TIMEOUT_S
 ) -> StoreClient:
-    return StoreClient(list(addresses), env, tls=Plan(layout, env).store_identity().client, deadline_s=deadline_s)
+    """A server that was recovered by itself has the same keys and address, but is refused as another cluster."""
+    tls = Plan(layout, env).store_identity().client
+    cluster = Roster.load(layout, env).cluster if isinstance(layout, MachineLayout) else ''
+    return StoreClient(list(addresses), env, tls=tls, deadline_s=deadline_s, cluster=cluster)
 
 
 def promotions(leader: Status) -> list[int]:

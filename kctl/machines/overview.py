@@ -126,7 +126,7 @@ class Overview:
             yield f'  {name}: {contact.problem or "its store member accepts connections, but gives no status"}.'
             if name in self.apis and 'refuses' in contact.problem:
                 yield '    If `kctl cluster status` there reports damage, run `kctl cluster replace store-1` there.'
-        for name in sorted(self.rivals - self.silent.keys()):
+        for name in sorted(self.rivals):
             yield f'  {name}: it is a separate cluster.'
         for name in self.voting:
             for alarm in sorted(DISABLING.intersection(self.stores[name]['alarms'])):
@@ -159,9 +159,7 @@ async def servers(layout: MachineLayout, env: Env) -> Overview:
         address = known.store(known.servers[name])
         with contextlib.suppress(StoreError):
             async with store_client(layout, [address], env, CONNECT_S) as store:
-                status = await store.status()
-            if status['cluster'] == known.cluster:
-                found.stores[name] = status
+                found.stores[name] = await store.status()
             return
         damaged = damage(layout.store_data(1), env.disk) if name == layout.machine else ''
         found.silent[name] = Contact(damaged.rstrip('.')) if damaged else await probe(address, env)
@@ -171,7 +169,9 @@ async def servers(layout: MachineLayout, env: Env) -> Overview:
     found.roster = roster = newest(known, *(r for r in answers.values() if r and r.epoch == known.epoch))
     found.rivals = split.rivals(roster, answers, split.load(layout, env))
     found.apis = {name for name, server in roster.servers.items() if roster.url(server) in answers} - found.rivals
-    found.silent = {name: contact for name, contact in found.silent.items() if name in roster.servers}
+    found.silent = {
+        name: contact for name, contact in found.silent.items() if name in roster.servers.keys() - found.rivals
+    }
     return found
 
 

@@ -128,7 +128,7 @@ class ServerPlan(_MachinePlan):
 
     def store_url(self) -> str:
         members, query = ','.join(map(join, self.members().values())), super().store_url().partition('?')[2]
-        return f'kstore://{members}?{query}&discover=true'
+        return f'kstore://{members}?{query}&discover=true&cluster={self._roster.cluster}'
 
     def _manager_flags(self, n: int) -> dict[str, str]:
         return super()._manager_flags(n) | {'identity': self._layout.machine}

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import shutil
 from types import SimpleNamespace
 from unittest.mock import patch
@@ -188,6 +189,11 @@ def test_a_server_without_pods_registers_its_node_with_taints(kctl):
     kctl('server --disable-agent --node-taint a=b:NoSchedule')
     assert '-taints a=b:NoSchedule,kubeling.dev/no-pods:NoExecute --pods 0' in kctl('server').flags['node-1']
     assert '--pods' not in kctl('server --enable-agent').flags['node-1']
+
+
+def test_the_api_server_of_a_server_accepts_only_its_own_store(kctl):
+    flags = kctl('server').flags
+    assert re.search(r'&cluster=(\S+)', flags['api-1'])[1] == re.search(r'--cluster (\S+)', flags['store-1'])[1]
 
 
 def test_a_personal_kubeconfig_belongs_to_no_server(kctl, tmp_path, base):
