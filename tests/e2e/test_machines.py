@@ -126,6 +126,15 @@ class Session(LabCluster):
         until(f'{count} pods behind the node port of {machine}', enough)
 
 
+def allow_programs(s):
+    """The pods of this test run the machine's Python."""
+    s.type('down')
+    s.ready(s.launch('--machine-programs allow'))
+    for machine in (s.km1, s.km3, s.km4, s.km5):
+        until('its restart', lambda machine=machine: 'node-1 died: it was asked to stop' in s.output(machine))
+    until('all servers', lambda: s.kctl(s.km1, 'machines', check=False).count(' ok ') == 3)
+
+
 def start(s):
     assert 'The API stops if km1 fails' in s.ready(s.launch('kctl server'))
     assert 'The API stops if km1 fails' in s.ready(s.launch('--join', s.tokens['server'])), 'km2 is a learner'
@@ -138,6 +147,7 @@ def start(s):
     assert s.type('kubectl').count('control-plane') == 3
     s.type('kubeconfig --user')
     assert 'km5' in s.kctl(s.km3, '--kubeconfig', 'ada.kubeconfig', 'get', 'nodes')
+    allow_programs(s)
     s.type('install')
     for machine in s.machines:
         ports = set(re.findall(r' (?:10\.99\.0\.\d|0\.0\.0\.0|\*):(\d+)', machine.run('ss', '-Hltun').stdout))
