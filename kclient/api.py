@@ -107,7 +107,7 @@ class Client:
 
     async def get(self, r: Resource, name: str, namespace: str | None = None, *, subresource: str | None = None) -> Obj:
         """Raises NotFound."""
-        return await self._json('GET', _path(r, namespace, name or '', subresource))
+        return await self._json('GET', _object(r, namespace, name, subresource))
 
     async def list(
         self,
@@ -133,7 +133,7 @@ class Client:
         )
         params.update({'continue': continue_} if continue_ else {})
         headers = {'Accept': _PARTIAL_LIST} if metadata_only else None
-        body = await self._json('GET', _path(r, namespace), params=params, headers=headers)
+        body = await self._json('GET', _collection(r, namespace), params=params, headers=headers)
         meta = body.get('metadata') or {}
         items = body.get('items') or []
         for item in items:
@@ -147,13 +147,14 @@ class Client:
         Raises AlreadyExists, Forbidden (also for a namespace that is terminating), Invalid.
         """
         meta = obj.get('metadata') or {}
-        target = name or meta.get('name') or '' if subresource else None
-        return await self._json('POST', _path(r, meta.get('namespace'), target, subresource), body=_typed(r, obj))
+        where, name = meta.get('namespace'), name or meta.get('name') or ''
+        path = _object(r, where, name, subresource) if subresource else _collection(r, where)
+        return await self._json('POST', path, body=_typed(r, obj))
 
     async def update(self, r: Resource, obj: Obj, *, subresource: str | None = None) -> Obj:
         """Replace; with metadata.resourceVersion only that revision. Raises Conflict, NotFound, Invalid."""
         meta = obj['metadata']
-        path = _path(r, meta.get('namespace'), meta['name'] or '', subresource)
+        path = _object(r, meta.get('namespace'), meta.get('name') or '', subresource)
         return await self._json('PUT', path, body=_typed(r, obj))
 
     async def patch(
@@ -171,7 +172,7 @@ class Client:
         """A merge patch with metadata.resourceVersion inside is conditional. Raises Conflict, NotFound, Invalid."""
         params = _params(fieldManager=field_manager, force='true' if force else '')
         headers = {'Content-Type': _PATCH_TYPES[kind]}
-        path = _path(r, namespace, name or '', subresource)
+        path = _object(r, namespace, name, subresource)
         return await self._json('PATCH', path, params=params, body=patch, headers=headers)
 
     async def delete(
@@ -191,7 +192,7 @@ class Client:
         """
         return await self._json(
             'DELETE',
-            _path(r, namespace, name or ''),
+            _object(r, namespace, name),
             body=_delete_options(grace_period_s, propagation, uid, resource_version),
         )
 
@@ -206,11 +207,16 @@ class Client:
         limit: int = 0,
         continue_: str = '',
     ) -> Obj:
-        """Delete all that a list of the same selectors and page shows. Returns that list, with its `continue`."""
+        """Delete all that a list of the same selectors and page shows. Returns that list, with its `continue`.
+
+        Raises BadRequest for an empty namespace, which would mean all of them.
+        """
+        if r.namespaced and namespace == '':
+            raise BadRequest(failure(400, 'BadRequest', 'namespace may not be empty'))
         params = _params(labelSelector=label_selector, fieldSelector=field_selector, limit=str(limit) if limit else '')
         params.update({'continue': continue_} if continue_ else {})
         options = _delete_options(None, propagation, None, None)
-        return await self._json('DELETE', _path(r, namespace), params=params, body=options)
+        return await self._json('DELETE', _collection(r, namespace), params=params, body=options)
 
     async def watch(
         self,
@@ -243,7 +249,9 @@ class Client:
         params |= {'watch': 'true', 'timeoutSeconds': str(max(1, int(lasting)))}
         params |= {'sendInitialEvents': 'true', 'resourceVersionMatch': 'NotOlderThan'} if initial_events else {}
         headers = {'Accept': _PARTIAL} if metadata_only else {}
-        call = Call('GET', _path(r, namespace), params, headers=headers, deadline_s=REQUEST_DEADLINE_S, lane=WATCHES)
+        call = Call(
+            'GET', _collection(r, namespace), params, headers=headers, deadline_s=REQUEST_DEADLINE_S, lane=WATCHES
+        )
         response = await self._transport.send(call)
         silence = asyncio.get_running_loop().call_later(lasting + WATCH_SILENCE_S, _give_up, response)
         try:
@@ -311,13 +319,19 @@ class Client:
         return decoded if isinstance(decoded, dict) else {'items': decoded}
 
 
-def _path(r: Resource, namespace: str | None, name: str | None = None, subresource: str | None = None) -> str:
-    """Raises BadRequest for a name that would address the collection or another object."""
+def _object(r: Resource, namespace: str | None, name: str, subresource: str | None = None) -> str:
+    """Raises BadRequest for a name that is missing, or that would address something else."""
     try:
-        path = r.path(namespace, name)
+        return quote(r.object_path(namespace, name), safe='/:@') + (f'/{subresource}' if subresource else '')
     except BadNameError as e:
         raise BadRequest(failure(400, 'BadRequest', str(e))) from e
-    return quote(path, safe='/:@') + (f'/{subresource}' if subresource else '')
+
+
+def _collection(r: Resource, namespace: str | None) -> str:
+    try:
+        return quote(r.path(namespace), safe='/:@')
+    except BadNameError as e:
+        raise BadRequest(failure(400, 'BadRequest', str(e))) from e
 
 
 def _params(**named: str) -> dict[str, str]:

@@ -4,19 +4,19 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
+from kcore.meta import names
+
 
 class BadNameError(ValueError):
     """A name that would make a URL path address something else than the named object."""
 
 
-def path_segment(name: str, what: str = 'resource name') -> str:
-    """Returns `name`, or raises BadNameError. Source of the rules: client-go, rest.IsValidPathSegmentName."""
+def checked(name: str, what: str = 'resource name') -> str:
+    """Returns `name` if it is one segment of a path. Raises BadNameError, with the text of client-go."""
     if not name:
         raise BadNameError(f'{what} may not be empty')
-    if name in ('.', '..'):
-        raise BadNameError(f'invalid {what} "{name}": may not be {name!r}')
-    if '/' in name or '%' in name:
-        raise BadNameError(f"invalid {what} \"{name}\": may not contain '/' or '%'")
+    if complaints := names.path_segment(name):
+        raise BadNameError(f'invalid {what} "{name}": [{" ".join(complaints)}]')
     return name
 
 
@@ -49,13 +49,17 @@ class Resource:
         """
         parts = ['/apis', self.group, self.version] if self.group else ['/api', self.version]
         if self.namespaced and namespace:
-            parts += ['namespaces', path_segment(namespace, 'namespace')]
+            parts += ['namespaces', checked(namespace, 'namespace')]
         parts.append(self.plural)
         if name is not None:
-            parts.append(path_segment(name))
+            parts.append(checked(name))
         if subresource:
             parts.append(subresource)
         return '/'.join(parts)
+
+    def object_path(self, namespace: str | None, name: str, subresource: str | None = None) -> str:
+        """The path of one object. Unlike `path`, it never is that of the collection. Raises BadNameError."""
+        return self.path(namespace, checked(name), subresource)
 
     def __str__(self) -> str:
         return self.qualified

@@ -33,10 +33,14 @@ def _documents(source: Source) -> Iterator[Obj]:
     elif isinstance(source, str) and ('\n' in source or source.lstrip().startswith('{')):
         found = manifests.parse(textwrap.dedent(source).encode(), 'text')
     elif isinstance(source, str | os.PathLike):
-        found = iter(manifests.read([os.fspath(source)], recursive=True))
+        if not os.fspath(source):
+            raise UsageError('an empty string names no manifest')
+        if not (read := manifests.read([os.fspath(source)], recursive=True)):
+            raise UsageError(f'{source} has no objects')
+        found = iter(read)
     else:
         return (document for item in source for document in _documents(item))
-    return (manifests.jsonable(manifest.obj, manifest.source) for manifest in found)
+    return (manifest.obj for manifest in found)
 
 
 class Objects:

@@ -6,7 +6,7 @@ import pytest
 
 from kclient.errors import BadRequest, NotFound
 from kcore.meta.gvk import CONFIGMAPS, NAMESPACES
-from kctl.testing import Cluster
+from kctl.testing import Cluster, UsageError
 
 KEPT = {'apiVersion': 'v1', 'kind': 'ConfigMap', 'metadata': {'name': 'kept', 'namespace': 'shop'}}
 
@@ -22,5 +22,12 @@ async def test_no_name_deletes_more_than_one_object(cluster: Cluster):
     for name, namespace in (('?', 'shop'), ('#', 'shop'), ('kept?', 'shop'), ('kept', 'shop?')):
         with pytest.raises(NotFound):
             await cluster.client.delete(CONFIGMAPS, name, namespace)
+    for namespace in ('', None):
+        with pytest.raises(NotFound):
+            await cluster.client.delete(CONFIGMAPS, 'kept', namespace)
+    with pytest.raises(BadRequest, match='namespace may not be empty'):
+        await cluster.client.delete_collection(CONFIGMAPS, '')
+    with pytest.raises(UsageError, match='names no manifest'):
+        await cluster.apply('')  # the working directory, with all below it
     assert 'deletionTimestamp' not in (await cluster.client.get(NAMESPACES, 'shop'))['metadata']
     assert await cluster.client.get(CONFIGMAPS, 'kept', 'shop')
