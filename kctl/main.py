@@ -17,8 +17,9 @@ import click
 
 from kcore import KUBERNETES, __version__, imports
 from kcore.meta.gvk import BadNameError
-from kctl.verbs.lib.errors import CliError, Refused, Unreachable
-from kctl.verbs.lib.session import Flags
+from kctl.verbs.lib.errors import CliError, Failures, Refused, Unreachable
+from kctl.verbs.lib.flags import for_click
+from kctl.verbs.lib.session import GLOBAL_OPTIONS, Flags
 
 VERBS = {
     'agent': 'kctl.verbs.agent:command',
@@ -76,6 +77,9 @@ KUBECTLS = frozenset(
 class Verbs(click.Group):
     """Imports a verb when it is asked for."""
 
+    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        return super().parse_args(ctx, args if ctx.resilient_parsing else for_click(ctx, args, until_word=True))
+
     def list_commands(self, ctx: click.Context) -> list[str]:
         return [name for name, where in VERBS.items() if find_spec(where.partition(':')[0]) is not None]
 
@@ -97,11 +101,7 @@ class Verbs(click.Group):
 
 @click.group(cls=Verbs, context_settings={'help_option_names': ['-h', '--help']})
 @click.version_option(__version__, prog_name='kubeling', message=f'%(prog)s %(version)s (Kubernetes v{KUBERNETES})')
-@click.option('--kubeconfig', help='Path to the kubeconfig file.')
-@click.option('--context', help='Name of the kubeconfig context to use.')
-@click.option('-n', '--namespace', help='Namespace of this request.')
-@click.option('--as', 'as_user', help='User to impersonate.')
-@click.option('--as-group', multiple=True, help='Group to impersonate; may be repeated.')
+@GLOBAL_OPTIONS
 @click.pass_context
 def cli(ctx: click.Context, /, **flags: Any) -> None:
     """kctl controls a Kubeling cluster, or any other Kubernetes."""
@@ -124,7 +124,7 @@ def main(args: Sequence[str] | None = None) -> int:
         return _fail(f'error: {e}')
     except Refused as e:
         return _fail(e.text())
-    except Unreachable as e:
+    except (Unreachable, Failures) as e:
         return _fail(str(e))
     except (KeyboardInterrupt, click.Abort):
         return 130

@@ -7,16 +7,22 @@ they only grow while a watch goes on.
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
+from pathlib import Path
 from typing import Any
 
+import click
+
 from kcore import goyaml
+from kcore.meta import quantity
 from kcore.meta.objects import Obj
-from kctl.verbs.lib import jsonpath
+from kctl.verbs.lib import jsonpath, values
 from kctl.verbs.lib.errors import CliError
+from kctl.verbs.lib.jsonpath import escaped
 
 PADDING = 3
 COLUMN_MIN = 6
+FORMATS = ('name', 'yaml', 'json', 'jsonpath', 'jsonpath-as-json', 'jsonpath-file', 'custom-columns')
 
 
 class Columns:
@@ -90,7 +96,7 @@ class TablePrinter:
             text[0] = f'{self._prefix}/{text[0]}'
         text += [labels.get(key) or '' for key in self._label_columns]
         if self._show_labels:
-            text.append(','.join(f'{k}={v}' for k, v in sorted(labels.items())) or '<none>')
+            text.append(','.join(sorted(f'{k}={v}' for k, v in labels.items())) or '<none>')
         return [*([str(meta.get('namespace') or '')] if self._namespaces else []), *text]
 
 
@@ -119,24 +125,42 @@ def to_yaml(obj: Any) -> str:
 
 
 def to_json(obj: Any) -> str:
-    """Four blanks, keys sorted, and the characters that Go escapes for HTML escaped."""
-    text = json.dumps(obj, indent=4, sort_keys=True, ensure_ascii=False)
-    return text.replace('<', '\\u003c').replace('>', '\\u003e').replace('&', '\\u0026') + '\n'
+    """Four blanks and sorted keys."""
+    return escaped(json.dumps(obj, indent=4, sort_keys=True, ensure_ascii=False)) + '\n'
 
 
-def custom_columns(spec: str, items: Sequence[Obj], *, headers: bool = True) -> str:
-    """`NAME:.metadata.name,NODE:.spec.nodeName`. Raises CliError."""
+def label(obj: Obj) -> str:
+    """`deployment.apps/hello`."""
+    group = obj['apiVersion'].rpartition('/')[0]
+    return f'{obj["kind"].lower()}{"." if group else ""}{group}/{obj["metadata"].get("name", "")}'
+
+
+def in_order(items: list[Obj], path: str, object_of: Callable[[Obj], Obj]) -> list[Obj]:
+    """Sorted by a field, if there is a path: those without it, then numbers and quantities, then text."""
+
+    def key(item: Obj) -> tuple[int, Any]:
+        found = jsonpath.find(jsonpath.relaxed(path), object_of(item))
+        if not found or found[0] is None:
+            return 0, 0
+        try:
+            return 1, quantity.parse(str(found[0]))
+        except ValueError:
+            return 2, str(found[0])
+
+    if path and items and not any(key(item)[0] for item in items):
+        raise CliError(f'couldn\'t find any field with path "{path}" in the list of objects')
+    return sorted(items, key=key) if path else items
+
+
+def _columns(spec: str) -> list[tuple[str, str]]:
+    """The titles and paths of `NAME:.metadata.name,NODE:.spec.nodeName`. Raises CliError."""
     columns: list[tuple[str, str]] = []
     for part in _split_commas(spec):
         title, colon, path = part.partition(':')
         if not colon or not path:
             raise CliError(f'unexpected custom-columns spec: {part}, expected <header>:<json-path-expr>')
-        columns.append((title, path.strip('{}')))
-    rows = [[title for title, _ in columns]] if headers else []
-    for item in items:
-        found = [jsonpath.find(path if path.startswith(('.', '[')) else f'.{path}', item) for _, path in columns]
-        rows.append([','.join(_plain(v) for v in values) if values else '<none>' for values in found])
-    return aligned(rows)
+        columns.append((title, jsonpath.relaxed(path)))
+    return columns
 
 
 def _split_commas(spec: str) -> Iterable[str]:
@@ -162,25 +186,61 @@ def _plain(value: Any) -> str:
     return str(value)
 
 
-def structured(output: str, items: Sequence[Obj], *, single: bool, headers: bool = True) -> str | None:
-    """Text for -o yaml, json, jsonpath=…, custom-columns=…; None for formats that are not made from whole objects.
+class Format:
+    """The value of -o. It prints whole objects; the formats `wide` and none are the caller's. Raises CliError."""
 
-    single: one object was named, so that it is not wrapped into a List. Raises CliError.
-    """
-    form, _, argument = output.partition('=')
-    whole = items[0] if single and len(items) == 1 else as_list(items)
-    match form:
-        case 'yaml':
-            return to_yaml(whole)
-        case 'json':
-            return to_json(whole)
-        case 'jsonpath' | 'jsonpath-as-json':
-            if not argument:
-                raise CliError('template format specified but no template given')
-            return jsonpath.render(argument if '{' in argument else f'{{{argument}}}', whole)
-        case 'custom-columns':
-            if not argument:
-                raise CliError('custom-columns format specified but no custom columns given')
-            return custom_columns(argument, items, headers=headers) + '\n'
-        case _:
-            return None
+    def __init__(self, output: str, *, tables: bool = False, headers: bool = True, managed: bool = False) -> None:
+        name, _, self._template = output.partition('=')
+        self.name, self._managed, self._first = name.lower(), managed, True
+        allowed = sorted((*FORMATS, *(('wide', 'custom-columns-file') if tables else ())))
+        if name and self.name not in allowed:
+            problem = f'unable to match a printer suitable for the output format "{output}"'
+            raise CliError(f'{problem}, allowed formats are: {",".join(allowed)}')
+        if self.name.startswith('jsonpath') and not self._template:
+            raise CliError('template format specified but no template given')
+        if self.name.endswith('-file'):
+            self._read(values.read(Path(self._template)).decode('utf-8-sig', 'replace'))
+        if self.name.startswith('jsonpath'):
+            self._template = self._template if '{' in self._template else f'{{{self._template}}}'
+            jsonpath.render(self._template, {})  # a mistake shows before anything is changed
+        self._columns = _columns(self._template) if self.name == 'custom-columns' else []
+        self._headers, self._widths = headers, Columns()
+
+    def _read(self, text: str) -> None:
+        """A file of columns has their titles in its first line, and their paths in the second."""
+        self.name, self._template = self.name.removesuffix('-file'), text
+        if self.name == 'custom-columns':
+            titles, paths, *_ = (line.split() for line in (*text.splitlines(), '', ''))
+            if len(titles) != len(paths):
+                raise CliError(f'the file of columns has {len(titles)} titles and {len(paths)} paths')
+            self._template = ','.join(map(':'.join, zip(titles, paths, strict=True)))
+
+    def print(self, obj: Obj) -> None:
+        self._print([obj], single=True)
+
+    def print_list(self, items: Sequence[Obj]) -> None:
+        self._print(items, single=False)
+
+    def _print(self, items: Sequence[Obj], *, single: bool) -> None:
+        items = items if self._managed else [without_managed_fields(item) for item in items]
+        click.echo(self._text(items, items[0] if single else as_list(items)), nl=False, color=True)
+        self._first = False
+
+    def _text(self, items: Sequence[Obj], whole: Obj) -> str:
+        match self.name:
+            case 'name':
+                return ''.join(f'{label(item)}\n' for item in items)
+            case 'yaml':
+                return ('' if self._first else '---\n') + to_yaml(whole)
+            case 'json':
+                return to_json(whole)
+            case 'jsonpath':
+                return jsonpath.render(self._template, whole)
+            case 'jsonpath-as-json':
+                return jsonpath.render(self._template, whole, to_json)
+            case _:
+                rows = [[title for title, _ in self._columns]] if self._headers and self._first else []
+                for item in items:
+                    found = [jsonpath.find(path, item) for _, path in self._columns]
+                    rows.append([','.join(map(_plain, each)) if each else '<none>' for each in found])
+                return ''.join(f'{line}\n' for line in self._widths.format(rows))

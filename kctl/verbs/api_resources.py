@@ -7,6 +7,7 @@ from typing import Any
 import click
 
 from kctl import printers
+from kctl.verbs.lib import flags
 from kctl.verbs.lib.errors import CliError
 from kctl.verbs.lib.session import Session, Verb, say, with_session
 
@@ -14,9 +15,16 @@ from kctl.verbs.lib.session import Session, Verb, say, with_session
 @click.command('api-resources', cls=Verb)
 @with_session
 @click.option('-o', '--output', default='', help='wide or name.')
-@click.option('--namespaced', type=bool, help='Only namespaced resources (true) or only others (false).')
+@click.option(
+    '--namespaced',
+    cls=flags.Option,
+    alone='true',
+    type=bool,
+    help='Only namespaced resources (true) or only others (false).',
+)
 @click.option('--api-group', help='Only this group.')
 @click.option('--verbs', default='', help='Only resources that support all these verbs.')
+@click.option('--sort-by', type=click.Choice(['name', 'kind']), help='By group otherwise.')
 @click.option('--no-headers', is_flag=True)
 def command(session: Session, **options: Any) -> None:
     """Print the resources of the server."""
@@ -26,13 +34,15 @@ def command(session: Session, **options: Any) -> None:
     needed = {v for v in options['verbs'].split(',') if v}
     found = [
         k
-        for k in session.catalog.known
+        for k in session.catalog.preferred()
         if (namespaced is None or k.resource.namespaced == namespaced)
         and (api_group is None or k.resource.group == api_group)
         and needed <= set(k.verbs)
-        and (k.verbs or not needed)
+        and k.verbs
     ]
     found.sort(key=lambda k: (k.resource.group, k.resource.plural))
+    if options['sort_by']:
+        found.sort(key=lambda k: k.resource.kind if options['sort_by'] == 'kind' else k.resource.plural)
     if output == 'name':
         for k in found:
             say(k.resource.qualified)

@@ -8,132 +8,143 @@ server.
 from __future__ import annotations
 
 import json
+from functools import reduce
 from typing import TYPE_CHECKING, Any
 
 import click
 
 from kcore.meta.objects import Obj
-from kctl.verbs.lib import manifests
+from kctl.verbs.lib import flags, writing
 from kctl.verbs.lib.errors import CliError, Refused
-from kctl.verbs.lib.manifests import Manifest
-from kctl.verbs.lib.output import print_object
-from kctl.verbs.lib.session import Session, Verb, say, warn, with_session
+from kctl.verbs.lib.making import LAST_APPLIED, annotated
+from kctl.verbs.lib.session import Session, Verb, warn, with_session
+from kctl.verbs.lib.targets import Target, objects
+from kctl.verbs.lib.writing import Writer
 
 if TYPE_CHECKING:
     from kctl.verbs.lib.discovery import Known
 
 
-LAST_APPLIED = 'kubectl.kubernetes.io/last-applied-configuration'
-MANAGER = 'kubectl-client-side-apply'
-"""kubectl's own name: the two tools are one manager of the fields that they apply."""
-APPLY = 'application/apply-patch+yaml'
-STRATEGIC, MERGE = 'application/strategic-merge-patch+json', 'application/merge-patch+json'
+MANAGER, SERVER_SIDE_MANAGER = 'kubectl-client-side-apply', 'kubectl'
+"""kubectl's own names: the two tools are one manager of the fields that they apply."""
 ATTEMPTS = 5
 """Tries of a patch that conflicts with another writer."""
 
 
 @click.command('apply', cls=Verb)
 @with_session
-@manifests.FILES
-@manifests.KUSTOMIZE
-@manifests.RECURSIVE
+@flags.FILES
+@flags.KUSTOMIZE
+@flags.SELECTOR
 @click.option('--server-side', is_flag=True, help='Let the server merge and record who owns which field.')
 @click.option('--force-conflicts', is_flag=True, help='With --server-side: take over fields that others own.')
-@click.option('--field-manager', default='', help='Name to own the fields under.')
-@click.option('--dry-run', default='none', type=click.Choice(['none', 'server', 'client']))
-@click.option('-o', '--output', default='', help='name, yaml, json, jsonpath=…')
-def command(session: Session, **options: Any) -> int:
+@writing.FIELD_MANAGER
+@writing.VALIDATE
+@writing.DRY_RUN
+@writing.OUTPUT
+def command(session: Session, **options: Any) -> None:
     """Apply manifests from files, directories or standard input."""
     if not options['files']:
-        raise CliError('must specify -f')
-    code = 0
-    for manifest in manifests.read(options['files'], recursive=options['recursive']):
-        try:
-            known, obj = manifests.resolve(session, manifest)
-            if not manifest.name:
-                raise CliError(f'{manifest.source}: metadata.name: a name is required to apply')
-            if options['server_side']:
-                done, after = _server_side(session, known, obj, options)
-            else:
-                done, after = _client_side(session, known, obj, options)
-        except Refused as e:
-            warn(manifests.while_('applying', manifest, e).text())
-            code = 1
-        except CliError as e:
-            warn(f'error: {e}')
-            code = 1
-        else:
-            _report(known, manifest, done, after, options)
-    return code
-
-
-def _report(known: Known, manifest: Manifest, done: str, after: Obj, options: dict[str, Any]) -> None:
-    label = f'{known.label}/{manifest.name}'
-    if options['output']:
-        print_object(after, label, options['output'])
-        return
-    suffix = {'client': ' (dry run)', 'server': ' (server dry run)'}.get(options['dry_run'], '')
-    say(f'{label} {done}{suffix}')
-
-
-def _params(options: dict[str, Any], manager: str) -> dict[str, Any]:
-    return {
-        'fieldManager': options['field_manager'] or manager,
-        'fieldValidation': 'Strict',
-        'dryRun': 'All' if options['dry_run'] == 'server' else None,
-    }
-
-
-def _server_side(session: Session, known: Known, obj: Obj, options: dict[str, Any]) -> tuple[str, Obj]:
-    if options['dry_run'] == 'client':
+        raise CliError('must specify one of -f and -k')
+    if options['force_conflicts'] and not options['server_side']:
+        raise CliError('--force-conflicts only works with --server-side')
+    writer = Writer(session, options, MANAGER)
+    if options['server_side'] and writer.offline:
         raise CliError("--dry-run=client doesn't work with --server-side (did you mean --dry-run=server instead?)")
-    params = _params(options, 'kubectl') | {'force': 'true' if options['force_conflicts'] else 'false'}
-    path = known.resource.path(obj['metadata'].get('namespace'), obj['metadata']['name'])
-    after = session.http.call('PATCH', path, params, json.dumps(obj).encode(), {'Content-Type': APPLY})
-    return 'serverside-applied', after
+    found, applied = objects(session, options, read=False), []
+    if not found and not session.failures:
+        raise CliError('no objects passed to apply')
+    for target, obj in found:
+        with session.going_on(target.doing('applying')):
+            if options['server_side']:
+                done, after = 'serverside-applied', _server_side(session, options, target, obj)
+            else:
+                done, after = _client_side(session, writer, target, annotated(obj))
+            if writer.format.name in ('', 'name') or len(found) == 1:
+                writer.report(after, done)
+            else:
+                applied.append(after)
+    if applied:
+        writer.format.print_list(applied)
 
 
-def _client_side(session: Session, known: Known, obj: Obj, options: dict[str, Any]) -> tuple[str, Obj]:
+def _server_side(session: Session, options: dict[str, Any], target: Target, obj: Obj) -> Obj:
+    """Fields that plain `apply` owns pass to this manager. Otherwise they would stay when the manifest drops them.
+
+    Source: kubectl pkg/cmd/apply/apply.go (migrateToSSAIfNecessary), client-go util/csaupgrade.
+    """
+    manager, force = options['field_manager'] or SERVER_SIDE_MANAGER, str(options['force_conflicts']).lower()
+    writer = Writer(session, options, manager)
+    try:
+        after = writer.patch(target.path, 'apply', obj, {}, force=force)
+    except Refused as e:
+        if e.reason != 'Conflict':
+            raise
+        raise CliError(f'{e}\nDrop these fields from the manifest, or take them over with --force-conflicts.') from e
+    if options['dry_run'] != 'none' or not (earlier := _recorders(after, 'Update')):
+        return after
+    if manager == SERVER_SIDE_MANAGER and not _recorders(after, 'Apply'):  # the annotation outlives the change
+        meta = {key: value for key, value in after['metadata'].items() if key in ('name', 'namespace')}
+        meta['annotations'] = {LAST_APPLIED: after['metadata']['annotations'][LAST_APPLIED]}
+        note = {'apiVersion': obj['apiVersion'], 'kind': obj['kind'], 'metadata': meta}
+        after = writer.patch(target.path, 'apply', note, {}, fieldManager='kubectl-last-applied')
+    values = {
+        'managedFields': _merged(after, earlier, manager),
+        'resourceVersion': after['metadata']['resourceVersion'],
+    }
+    change = [{'op': 'replace', 'path': f'/metadata/{field}', 'value': value} for field, value in values.items()]
+    writer.patch(target.path, 'json', change, {})
+    return writer.patch(target.path, 'apply', obj, {}, force=force)
+
+
+def _recorders(obj: Obj, operation: str) -> list[Obj]:
+    """The entries of managedFields that own the annotation of plain `apply`."""
+    return [
+        entry
+        for entry in obj['metadata'].get('managedFields') or ()
+        if entry['operation'] == operation
+        and f'f:{LAST_APPLIED}' in entry['fieldsV1'].get('f:metadata', {}).get('f:annotations', {})
+    ]
+
+
+def _merged(obj: Obj, earlier: list[Obj], manager: str) -> list[Obj]:
+    """The object's managedFields, with the fields of the `earlier` entries in the one of `manager`."""
+    from kcore.meta.fieldsets import union  # noqa: PLC0415 — once in the life of an object
+
+    kept = [entry for entry in obj['metadata']['managedFields'] if entry not in earlier]
+    for entry in kept:
+        if (entry['manager'], entry['operation'], entry.get('subresource')) == (manager, 'Apply', None):
+            same_version = (old['fieldsV1'] for old in earlier if old['apiVersion'] == entry['apiVersion'])
+            entry['fieldsV1'] = reduce(union, same_version, entry['fieldsV1'])
+    return kept
+
+
+def _client_side(session: Session, writer: Writer, target: Target, wanted: Obj) -> tuple[str, Obj]:
     """(what was done, the object). A patch that conflicts is computed anew."""
-    wanted = annotated(obj)
-    meta = obj['metadata']
-    path = known.resource.path(meta.get('namespace'), meta['name'])
-    params = _params(options, MANAGER)
+    resource = target.known.resource
     for attempt in range(ATTEMPTS):
         try:
-            live = session.http.get(path)
+            live = session.http.get(target.path)
         except Refused as e:
             if e.code != 404:
                 raise
-            if options['dry_run'] == 'client':
-                return 'created', obj
-            collection = known.resource.path(meta.get('namespace'))
-            return 'created', session.http.call('POST', collection, params, wanted)
-        change, kind = difference(wanted, live, known)
-        if not change or options['dry_run'] == 'client':
-            return ('configured' if change else 'unchanged'), live
+            try:
+                return 'created', writer.send('POST', resource.path(target.namespace), wanted)
+            except Refused as refusal:
+                raise Refused(refusal.status, target.doing('creating')) from None
+        if not attempt and LAST_APPLIED not in (live['metadata'].get('annotations') or {}):
+            warn(f'Warning: {target.label} was not made by `apply`, so this time no field is removed from it.')
+        change, kind = difference(wanted, live, target.known)
         try:
-            after = session.http.call('PATCH', path, params, json.dumps(change).encode(), {'Content-Type': kind})
+            return ('configured', writer.patch(target.path, kind, change, live)) if change else ('unchanged', live)
         except Refused as e:
             if e.reason != 'Conflict' or attempt == ATTEMPTS - 1:
                 raise
-            continue
-        same = after['metadata'].get('resourceVersion') == live['metadata'].get('resourceVersion')
-        return ('unchanged' if same and options['dry_run'] == 'none' else 'configured'), after
     raise AssertionError('the last attempt returns or raises')
 
 
-def annotated(obj: Obj) -> Obj:
-    """`obj` with itself, as compact JSON, in the annotation that kubectl uses for the same purpose."""
-    meta = obj['metadata']
-    notes = {k: v for k, v in (meta.get('annotations') or {}).items() if k != LAST_APPLIED}
-    bare = {**obj, 'metadata': {**meta, 'annotations': notes}}
-    text = json.dumps(bare, sort_keys=True, separators=(',', ':'), ensure_ascii=False) + '\n'
-    return {**bare, 'metadata': {**meta, 'annotations': {**notes, LAST_APPLIED: text}}}
-
-
 def difference(wanted: Obj, live: Obj, known: Known) -> tuple[Obj, str]:
-    """(patch, its content type); the patch is empty when nothing but the annotation could change, and does not."""
+    """(patch, its kind); the patch is empty when nothing but the annotation could change, and does not."""
     from kapi.schemas import builtin  # noqa: PLC0415 — only when there is something to compare
     from kctl.verbs.lib import threeway  # noqa: PLC0415
 
@@ -147,4 +158,4 @@ def difference(wanted: Obj, live: Obj, known: Known) -> tuple[Obj, str]:
     # The annotation itself would always differ from the one inside `last`, which has none.
     last.get('metadata', {}).get('annotations', {}).pop(LAST_APPLIED, None)
     change = threeway.patch(last, wanted, live, schema.root if schema else None)
-    return change, STRATEGIC if schema else MERGE
+    return change, 'strategic' if schema else 'merge'

@@ -2,39 +2,48 @@
 
 from __future__ import annotations
 
+from typing import Any
+
 import click
 
+from kcore.meta.gvk import NODES
 from kcore.meta.objects import spec_of
-from kctl.verbs.lib.session import Session, Verb, say, with_session
-from kctl.verbs.lib.targets import named
-
-STRATEGIC = {'Content-Type': 'application/strategic-merge-patch+json'}
+from kctl.verbs.lib import flags, writing
+from kctl.verbs.lib.errors import CliError
+from kctl.verbs.lib.session import Session, Verb, with_session
+from kctl.verbs.lib.targets import objects
 
 
 @click.command('cordon', cls=Verb)
 @with_session
-@click.argument('nodes', nargs=-1, required=True)
-def cordon(session: Session, nodes: tuple[str, ...]) -> None:
+@flags.ARGS
+@flags.SELECTOR
+@writing.DRY_RUN
+def cordon(session: Session, **options: Any) -> None:
     """Mark nodes as unschedulable."""
-    _set(session, nodes, unschedulable=True)
+    _set(session, options, unschedulable=True)
 
 
 @click.command('uncordon', cls=Verb)
 @with_session
-@click.argument('nodes', nargs=-1, required=True)
-def uncordon(session: Session, nodes: tuple[str, ...]) -> None:
+@flags.ARGS
+@flags.SELECTOR
+@writing.DRY_RUN
+def uncordon(session: Session, **options: Any) -> None:
     """Mark nodes as schedulable."""
-    _set(session, nodes, unschedulable=False)
+    _set(session, options, unschedulable=False)
 
 
-def _set(session: Session, nodes: tuple[str, ...], *, unschedulable: bool) -> None:
-    word = 'cordoned' if unschedulable else 'uncordoned'
-    for name in nodes:
-        target = named(session, [name], default_kind='nodes')[0]
-        node = session.http.get(target.path)
+def _set(session: Session, options: dict[str, Any], *, unschedulable: bool) -> None:
+    word, args = 'cordoned' if unschedulable else 'uncordoned', options['args']
+    if args and options['selector']:
+        raise CliError('cannot specify both a node name and a --selector option')
+    writer = writing.Writer(session, options)
+    for target, node in objects(session, {**options, 'args': args if '/' in ''.join(args) else ('nodes', *args)}):
+        if (r := target.known.resource) != NODES:
+            raise CliError(f'expected resource of type node, got "{r.group}/{r.version}, Resource={r.plural}"')
         if bool(spec_of(node).get('unschedulable')) == unschedulable:
-            say(f'{target.label} already {word}')
-            continue
-        patch = {'spec': {'unschedulable': True if unschedulable else None}}
-        session.http.call('PATCH', target.path, None, patch, STRATEGIC)
-        say(f'{target.label} {word}')
+            writer.report(node, f'already {word}')
+        else:
+            patch = {'spec': {'unschedulable': unschedulable or None}}
+            writer.report(writer.patch(target.path, 'strategic', patch, node), word)

@@ -2,27 +2,34 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from typing import Any
 
 import click
+from click.core import ParameterSource
 
-from kctl.verbs.lib import makers, manifests, values
+from kctl.verbs.lib import flags, makers, manifests, targets, values, writing
 from kctl.verbs.lib.errors import CliError
-from kctl.verbs.lib.making import DRY_RUN, create
-from kctl.verbs.lib.session import Session, Verb, with_session
+from kctl.verbs.lib.making import annotated, create
+from kctl.verbs.lib.session import GLOBAL, Session, Verb, with_session
 from kctl.verbs.lib.users import create_user
+from kctl.verbs.lib.writing import Writer
+
+WRITING = ('dry_run', 'output', 'validate', 'field_manager', 'save_config')
+"""The options of every form but `create user`."""
 
 
 @click.command('create', cls=Verb)
 @with_session
-@click.argument('args', nargs=-1)
-@manifests.FILES
-@manifests.KUSTOMIZE
-@manifests.RECURSIVE
+@flags.ARGS
+@flags.FILES
+@flags.KUSTOMIZE
+@flags.SELECTOR
 @values.options
-@click.option('--image', 'images', multiple=True, help='For a deployment or job: image of a container.')
+@click.option('--image', 'images', multiple=True, callback=flags.listed, help='For a deployment or job.')
 @click.option('-r', '--replicas', type=int, default=1, help='For a deployment.')
 @click.option('--port', type=int, help='For a deployment: a port of its container.')
+@click.option('--from', 'source', default='', help='For a job: cronjob/NAME.')
 @click.option('--type', 'kind', default='', help='For a generic secret.')
 @click.option('--cert', help='For a tls secret: file with the certificate.')
 @click.option('--key', help='For a tls secret: file with the key.')
@@ -32,25 +39,54 @@ from kctl.verbs.lib.users import create_user
 @click.option('--docker-email', default='')
 @click.option('--group', 'groups', multiple=True, help='For a user: a group that it is in; may be repeated.')
 @click.option('--lasts', default='', help='For a user: how long its certificate is good, such as 720h (a year).')
-@DRY_RUN
-@click.option('-o', '--output', default='')
-def command(session: Session, **options: Any) -> int:
+@click.option('--save-config', is_flag=True, help='Record the object as `apply` does.')
+@writing.FIELD_MANAGER
+@writing.VALIDATE
+@writing.DRY_RUN
+@writing.OUTPUT
+def command(session: Session, **options: Any) -> None:
     """Create objects from manifests, or `create namespace x`, `create secret generic x --from-literal=a=b`.
 
     `create user alice --group dev` prints a kubeconfig with a certificate of its own.
     """
-    args = options['args']
+    args, writer = options['args'], Writer(session, options, 'kctl-create')
     if args[:1] == ('user',):
-        return _user(session, args, options)
-    if bool(args) == bool(options['files']):
-        raise CliError('must specify either -f or what to create')
-    if args:
-        return create(session, [manifests.Manifest(makers.make(args, options), '')], options)
-    return create(session, manifests.read(options['files'], recursive=options['recursive']), options)
+        _allow(('groups', 'lasts'))
+        if len(args) != 2:
+            raise CliError(f'exactly one NAME is required, got {len(args) - 1}')
+        print(create_user(session, args[1], options['groups'], options['lasts']).decode(), end='')
+    elif args and not options['files']:
+        form, name, rest = makers.form_of(args)
+        _allow((*WRITING, *form.options))
+        if options['source']:
+            options['source'] = targets.fetch(session, targets.named(session, [options['source']])[0])
+        obj = form.make(name, rest, options)
+        create(session, writer, annotated(obj) if options['save_config'] else obj)
+    elif args:
+        raise CliError(f'Unexpected args: [{" ".join(args)}]')
+    elif options['files']:
+        _allow((*WRITING, 'files', 'recursive', 'selector'))
+        _from_files(session, writer, options)
+    else:
+        raise CliError('must specify one of -f and -k')
 
 
-def _user(session: Session, args: tuple[str, ...], options: dict[str, Any]) -> int:
-    if len(args) != 2:
-        raise CliError(f'exactly one NAME is required, got {len(args) - 1}')
-    print(create_user(session, args[1], options['groups'], options['lasts']).decode(), end='')
-    return 0
+def _allow(names: Collection[str]) -> None:
+    """Refuse the flags of other forms."""
+    ctx = click.get_current_context()
+    for option in ctx.command.params:
+        given = ctx.get_parameter_source(option.name or '') is ParameterSource.COMMANDLINE
+        if given and option.name not in (*names, *GLOBAL, 'args'):
+            raise click.UsageError(f'unknown flag: {option.opts[-1]}', ctx)
+
+
+def _from_files(session: Session, writer: Writer, options: dict[str, Any]) -> None:
+    """These objects need no name, so they are no targets."""
+    found = manifests.read(options['files'], recursive=options['recursive'])
+    if not (found := [manifest for manifest in found if targets.selected(options, manifest.obj)]):
+        raise CliError('no objects passed to create')
+    for manifest in found:
+        with session.going_on(manifest.doing('creating')):
+            resource, obj = manifests.resolve(session, manifest).resource, manifest.obj
+            path = resource.path(obj['metadata'].get('namespace'))
+            writer.report(writer.send('POST', path, annotated(obj) if options['save_config'] else obj), 'created')

@@ -10,11 +10,12 @@ import click
 
 from kcore.env import Env
 from kcore.meta.objects import Obj
-from kctl.verbs.lib import manifests
+from kctl.verbs.lib import flags
 from kctl.verbs.lib.durations import seconds
 from kctl.verbs.lib.errors import CliError, Refused
 from kctl.verbs.lib.session import Session, Verb, say, warn, with_session
-from kctl.verbs.lib.targets import Target, expand, in_files, parse
+from kctl.verbs.lib.targets import Target, objects
+from kctl.verbs.lib.writing import DRY_RUN, SUFFIXES
 
 POLL_S = 0.1
 """First pause between looks whether an object is gone; it doubles up to a second."""
@@ -27,89 +28,68 @@ IMMEDIATE = (
 
 @click.command('delete', cls=Verb)
 @with_session
-@click.argument('args', nargs=-1)
-@manifests.FILES
-@manifests.KUSTOMIZE
-@manifests.RECURSIVE
-@click.option('-l', '--selector', default='')
-@click.option('--field-selector', default='')
-@click.option('--all', 'all_', is_flag=True, help='All objects of the named resources in the namespace.')
-@click.option('-A', '--all-namespaces', is_flag=True)
+@flags.ARGS
+@flags.FILES
+@flags.KUSTOMIZE
+@flags.SELECTOR
+@flags.FIELD_SELECTOR
+@flags.ALL
+@flags.ALL_NAMESPACES
 @click.option('--grace-period', type=int, default=-1, help='Seconds; 0 only with --force.')
 @click.option('--now', is_flag=True, help='Same as --grace-period=1.')
 @click.option('--force', is_flag=True, help='With --grace-period=0: do not wait for the node to confirm.')
-@click.option('--cascade', default='background', type=click.Choice([*PROPAGATION]))
+@click.option('--cascade', cls=flags.Option, alone='background', default='background', help=', '.join(PROPAGATION))
 @click.option('--wait/--no-wait', default=True, help='Wait until the objects are gone.')
 @click.option('--timeout', default='0s', help='Give up waiting after this long; 0 waits for ever.')
 @click.option('--ignore-not-found', is_flag=True)
-@click.option('-o', '--output', default='', type=click.Choice(['', 'name']))
-def command(session: Session, **options: Any) -> int:
+@DRY_RUN
+@click.option('-o', '--output', default='', help='name')
+def command(session: Session, **options: Any) -> None:
     """Delete objects: `delete pod x`, `delete -f file`, `delete pods -l app=x`."""
-    deadline = seconds(options['timeout'])
-    body = _options(options)
-    targets, code = _targets(session, options), 0
+    if options['output'] not in ('', 'name'):
+        raise CliError(f"unexpected -o output mode: {options['output']}. We only support '-o name'")
+    deadline, body = seconds(options['timeout']), _options(options)
+    targets = [target for target, _ in objects(session, options, read=False)]
+    if session.flags.namespace and not options['all_namespaces'] and any(not t.namespace for t in targets):
+        warn('Warning: deleting cluster-scoped resources, not scoped to the provided namespace')
+    may_be_missing = any(options[flag] for flag in ('ignore_not_found', 'all_', 'selector', 'field_selector'))
     deleted: list[tuple[Target, str]] = []
     for target in targets:
-        try:
-            answer = session.http.call('DELETE', target.path, None, body)
-        except Refused as e:
-            if e.code != 404 or not (options['ignore_not_found'] or options['all_'] or options['selector']):
-                warn(e.text())
-                code = 1
-            continue
-        say(_sentence(target, options))
-        deleted.append((target, _uid(answer)))
-    if not targets:
+        with session.going_on(target.doing('deleting'), missing_ok=may_be_missing):
+            if options['dry_run'] != 'client':
+                deleted.append((target, _uid(session.http.call('DELETE', target.path, None, body))))
+            say(_sentence(target, options))
+    if not targets and not session.failures:
         say('No resources found')
-    if options['wait'] and not (options['force'] and body.get('gracePeriodSeconds') == 0):
+    if options['wait'] and options['dry_run'] == 'none' and not session.failures:
         _await_gone(session, deleted, deadline)
-    return code
 
 
 def _options(options: dict[str, Any]) -> Obj:
     """DeleteOptions. Raises CliError."""
+    if options['now'] and options['grace_period'] != -1:
+        raise CliError('--now and --grace-period cannot be specified together')
+    if (policy := PROPAGATION.get(options['cascade'])) is None:
+        raise CliError(f'invalid cascade value ({options["cascade"]}). Must be "background", "foreground", or "orphan"')
     grace = 1 if options['now'] else options['grace_period']
-    if options['force'] and grace < 0:
-        grace = 0
     if options['force'] and grace > 0:
         raise CliError('--force and --grace-period greater than 0 cannot be specified together')
-    if grace == 0 and not options['force']:
-        grace = 1  # as kubectl: zero would leave the process behind
     if options['force']:
+        grace = 0
         warn(IMMEDIATE)
-    body: Obj = {'kind': 'DeleteOptions', 'apiVersion': 'v1', 'propagationPolicy': PROPAGATION[options['cascade']]}
+    elif grace == 0:
+        grace = 1  # as kubectl: zero would leave the process behind
+    body: Obj = {'kind': 'DeleteOptions', 'apiVersion': 'v1', 'propagationPolicy': policy}
+    body |= {'dryRun': ['All']} if options['dry_run'] == 'server' else {}
     return body | ({'gracePeriodSeconds': grace} if grace >= 0 else {})
-
-
-def _targets(session: Session, options: dict[str, Any]) -> Sequence[Target]:
-    """The objects to delete. Each has a name."""
-    if options['files']:
-        return in_files(session, options)
-    given = parse(session, options['args'])
-    chosen = options['selector'] or options['field_selector'] or options['all_']
-    if any(t.name is None for t in given) and not chosen:
-        raise CliError('resource(s) were provided, but no name was specified')
-    if options['all_'] and options['selector']:
-        raise CliError('cannot set --all and --selector at the same time')
-    if chosen and any(t.name is not None for t in given):
-        raise CliError('name cannot be provided when a selector is specified')
-    if not chosen:
-        return given
-    found_objects = expand(
-        session,
-        given,
-        labels=options['selector'],
-        fields=options['field_selector'],
-        all_namespaces=options['all_namespaces'],
-    )
-    return [t for t, _ in found_objects]
 
 
 def _sentence(target: Target, options: dict[str, Any]) -> str:
     if options['output'] == 'name':
         return target.label
     how = 'force deleted' if options['force'] else 'deleted'
-    return f'{target.known.label} "{target.name}" {how}'
+    where = f' from {target.namespace} namespace' if target.namespace else ''
+    return f'{target.known.label} "{target.name}" {how}{where}{SUFFIXES[options["dry_run"]]}'
 
 
 def _uid(answer: Obj) -> str:
@@ -134,7 +114,7 @@ def _there(session: Session, target: Target, uid: str) -> bool:
     try:
         found = session.http.get(target.path)
     except Refused as e:
-        if e.code == 404:
+        if e.code in (403, 404):  # who may delete but not read has nothing to wait for
             return False
         raise
     return not uid or found['metadata'].get('uid') == uid

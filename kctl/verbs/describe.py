@@ -7,36 +7,40 @@ from typing import Any
 import click
 
 from kcore.meta.objects import Obj
-from kctl.verbs.lib import manifests
+from kctl.verbs.lib import flags
 from kctl.verbs.lib.describers import DESCRIBERS, GENERIC
 from kctl.verbs.lib.describers.page import Page
 from kctl.verbs.lib.errors import Refused
 from kctl.verbs.lib.session import Session, Verb, say, warn, with_session
-from kctl.verbs.lib.targets import Target, expand, in_files, parse
+from kctl.verbs.lib.targets import Target, objects
 
 
 @click.command('describe', cls=Verb)
 @with_session
-@click.argument('args', nargs=-1)
-@manifests.FILES
-@manifests.RECURSIVE
-@click.option('-l', '--selector', default='')
-@click.option('-A', '--all-namespaces', is_flag=True)
-def command(session: Session, **options: Any) -> int:
-    """Show details: `describe pod x`, `describe nodes`, `describe -l app=x pods`."""
-    targets = in_files(session, options) if options['files'] else parse(session, options['args'])
-    found: list[tuple[Target, Obj]] = []
-    code = 0
-    for target in targets:
-        try:
-            found += expand(session, [target], labels=options['selector'], all_namespaces=options['all_namespaces'])
-        except Refused as e:
-            warn(e.text())
-            code = 1
-    if not found and not code:
-        warn(f'No resources found in {session.namespace} namespace.')
-    for i, (target, obj) in enumerate(found):
-        page = Page()
+@flags.ARGS
+@flags.FILES
+@flags.SELECTOR
+@flags.ALL_NAMESPACES
+@click.option('--show-events/--no-show-events', default=None, help='By default only for a single object.')
+def command(session: Session, **options: Any) -> None:
+    """Show details: `describe pod x`, `describe nodes`, `describe -l app=x pods`. A name may be cut short."""
+    found = objects(session, options, bare=True)
+    alone = len(found) == 1 and not session.failures
+    guessed = [] if found else _by_prefix(session, options['args'])
+    if not (found or guessed or session.failures):
+        where = '' if options['all_namespaces'] else f' in {session.namespace} namespace.'
+        warn(f'No resources found{where}')
+    for i, (target, obj) in enumerate(found or guessed):
+        page = Page(with_events=alone if options['show_events'] is None else options['show_events'])
         DESCRIBERS.get(target.known.resource.qualified, GENERIC)(session, obj, page)
-        say(('\n\n' if i else '') + page.text())
-    return code
+        say(f'{page.text()}\n' if guessed else ('\n\n' if i else '') + page.text())
+
+
+def _by_prefix(session: Session, args: tuple[str, ...]) -> list[tuple[Target, Obj]]:
+    """The objects whose names begin with NAME, when `describe TYPE NAME` has found none."""
+    failures = list(session.failures)
+    if len(args) != 2 or '/' in args[0] or not all(isinstance(e, Refused) and e.code == 404 for e in failures):
+        return []
+    found = [pair for pair in objects(session, {'args': args[:1]}, bare=True) if pair[0].name.startswith(args[1])]
+    session.failures[:] = [] if found else failures
+    return found

@@ -26,7 +26,7 @@ from kcore.meta.objects import Obj
 from kctl.verbs.lib.errors import CliError, Refused, Unreachable
 from kctl.verbs.lib.session import Session, Verb, warn, with_session
 from kctl.verbs.lib.targets import named
-from kctl.verbs.logs import default_container, pods_of
+from kctl.verbs.logs import default_container, pods_of, valid_container
 
 if TYPE_CHECKING:
     import aiohttp
@@ -52,7 +52,11 @@ def command(session: Session, args: tuple[str, ...], **options: Any) -> int:
     if len(args) < 2:
         raise CliError('you must specify at least one command for the container')
     pod = _pod(session, args[0])
-    container = options['container'] or default_container(pod, quiet=options['quiet'])
+    container = valid_container(pod, options['container'] or default_container(pod, quiet=options['quiet']))
+    if options['tty'] and not (options['stdin'] and sys.stdin.isatty()):
+        options['tty'] = False  # a terminal would echo the input and change line ends
+        if options['stdin']:
+            warn('Unable to use a TTY - input is not a terminal or the right kind of file')
     meta = pod['metadata']
     params = [('command', a) for a in args[1:]] + [('container', container), ('stdout', 'true')]
     params += [(k, 'true') for k, on in (('stdin', options['stdin']), ('tty', options['tty'])) if on]

@@ -11,43 +11,50 @@ from typing import Any
 import click
 
 from kcore.meta.objects import Obj, spec_of
-from kctl.verbs.lib import manifests
+from kctl.verbs.lib import flags, values, writing
 from kctl.verbs.lib.errors import CliError
-from kctl.verbs.lib.making import DRY_RUN, create
+from kctl.verbs.lib.making import create
 from kctl.verbs.lib.session import Session, Verb, with_session
-from kctl.verbs.lib.targets import named
+from kctl.verbs.lib.targets import objects
+
+KINDS = ('Pod', 'Service', 'ReplicationController', 'Deployment', 'ReplicaSet', 'StatefulSet', 'DaemonSet')
 
 
 @click.command('expose', cls=Verb)
 @with_session
-@click.argument('args', nargs=-1)
+@flags.ARGS
+@flags.FILES
 @click.option('--port', type=int, help="Port of the Service; the containers' by default.")
 @click.option('--target-port', default='', help='Port of the containers, or its name.')
 @click.option('--protocol', default='')
 @click.option('--name', default='', help="Name of the Service; the workload's by default.")
-@click.option('--type', 'kind', default='', type=click.Choice(['', 'ClusterIP', 'NodePort', 'LoadBalancer']))
-@DRY_RUN
-@click.option('-o', '--output', default='')
-def command(session: Session, **options: Any) -> int:
+@click.option('--type', 'kind', default='', help='ClusterIP, NodePort or LoadBalancer.')
+@click.option('--cluster-ip', default='', help='None makes a headless Service.')
+@click.option('--selector', 'pods', default='', help="a=b,c=d; the workload's by default.")
+@click.option('-l', '--labels', default='', help="Of the Service; the workload's by default.")
+@writing.DRY_RUN
+@writing.OUTPUT
+def command(session: Session, **options: Any) -> None:
     """Make a Service: `expose deployment web --port=80 --target-port=8080`."""
-    found = []
-    for target in named(session, options['args']):
-        obj = session.http.get(target.path)
-        selector = _selector(obj)
-        if not selector:
-            raise CliError(f'cannot expose {target.label}: it selects no pods by labels')
-        spec: Obj = {'selector': selector, 'ports': _ports(obj, options)}
-        if options['kind']:
-            spec['type'] = options['kind']
-        meta = {'name': options['name'] or target.name, 'labels': obj['metadata'].get('labels') or {}}
-        service = {'apiVersion': 'v1', 'kind': 'Service', 'metadata': meta, 'spec': spec}
-        found.append(manifests.Manifest(service, ''))
-    return create(session, found, options, 'exposed')
+    writer = writing.Writer(session, options, 'kctl-expose')
+    for target, obj in objects(session, options, read=not options['files']):
+        with session.going_on():
+            if obj['kind'] not in KINDS:
+                raise CliError(f'cannot expose a {obj["kind"]}')
+            if not (selector := values.pairs(options['pods']) or _selector(obj)):
+                raise CliError(f'cannot expose {target.label}: it selects no pods by labels; --selector names some')
+            spec = {'selector': selector, 'ports': _ports(obj, options)}
+            spec = values.given(spec | {'type': options['kind'], 'clusterIP': options['cluster_ip']})
+            labels = values.pairs(options['labels']) or obj['metadata'].get('labels')
+            meta = values.given({'name': options['name'] or target.name, 'labels': labels})
+            if target.namespace != session.namespace:
+                meta['namespace'] = target.namespace
+            service = {'apiVersion': 'v1', 'kind': 'Service', 'metadata': meta, 'spec': spec}
+            create(session, writer, service | {'status': {'loadBalancer': {}}}, 'exposed')
 
 
 def _selector(obj: Obj) -> Obj:
-    spec = spec_of(obj)
-    selector: Obj = spec.get('selector') or {}
+    selector: Obj = spec_of(obj).get('selector') or {}
     if obj['kind'] == 'Pod':
         return obj['metadata'].get('labels') or {}
     if 'matchExpressions' in selector:
@@ -56,15 +63,21 @@ def _selector(obj: Obj) -> Obj:
 
 
 def _ports(obj: Obj, options: dict[str, Any]) -> list[Obj]:
-    """Those asked for, else those that the containers name. Raises CliError."""
-    if options['port']:
-        target = options['target_port'] or str(options['port'])
-        port = {'port': options['port'], 'targetPort': int(target) if target.isdigit() else target}
-        return [{**port, 'protocol': options['protocol'] or 'TCP'}]
-    found = [{'port': number, 'targetPort': number, 'protocol': protocol} for number, protocol in _declared(obj)]
-    if not found:
+    """The one asked for, else those that the containers name, each with its declared protocols. Raises CliError."""
+    declared: dict[int, list[str]] = {}
+    for number, protocol in dict.fromkeys(_declared(obj)):
+        declared.setdefault(number, []).append(protocol)
+    numbers = list(declared) if options['port'] is None else [options['port']]
+    if not numbers and options['cluster_ip'] != 'None':
         raise CliError("couldn't find port via --port flag or introspection")
-    return [{**port, 'name': f'port-{n}'} for n, port in enumerate(found, 1)] if len(found) > 1 else found
+    target, ports = options['target_port'], []
+    for n, number in enumerate(numbers, 1):
+        protocols = [options['protocol']] if options['protocol'] else declared.get(number, ['TCP'])
+        for protocol in protocols:
+            name = f'port-{n}-{protocol.lower()}' if len(protocols) > 1 else f'port-{n}' if len(numbers) > 1 else ''
+            to = int(target) if target.isdecimal() else target or number
+            ports.append(values.given({'name': name, 'port': number, 'protocol': protocol, 'targetPort': to}))
+    return ports
 
 
 def _declared(obj: Obj) -> Iterator[tuple[int, str]]:

@@ -2,56 +2,72 @@
 
 from __future__ import annotations
 
+import itertools
 import json
-from collections.abc import Callable, Iterator, Sequence
-from typing import Any, TypeVar
+from collections.abc import Iterator, Sequence
+from typing import Any
+from urllib.parse import parse_qs, unquote
 
 import click
 
 from kcore.meta.objects import Obj
 from kctl import printers
-from kctl.verbs.lib import history, manifests
+from kctl.verbs.lib import flags, history, targets
 from kctl.verbs.lib.errors import CliError, Refused
 from kctl.verbs.lib.session import Session, Verb, say, warn, with_session
-from kctl.verbs.lib.targets import Target, in_files, parse
+from kctl.verbs.lib.targets import Selection, Target
 
-T = TypeVar('T')
+Chosen = Target | Selection
 
 TABLE = ','.join(f'application/json;as=Table;v={v};g=meta.k8s.io' for v in ('v1', 'v1beta1')) + ',application/json'
-PAGE = 500
-FORMATS = ('', 'wide', 'name', 'yaml', 'json', 'jsonpath', 'jsonpath-as-json', 'custom-columns')
 
 
 @click.command('get', cls=Verb)
 @with_session
-@click.argument('args', nargs=-1)
+@flags.ARGS
 @click.option('-o', '--output', default='', help='wide, name, yaml, json, jsonpath=…, custom-columns=…')
-@click.option('-A', '--all-namespaces', is_flag=True)
-@click.option('-l', '--selector', default='', help='Label selector.')
-@click.option('--field-selector', default='', help='Field selector.')
+@flags.ALL_NAMESPACES
+@flags.SELECTOR
+@flags.FIELD_SELECTOR
 @click.option('-w', '--watch', is_flag=True, help='After listing, go on with changes.')
 @click.option('--watch-only', is_flag=True, help='Changes only.')
+@click.option('--sort-by', default='', help='A JSONPath such as .metadata.creationTimestamp.')
+@click.option('--show-kind', is_flag=True, help='Name the rows TYPE/NAME.')
 @click.option('--show-labels', is_flag=True)
-@click.option('-L', '--label-columns', default='', help='Labels to show as columns, separated by commas.')
+@click.option('-L', '--label-columns', multiple=True, callback=flags.listed, help='Labels to show as columns.')
 @click.option('--no-headers', is_flag=True)
 @click.option('--show-managed-fields', is_flag=True)
 @click.option('--ignore-not-found', is_flag=True)
+@click.option('--chunk-size', type=int, default=targets.PAGE, help='Objects in one answer; 0: all.')
+@click.option('--raw', default='', metavar='PATH', help='Print what the server answers at this path.')
 @click.option('--subresource', default='', help='status or scale.')
 @click.option('--as-of', default='', help='Show the state at an age (5m) or a time ("2026-01-31 14:00").')
-@manifests.FILES
-@manifests.RECURSIVE
-def command(session: Session, **options: Any) -> int | None:
+@flags.FILES
+def command(session: Session, **options: Any) -> None:
     """Show one or many resources: `get pods`, `get pod/a svc/b`, `get nodes,pods -o wide`."""
-    form = options['output'].partition('=')[0]
-    if form not in FORMATS:
-        raise CliError(f'unable to match a printer suitable for the output format "{form}"')
+    if options['raw']:
+        return _raw(session, options)
     request = Getting(session, options)
-    targets = in_files(session, options) if options['files'] else parse(session, options['args'])
+    chosen: Sequence[Chosen]
+    if options['files'] and options['selector']:
+        chosen = [target for target, _ in targets.objects(session, options)]
+    else:
+        chosen = targets.choose(session, options, bare=True)
+    if options['subresource'] and any(isinstance(each, Selection) for each in chosen):
+        raise CliError('subresource cannot be used when bulk resources are specified')
     if options['watch'] or options['watch_only']:
-        return request.watch(targets)
-    if form in ('', 'wide'):
-        return request.tables(targets)
-    return request.objects(targets, form)
+        return request.watch(chosen)
+    return request.tables(chosen) if request.as_table else request.objects(chosen)
+
+
+def _raw(session: Session, options: dict[str, Any]) -> None:
+    if options['args'] or options['files']:
+        raise CliError('arguments may not be passed when --raw is specified')
+    if any(options[flag] for flag in ('watch', 'watch_only', 'selector', 'field_selector', 'output', 'as_of')):
+        raise CliError('--raw may not be specified with other flags that filter the server request or alter the output')
+    path, _, query = options['raw'].partition('?')
+    for chunk in session.http.stream(unquote(path), parse_qs(query, keep_blank_values=True)):
+        click.echo(chunk, nl=False)
 
 
 class Getting:
@@ -59,144 +75,96 @@ class Getting:
 
     def __init__(self, session: Session, options: dict[str, Any]) -> None:
         self.session, self.options = session, options
-        self.past = _past(session, options)
-        self.selectors = {'labelSelector': options['selector'], 'fieldSelector': options['field_selector'], **self.past}
-        self.code = 0
-        """The exit code: 1 once something that was named is not there."""
+        self.format = printers.Format(
+            options['output'], tables=True, headers=not options['no_headers'], managed=options['show_managed_fields']
+        )
+        self.as_table = self.format.name in ('', 'wide')
+        if options['show_labels'] and not self.as_table:
+            raise CliError(f'--show-labels option cannot be used with {self.format.name} printer')
+        self.how = {'accept': TABLE} if self.as_table else {}
+        self.params = _past(session, options)
+        if options['sort_by'] and self.as_table:
+            self.params['includeObject'] = 'Object'
 
-    def path(self, target: Target) -> str:
-        if target.name is None:
-            return target.known.resource.path(None if self.options['all_namespaces'] else target.namespace)
-        if self.options['all_namespaces'] and target.known.resource.namespaced:
-            raise CliError('a resource cannot be retrieved by name across all namespaces')
-        return target.path + (f'/{self.options["subresource"]}' if self.options['subresource'] else '')
+    def _pages(self, chosen: Chosen) -> Iterator[Obj]:
+        if isinstance(chosen, Target):
+            yield targets.fetch(self.session, chosen, self.options['subresource'], self.params, **self.how)
+        else:
+            limit = 0 if self.options['sort_by'] else self.options['chunk_size']
+            yield from chosen.pages(self.session, {**self.params, 'limit': limit}, **self.how)
 
-    def tables(self, targets: Sequence[Target]) -> int:
+    def _each(self, chosen: Sequence[Chosen]) -> Iterator[tuple[Chosen, Obj]]:
+        """What cannot be read is reported, and the rest is still shown."""
+        for each in chosen:
+            with self.session.going_on(missing_ok=self.options['ignore_not_found']):
+                yield from [(each, page) for page in self._pages(each)]
+
+    def tables(self, chosen: Sequence[Chosen]) -> None:
         """Tables of several resources are separated by an empty line, their rows named `pod/x`."""
-        several = len({t.known for t in targets}) > 1
-        shown = False
-        groups: dict[str, tuple[Target, list[Obj]]] = {}
-        for target, table in self._each(targets, self._table):
-            groups.setdefault(target.known.label, (target, []))[1].append(table)
-        for target, tables in groups.values():
-            rows = [r for t in tables for r in t.get('rows') or ()]
-            lines = self._printer(target, several).lines({**tables[0], 'rows': rows})
-            if lines:
-                say(('\n' if shown else '') + '\n'.join(lines))
+        several, shown = len({each.known for each in chosen}) > 1, False
+        for _, group in itertools.groupby(self._each(chosen), lambda pair: pair[0].known):
+            pairs = list(group)
+            tables = [_table(page) for _, page in pairs]
+            rows = [row for table in tables for row in table.get('rows') or ()]
+            rows = printers.in_order(rows, self.options['sort_by'], lambda row: row['object'])
+            if lines := self._printer(pairs[0][0], several).lines({**tables[0], 'rows': rows}):
+                say(('\n' if shown and not self.options['no_headers'] else '') + '\n'.join(lines))
                 shown = True
-        if not shown and not self.code and not self.options['ignore_not_found']:
-            self._nothing(targets)
-        return self.code
+        if not (shown or self.session.failures or self.options['ignore_not_found']):
+            namespaced = any(each.namespace for each in chosen)
+            warn(f'No resources found in {self.session.namespace} namespace.' if namespaced else 'No resources found')
 
-    def _each(self, targets: Sequence[Target], ask: Callable[[Target], T]) -> Iterator[tuple[Target, T]]:
-        """Fetch each name. A missing object is reported, and the others are still shown."""
-        for target in targets:
-            try:
-                yield target, ask(target)
-            except Refused as e:
-                if e.code != 404 or target.name is None:
-                    raise
-                if not self.options['ignore_not_found']:
-                    warn(e.text())
-                    self.code = 1
-
-    def _table(self, target: Target) -> Obj:
-        params = {**self.selectors, 'limit': PAGE} if target.name is None else self.past
-        table = self.session.http.get(self.path(target), params, accept=TABLE)
-        if table.get('kind') != 'Table':
-            return _fallback_table(table)
-        token = (table.get('metadata') or {}).get('continue')
-        while token:
-            more = self.session.http.get(self.path(target), {**params, 'continue': token}, accept=TABLE)
-            table['rows'] = [*(table.get('rows') or ()), *(more.get('rows') or ())]
-            token = (more.get('metadata') or {}).get('continue')
-        return table
-
-    def _printer(self, target: Target, several: bool) -> printers.TablePrinter:
+    def _printer(self, chosen: Chosen, several: bool) -> printers.TablePrinter:
         options = self.options
         return printers.TablePrinter(
-            wide=options['output'] == 'wide',
-            namespaces=options['all_namespaces'] and target.known.resource.namespaced,
+            wide=self.format.name == 'wide',
+            namespaces=options['all_namespaces'] and chosen.known.resource.namespaced,
             show_labels=options['show_labels'],
             headers=not options['no_headers'],
-            prefix=target.known.label if several else '',
-        ).with_labels([k for k in options['label_columns'].split(',') if k])
+            prefix=chosen.known.label if several or options['show_kind'] else '',
+        ).with_labels(options['label_columns'])
 
-    def _nothing(self, targets: Sequence[Target]) -> None:
-        namespaced = any(t.known.resource.namespaced for t in targets) and not self.options['all_namespaces']
-        warn(f'No resources found in {self.session.namespace} namespace.' if namespaced else 'No resources found')
+    def objects(self, chosen: Sequence[Chosen]) -> None:
+        items = [item for each, page in self._each(chosen) for item in _items(each, page)]
+        items = printers.in_order(items, self.options['sort_by'], lambda item: item)
+        if len(chosen) == 1 and isinstance(chosen[0], Target):
+            for item in items:
+                self.format.print(item)
+        elif items or not self.options['ignore_not_found']:
+            self.format.print_list(items)
 
-    def objects(self, targets: Sequence[Target], form: str) -> int:
-        items: list[Obj] = []
-        named: list[str] = []
-        for target, found in self._each(targets, self._objects):
-            items += found
-            named += [f'{target.known.label}/{o["metadata"]["name"]}' for o in found]
-        if form == 'name':
-            for line in named:
-                say(line)
-            return self.code
-        single = len(targets) == 1 and targets[0].name is not None
-        if single and not items:
-            return self.code
-        if not self.options['show_managed_fields']:
-            items = [printers.without_managed_fields(o) for o in items]
-        text = printers.structured(self.options['output'], items, single=single, headers=not self.options['no_headers'])
-        click.echo(text, nl=False)
-        return self.code
-
-    def _objects(self, target: Target) -> list[Obj]:
-        if target.name is not None:
-            return [self.session.http.get(self.path(target), self.past)]
-        items: list[Obj] = []
-        token = ''
-        while True:
-            params = {**self.selectors, 'limit': PAGE, 'continue': token}
-            body = self.session.http.get(self.path(target), params)
-            r = target.known.resource
-            items += [{'apiVersion': r.api_version, 'kind': r.kind, **i} for i in body.get('items') or ()]
-            token = (body.get('metadata') or {}).get('continue') or ''
-            if not token:
-                return items
-
-    def watch(self, targets: Sequence[Target]) -> int:
-        if len({t.known for t in targets}) != 1 or (len(targets) > 1):
+    def watch(self, chosen: Sequence[Chosen]) -> None:
+        if len(chosen) != 1:
             raise CliError('you may only specify a single resource type')
-        target = targets[0]
-        if target.name is not None:
-            self.selectors = {'fieldSelector': f'metadata.name={target.name}'}
-            target = Target(target.known, None, target.namespace)
-        form = self.options['output'].partition('=')[0]
-        as_table = form in ('', 'wide')
-        accept = TABLE if as_table else 'application/json'
-        first = self.session.http.get(self.path(target), {**self.selectors, 'limit': PAGE}, accept=accept)
-        printer = self._printer(target, several=False)
-        if not self.options['watch_only']:
-            self._show(first, target, printer)
-        revision = (first.get('metadata') or {}).get('resourceVersion') or ''
-        params = {**self.selectors, 'resourceVersion': revision, 'watch': 'true'}
-        for line in self.session.http.lines(self.path(target), params, accept=accept):
-            event = json.loads(line)
-            if event['type'] == 'ERROR':
-                raise Refused(event['object'])
-            if event['type'] != 'BOOKMARK':
-                self._show(event['object'], target, printer)
-        return 0
+        if self.options['sort_by'] or self.options['subresource']:
+            raise CliError('--sort-by and --subresource cannot be used with a watch')
+        [what] = chosen
+        printer, pages = self._printer(what, several=False), list(self._pages(what))
+        for page in () if self.options['watch_only'] else pages:
+            self._show([page] if self.as_table else _items(what, page), printer)
+        seen = pages[0]['metadata'].get('resourceVersion')
+        params = {'watch': 'true', 'resourceVersion': seen}
+        if isinstance(what, Target):  # the version of an object may be too old to watch from
+            params |= {'resourceVersion': '0', 'fieldSelector': f'metadata.name={what.name}'}
+        else:
+            params |= {'labelSelector': what.labels, 'fieldSelector': what.fields}
+        for line in self.session.http.lines(what.known.resource.path(what.namespace), params, **self.how):
+            kind, obj = (event := json.loads(line))['type'], event['object']
+            if kind == 'ERROR':
+                raise Refused(obj)
+            if kind != 'BOOKMARK' and not (kind == 'ADDED' and obj['metadata'].get('resourceVersion') == seen):
+                self._show([obj], printer)
 
-    def _show(self, obj: Obj, target: Target, printer: printers.TablePrinter) -> None:
-        if obj.get('kind') == 'Table':
-            for line in printer.lines(obj):
-                say(line)
-            return
-        items = obj.get('items', [obj])
-        for item in items or ():
-            whole = {'apiVersion': target.known.resource.api_version, 'kind': target.known.resource.kind, **item}
-            if self.options['output'] == 'name':
-                say(f'{target.known.label}/{item["metadata"]["name"]}')
-                continue
-            shown = printers.without_managed_fields(whole)
-            text = printers.structured(self.options['output'], [shown], single=True, headers=False)
-            click.echo(f'---\n{text}' if self.options['output'] == 'yaml' else text, nl=False)
+    def _show(self, objects: Sequence[Obj], printer: printers.TablePrinter) -> None:
+        for obj in objects:
+            if not self.as_table:
+                self.format.print(obj)
+            elif lines := printer.lines(_table(obj)):
+                say('\n'.join(lines))
+
+
+def _items(chosen: Chosen, page: Obj) -> list[Obj]:
+    return chosen.items(page) if isinstance(chosen, Selection) else [page]
 
 
 def _past(session: Session, options: dict[str, Any]) -> dict[str, str]:
@@ -210,8 +178,10 @@ def _past(session: Session, options: dict[str, Any]) -> dict[str, str]:
     return past
 
 
-def _fallback_table(body: Obj) -> Obj:
-    """NAME and creation time, from a server without Tables."""
+def _table(body: Obj) -> Obj:
+    """The answer itself, or NAME and creation time from a server without Tables."""
+    if body.get('kind') == 'Table':
+        return body
     items = body.get('items', [body])
     columns = [{'name': 'Name'}, {'name': 'Created At'}]
     rows = [

@@ -11,7 +11,7 @@ from kcore.meta.objects import Obj
 from kctl.verbs.lib.errors import CliError
 from kctl.verbs.lib.history import OUTPUT, STATUS, ask, author, field_lines, label, local, moment, one_target, show
 from kctl.verbs.lib.session import Session, Verb, warn, with_session
-from kctl.verbs.lib.targets import parse
+from kctl.verbs.lib.targets import Target, choose
 
 PAGE = 1_000
 
@@ -62,11 +62,12 @@ def diff(session: Session, args: tuple[str, ...], **options: Any) -> None:
     """Show what changed in a namespace: `diff --from 10m`, `diff deploy,cm --from 2h --to 1h`."""
     if options['filename'] or not options['start']:
         raise CliError('`kctl diff --from 10m` compares with the past; to compare with a file, use `kubectl diff -f`')
-    targets = parse(session, args) if args else []
+    targets = choose(session, {'args': args}, bare=True) if args else []
+    names = [t.known.resource.qualified + (f'/{t.name}' if isinstance(t, Target) else '') for t in targets]
     params = {
         'from': moment(options['start']), 'to': moment(options['end']), 'status': str(options['status']).lower(),
         'namespace': '' if options['all_namespaces'] else session.namespace,
-        'resources': ','.join(t.known.resource.qualified + (f'/{t.name}' if t.name else '') for t in targets),
+        'resources': ','.join(names),
     }  # fmt: skip
     answer = ask(session, 'diff', params)
     show(answer, options['output'], _item_lines(answer['items'], namespaces=options['all_namespaces']))

@@ -12,6 +12,7 @@ from pathlib import Path
 import click
 
 from kcore.env import RealClock
+from kcore.meta.gvk import checked
 from kcore.meta.objects import Obj
 from kctl.printers import aligned, to_json
 from kctl.verbs.lib.errors import CliError, Refused, Unreachable
@@ -105,13 +106,17 @@ def pull(session: Session, images: Sequence[str], nodes: Sequence[str]) -> int:
 @NODES
 def rm(session: Session, images: Sequence[str], nodes: Sequence[str]) -> int:
     """Remove images by name or id. An image that a pod uses is not removed from any node."""
+    if not all(images):
+        raise CliError('image name may not be empty')
     targets = _nodes(session, nodes)
     return max(_remove(image, targets) for image in images)
 
 
 def _nodes(session: Session, names: Sequence[str]) -> list[Node]:
     http = session.http
-    found = [http.get(f'/api/v1/nodes/{name}') for name in names] or http.get('/api/v1/nodes')['items']
+    found = [http.get(f'/api/v1/nodes/{checked(name, "node name")}') for name in names] or http.get('/api/v1/nodes')[
+        'items'
+    ]
     if not found:
         raise CliError('the cluster has no nodes')
     return [Node(http, n['metadata']['name'], n['status'].get('nodeInfo', {}).get('architecture', '')) for n in found]

@@ -3,114 +3,118 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from typing import Any, Literal
+from typing import Any
 
 import click
 
+from kcore.meta import names
 from kcore.meta.objects import Obj
-from kctl.verbs.lib.errors import CliError, Refused
-from kctl.verbs.lib.session import Session, Verb, say, warn, with_session
-from kctl.verbs.lib.targets import Target, expand, parse
+from kctl.verbs.lib import flags, writing
+from kctl.verbs.lib.errors import CliError
+from kctl.verbs.lib.session import Session, Verb, say, with_session
+from kctl.verbs.lib.targets import Target, objects
 
-Field = Literal['labels', 'annotations']
+Changes = dict[str, str | None]
+"""None removes a key."""
 
-MERGE = {'Content-Type': 'application/merge-patch+json'}
-
-
-def _options(command: Callable[..., int]) -> Callable[..., int]:
-    for option in (
-        click.option('--overwrite', is_flag=True, help='Replace values that are there already.'),
-        click.option('--all', 'all_', is_flag=True),
-        click.option('-A', '--all-namespaces', is_flag=True),
-        click.option('-l', '--selector', default=''),
-        click.option('--list', 'list_', is_flag=True, help='Print what there is.'),
-        click.argument('args', nargs=-1),
-    ):
-        command = option(command)
-    return command
+_options: Callable[[Any], Any] = flags.together(
+    flags.ARGS,
+    flags.FILES,
+    flags.SELECTOR,
+    flags.FIELD_SELECTOR,
+    flags.ALL,
+    flags.ALL_NAMESPACES,
+    click.option('--overwrite', is_flag=True, help='Replace values that are there already.'),
+    click.option('--list', 'list_', is_flag=True, help='Print what there is, and change nothing.'),
+    writing.DRY_RUN,
+    writing.OUTPUT,
+)
 
 
 @click.command('label', cls=Verb)
 @with_session
 @_options
-def command(session: Session, **options: Any) -> int:
+def command(session: Session, **options: Any) -> None:
     """Set labels: `label pod x app=web tier-`."""
-    return _change(session, options, 'labels')
+    _change(session, options, 'label', writing.Writer(session, options, 'kctl-label'))
 
 
 @click.command('annotate', cls=Verb)
 @with_session
 @_options
-def annotate(session: Session, **options: Any) -> int:
+def annotate(session: Session, **options: Any) -> None:
     """Set annotations: `annotate pod x note=hello old-`."""
-    return _change(session, options, 'annotations')
+    _change(session, options, 'annotation', writing.Writer(session, options, 'kctl-annotate'))
 
 
-def _change(session: Session, options: dict[str, Any], field: Field) -> int:
-    objects, changes = _split(options['args'])
-    if not changes and not options['list_']:
-        raise CliError(f'at least one {field[:-1]} update is required')
-    targets = parse(session, objects)
-    if any(t.name is None for t in targets) and not (options['all_'] or options['selector']):
+def _change(session: Session, options: dict[str, Any], noun: str, writer: writing.Writer) -> None:
+    args, changes = _split(options['args'], noun)
+    if not args and not options['files']:
         raise CliError('one or more resources must be specified as <resource> <name> or <resource>/<name>')
-    found = expand(session, targets, labels=options['selector'], all_namespaces=options['all_namespaces'])
-    code = 0
+    if not changes and not options['list_']:
+        raise CliError(f'at least one {noun} update is required')
+    found = objects(session, {**options, 'args': args})
     for target, obj in found:
-        present = obj['metadata'].get(field) or {}
-        if options['list_']:
-            for key, value in sorted(present.items()):
-                say(f'{key}={value}')
-            continue
-        try:
-            _write(session, target, obj, changes, field, overwrite=options['overwrite'])
-        except Refused as e:
-            warn(e.text())
-            code = 1
-        except CliError as e:
-            warn(str(e) if len(found) > 1 else f'error: {e}')
-            code = 1
-    return code
+        with session.going_on():
+            present = obj['metadata'].get(f'{noun}s') or {}
+            needed = {key: value for key, value in changes.items() if present.get(key) != value}
+            if not options['overwrite']:
+                _refuse_overwriting(present, needed, noun)
+            if options['list_']:
+                several = len(found) > 1 or options['all_'] or options['selector'] or options['field_selector']
+                _list(target, present | needed, f'{noun}s' if several else '')
+                continue
+            for key in (k for k, v in changes.items() if v is None and k not in present and noun == 'label'):
+                say(f'label "{key}" not found.')
+            patch = {'metadata': {f'{noun}s': needed}} if needed else {}
+            after = writer.patch(target.path, 'merge', patch, obj) if needed or noun != 'label' else obj
+            writer.report(after, _done(needed, noun))
 
 
-def _split(args: Sequence[str]) -> tuple[list[str], dict[str, str | None]]:
-    """(what objects, changes); None removes a key. Raises CliError."""
-    objects: list[str] = []
-    changes: dict[str, str | None] = {}
+def _split(args: Sequence[str], noun: str) -> tuple[list[str], Changes]:
+    """(what objects, changes). Raises CliError."""
+    what: list[str] = []
+    changes: Changes = {}
     for arg in args:
-        key, equals, value = arg.partition('=')
-        if equals:
-            change: tuple[str, str | None] = (key, value)
-        elif arg.endswith('-') and objects:
-            change = (arg[:-1], None)
-        else:
+        key, equals, text = arg.partition('=')
+        if not (key and equals) and not (arg.endswith('-') and arg != '-'):
             if changes:
-                raise CliError(f'all resources must be specified before the changes: {arg}')
-            objects.append(arg)
+                raise CliError(f'all resources must be specified before {noun} changes: {arg}')
+            what.append(arg)
             continue
-        if change[0] in changes:
-            raise CliError(f'can not both modify and remove the same key: {change[0]}')
-        changes[change[0]] = change[1]
-    return objects, changes
+        key, value = (key, text) if equals else (arg[:-1], None)
+        if key in changes and (changes[key] is None) != (value is None):
+            raise CliError(f'can not both modify and remove a {noun} in the same command')
+        if noun == 'label' and '=' in text:
+            raise CliError(f'invalid label spec: {arg}')
+        if noun == 'label' and (complaints := names.label_value(text)):
+            raise CliError(f'invalid label value: "{arg}": {";".join(complaints)}')
+        changes[key] = value
+    return what, changes
 
 
-def _write(
-    session: Session, target: Target, obj: Obj, changes: dict[str, str | None], field: Field, *, overwrite: bool
-) -> None:
-    present = obj['metadata'].get(field) or {}
-    taken = [k for k, v in changes.items() if v is not None and k in present and present[k] != v]
-    if taken and not overwrite:
-        key = taken[0]
-        raise CliError(f"'{key}' already has a value ({present[key]}), and --overwrite is false")
-    for key in (k for k, v in changes.items() if v is None and k not in present):
-        say(f'{field[:-1]} "{key}" not found.')
-    needed = {k: v for k, v in changes.items() if present.get(k) != v}
-    verb = 'labeled' if field == 'labels' else 'annotated'
-    if not needed and field == 'labels':
-        say(f'{target.label} not labeled')
-        return
-    if field == 'labels' and all(v is None for v in needed.values()):
-        verb = 'unlabeled'
-    if needed:
-        manager = 'kctl-label' if field == 'labels' else 'kctl-annotate'
-        session.http.call('PATCH', target.path, {'fieldManager': manager}, {'metadata': {field: needed}}, MERGE)
-    say(f'{target.label} {verb}')
+def _refuse_overwriting(present: Obj, needed: Changes, noun: str) -> None:
+    for key in (key for key, value in needed.items() if value is not None and key in present):
+        taken = f"'{key}' already has a value ({present[key]})"
+        raise CliError(
+            f'{taken}, and --overwrite is false'
+            if noun == 'label'
+            else f'--overwrite is false but found the following declared annotation(s): {taken}'
+        )
+
+
+def _list(target: Target, values: Changes, heading: str) -> None:
+    if heading:
+        say(f'Listing {heading} for {target.known.resource.kind}.{target.known.resource.group}/{target.name}:')
+    for key, value in sorted(values.items()):
+        if value is not None:
+            say(f'{" " if heading else ""}{key}={value}')
+
+
+def _done(needed: Changes, noun: str) -> str:
+    removes = {value is None for value in needed.values()}
+    if noun != 'label':
+        return 'annotated'
+    if len(removes) == 1:
+        return 'unlabeled' if True in removes else 'labeled'
+    return 'modified' if removes else 'not labeled'

@@ -18,7 +18,7 @@ from kcore.meta.times import parse_time
 from kctl.verbs.lib.durations import seconds
 from kctl.verbs.lib.errors import CliError, Refused, Unreachable
 from kctl.verbs.lib.logsearch import Line, LogSearch, query_of
-from kctl.verbs.lib.session import Session, Verb, warn, with_session
+from kctl.verbs.lib.session import Session, Verb, say, warn, with_session
 from kctl.verbs.lib.targets import named
 
 STREAMS_MAX = 5
@@ -56,6 +56,7 @@ def command(session: Session, **options: Any) -> int:
     _refuse(options, ('regexp', 'ignore_case', 'until_time', 'all_namespaces'), 'needs --search')
     if options['tail'] is None:
         options['tail'] = SELECTED_TAIL if options['selector'] else -1
+    _check(options)
     pods = _pods(session, options)
     sources = [(pod, container) for pod in pods for container in _containers(pod, options, len(pods))]
     if options['follow'] and len(sources) > options['max_log_requests']:
@@ -66,8 +67,32 @@ def command(session: Session, **options: Any) -> int:
     if options['follow'] and len(sources) > 1:
         return _follow_all(session, sources, options)
     for pod, container in sources:
-        _copy(session, pod, container, options, end=b'\n' if len(sources) > 1 else b'')
+        try:
+            _copy(session, pod, container, options, end=b'\n' if len(sources) > 1 else b'')
+        except Refused as e:
+            if not options['ignore_errors']:
+                raise
+            say(f'error: {e}')
     return 0
+
+
+def _check(options: dict[str, Any]) -> None:
+    """Refuse flags that contradict each other, and move a container's name from the arguments to its option."""
+    args = options['args']
+    problems = {
+        'expected POD or TYPE/NAME, and at most a CONTAINER': len(args) > 2 or not (args or options['selector']),
+        'only one of -c or an inline [CONTAINER] arg is allowed': len(args) == 2 and options['container'],
+        '--tail must be greater than or equal to -1': options['tail'] < -1,
+        '--limit-bytes must be greater than 0': (options['limit_bytes'] or 0) < 0,
+        'at most one of `sinceTime` or `sinceSeconds` may be specified': options['since'] and options['since_time'],
+    }
+    if problem := next((text for text, found in problems.items() if found), ''):
+        raise CliError(problem)
+    _period(options)
+    if len(args) == 2:
+        options['container'] = args[1]
+    if options['all_containers'] and options['container']:
+        raise CliError(f'--all-containers=true should not be specified with container name {options["container"]}')
 
 
 def _refuse(options: dict[str, Any], names: Sequence[str], why: str) -> None:
@@ -143,10 +168,6 @@ def _pods(session: Session, options: dict[str, Any]) -> list[Obj]:
         if not pods:
             warn(f'No resources found in {session.namespace} namespace.')
         return pods
-    if not args:
-        raise CliError('expected POD or TYPE/NAME as argument')
-    if len(args) == 2 and '/' not in args[0]:
-        options['container'], args = args[1], args[:1]
     if '/' not in args[0]:
         try:
             return [session.http.get(PODS.path(session.namespace, args[0]))]
@@ -205,11 +226,16 @@ def default_container(pod: Obj, *, quiet: bool) -> str:
     return names[0]
 
 
+def valid_container(pod: Obj, name: str) -> str:
+    """Returns `name`. Raises CliError."""
+    if name not in (names := _container_names(pod)):
+        raise CliError(f'container {name} is not valid for pod {pod["metadata"]["name"]} out of: {", ".join(names)}')
+    return name
+
+
 def _containers(pod: Obj, options: dict[str, Any], pods: int) -> list[str]:
     if options['container']:
-        if options['container'] not in _container_names(pod):
-            raise CliError(f'container {options["container"]} is not valid for pod {pod["metadata"]["name"]}')
-        return [options['container']]
+        return [valid_container(pod, options['container'])]
     return _container_names(pod) if options['all_containers'] else [default_container(pod, quiet=pods > 1)]
 
 

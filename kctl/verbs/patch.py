@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 from pathlib import Path
 from typing import Any
 
@@ -10,55 +9,46 @@ import click
 import yaml
 
 from kcore import goyaml
-from kcore.env import Env
+from kctl.printers import without_managed_fields
+from kctl.verbs.lib import flags, manifests, values, writing
 from kctl.verbs.lib.errors import CliError
-from kctl.verbs.lib.output import print_object
-from kctl.verbs.lib.session import Session, Verb, say, with_session
-from kctl.verbs.lib.targets import named
-
-TYPES = {
-    'strategic': 'application/strategic-merge-patch+json',
-    'merge': 'application/merge-patch+json',
-    'json': 'application/json-patch+json',
-}
+from kctl.verbs.lib.session import Session, Verb, with_session
+from kctl.verbs.lib.targets import fetch, objects
 
 
 @click.command('patch', cls=Verb)
 @with_session
-@click.argument('args', nargs=-1)
+@flags.ARGS
+@flags.FILES
 @click.option('-p', '--patch', 'text', help='The patch, as JSON or YAML.')
 @click.option('--patch-file', help='File with the patch.')
-@click.option('--type', 'kind', default='strategic', type=click.Choice([*TYPES]))
+@click.option('--type', 'kind', default='strategic', help='strategic, merge or json.')
 @click.option('--subresource', default='')
-@click.option('--dry-run', default='none', type=click.Choice(['none', 'server']))
-@click.option('-o', '--output', default='')
-def command(session: Session, **options: Any) -> None:
+@writing.DRY_RUN
+@writing.OUTPUT
+def command(session: Session, text: str | None, patch_file: str | None, kind: str, **options: Any) -> None:
     """Patch an object: `patch deploy hello -p '{"spec":{"paused":true}}'`."""
-    if bool(options['text']) == bool(options['patch_file']):
+    if text and patch_file:
+        raise CliError('cannot specify --patch and --patch-file together')
+    if not (text or patch_file):
         raise CliError('must specify --patch or --patch-file containing the contents of the patch')
-    patch = _parse(options['text'], options['patch_file'])
-    for target in named(session, options['args']):
-        path = target.path + (f'/{options["subresource"]}' if options['subresource'] else '')
-        before = session.http.get(path)
-        params = {'fieldManager': 'kctl-patch', 'dryRun': 'All' if options['dry_run'] == 'server' else None}
-        after = session.http.call(
-            'PATCH', path, params, json.dumps(patch).encode(), {'Content-Type': TYPES[options['kind']]}
-        )
-        if options['output']:
-            print_object(after, target.label, options['output'])
-            continue
-        same = before['metadata'].get('resourceVersion') == after['metadata'].get('resourceVersion')
-        say(f'{target.label} patched' + (' (no change)' if same else ''))
+    if kind not in ('json', 'merge', 'strategic'):
+        raise CliError(f'--type must be one of [json merge strategic], not "{kind}"')
+    patch, below = _parse(text or values.read(Path(patch_file or ''))), options['subresource']
+    writer = writing.Writer(session, options, 'kctl-patch')
+    for target, _ in objects(session, options, read=False):
+        with session.going_on():
+            before = fetch(session, target, below)
+            after = writer.patch(target.path + (f'/{below}' if below else ''), kind, patch, before)
+            same = without_managed_fields(before) == without_managed_fields(after)
+            writer.report(after, 'patched (no change)' if same else 'patched')
 
 
-def _parse(text: str | None, file: str | None) -> Any:
+def _parse(text: str | bytes) -> Any:
     try:
-        raw: str | bytes = text if text is not None else Env.real().disk.read(Path(file or ''))
-        patch = goyaml.load(raw)
-    except OSError as e:
-        raise CliError(f'{file}: {e.strerror or e}') from None
-    except yaml.YAMLError as e:
+        patch = goyaml.load(text)
+    except (yaml.YAMLError, UnicodeDecodeError) as e:
         raise CliError(f'unable to parse the patch: {" ".join(str(e).split())}') from None
     if not isinstance(patch, dict | list):
         raise CliError('unable to parse the patch: an object or a list is expected')
-    return patch
+    return manifests.jsonable(patch, 'the patch')

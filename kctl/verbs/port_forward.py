@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 import click
 
 from kcore.meta.gvk import PODS
-from kcore.meta.objects import Obj
+from kcore.meta.objects import Obj, status_of
 from kctl.verbs.lib.errors import CliError, Refused, Unreachable
 from kctl.verbs.lib.session import Session, Verb, say, warn, with_session
 from kctl.verbs.lib.targets import named
@@ -40,6 +40,8 @@ class Forward:
 def command(session: Session, target: str, ports: tuple[str, ...], address: str) -> int:
     """Forward local ports: `port-forward hello-x 8080:80`, `port-forward deploy/hello :http`."""
     pod, service = _pod(session, target)
+    if (phase := status_of(pod).get('phase')) != 'Running':
+        raise CliError(f'unable to forward port because pod is not running. Current status={phase}')
     forwards = [parse(text, pod, service) for text in ports]
     meta = pod['metadata']
     path = PODS.path(meta['namespace'], meta['name'], 'portforward')
@@ -85,7 +87,7 @@ def _container_port(pod: Obj, name: str) -> int:
     ports = [p for c in containers for p in c.get('ports') or ()]
     found = next((p['containerPort'] for p in ports if p.get('name') == name), None)
     if found is None:
-        raise CliError(f'Pod {pod["metadata"]["name"]} does not have a named port {name!r}')
+        raise CliError(f'Pod {pod["metadata"]["name"]!r} does not have a named port {name!r}')
     return int(found)
 
 

@@ -1,210 +1,160 @@
-"""`kctl rollout status | history | restart | undo | pause | resume`, of Deployments above all."""
+"""`kctl rollout status | history | restart | undo | pause | resume`, of Deployments, StatefulSets and DaemonSets."""
 
 from __future__ import annotations
 
-import json
 from collections.abc import Callable
+from typing import Any
 
 import click
 
 from kcore.env import Env
-from kcore.meta import selectors
-from kcore.meta.gvk import DEPLOYMENTS, REPLICASETS
-from kcore.meta.objects import Obj, controller_of, get_condition, spec_of, status_of
+from kcore.meta.objects import Obj, spec_of
 from kcore.meta.times import format_time
-from kctl import printers
+from kctl.verbs.lib import flags, rollouts, writing
+from kctl.verbs.lib.describers.page import tabulate
 from kctl.verbs.lib.durations import seconds
 from kctl.verbs.lib.errors import CliError
-from kctl.verbs.lib.session import Session, Verb, say, with_session
-from kctl.verbs.lib.targets import Target, named
+from kctl.verbs.lib.session import Family, Session, Verb, say, warn, with_session
+from kctl.verbs.lib.targets import Target, objects
 from kctl.verbs.lib.watching import states
 
-STRATEGIC = {'Content-Type': 'application/strategic-merge-patch+json'}
-JSON_PATCH = {'Content-Type': 'application/json-patch+json'}
-MANAGER = {'fieldManager': 'kctl-rollout'}
-REVISION = 'deployment.kubernetes.io/revision'
-CAUSE = 'kubernetes.io/change-cause'
-HASH = 'pod-template-hash'
+_chosen: Callable[[Any], Any] = flags.together(flags.ARGS, flags.FILES, flags.SELECTOR)
 
 
-@click.group('rollout')
+@click.group('rollout', cls=Family)
 def command() -> None:
     """Manage the rollout of a resource."""
 
 
+def _workloads(session: Session, options: dict[str, Any]) -> list[tuple[Target, Obj]]:
+    found = objects(session, options, bare=True)
+    if not found and not session.failures:
+        warn(f'No resources found in {session.namespace} namespace.')
+    return found
+
+
 @command.command('status', cls=Verb)
 @with_session
-@click.argument('args', nargs=-1)
+@_chosen
 @click.option('-w', '--watch/--no-watch', default=True)
 @click.option('--timeout', default='0s', help='0: no limit.')
-def status(session: Session, args: tuple[str, ...], watch: bool, timeout: str) -> None:
+@click.option('--revision', type=int, default=0, help='Fail if a Deployment has another revision than this.')
+def status(session: Session, watch: bool, timeout: str, revision: int, **options: Any) -> None:
     """Follow a rollout until it is complete."""
     limit = seconds(timeout) or None
-    for target in named(session, args):
-        session.http.get(target.path)
+    for target, _ in _workloads(session, options):
         said = ''
         for obj in states(session, target, limit):
             if obj is None:
                 raise CliError('object has been deleted')
-            text, done = progress(obj)
+            text, done = rollouts.progress(obj, revision)
             if text != said:
-                say(text)
-                said = text
+                say(said := text)
             if done or not watch:
                 break
         else:
             raise CliError('timed out waiting for the condition')
 
 
-def progress(obj: Obj) -> tuple[str, bool]:
-    """kubectl's sentence about a rollout, and whether it is complete. Raises CliError when it has failed."""
-    kind, name = obj['kind'], obj['metadata']['name']
-    watcher = {'Deployment': _deployment, 'StatefulSet': _statefulset, 'DaemonSet': _daemonset}.get(kind)
-    if watcher is None:
-        raise CliError(f'no status viewer has been implemented for {kind}')
-    seen = status_of(obj).get('observedGeneration') or 0
-    if (obj['metadata'].get('generation') or 0) > seen:
-        return f'Waiting for {kind.lower()} spec update to be observed...', False
-    return watcher(name, spec_of(obj), status_of(obj), obj)
-
-
-def _deployment(name: str, spec: Obj, status: Obj, obj: Obj) -> tuple[str, bool]:
-    progressing = get_condition(obj, 'Progressing') or {}
-    if progressing.get('reason') == 'ProgressDeadlineExceeded':
-        raise CliError(f'deployment "{name}" exceeded its progress deadline')
-    wanted, total = spec.get('replicas', 1), status.get('replicas', 0)
-    updated, available = status.get('updatedReplicas', 0), status.get('availableReplicas', 0)
-    waiting = f'Waiting for deployment "{name}" rollout to finish:'
-    if updated < wanted:
-        return f'{waiting} {updated} out of {wanted} new replicas have been updated...', False
-    if total > updated:
-        return f'{waiting} {total - updated} old replicas are pending termination...', False
-    if available < updated:
-        return f'{waiting} {available} of {updated} updated replicas are available...', False
-    return f'deployment "{name}" successfully rolled out', True
-
-
-def _statefulset(name: str, spec: Obj, status: Obj, _obj: Obj) -> tuple[str, bool]:
-    wanted, ready = spec.get('replicas', 1), status.get('readyReplicas', 0)
-    if ready < wanted:
-        return f'Waiting for {wanted - ready} pods to be ready...', False
-    updated = status.get('updatedReplicas', 0)
-    if status.get('updateRevision') != status.get('currentRevision') and updated < wanted:
-        return f'waiting for statefulset rolling update to complete {updated} pods at revision ' \
-               f'{status.get("updateRevision")}...', False  # fmt: skip
-    return f'statefulset rolling update complete {status.get("currentReplicas", 0)} pods at revision ' \
-           f'{status.get("currentRevision")}...', True  # fmt: skip
-
-
-def _daemonset(name: str, _spec: Obj, status: Obj, _obj: Obj) -> tuple[str, bool]:
-    wanted = status.get('desiredNumberScheduled', 0)
-    updated, available = status.get('updatedNumberScheduled', 0), status.get('numberAvailable', 0)
-    waiting = f'Waiting for daemon set "{name}" rollout to finish:'
-    if updated < wanted:
-        return f'{waiting} {updated} out of {wanted} new pods have been updated...', False
-    if available < wanted:
-        return f'{waiting} {available} of {wanted} updated pods are available...', False
-    return f'daemon set "{name}" successfully rolled out', True
-
-
 @command.command('restart', cls=Verb)
 @with_session
-@click.argument('args', nargs=-1)
-def restart(session: Session, args: tuple[str, ...]) -> None:
+@_chosen
+@writing.OUTPUT
+def restart(session: Session, **options: Any) -> None:
     """Replace all pods, as a rollout."""
-    now = format_time(Env.real().clock.wall())
-    template = {'metadata': {'annotations': {'kubectl.kubernetes.io/restartedAt': now}}}
-    _patch_all(session, args, lambda _: {'spec': {'template': template}}, 'restarted')
+    note = {'kubectl.kubernetes.io/restartedAt': format_time(Env.real().clock.wall())}
+
+    def change(obj: Obj) -> Obj | str:
+        if obj['kind'] not in rollouts.KINDS:
+            return 'restarting is not supported'
+        if spec_of(obj).get('paused'):
+            return "can't restart paused deployment (run rollout resume first)"
+        return {'template': {'metadata': {'annotations': note}}}
+
+    _patch_all(session, options, change, 'restarted')
 
 
 @command.command('pause', cls=Verb)
 @with_session
-@click.argument('args', nargs=-1)
-def pause(session: Session, args: tuple[str, ...]) -> None:
+@_chosen
+@writing.OUTPUT
+def pause(session: Session, **options: Any) -> None:
     """Let changes of the template wait."""
-    _patch_all(session, args, lambda _: {'spec': {'paused': True}}, 'paused')
+
+    def change(obj: Obj) -> Obj | str:
+        if obj['kind'] != 'Deployment':
+            return 'pausing is not supported'
+        return 'is already paused' if spec_of(obj).get('paused') else {'paused': True}
+
+    _patch_all(session, options, change, 'paused')
 
 
 @command.command('resume', cls=Verb)
 @with_session
-@click.argument('args', nargs=-1)
-def resume(session: Session, args: tuple[str, ...]) -> None:
+@_chosen
+@writing.OUTPUT
+def resume(session: Session, **options: Any) -> None:
     """Go on after a pause."""
-    _patch_all(session, args, lambda _: {'spec': {'paused': None}}, 'resumed')
+
+    def change(obj: Obj) -> Obj | str:
+        if obj['kind'] != 'Deployment':
+            return 'resuming is not supported'
+        return {'paused': None} if spec_of(obj).get('paused') else 'is not paused'
+
+    _patch_all(session, options, change, 'resumed')
 
 
-def _patch_all(session: Session, args: tuple[str, ...], patch: Callable[[Obj], Obj], done: str) -> None:
-    for target in named(session, args):
-        obj = session.http.get(target.path)
-        paused = bool(spec_of(obj).get('paused'))
-        if done == 'restarted' and paused:
-            raise CliError(f"{target.label} can't restart paused deployment (run rollout resume first)")
-        if (done, paused) in (('paused', True), ('resumed', False)):
-            raise CliError(f'{target.label} is {"already paused" if paused else "not paused"}')
-        session.http.call('PATCH', target.path, MANAGER, patch(obj), STRATEGIC)
-        say(f'{target.label} {done}')
+def _patch_all(session: Session, options: dict[str, Any], change: Callable[[Obj], Obj | str], done: str) -> None:
+    """change: the patch of an object's spec, or why there is none."""
+    writer = writing.Writer(session, options, 'kctl-rollout')
+    for target, obj in _workloads(session, options):
+        with session.going_on():
+            if isinstance(spec := change(obj), str):
+                raise CliError(f'{target.known.resource.qualified} "{target.name}" {spec}')
+            writer.report(writer.patch(target.path, 'strategic', {'spec': spec}, obj), done)
 
 
 @command.command('history', cls=Verb)
 @with_session
-@click.argument('args', nargs=-1)
+@_chosen
 @click.option('--revision', type=int, default=0, help='Show the pod template of this revision.')
-def history(session: Session, args: tuple[str, ...], revision: int) -> None:
-    """List the revisions of a Deployment."""
-    for target in named(session, args):
-        by_revision = _revisions(session, target)
-        if revision:
-            if revision not in by_revision:
-                raise CliError('unable to find the specified revision')
-            say(f'{target.label} with revision #{revision}')
-            say(printers.to_yaml(by_revision[revision]['spec']['template']).rstrip())
-            continue
-        rows = [['REVISION', 'CHANGE-CAUSE']]
-        rows += [[str(n), _cause(rs)] for n, rs in sorted(by_revision.items())]
-        # kubectl prints these two columns with a padding of two.
-        say(f'{target.label} \n' + '\n'.join(f'{a:<10}{b}' for a, b in rows) + '\n')
-
-
-def _cause(obj: Obj) -> str:
-    return (obj['metadata'].get('annotations') or {}).get(CAUSE) or '<none>'
-
-
-def _revisions(session: Session, target: Target) -> dict[int, Obj]:
-    """The ReplicaSets that a Deployment controls, by revision. Raises CliError for other kinds."""
-    if target.known.resource != DEPLOYMENTS:
-        raise CliError(f'no history viewer has been implemented for {target.known.resource.kind}')
-    owner = session.http.get(target.path)
-    selector = str(selectors.from_label_selector(owner['spec'].get('selector')))
-    listed = session.http.get(REPLICASETS.path(target.namespace), {'labelSelector': selector}).get('items') or ()
-    found: dict[int, Obj] = {}
-    for rs in listed:
-        ref = controller_of(rs)
-        number = (rs['metadata'].get('annotations') or {}).get(REVISION, '')
-        if ref is not None and ref.get('uid') == owner['metadata']['uid'] and number.isdigit():
-            found[int(number)] = rs
-    return found
+def history(session: Session, revision: int, **options: Any) -> None:
+    """List the revisions."""
+    for target, obj in _workloads(session, options):
+        found = rollouts.revisions(session, obj)
+        if not found:
+            say(f'{target.label} \nNo rollout history found.')
+        elif not revision:
+            rows = [f'{number}\t{rollouts.cause(each) or "<none>"}' for number, each in sorted(found.items())]
+            say(f'{target.label} \n' + tabulate(['REVISION\tCHANGE-CAUSE', *rows]) + '\n')
+        elif revision in found:
+            say(f'{target.label} with revision #{revision}\n{rollouts.described(found[revision], with_cause=True)}')
+        else:
+            raise CliError('unable to find the specified revision')
 
 
 @command.command('undo', cls=Verb)
 @with_session
-@click.argument('args', nargs=-1)
+@_chosen
 @click.option('--to-revision', type=int, default=0, help='0: the one before.')
-def undo(session: Session, args: tuple[str, ...], to_revision: int) -> None:
-    """Go back to an earlier revision of a Deployment."""
-    for target in named(session, args):
-        by_revision = _revisions(session, target)
-        ordered = sorted(by_revision)
-        if not to_revision and len(ordered) < 2:
-            raise CliError('no rollout history found for ' + target.label.replace('/', ' "') + '"')
-        wanted = to_revision or ordered[-2]
-        if wanted not in by_revision:
-            raise CliError(f'unable to find specified revision {wanted} in history')
-        template = json.loads(json.dumps(by_revision[wanted]['spec']['template']))
-        (template.get('metadata', {}).get('labels') or {}).pop(HASH, None)
-        present = session.http.get(target.path)['spec']['template']
-        if present == template:
-            say(f'{target.label} skipped rollback (current template already matches revision {wanted})')
-            continue
-        change = [{'op': 'replace', 'path': '/spec/template', 'value': template}]
-        session.http.call('PATCH', target.path, MANAGER, json.dumps(change).encode(), JSON_PATCH)
-        say(f'{target.label} rolled back')
+@writing.DRY_RUN
+@writing.OUTPUT
+def undo(session: Session, to_revision: int, **options: Any) -> None:
+    """Go back to an earlier revision."""
+    writer = writing.Writer(session, options)
+    for target, obj in _workloads(session, options):
+        with session.going_on():
+            found = rollouts.revisions(session, obj)
+            if not to_revision and len(found) < 2:
+                raise CliError(f'no rollout history found for {obj["kind"].lower()} "{target.name}"')
+            if (number := to_revision or sorted(found)[-2]) not in found:
+                raise CliError(f'unable to find specified revision {number} in history')
+            if writer.offline:
+                writer.report(obj, rollouts.described(found[number]))
+            elif spec_of(obj).get('paused'):
+                advice = "resume it first with 'kctl rollout resume' and try again"
+                raise CliError(f'you cannot rollback a paused deployment; {advice}')
+            elif change := rollouts.way_back(obj, found[number]):
+                writer.report(writer.patch(target.path, *change, obj), 'rolled back')
+            else:
+                writer.report(obj, f'skipped rollback (current template already matches revision {number})')

@@ -6,9 +6,9 @@ from typing import Any
 
 import click
 
-from kctl.verbs.lib import makers, manifests
+from kctl.verbs.lib import makers, writing
 from kctl.verbs.lib.errors import CliError
-from kctl.verbs.lib.making import DRY_RUN, create
+from kctl.verbs.lib.making import create
 from kctl.verbs.lib.session import Session, Verb, with_session
 
 
@@ -17,6 +17,7 @@ from kctl.verbs.lib.session import Session, Verb, with_session
 @click.argument('name')
 @click.argument('args', nargs=-1)
 @click.option('--image', required=True)
+@click.option('--image-pull-policy', default='', help='Always, IfNotPresent or Never.')
 @click.option('--command', 'as_command', is_flag=True, help='What follows -- is the command, not its arguments.')
 @click.option('--env', 'variables', multiple=True, help='NAME=value; may be repeated.')
 @click.option('--port', type=int, help='A port of the container.')
@@ -26,12 +27,16 @@ from kctl.verbs.lib.session import Session, Verb, with_session
 @click.option('-t', '--tty', is_flag=True, hidden=True)
 @click.option('--attach', is_flag=True, hidden=True)
 @click.option('--rm', is_flag=True, hidden=True)
-@DRY_RUN
-@click.option('-o', '--output', default='')
-def command(session: Session, name: str, args: tuple[str, ...], **options: Any) -> int:
+@writing.DRY_RUN
+@writing.OUTPUT
+def command(session: Session, name: str, args: tuple[str, ...], **options: Any) -> None:
     """Run an image in a pod: `run web --image=nginx`, `run job --image=busybox --restart=Never -- date`."""
     if any(options[flag] for flag in ('stdin', 'tty', 'attach', 'rm')):
         raise CliError(
             '`run` with -i, -t, --attach or --rm is for kubectl; `kctl logs -f` and `kctl exec -it` follow a pod'
         )
-    return create(session, [manifests.Manifest(makers.pod(name, args, options), '')], options)
+    if not name:
+        raise CliError('name must be specified')
+    if not options['image']:
+        raise CliError('--image is required')
+    create(session, writing.Writer(session, options, 'kctl-run'), makers.pod(name, args, options))

@@ -7,46 +7,37 @@ from typing import Any
 import click
 
 from kcore.meta.objects import spec_of
-from kctl.verbs.lib import manifests
-from kctl.verbs.lib.errors import CliError, Refused
-from kctl.verbs.lib.session import Session, Verb, say, warn, with_session
-from kctl.verbs.lib.targets import Target, expand, in_files, parse
-
-MERGE = {'Content-Type': 'application/merge-patch+json'}
+from kctl.verbs.lib import flags, writing
+from kctl.verbs.lib.errors import CliError
+from kctl.verbs.lib.session import Session, Verb, with_session
+from kctl.verbs.lib.targets import objects
 
 
 @click.command('scale', cls=Verb)
 @with_session
-@click.argument('args', nargs=-1)
-@manifests.FILES
-@manifests.RECURSIVE
-@click.option('--replicas', type=click.IntRange(min=0), required=True)
-@click.option('--current-replicas', type=int, help='Only if this is the present number.')
-@click.option('-l', '--selector', default='')
-@click.option('--all', 'all_', is_flag=True)
-def command(session: Session, **options: Any) -> int:
+@flags.ARGS
+@flags.FILES
+@flags.SELECTOR
+@flags.ALL
+@click.option('--replicas', type=int, required=True)
+@click.option('--current-replicas', type=int, default=-1, help='Only if this is the present number.')
+@writing.DRY_RUN
+@writing.OUTPUT
+def command(session: Session, replicas: int, current_replicas: int, **options: Any) -> None:
     """Set a new size: `scale deployment hello --replicas=3`."""
-    targets = in_files(session, options) if options['files'] else parse(session, options['args'])
-    if any(t.name is None for t in targets) and not (options['selector'] or options['all_']):
-        raise CliError('resource(s) were provided, but no name was specified')
-    code = 0
-    for target, _ in expand(session, targets, labels=options['selector']):
-        try:
-            _scale(session, target, options['replicas'], options['current_replicas'])
-        except Refused as e:
-            warn(e.text())
-            code = 1
-    return code
-
-
-def _scale(session: Session, target: Target, replicas: int, current: int | None) -> None:
-    path = f'{target.path}/scale'
-    patch: dict[str, Any] = {'spec': {'replicas': replicas}}
-    if current is not None:
-        scale = session.http.get(path)
-        present = spec_of(scale).get('replicas', 0)
-        if present != current:
-            raise CliError(f'Expected replicas to be {current}, was {present}')
-        patch['metadata'] = {'resourceVersion': scale['metadata']['resourceVersion']}
-    session.http.call('PATCH', path, {'fieldManager': 'kctl-scale'}, patch, MERGE)
-    say(f'{target.label} scaled')
+    if replicas < 0:
+        raise CliError('The --replicas=COUNT flag is required, and COUNT must be greater than or equal to 0')
+    writer, change = writing.Writer(session, options), {'spec': {'replicas': replicas}}
+    found = objects(session, options, read=not options['files'])
+    if not found and not session.failures:
+        raise CliError('no objects passed to scale')
+    for target, obj in found:
+        path = f'{target.path}/scale'
+        if current_replicas < 0:
+            writer.patch(path, 'merge', change, obj)
+        else:
+            scale = session.http.get(path)
+            if (present := spec_of(scale).get('replicas', 0)) != current_replicas:
+                raise CliError(f'Expected replicas to be {current_replicas}, was {present}')
+            writer.send('PUT', path, scale | change)
+        writer.report({**obj, 'spec': spec_of(obj) | change['spec']}, 'scaled')

@@ -14,7 +14,7 @@ from kcore.meta import quantity
 from kcore.meta.objects import Obj, status_of
 from kctl.printers import aligned
 from kctl.verbs.lib.errors import CliError, Refused
-from kctl.verbs.lib.session import Session, Verb, say, warn, with_session
+from kctl.verbs.lib.session import Family, Session, Verb, say, warn, with_session
 
 Use = Mapping[str, int]
 
@@ -23,7 +23,7 @@ MIB = 1 << 20
 SORTS = click.Choice(['cpu', 'memory'])
 
 
-@click.group('top')
+@click.group('top', cls=Family)
 def command() -> None:
     """What is used: `top node`, `top pod --containers`."""
 
@@ -44,7 +44,7 @@ def node(session: Session, name: str, **options: Any) -> None:
     silent = [] if name else sorted(allocatable.keys() - {who for who, _ in used})
     rows += [[who, *['<unknown>'] * 4] for who in silent]
     header = [] if options['no_headers'] else [['NAME', 'CPU(cores)', 'CPU(%)', 'MEMORY(bytes)', 'MEMORY(%)']]
-    say(aligned([*header, *rows]))
+    say(aligned([[*row, ''] for row in (*header, *rows)]))
 
 
 def _node_row(name: str, use: Use, allocatable: Obj) -> list[str]:
@@ -88,7 +88,7 @@ def pod(session: Session, name: str, **options: Any) -> None:
         rows += [['', *blank, '________', '________'], ['', *blank, *_shown(total)]]
     header = ['NAMESPACE', *(['POD', 'NAME'] if parts else ['NAME']), 'CPU(cores)', 'MEMORY(bytes)']
     shown = rows if options['no_headers'] else [header, *rows]
-    say(aligned(shown if wide else [row[1:] for row in shown]))
+    say(aligned([[*row[not wide :], ''] for row in shown]))
 
 
 def _pod_rows(item: Obj, use: Use, *, split: bool) -> list[list[str]]:
@@ -101,7 +101,7 @@ def _pod_rows(item: Obj, use: Use, *, split: bool) -> list[list[str]]:
 def _ask(session: Session, path: str, name: str, selector: str) -> list[Obj]:
     """Raises CliError, Refused."""
     if name and selector:
-        raise CliError('only one of NAME or selector (-l) can be provided')
+        raise CliError('only one of NAME or selector can be provided')
     try:
         if name:
             return [session.http.get(f'{path}/{name}')]

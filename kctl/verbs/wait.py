@@ -2,69 +2,75 @@
 
 from __future__ import annotations
 
+import threading
+from collections.abc import Callable
 from typing import Any
 
 import click
 
-from kctl.verbs.lib import manifests
+from kcore.env import Env
+from kcore.meta.objects import Obj
+from kctl.verbs.lib import flags, writing
 from kctl.verbs.lib.conditions import predicate
 from kctl.verbs.lib.durations import seconds
 from kctl.verbs.lib.errors import CliError, Refused
-from kctl.verbs.lib.session import Session, Verb, say, warn, with_session
-from kctl.verbs.lib.targets import Target, expand, in_files, parse
-from kctl.verbs.lib.watching import states
+from kctl.verbs.lib.session import Session, Verb, with_session
+from kctl.verbs.lib.targets import Target, objects
+from kctl.verbs.lib.watching import RETRY_S, states
 
 WEEK_S = 7 * 24 * 3600.0
 
 
 @click.command('wait', cls=Verb)
 @with_session
-@click.argument('args', nargs=-1)
-@manifests.FILES
-@manifests.RECURSIVE
-@click.option('--for', 'what', required=True, help='delete, create, condition=NAME[=VALUE], jsonpath={PATH}[=VALUE]')
-@click.option('--timeout', default='30s', help='0: look once; negative: a week.')
-@click.option('-l', '--selector', default='')
-@click.option('--all', 'all_', is_flag=True)
-def command(session: Session, **options: Any) -> int:
+@flags.ARGS
+@flags.FILES
+@flags.SELECTOR
+@flags.FIELD_SELECTOR
+@flags.ALL
+@flags.ALL_NAMESPACES
+@click.option(
+    '--for', 'what', multiple=True, required=True,
+    help='delete, create, condition=NAME[=VALUE], jsonpath={PATH}[=VALUE]; may be repeated.',
+)  # fmt: skip
+@click.option('--timeout', default='30s', help='For all objects together. 0: look once; negative: a week.')
+@writing.OUTPUT
+def command(session: Session, what: tuple[str, ...], **options: Any) -> None:
     """Wait: `wait --for=condition=Available deploy/hello --timeout=60s`."""
-    holds = predicate(options['what'])
-    timeout = seconds(options['timeout'])
-    timeout = WEEK_S if timeout < 0 else timeout
-    targets = _targets(session, options)
-    if not targets:
+    conditions, forms = [predicate(text) for text in what], {text.lower() for text in what}
+    writer, clock, timeout = writing.Writer(session, options), Env.real().clock, seconds(options['timeout'])
+    end = clock.monotonic() + (WEEK_S if timeout < 0 else timeout)
+
+    def left() -> float:
+        return max(0.0, end - clock.monotonic())
+
+    found = _found(session, options, forms, left)
+    for target, obj in found:
+        with session.going_on():
+            for holds in conditions:
+                for state in states(session, target, left()):
+                    if holds(state):
+                        writer.report(state or obj, 'condition met')
+                        break
+                else:
+                    how = 'timed out waiting for the condition on' if timeout else 'condition not met for'
+                    raise CliError(f'{how} {target.known.resource.plural}/{target.name}')
+    if not (found or session.failures or 'delete' in forms):
         raise CliError('no matching resources found')
-    code = 0
-    for target in targets:
-        seen = 0
-        for obj in states(session, target, timeout):
-            seen += 1
-            if not holds(obj):
-                continue
-            if seen > 1 or obj is not None:  # what was not there to begin with is not worth a word
-                say(f'{target.label} condition met')
-            break
-        else:
-            r = target.known.resource
-            warn(f'error: timed out waiting for the condition on {r.plural}/{target.name}')
-            code = 1
-    return code
 
 
-def _targets(session: Session, options: dict[str, Any]) -> list[Target]:
-    if options['files']:
-        return in_files(session, options)
-    given = parse(session, options['args'])
-    if options['what'] == 'create' or (options['what'] != 'delete' and all(t.name for t in given)):
-        if options['what'] != 'create':
-            for target in given:
-                session.http.get(target.path)  # one that is missing is an error at once
-        return given
-    if any(t.name is None for t in given) and not (options['selector'] or options['all_']):
-        raise CliError('resource name may not be empty')
-    try:
-        return [t for t, _ in expand(session, given, labels=options['selector'])]
-    except Refused as e:
-        if options['what'] == 'delete' and e.code == 404:
-            return given
-        raise
+def _found(
+    session: Session, options: dict[str, Any], forms: set[str], left: Callable[[], float]
+) -> list[tuple[Target, Obj]]:
+    """A missing object is no failure when its deletion is awaited, and is waited for when its creation is."""
+    while True:
+        found = objects(session, options)
+        others = [e for e in session.failures if not (isinstance(e, Refused) and e.code == 404)]
+        awaited = 'create' in forms and not others and (bool(session.failures) or not found)
+        if awaited or 'delete' in forms:
+            session.failures[:] = others
+        if not awaited:
+            return found
+        if not left():
+            raise CliError('timed out waiting for the condition')
+        threading.Event().wait(min(RETRY_S, left()))

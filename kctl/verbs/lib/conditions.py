@@ -21,9 +21,12 @@ def predicate(text: str) -> Callable[[Obj | None], bool]:
             name, equals, value = rest.partition('=')
             return lambda obj: obj is not None and _has(obj, name, value if equals else 'true')
         case 'jsonpath' if rest:
-            brace = rest.rfind('}')
-            path, value = (rest[: brace + 1], rest[brace + 1 :]) if brace >= 0 else rest.rpartition('=')[::2]
-            return lambda obj: obj is not None and _field(obj, path, value.removeprefix('='))
+            end = max(rest.rfind('}'), rest.rfind(']'), 0)  # a filter has equal signs of its own
+            tail, equals, value = rest[end:].partition('=')
+            if equals and not value.strip('\'"'):
+                example = "--for=jsonpath='{.status.readyReplicas}'=3"
+                raise CliError(f'jsonpath wait has to have a value after equal sign, like {example}')
+            return lambda obj: obj is not None and _field(obj, jsonpath.relaxed(rest[:end] + tail), value)
         case _:
             raise CliError(f'unrecognized condition: "{text}"')
 
@@ -39,7 +42,7 @@ def _has(obj: Obj, name: str, value: str) -> bool:
 
 
 def _field(obj: Obj, path: str, value: str) -> bool:
-    found = jsonpath.find(path.strip('{}'), obj)
+    found = jsonpath.find(path, obj)
     if not value:
         return bool(found)
-    return len(found) == 1 and jsonpath.render(path if '{' in path else f'{{{path}}}', obj) == value.strip('\'"')
+    return len(found) == 1 and jsonpath.render(f'{{{path}}}', obj) == value.strip('\'"')

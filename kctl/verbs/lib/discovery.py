@@ -47,20 +47,26 @@ class Catalog:
     def __init__(self, known: Iterable[Known]) -> None:
         self.known = list(known)
 
+    def preferred(self) -> list[Known]:
+        """Each resource once, in its preferred version."""
+        first: dict[str, Known] = {}
+        for known in self.known:
+            first.setdefault(known.resource.qualified, known)
+        return list(first.values())
+
     def category(self, name: str) -> list[Known]:
         """Resources of a category such as `all`; empty when it is none."""
-        return [k for k in self.known if name in k.categories]
+        return [k for k in self.preferred() if name in k.categories]
 
     def find(self, name: str) -> Known:
         """Raises CliError with kubectl's text."""
         wanted, _, rest = name.lower().partition('.')
-        for known in self.known:
-            r = known.resource
-            if wanted not in (r.plural, known.singular, r.kind.lower(), *known.short):
-                continue
-            if rest in ('', r.group, f'{r.version}.{r.group}' if r.group else r.version):
-                return known
-        raise CliError(f'the server doesn\'t have a resource type "{name}"')
+        called = [k for k in self.known if wanted in (k.resource.plural, k.singular, k.resource.kind.lower(), *k.short)]
+        exact = [k for k in called if rest in ('', k.resource.group, f'{k.resource.version}.{k.resource.group}')]
+        loose = [k for k in called if rest == k.resource.api_version or k.resource.group.startswith(rest)]
+        if not exact and not loose:
+            raise CliError(f'the server doesn\'t have a resource type "{wanted}"')
+        return (exact or loose)[0]
 
     def find_kind(self, api_version: str, kind: str) -> Known | None:
         """By what a manifest says."""

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from kcore.meta.objects import Obj
 
 
@@ -27,7 +29,7 @@ class Refused(Exception):
         return str(self.status.get('reason') or '')
 
     def text(self) -> str:
-        """As kubectl prints it."""
+        """As kubectl prints it when it is the only failure."""
         if self.code == 401:
             return 'error: You must be logged in to the server (Unauthorized)'
         details = self.status.get('details') or {}
@@ -35,6 +37,9 @@ class Refused(Exception):
             return f'The {details.get("kind", "")} "{details.get("name", "")}" is invalid{self._causes(details)}'
         if self.reason == 'Invalid' and not details.get('causes'):
             return f'The request is invalid: {self}'
+        return self.among_others()
+
+    def among_others(self) -> str:
         prefix = f'Error from server ({self.reason})' if self.reason else 'Error from server'
         doing = f'{self.doing}: ' if self.doing else ''
         return f'{prefix}: {doing}{self}'
@@ -49,3 +54,10 @@ class Refused(Exception):
 
 class Unreachable(Exception):
     """No server answered."""
+
+
+class Failures(Exception):
+    """What went wrong with single objects, while the command went on with the others."""
+
+    def __init__(self, errors: Sequence[Exception]) -> None:
+        super().__init__('\n'.join(e.among_others() if isinstance(e, Refused) else str(e) for e in errors))

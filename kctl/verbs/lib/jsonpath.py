@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -22,6 +22,7 @@ _STEP = re.compile(
     r"""(?P<deep>\.\.)?\.?(?:(?P<name>(?:\\.|[\w$@/-])+)|(?P<star>\*)|\[(?P<bracket>(?:'[^']*'|"[^"]*"|[^\]\[]|\[[^\]]*\])*)\])"""
 )
 _FILTER = re.compile(r'\?\(\s*(?P<left>@[^=!<>]*?)\s*(?:(?P<op>==|!=|<=|>=|<|>)\s*(?P<right>.+?))?\s*\)\Z')
+_QUOTED = re.compile('|'.join(f'{quote}[^{quote}]*{quote}' for quote in '"\''))
 _SLICE = re.compile(r'(-?\d*):(-?\d*)(?::(-?\d+))?\Z')
 
 
@@ -32,8 +33,28 @@ class Loop:
     """Nested loops, literal text, one-tuples of paths."""
 
 
-def render(template: str, obj: Any) -> str:
-    """Raises CliError on a template that is not understood."""
+def escaped(text: str) -> str:
+    """JSON with the characters escaped that Go escapes for HTML."""
+    return re.sub('[<>&\u2028\u2029]', lambda found: f'\\u{ord(found[0]):04x}', text)
+
+
+def compact(value: Any) -> str:
+    """JSON as Go writes a map."""
+    return escaped(json.dumps(value, sort_keys=True, separators=(',', ':'), ensure_ascii=False))
+
+
+def relaxed(path: str) -> str:
+    """The path in `a.b`, `.a.b` or `{.a.b}`."""
+    path = path.strip('{}')
+    return path if path.startswith(('.', '[')) else f'.{path}'
+
+
+def _words(values: list[Any]) -> str:
+    return ' '.join(value if isinstance(value, str) else '' if value is None else compact(value) for value in values)
+
+
+def render(template: str, obj: Any, show: Callable[[list[Any]], str] = _words) -> str:
+    """show: the text of what one path finds. Raises CliError for a wrong template, and an index past a list's end."""
     root = Loop('')
     stack = [root]
     for is_text, part in _parts(template):
@@ -51,7 +72,7 @@ def render(template: str, obj: Any) -> str:
             stack[-1].body.append((part,))
     if len(stack) > 1:
         raise CliError('error parsing jsonpath: unclosed range, {end} is missing')
-    return ''.join(_run(root.body, obj, obj))
+    return ''.join(_run(root.body, obj, obj, show))
 
 
 def _parts(template: str) -> Iterator[tuple[bool, str]]:
@@ -92,25 +113,21 @@ def _unquote(text: str) -> str:
         return text[1:-1]
 
 
-def _run(body: Iterable[Loop | str | tuple[str]], root: Any, here: Any) -> Iterator[str]:
+def _run(
+    body: Iterable[Loop | str | tuple[str]], root: Any, here: Any, show: Callable[[list[Any]], str]
+) -> Iterator[str]:
     for node in body:
         if isinstance(node, str):
             yield node
         elif isinstance(node, Loop):
-            for item in find(node.path, root, here):
-                yield from _run(node.body, root, item)
+            for item in find(node.path, root, here, bounded=True):
+                yield from _run(node.body, root, item, show)
         else:
-            yield ' '.join(_text(v) for v in find(node[0], root, here))
+            yield show(find(node[0], root, here, bounded=True))
 
 
-def _text(value: Any) -> str:
-    if isinstance(value, str):
-        return value
-    return '' if value is None else json.dumps(value, separators=(',', ':'), ensure_ascii=False)
-
-
-def find(path: str, root: Any, here: Any = None) -> list[Any]:
-    """All values at a path; a missing field yields nothing. Raises CliError."""
+def find(path: str, root: Any, here: Any = None, *, bounded: bool = False) -> list[Any]:
+    """All values at a path; a missing field yields nothing, and so does a missing index unless `bounded`."""
     text = path.strip()
     values = [root if here is None or text.startswith('$') else here]
     text = text.lstrip('$@')
@@ -124,6 +141,13 @@ def find(path: str, root: Any, here: Any = None) -> list[Any]:
         at = step.end()
         if step['deep']:
             values = [d for v in values for d in _descendants(v)]
+        if (bracket := step['bracket'] or '').strip()[:1] in ('"', "'"):
+            names = [name[1:-1] for name in re.findall(_QUOTED, bracket)]
+            values = [found for name in names for v in values for found in _member(v, name) or find(f'.{name}', v)]
+            continue
+        if bounded and re.fullmatch(r'-?\d+', bracket):
+            for size in (len(v) for v in values if isinstance(v, list) and not -len(v) <= int(bracket) < len(v)):
+                raise CliError(f'error executing jsonpath: array index out of bounds: index {bracket}, length {size}')
         values = [found for v in values for found in _step(v, step, root)]
     return values
 
@@ -140,8 +164,6 @@ def _step(value: Any, step: re.Match[str], root: Any) -> list[Any]:
     bracket = '*' if step['star'] else step['bracket'].strip()
     if bracket == '*':
         return list(value.values()) if isinstance(value, dict) else list(value) if isinstance(value, list) else []
-    if bracket[:1] in ('"', "'"):
-        return _member(value, bracket[1:-1])
     if bracket.startswith('?'):
         items = value if isinstance(value, list) else [value]
         return [v for v in items if _holds(bracket, root, v)]

@@ -7,39 +7,53 @@ from __future__ import annotations
 
 import base64
 import json
+import re
+import ssl
 from collections.abc import Callable, Sequence
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
+
+import click
 
 from kcore.meta.objects import Obj
-from kctl.verbs.lib import values
+from kctl.verbs.lib import flags, values
 from kctl.verbs.lib.errors import CliError
 
 Maker = Callable[[str, Sequence[str], dict[str, Any]], Obj]
 """(name, what follows it, options) → object."""
 
 
-def make(args: Sequence[str], options: dict[str, Any]) -> Obj:
-    """Raises CliError."""
+class Form(NamedTuple):
+    """One short form of `create`."""
+
+    make: Maker
+    options: tuple[str, ...] = ()
+    takes_command: bool = False
+
+
+def form_of(args: Sequence[str]) -> tuple[Form, str, Sequence[str]]:
+    """The form, the object's name, and the command after `--`. Raises CliError."""
     kind, *rest = args
     if kind == 'cluster':
         raise CliError('a cluster on this machine is made by `kctl cluster up`')
     if kind == 'secret':
         if not rest or rest[0] not in SECRETS:
             raise CliError(f'create secret: one of {", ".join(SECRETS)} is expected, then a name')
-        maker, rest = SECRETS[rest[0]], rest[1:]
+        form, rest = SECRETS[rest[0]], rest[1:]
+    elif (found := FORMS.get(ALIASES.get(kind, kind))) is None:
+        raise CliError(f'`create {kind}` is for kubectl; kctl has `create -f` and {", ".join([*FORMS, "secret"])}')
     else:
-        found = MAKERS.get(ALIASES.get(kind, kind))
-        if found is None:
-            raise CliError(f'`create {kind}` is for kubectl; kctl has `create -f` and {", ".join([*MAKERS, "secret"])}')
-        maker = found
-    if not rest or (len(rest) > 1 and maker not in (_deployment, _job)):
-        raise CliError(f'exactly one NAME is required, got {len(rest)}')
-    return maker(rest[0], rest[1:], options)
+        form = found
+    command = len(args) - click.get_current_context().meta.get(flags.BEFORE_DASHES, len(args))
+    if (count := len(rest) - command * form.takes_command) != 1:
+        raise CliError(f'exactly one NAME is required, got {count}')
+    if not rest[0]:
+        raise CliError('name must be specified')
+    return form, rest[0], rest[1:]
 
 
-def _plain(api_version: str, kind: str) -> Maker:
-    return lambda name, rest, options: {'apiVersion': api_version, 'kind': kind, 'metadata': {'name': name}}
+def _plain(api_version: str, kind: str, **more: Obj) -> Maker:
+    return lambda name, rest, options: {'apiVersion': api_version, 'kind': kind, 'metadata': {'name': name}, **more}
 
 
 def _configmap(name: str, rest: Sequence[str], options: dict[str, Any]) -> Obj:
@@ -54,17 +68,24 @@ def _configmap(name: str, rest: Sequence[str], options: dict[str, Any]) -> Obj:
 
 def _secret(name: str, kind: str, data: dict[str, bytes]) -> Obj:
     encoded = {key: base64.b64encode(value).decode() for key, value in data.items()}
-    return {'apiVersion': 'v1', 'kind': 'Secret', 'metadata': {'name': name}, 'type': kind, 'data': encoded}
+    return {'apiVersion': 'v1', 'kind': 'Secret', 'metadata': {'name': name}} | values.given(
+        {'type': kind, 'data': encoded}
+    )
 
 
 def _generic(name: str, rest: Sequence[str], options: dict[str, Any]) -> Obj:
-    return _secret(name, options['kind'] or 'Opaque', values.collect(options))
+    return _secret(name, options['kind'], values.collect(options))
 
 
 def _tls(name: str, rest: Sequence[str], options: dict[str, Any]) -> Obj:
     if not (options['cert'] and options['key']):
-        raise CliError('create secret tls: --cert and --key are required')
+        raise CliError('key and cert must be specified')
     pair = {'tls.crt': values.read(Path(options['cert'])), 'tls.key': values.read(Path(options['key']))}
+    try:
+        ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER).load_cert_chain(options['cert'], options['key'], password='')
+    except ssl.SSLError as e:
+        if e.reason in (None, 'KEY_VALUES_MISMATCH', 'NO_START_LINE'):  # others only say that a key is weak
+            raise CliError('--cert and --key must name a certificate and its key, both in PEM') from None
     return _secret(name, 'kubernetes.io/tls', pair)
 
 
@@ -75,7 +96,11 @@ def _registry(name: str, rest: Sequence[str], options: dict[str, Any]) -> Obj:
     auth = base64.b64encode(f'{user}:{password}'.encode()).decode()
     entry = {'username': user, 'password': password, 'email': options['docker_email'], 'auth': auth}
     content = {'auths': {options['docker_server']: {k: v for k, v in entry.items() if v}}}
-    return _secret(name, 'kubernetes.io/dockerconfigjson', {'.dockerconfigjson': json.dumps(content).encode()})
+    return _secret(
+        name,
+        'kubernetes.io/dockerconfigjson',
+        {'.dockerconfigjson': json.dumps(content, separators=(',', ':')).encode()},
+    )
 
 
 def _containers(images: Sequence[str], command: Sequence[str]) -> list[Obj]:
@@ -84,9 +109,15 @@ def _containers(images: Sequence[str], command: Sequence[str]) -> list[Obj]:
     if command and len(images) > 1:
         raise CliError('cannot specify multiple --image options and command')
     started = {'command': list(command)} if command else {}
+    names = (re.split('[:@]', image.rpartition('/')[2])[0] for image in images)
     return [
-        {'name': image.rpartition('/')[2].partition(':')[0].partition('@')[0] or 'main', 'image': image, **started}
-        for image in images
+        {
+            'name': re.sub('[^a-z0-9]+', '-', name.lower()).strip('-') or 'main',
+            'image': image,
+            'resources': {},
+            **started,
+        }
+        for name, image in zip(names, images, strict=True)
     ]
 
 
@@ -96,37 +127,59 @@ def _deployment(name: str, rest: Sequence[str], options: dict[str, Any]) -> Obj:
     if options['port']:
         containers[0]['ports'] = [{'containerPort': options['port']}]
     template = {'metadata': {'labels': labels}, 'spec': {'containers': containers}}
-    spec = {'replicas': options['replicas'], 'selector': {'matchLabels': labels}, 'template': template}
-    return {'apiVersion': 'apps/v1', 'kind': 'Deployment', 'metadata': {'name': name, 'labels': labels}, 'spec': spec}
+    spec = {'replicas': options['replicas'], 'selector': {'matchLabels': labels}, 'template': template, 'strategy': {}}
+    meta = {'name': name, 'labels': labels}
+    return {'apiVersion': 'apps/v1', 'kind': 'Deployment', 'metadata': meta, 'spec': spec, 'status': {}}
 
 
 def _job(name: str, rest: Sequence[str], options: dict[str, Any]) -> Obj:
-    containers = [{**c, 'name': name} for c in _containers(options['images'], rest)]
-    template = {'spec': {'restartPolicy': 'Never', 'containers': containers}}
-    return {'apiVersion': 'batch/v1', 'kind': 'Job', 'metadata': {'name': name}, 'spec': {'template': template}}
+    """options['source']: the CronJob of --from."""
+    job, source = {'apiVersion': 'batch/v1', 'kind': 'Job', 'status': {}}, options['source']
+    if bool(source) == bool(options['images']):
+        raise CliError('either --image or --from must be specified')
+    if not source:
+        pod = {'restartPolicy': 'Never', 'containers': [{**_containers(options['images'][-1:], rest)[0], 'name': name}]}
+        return {**job, 'metadata': {'name': name}, 'spec': {'template': {'metadata': {}, 'spec': pod}}}
+    if source['kind'] != 'CronJob' or rest:
+        raise CliError('--from takes cronjob/NAME, and no command')
+    template, owner = source['spec']['jobTemplate'], {key: source['metadata'][key] for key in ('name', 'uid')}
+    given = template.get('metadata') or {}
+    meta = {
+        'name': name,
+        'labels': given.get('labels'),
+        'annotations': {'cronjob.kubernetes.io/instantiate': 'manual', **(given.get('annotations') or {})},
+        'ownerReferences': [{'apiVersion': 'batch/v1', 'kind': 'CronJob', 'controller': True, **owner}],
+    }
+    return {**job, 'metadata': values.given(meta), 'spec': template['spec']}
 
 
 def pod(name: str, args: Sequence[str], options: dict[str, Any]) -> Obj:
     """Of `kctl run`."""
-    labels = dict(text.partition('=')[::2] for text in options['labels'].split(',') if text) or {'run': name}
-    container: Obj = {'name': name, 'image': options['image']}
-    if args:
-        container['command' if options['as_command'] else 'args'] = list(args)
-    if options['variables']:
-        pairs = [text.partition('=') for text in options['variables']]
-        container['env'] = [{'name': name, 'value': value} for name, _, value in pairs]
-    if options['port']:
-        container['ports'] = [{'containerPort': options['port']}]
-    spec = {'restartPolicy': options['restart'], 'containers': [container]}
-    return {'apiVersion': 'v1', 'kind': 'Pod', 'metadata': {'name': name, 'labels': labels}, 'spec': spec}
+    variables = [values.pair(text, 'env') for text in options['variables']]
+    container = {
+        'name': name,
+        'image': options['image'],
+        'imagePullPolicy': options['image_pull_policy'],
+        'command' if options['as_command'] else 'args': list(args),
+        'env': [values.given({'name': key, 'value': value}) for key, value in variables],
+        'ports': options['port'] and [{'containerPort': options['port']}],
+    }
+    containers = [values.given(container) | {'resources': {}}]
+    spec = {'restartPolicy': options['restart'], 'dnsPolicy': 'ClusterFirst', 'containers': containers}
+    meta = {'name': name, 'labels': values.pairs(options['labels']) or {'run': name}}
+    return {'apiVersion': 'v1', 'kind': 'Pod', 'metadata': meta, 'spec': spec, 'status': {}}
 
 
-MAKERS: dict[str, Maker] = {
-    'namespace': _plain('v1', 'Namespace'),
-    'serviceaccount': _plain('v1', 'ServiceAccount'),
-    'configmap': _configmap,
-    'deployment': _deployment,
-    'job': _job,
+FORMS = {
+    'namespace': Form(_plain('v1', 'Namespace', spec={}, status={})),
+    'serviceaccount': Form(_plain('v1', 'ServiceAccount')),
+    'configmap': Form(_configmap, values.OPTIONS),
+    'deployment': Form(_deployment, ('images', 'replicas', 'port'), takes_command=True),
+    'job': Form(_job, ('images', 'source'), takes_command=True),
 }
 ALIASES = {'ns': 'namespace', 'sa': 'serviceaccount', 'cm': 'configmap', 'deploy': 'deployment'}
-SECRETS: dict[str, Maker] = {'generic': _generic, 'tls': _tls, 'docker-registry': _registry}
+SECRETS = {
+    'generic': Form(_generic, (*values.OPTIONS, 'kind')),
+    'tls': Form(_tls, ('cert', 'key')),
+    'docker-registry': Form(_registry, ('docker_server', 'docker_username', 'docker_password', 'docker_email')),
+}

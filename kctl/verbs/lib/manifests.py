@@ -2,42 +2,33 @@
 
 from __future__ import annotations
 
+import codecs
+import glob
 import sys
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from http.client import HTTPException
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-import click
 import yaml
 
 from kcore import goyaml
 from kcore.env import Env
 from kcore.meta.objects import Obj
-from kctl.verbs.lib.errors import CliError, Refused
+from kctl.verbs.lib.errors import CliError
 
 if TYPE_CHECKING:
     from kctl.verbs.lib.discovery import Known
     from kctl.verbs.lib.session import Session
 
 
+UTF16 = (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)
 SUFFIXES = ('.yaml', '.yml', '.json')
 MANIFEST_BYTES_MAX = 64 * 1024 * 1024
 """A larger file or stream is refused rather than read into memory."""
 FETCH_S = 30.0
 """Longest silence of the server of a URL."""
-
-FILES = click.option('-f', '--filename', 'files', multiple=True, help='File, directory, URL or - (standard input).')
-RECURSIVE = click.option('-R', '--recursive', is_flag=True, help='Read directories within directories too.')
-
-
-def _no_kustomize(ctx: click.Context, option: click.Parameter, value: str | None) -> None:
-    if value is not None:
-        raise CliError(f'kctl has no kustomize; `kubectl kustomize {value} | kctl {ctx.info_name} -f -` does it')
-
-
-KUSTOMIZE = click.option('-k', '--kustomize', hidden=True, expose_value=False, callback=_no_kustomize)
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,13 +42,16 @@ class Manifest:
     def name(self) -> str:
         return str((self.obj.get('metadata') or {}).get('name') or '')
 
+    def doing(self, what: str) -> str:
+        """What stands before the server's refusal of this object."""
+        return f'error when {what} "{self.source}"'
 
-def read(files: Iterable[str], *, recursive: bool = False) -> list[Manifest]:
-    """All objects in all files. Raises CliError."""
-    found = [m for source, text in _sources(files, recursive) for m in parse(text, source)]
-    if not found:
-        raise CliError('no objects passed to apply' if files else 'must specify -f')
-    return found
+
+def read(files: Sequence[str], *, recursive: bool = False) -> list[Manifest]:
+    """All objects in all files. Raises CliError, so that nothing is done when one file is broken."""
+    if files.count('-') > 1:
+        raise CliError('standard input cannot be used for multiple arguments')
+    return [m for source, text in _sources(files, recursive) for m in parse(text, source)]
 
 
 def _sources(files: Iterable[str], recursive: bool) -> Iterator[tuple[str, bytes]]:
@@ -69,10 +63,12 @@ def _sources(files: Iterable[str], recursive: bool) -> Iterator[tuple[str, bytes
         if name.startswith(('http://', 'https://')):
             yield name, _bounded(name, _fetched(name))
             continue
-        path = Path(name)
-        if not path.exists():
+        paths = [name] if Path(name).exists() else sorted(glob.glob(name))
+        if not paths:
             raise CliError(f'the path "{name}" does not exist')
-        found = _below(path, recursive) if path.is_dir() else [path]
+        found = [file for path in map(Path, paths) for file in (_below(path, recursive) if path.is_dir() else [path])]
+        if not found:
+            raise CliError(f'error reading [{name}]: recognized file extensions are [{" ".join(sorted(SUFFIXES))}]')
         for file in found:
             try:
                 if file.stat().st_size > MANIFEST_BYTES_MAX:
@@ -113,7 +109,7 @@ def _bounded(source: str, data: bytes) -> bytes:
 def parse(text: bytes, source: str) -> Iterator[Manifest]:
     """Documents of one stream; empty ones are skipped, Lists unpacked. Raises CliError with file, line and column."""
     try:
-        documents = list(goyaml.load_all(text))
+        documents = list(goyaml.load_all(text.decode('utf-16') if text[:2] in UTF16 else text))
     except yaml.MarkedYAMLError as e:
         mark = e.problem_mark or e.context_mark
         where = f'{source}:{mark.line + 1}:{mark.column + 1}' if mark else source
@@ -137,34 +133,47 @@ def _objects(document: Any, source: str) -> Iterator[Manifest]:
     if meta is not None and not isinstance(meta, dict):
         raise CliError(f'{source}: metadata: a mapping is expected, not {type(meta).__name__}')
     if document['kind'].endswith('List') and isinstance(document.get('items'), list):
+        kind = document['kind'].removesuffix('List')  # the items of a `PodList` do not repeat their type
         for item in document['items']:
-            yield from _objects(item, source)
+            typed = {'apiVersion': document['apiVersion'], 'kind': kind} if kind and isinstance(item, dict) else None
+            yield from _objects(typed | item if typed else item, source)
         return
-    yield Manifest(document, source)
+    obj = jsonable({**document, 'metadata': meta or {}}, source)
+    _check_texts(obj['metadata'], source)
+    yield Manifest(obj, source)
 
 
-def resolve(session: Session, manifest: Manifest) -> tuple[Known, Obj]:
-    """The resource a manifest belongs to, and the object with its namespace filled in. Raises CliError."""
-    obj = jsonable(manifest.obj, manifest.source)
-    version, kind = obj['apiVersion'], obj['kind']
-    known = session.catalog.find_kind(version, kind)
-    meta = obj.setdefault('metadata', {}) or {}
-    obj['metadata'] = meta
+def _check_texts(meta: Obj, source: str) -> None:
+    """YAML reads `1.10` and `no` as a number and a boolean, so their text is lost."""
+    texts = {field: meta.get(field) for field in ('name', 'namespace')}
+    for field in ('labels', 'annotations'):
+        if not isinstance(given := meta.get(field) or {}, dict):
+            raise CliError(f'{source}: metadata.{field}: a mapping is expected, not {type(given).__name__}')
+        texts |= {f'{field}.{key}': value for key, value in given.items()}
+    for field, value in texts.items():
+        if not isinstance(value, str | None):
+            raise CliError(
+                f'{source}: metadata.{field}: text is expected, not {type(value).__name__}; put it in quotes'
+            )
+
+
+def resolve(session: Session, manifest: Manifest) -> Known:
+    """The resource that a manifest belongs to. Sets the object's namespace. Raises CliError."""
+    version, kind, meta = manifest.obj['apiVersion'], manifest.obj['kind'], manifest.obj['metadata']
+    known, given, asked = session.catalog.find_kind(version, kind), meta.pop('namespace', ''), session.flags.namespace
     if known is None:
         raise CliError(
-            f'resource mapping not found for name: "{manifest.name}" namespace: "{meta.get("namespace") or ""}" '
-            f'from "{manifest.source}": no matches for kind "{kind}" in version "{version}"'
+            f'resource mapping not found for name: "{manifest.name}" namespace: "{given or ""}" from '
+            f'"{manifest.source}": no matches for kind "{kind}" in version "{version}"\nensure CRDs are installed first'
         )
     if known.resource.namespaced:
-        given = meta.get('namespace')
-        asked = session.flags.namespace
         if given and asked and given != asked:
             raise CliError(
                 f'the namespace from the provided object "{given}" does not match the namespace "{asked}". '
                 f"You must pass '--namespace={given}' to perform this operation."
             )
         meta['namespace'] = given or session.namespace
-    return known, obj
+    return known
 
 
 def jsonable(value: Any, source: str) -> Any:
@@ -184,8 +193,3 @@ def _key(key: Any) -> str:
     if isinstance(key, bool):
         return 'true' if key else 'false'
     return str(key)
-
-
-def while_(doing: str, manifest: Manifest, error: Refused) -> Refused:
-    """The same refusal, naming what was done with which file."""
-    return Refused(error.status, f'error when {doing} "{manifest.source}"')

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import os
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 from functools import cached_property, wraps
 from pathlib import Path
@@ -14,8 +15,10 @@ import click
 
 from kcore import __version__
 from kcore.meta import causes
+from kcore.meta.gvk import BadNameError
 from kcore.meta.objects import Obj
-from kctl.verbs.lib.errors import CliError
+from kctl.verbs.lib import flags
+from kctl.verbs.lib.errors import CliError, Failures, Refused
 
 if TYPE_CHECKING:
     from kclient.kubeconfig import ClientConfig
@@ -24,28 +27,33 @@ if TYPE_CHECKING:
 
 
 class Verb(click.Command):
-    """A command whose switches may also be written `--wait=false`, as those of kubectl."""
+    """A command that reads its flags as kubectl does."""
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
-        switches = {
-            name: (option.opts[-1], option.secondary_opts)
-            for option in self.params
-            if isinstance(option, click.Option) and option.is_flag
-            for name in option.opts
-        }
-        kept: list[str] = []
-        for i, arg in enumerate(args):
-            if arg == '--':
-                kept += args[i:]
-                break
-            name, equals, value = arg.partition('=')
-            if not equals or name not in switches or value not in ('true', 'false'):
-                kept.append(arg)
-            elif value == 'true':
-                kept.append(name)
-            else:
-                kept += switches[name][1][:1]
-        return super().parse_args(ctx, kept)
+        return super().parse_args(ctx, args if ctx.resilient_parsing else flags.for_click(ctx, args))
+
+
+class Family(click.Group):
+    """A verb with subcommands, which may stand after a flag (`rollout -n x status`) or be plural (`top pods`)."""
+
+    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        for at, arg in enumerate(args):
+            is_value = at and args[at - 1].startswith('-') and '=' not in args[at - 1] and args[at - 1] != '-A'
+            name = arg if arg in self.commands else arg.removesuffix('s')
+            if name in self.commands and not is_value:
+                return super().parse_args(ctx, [name, *args[:at], *args[at + 1 :]])
+        return super().parse_args(ctx, args)
+
+
+GLOBAL = ('kubeconfig', 'context', 'namespace', 'as_user', 'as_group')
+"""The fields of `Flags`, which are also the names of their options."""
+GLOBAL_OPTIONS: Callable[[Any], Any] = flags.together(
+    click.option('--kubeconfig', help='Path to the kubeconfig file.'),
+    click.option('--context', help='Name of the kubeconfig context to use.'),
+    click.option('-n', '--namespace', help='Namespace of this request.'),
+    click.option('--as', 'as_user', help='User to impersonate.'),
+    click.option('--as-group', multiple=True, help='Group to impersonate; may be repeated.'),
+)
 
 
 @dataclass(slots=True)
@@ -63,7 +71,7 @@ class Flags:
         return Flags(
             self.kubeconfig or outer.kubeconfig,
             self.context or outer.context,
-            self.namespace or outer.namespace,
+            outer.namespace if self.namespace is None else self.namespace,
             self.as_user or outer.as_user,
             self.as_group or outer.as_group,
         )
@@ -78,6 +86,19 @@ class Session:
     flags: Flags = field(default_factory=Flags)
     command: str = 'kctl'
     """Without arguments. It is sent as the cause of writes."""
+    failures: list[Exception] = field(default_factory=list)
+    """Those of `going_on`. The command ends by reporting them, with exit code 1."""
+
+    @contextmanager
+    def going_on(self, doing: str = '', *, missing_ok: bool = False) -> Iterator[None]:
+        """Note a failure with one object, so that the command goes on with the next."""
+        try:
+            yield
+        except Refused as e:
+            if not (missing_ok and e.code == 404):
+                self.failures.append(Refused(e.status, e.doing or doing))
+        except (CliError, BadNameError) as e:
+            self.failures.append(e)
 
     @cached_property
     def config(self) -> ClientConfig:
@@ -123,6 +144,8 @@ class Session:
 
     @property
     def acting_as(self) -> tuple[tuple[str, str], ...]:
+        if self.flags.as_group and not self.flags.as_user:
+            raise CliError('--as-group needs --as')
         asked = [('Impersonate-User', self.flags.as_user)] if self.flags.as_user else []
         asked += [('Impersonate-Group', group) for group in self.flags.as_group]
         return tuple(asked) or self.config.acting_as
@@ -140,10 +163,6 @@ class Session:
     def namespace_for(self, known: Known) -> str | None:
         return self.namespace if known.resource.namespaced else None
 
-    def object(self, known: Known, name: str) -> Obj:
-        """One object in the session's namespace. Raises Refused (NotFound)."""
-        return self.http.get(known.resource.path(self.namespace_for(known), name))
-
     def items(self, known: Known, *, all_namespaces: bool = False, labels: str = '', fields: str = '') -> list[Obj]:
         """A list, with apiVersion and kind in each item."""
         where = None if all_namespaces else self.namespace_for(known)
@@ -155,24 +174,24 @@ class Session:
 def with_session(command: Callable[..., int | None]) -> Callable[..., int | None]:
     """The global flags on a verb (they may also stand before it); the command gets a Session first."""
 
-    @click.option('--kubeconfig', help='Path to the kubeconfig file.')
-    @click.option('--context', help='Name of the kubeconfig context to use.')
-    @click.option('-n', '--namespace', help='Namespace of this request.')
-    @click.option('--as', 'as_user', help='User to impersonate.')
-    @click.option('--as-group', multiple=True, help='Group to impersonate; may be repeated.')
+    @GLOBAL_OPTIONS
     @click.pass_context
     @wraps(command)
     def run(context: click.Context, /, **kwargs: Any) -> int | None:
-        names = ('kubeconfig', 'context', 'namespace', 'as_user', 'as_group')
-        inner = Flags(*(kwargs.pop(n) for n in names))
+        inner = Flags(*(kwargs.pop(n) for n in GLOBAL))
         outer = context.obj if isinstance(context.obj, Flags) else Flags()
         session = Session(inner.over(outer), context.command_path)
         try:
-            return command(session, **kwargs)
+            with session.going_on():
+                code = command(session, **kwargs)
         finally:
             session.close()
+        if session.failures:
+            raise session.failures[0] if len(session.failures) == 1 else Failures(session.failures)
+        return code
 
-    return run
+    decorated: Callable[..., int | None] = run
+    return decorated
 
 
 def say(text: str) -> None:

@@ -1,32 +1,41 @@
-"""Which objects a command is about: `pods a b`, `pod/a svc/b`, `nodes,pods`, -l, --all, -f."""
+"""Which objects a command is about: `pods a b`, `pod/a svc/b`, `nodes,pods`, -l, --all, -f.
+
+Source of the rules and texts: cli-runtime, pkg/resource/builder.go.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
-from kcore.meta.gvk import path_segment
+from kcore.meta.gvk import NAMESPACES, checked
 from kcore.meta.objects import Obj
-from kctl.verbs.lib.errors import CliError
+from kctl.verbs.lib.errors import CliError, Refused
 
 if TYPE_CHECKING:
     from kctl.verbs.lib.discovery import Known
+    from kctl.verbs.lib.manifests import Manifest
     from kctl.verbs.lib.session import Session
+
+Options = Mapping[str, Any]
+"""A verb's `args`, and those of the shared flags that it has."""
+PAGE = 500
+NO_NAME = 'resource(s) were provided, but no name was specified'
 
 
 @dataclass(frozen=True, slots=True)
 class Target:
-    """One resource, and a name unless all (or selected) objects are meant."""
+    """One object. Its name is never empty, so its path never is that of a collection."""
 
     known: Known
-    name: str | None = None
+    name: str
     namespace: str | None = None
     """None for a cluster-scoped object."""
+    manifest: Manifest | None = field(default=None, compare=False)
 
     def __post_init__(self) -> None:
-        if self.name is not None:
-            path_segment(self.name)  # a bad name ends the command before it has acted on the good ones
+        checked(self.name)  # a bad name ends the command before it has acted on the good ones
 
     @property
     def label(self) -> str:
@@ -35,55 +44,148 @@ class Target:
 
     @property
     def path(self) -> str:
-        return self.known.resource.path(self.namespace, self.name)
+        return self.known.resource.object_path(self.namespace, self.name)
+
+    def doing(self, what: str) -> str:
+        return self.manifest.doing(what) if self.manifest else ''
 
 
-def parse(session: Session, args: Sequence[str]) -> list[Target]:
-    """Raises CliError with kubectl's texts."""
+@dataclass(frozen=True, slots=True)
+class Selection:
+    """The objects of one resource that match. It can only be read: a verb changes its objects one by one."""
+
+    known: Known
+    namespace: str | None
+    """None for all of them."""
+    labels: str = ''
+    fields: str = ''
+
+    def pages(self, session: Session, params: Options | None = None, **how: str) -> Iterator[Obj]:
+        """The server's answers, to the last `continue`. Raises Refused."""
+        asked = {'labelSelector': self.labels, 'fieldSelector': self.fields, 'limit': PAGE, **(params or {})}
+        while True:
+            yield (page := session.http.get(self.known.resource.path(self.namespace), asked, **how))
+            if not (token := (page.get('metadata') or {}).get('continue')):
+                return
+            asked['continue'] = token
+
+    def items(self, page: Obj) -> list[Obj]:
+        """The objects of a page, each with apiVersion and kind."""
+        r = self.known.resource
+        return [{'apiVersion': r.api_version, 'kind': r.kind, **item} for item in page.get('items') or ()]
+
+
+def choose(session: Session, options: Options, *, bare: bool = False) -> Sequence[Target | Selection]:
+    """What the arguments and flags name. The objects of `-f` are not yet filtered by `-l`: `objects` does that.
+
+    bare: a type without a name or a selector means all its objects. Raises CliError.
+    """
+    args, labels, fields = options.get('args'), options.get('selector', ''), options.get('field_selector', '')
+    selects = labels or fields or options.get('all_')
+    if options.get('all_') and (labels or fields):
+        raise CliError(f'cannot set --all and --{"" if labels else "field-"}selector at the same time')
+    if options.get('files'):
+        return _in_files(session, options)
     if not args:
-        raise CliError('Required resource not specified.')
-    if any('/' in a for a in args):
-        return [_slashed(session, a) for a in args]
-    kinds = _kinds(session, args[0])
-    names: Sequence[str | None] = args[1:] or [None]
-    return [Target(k, n, session.namespace_for(k)) for k in kinds for n in names]
+        raise CliError(
+            'at least one resource must be specified to use a selector'
+            if selects
+            else 'name objects as TYPE NAME, as TYPE/NAME or with -f FILE; `kctl api-resources` lists the types'
+        )
+    slashed = any('/' in arg for arg in args)
+    kinds = [] if slashed else _kinds(session, args[0])
+    if not slashed and len(args) == 1:
+        if not (selects or bare):
+            raise CliError(NO_NAME)
+        everywhere = options.get('all_namespaces')
+        return [Selection(k, None if everywhere else session.namespace_for(k), labels, fields) for k in kinds]
+    if selects:
+        raise CliError(
+            'selectors and the all flag cannot be used when passing resource/name arguments'
+            if slashed
+            else 'name cannot be provided when a selector is specified'
+        )
+    pairs = [_slashed(session, arg) for arg in args] if slashed else [(k, n) for k in kinds for n in args[1:]]
+    if options.get('all_namespaces') and any(known.resource.namespaced for known, _ in pairs):
+        raise CliError('a resource cannot be retrieved by name across all namespaces')
+    return [Target(known, name, session.namespace_for(known)) for known, name in pairs]
 
 
-def in_files(session: Session, options: Mapping[str, Any]) -> list[Target]:
-    """The objects that the manifests of `-f` name, as far as their labels there match `-l`. Raises CliError."""
-    from kcore.meta.selectors import SelectorError, parse_label_selector  # noqa: PLC0415 — most commands have no -f
-    from kctl.verbs.lib import manifests  # noqa: PLC0415
+def objects(session: Session, options: Options, *, bare: bool = False, read: bool = True) -> list[tuple[Target, Obj]]:
+    """The chosen objects, each with its content. One that cannot be read is a failure, and the others go on.
 
-    if options['args']:
+    read: without it, a named object is not fetched. Its content is its manifest, or empty.
+    """
+    found: list[tuple[Target, Obj]] = []
+    for chosen in choose(session, options, bare=bare):
+        with session.going_on():
+            if isinstance(chosen, Selection):
+                items = [item for page in chosen.pages(session) for item in chosen.items(page)]
+                found += [
+                    (Target(chosen.known, o['metadata']['name'], o['metadata'].get('namespace')), o) for o in items
+                ]
+                continue
+            obj = fetch(session, chosen) if read else chosen.manifest.obj if chosen.manifest else {}
+            if selected(options, obj):
+                found.append((chosen, obj))
+    return found
+
+
+def fetch(session: Session, target: Target, below: str = '', params: Options | None = None, **how: str) -> Obj:
+    """One object, or a subresource of it. Raises Refused, which names the namespace if it is that which is missing."""
+    try:
+        return session.http.get(target.path + (f'/{below}' if below else ''), params, **how)
+    except Refused as missing:
+        if missing.code != 404 or not target.namespace:
+            raise
+        try:
+            session.http.get(NAMESPACES.object_path(None, target.namespace))
+        except Refused as e:
+            if e.code == 404:
+                raise
+        raise
+
+
+def selected(options: Options, obj: Obj) -> bool:
+    """Whether `-l` matches an object that a file named. Raises CliError."""
+    if not (text := options.get('selector')):
+        return True
+    from kcore.meta.selectors import SelectorError, parse_label_selector  # noqa: PLC0415 — few commands have -f and -l
+
+    try:
+        return parse_label_selector(text).matches(obj['metadata'].get('labels'))
+    except SelectorError as e:
+        raise CliError(f'the provided selector "{text}" is not valid: {e}') from e
+
+
+def named(session: Session, args: Sequence[str], *, default_kind: str = '') -> list[Target]:
+    """The objects that arguments name; a single word is a name of `default_kind`. Raises CliError."""
+    if default_kind and len(args) == 1 and '/' not in args[0]:
+        args = [default_kind, args[0]]
+    return [target for target in choose(session, {'args': args}) if isinstance(target, Target)]
+
+
+def _in_files(session: Session, options: Options) -> list[Target]:
+    from kctl.verbs.lib import manifests  # noqa: PLC0415 — most commands have no -f
+
+    if options.get('args'):
         raise CliError(
             'when paths, URLs, or stdin is provided as input, you may not specify resource arguments as well'
         )
     if options.get('field_selector'):
         raise CliError('--field-selector cannot be used with -f')
-    try:
-        selector = parse_label_selector(options['selector'])
-    except SelectorError as e:
-        raise CliError(f'the provided selector "{options["selector"]}" is not valid: {e}') from e
+    selected(options, {'metadata': {}})  # a wrong selector is reported once
     found = []
     for manifest in manifests.read(options['files'], recursive=options['recursive']):
-        known, obj = manifests.resolve(session, manifest)
-        meta = obj['metadata']
-        if selector.matches(meta.get('labels')):
-            found.append(Target(known, str(meta.get('name') or ''), meta.get('namespace')))
+        with session.going_on():
+            known = manifests.resolve(session, manifest)
+            if not manifest.name:
+                raise CliError(f'{manifest.source}: metadata.name may not be empty')
+            found.append(Target(known, manifest.name, manifest.obj['metadata'].get('namespace'), manifest))
     return found
 
 
-def named(session: Session, args: Sequence[str], *, default_kind: str = '') -> list[Target]:
-    """Like `parse`, but every target must have a name; a bare name is of `default_kind`."""
-    if default_kind and len(args) == 1 and '/' not in args[0]:
-        args = [default_kind, args[0]]
-    found = parse(session, args)
-    if any(t.name is None for t in found):
-        raise CliError('resource(s) were provided, but no name was specified')
-    return found
-
-
-def _slashed(session: Session, arg: str) -> Target:
+def _slashed(session: Session, arg: str) -> tuple[Known, str]:
     kind, slash, name = arg.partition('/')
     if not slash:
         raise CliError(
@@ -91,30 +193,13 @@ def _slashed(session: Session, arg: str) -> Target:
             "resource/name form (e.g. 'kctl get resource/<resource_name>' instead of "
             "'kctl get resource resource/<resource_name>'"
         )
-    if not kind or not name or '/' in name:
-        raise CliError(f'arguments in resource/name form may not have more than one slash or an empty part: {arg}')
-    known = session.catalog.find(kind)
-    return Target(known, name, session.namespace_for(known))
+    if '/' in name:
+        raise CliError('arguments in resource/name form may not have more than one slash')
+    if not kind or not name or ',' in kind:
+        raise CliError('arguments in resource/name form must have a single resource and name')
+    return session.catalog.find(kind), name
 
 
 def _kinds(session: Session, text: str) -> list[Known]:
-    found: list[Known] = []
-    for name in filter(None, text.split(',')):
-        category = session.catalog.category(name)
-        found += [k for k in category or [session.catalog.find(name)] if k not in found]
-    return found
-
-
-def expand(
-    session: Session, targets: Sequence[Target], *, labels: str = '', fields: str = '', all_namespaces: bool = False
-) -> list[tuple[Target, Obj]]:
-    """The objects themselves: named ones are read, others listed. Raises Refused."""
-    found: list[tuple[Target, Obj]] = []
-    for target in targets:
-        if target.name is not None:
-            found.append((target, session.http.get(target.path)))
-            continue
-        for obj in session.items(target.known, all_namespaces=all_namespaces, labels=labels, fields=fields):
-            meta = obj['metadata']
-            found.append((Target(target.known, meta['name'], meta.get('namespace')), obj))
-    return found
+    each = (session.catalog.category(name) or [session.catalog.find(name)] for name in text.split(','))
+    return list(dict.fromkeys(known for kinds in each for known in kinds))

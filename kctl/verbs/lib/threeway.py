@@ -48,7 +48,9 @@ class _Diff:
             return self._objects(key, before, wanted, live, schema)
         added = [v for v in wanted if v not in live]
         removed = [v for v in before if v not in wanted and v in live]
-        return ({key: added} if added else {}) | ({f'$deleteFromPrimitiveList/{key}': removed} if removed else {})
+        changes = ({key: added} if added else {}) | ({f'$deleteFromPrimitiveList/{key}': removed} if removed else {})
+        in_order = [v for v in live if v in wanted] == wanted
+        return changes | ({f'$setElementOrder/{key}': wanted} if wanted and (changes or not in_order) else {})
 
     def _merges(self, schema: Node) -> bool:
         return self._strategic and 'merge' in schema.strategies

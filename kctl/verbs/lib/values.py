@@ -6,7 +6,6 @@ Source: kubectl pkg/cmd/create/create_configmap.go, pkg/cmd/util/env_file.go.
 from __future__ import annotations
 
 import os
-import re
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
@@ -14,52 +13,72 @@ from typing import Any
 import click
 
 from kcore.env import Env
+from kcore.meta import names
+from kcore.meta.objects import Obj
+from kctl.verbs.lib import flags
 from kctl.verbs.lib.errors import CliError
 
-KEY = re.compile(r'[-._a-zA-Z0-9]{1,253}')
+options: Callable[[Any], Any] = flags.together(
+    click.option('--from-literal', 'literals', multiple=True, help='key=value; may be repeated.'),
+    click.option('--from-file', 'from_files', multiple=True, callback=flags.listed, help='[key=]file, or a directory.'),
+    click.option('--from-env-file', 'env_files', multiple=True, callback=flags.listed, help='A key=value a line.'),
+)
+OPTIONS = ('literals', 'from_files', 'env_files')
 
 
-def options(command: Callable[..., Any]) -> Callable[..., Any]:
-    for option in (
-        click.option('--from-literal', 'literals', multiple=True, help='key=value; may be repeated.'),
-        click.option('--from-file', 'from_files', multiple=True, help='[key=]file, or a directory; may be repeated.'),
-        click.option('--from-env-file', 'env_files', multiple=True, help='A file with a key=value a line.'),
-    ):
-        command = option(command)
-    return command
+def given(fields: Obj) -> Obj:
+    """Without the fields that are empty."""
+    return {key: value for key, value in fields.items() if value}
 
 
-def collect(given: dict[str, Any]) -> dict[str, bytes]:
+def pair(text: str, what: str) -> tuple[str, str]:
+    """Of `key=value`. Raises CliError."""
+    key, equals, value = text.partition('=')
+    if not equals or not key:
+        raise CliError(f'invalid {what} {text}, expected key=value')
+    return key, value
+
+
+def pairs(text: str) -> dict[str, str]:
+    """The labels in `a=b,c=d`. Raises CliError."""
+    return dict(pair(part, 'label') for part in text.split(',') if text)
+
+
+def collect(asked: dict[str, Any]) -> dict[str, bytes]:
     """All of them. Raises CliError."""
     found: dict[str, bytes] = {}
-    for key, value in _pairs(given):
-        if KEY.fullmatch(key) is None:
-            raise CliError(f"{key!r} is no valid key: letters, digits, '-', '_' or '.' are expected")
+    for key, value in _entries(asked):
+        if complaints := names.config_key(key):
+            raise CliError(f'"{key}" is not a valid key name: {";".join(complaints)}')
         if key in found:
-            raise CliError(f'cannot add key {key}, another key by that name already exists')
+            raise CliError(f'cannot add key "{key}", another key by that name already exists')
         found[key] = value
     return found
 
 
-def _pairs(given: dict[str, Any]) -> Iterator[tuple[str, bytes]]:
-    for text in given['literals']:
-        key, equals, value = text.partition('=')
-        if not equals or not key:
-            raise CliError(f'--from-literal: key=value is expected, not {text!r}')
-        yield key, value.encode()
-    for text in given['from_files']:
+def _entries(asked: dict[str, Any]) -> Iterator[tuple[str, bytes]]:
+    for key, value in (pair(text, 'literal source') for text in asked['literals']):
+        yield key, os.fsencode(value)
+    for text in asked['from_files']:
         key, equals, name = text.partition('=')
-        path = Path(name if equals else text)
-        if path.is_dir() and not equals:
-            yield from ((file.name, read(file)) for file in sorted(path.iterdir()) if file.is_file())
-        else:
+        if equals and not name:
+            raise CliError(f'file path for key name {key} missing')
+        if not (path := Path(name or text)).is_dir():
             yield key if equals else path.name, read(path)
-    for name in given['env_files']:
-        yield from _variables(read(Path(name)).decode('utf-8-sig', 'replace'))
+        elif equals:
+            raise CliError('cannot give a key name for a directory path')
+        else:
+            yield from ((f.name, read(f)) for f in sorted(path.iterdir()) if f.is_file() and not f.is_symlink())
+    for name in asked['env_files']:
+        yield from _variables(name)
 
 
-def _variables(text: str) -> Iterator[tuple[str, bytes]]:
-    for line in map(str.lstrip, text.splitlines()):
+def _variables(name: str) -> Iterator[tuple[str, bytes]]:
+    try:
+        text = read(Path(name)).decode('utf-8-sig')
+    except UnicodeDecodeError as e:
+        raise CliError(f'env file {name} is not UTF-8: {e.reason} at byte {e.start}') from None
+    for line in (line.removesuffix('\r').lstrip() for line in text.split('\n')):
         if line and not line.startswith('#'):
             key, equals, value = line.partition('=')
             yield key, (value if equals else os.environ.get(key, '')).encode()
@@ -70,4 +89,4 @@ def read(path: Path) -> bytes:
     try:
         return Env.real().disk.read(path)
     except OSError as e:
-        raise CliError(f'{path}: {e.strerror or e}') from None
+        raise CliError(f'error reading {path}: {(e.strerror or str(e)).lower()}') from None

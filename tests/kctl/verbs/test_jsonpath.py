@@ -1,4 +1,4 @@
-"""kubectl's JSONPath templates: expected texts are kubectl's own answers."""
+"""JSONPath templates. like_kubectl/table.txt compares some with kubectl itself."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ LIST = {
         ('{.items[0:1].metadata.name}', 'a'),
         ('{.items[*].n}', '1 22'),
         ('{.flag}', 'true'),
-        ('{.items[0].metadata}', '{"name":"a","labels":{"app.io/x":"1"}}'),
+        ('{.items[0].metadata}', '{"labels":{"app.io/x":"1"},"name":"a"}'),
         (r'{.items[0].metadata.labels.app\.io/x}', '1'),
         ("{.items[0].metadata.labels['app.io/x']}", '1'),
         ('{.items[?(@.metadata.name=="b")].n}', '22'),
@@ -43,14 +43,15 @@ LIST = {
         ('{..name}', 'a b'),
         ('{$.kind}', 'List'),
         ('{.missing}', ''),
-        ('{.items[9].n}', ''),
     ],
 )
 def test_a_template_prints(template, text):
     assert jsonpath.render(template, LIST) == text
 
 
-@pytest.mark.parametrize('template', ['{.items', '{range .items[*]}', '{end}', '{.items[x]}', '{.a b}', '{.items[?(]}'])
+@pytest.mark.parametrize(
+    'template', ['{.items', '{range .items[*]}', '{end}', '{.items[x]}', '{.items[9]}', '{.a b}', '{.items[?(]}']
+)
 def test_a_broken_template_is_an_error(template):
     with pytest.raises(CliError):
         jsonpath.render(template, LIST)

@@ -125,7 +125,7 @@ def test_of_several_containers_the_first_is_taken_and_named(kctl):
     assert err == 'Defaulted container "a" out of: a, b\n'
     assert kctl('logs', 'two', '-c', 'b')[1].startswith('two container=b\n')
     assert kctl('logs', 'two', 'b')[1].startswith('two container=b\n')
-    assert kctl('logs', 'two', '-c', 'z') == (1, '', 'error: container z is not valid for pod two\n')
+    assert kctl('logs', 'two', '-c', 'z') == (1, '', 'error: container z is not valid for pod two out of: a, b\n')
 
 
 def test_a_workloads_log_is_that_of_its_longest_running_pod(kctl):
@@ -186,8 +186,8 @@ def test_a_server_that_is_not_there_is_one_line(tmp_path, capfd):
     ('args', 'message'),
     [
         (
-            ['scale', 'x', '--replicas=-1'],
-            "error: Invalid value for '--replicas': -1 is not in the range x>=0.\nSee 'kctl scale --help' for usage.\n",
+            ['scale', 'x', '--replicas=x'],
+            "error: Invalid value for '--replicas': 'x' is not a valid integer.\nSee 'kctl scale --help' for usage.\n",
         ),
         (['wibble'], "error: No such command 'wibble'.\nSee 'kctl --help' for usage.\n"),
         (['--kubeconfig', '/none', 'get', 'pods'], 'error: /none: no such kubeconfig file\n'),

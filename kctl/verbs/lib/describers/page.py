@@ -41,7 +41,8 @@ def tabulate(lines: Sequence[str], padding: int = PADDING) -> str:
 
 
 class Page:
-    def __init__(self) -> None:
+    def __init__(self, *, with_events: bool = True) -> None:
+        self._with_events = with_events
         self._lines: list[str] = []
         self.now = Env.real().clock.wall()
 
@@ -55,11 +56,14 @@ class Page:
     def text(self) -> str:
         return tabulate(self._lines)
 
+    def unaligned(self) -> str:
+        return '\n'.join(self._lines)
+
     def pairs(self, title: str, values: Mapping[str, Any] | None, *, separator: str = '=', level: int = 0) -> None:
         """Labels and the like: one a line, below each other."""
         shown = [f'{k}{separator}{v}' for k, v in sorted((values or {}).items())]
         for i, text in enumerate(shown or ['<none>']):
-            self.line(f'{title + ":" if i == 0 else ""}\t{text}', level)
+            self.line(f'\t{text}' if i else f'{"  " * level}{title}:\t{text}')
 
     def labels(self, obj: Obj, level: int = 0) -> None:
         self.pairs('Labels', (obj.get('metadata') or {}).get('labels'), level=level)
@@ -74,6 +78,8 @@ class Page:
         self.pairs('Annotations', cut, separator=': ', level=level)
 
     def events(self, events: Iterable[Obj]) -> None:
+        if not self._with_events:
+            return
         ordered = sorted(events, key=lambda e: str(e.get('lastTimestamp') or e.get('eventTime') or ''))
         if not ordered:
             self.field('Events', '<none>')

@@ -45,7 +45,7 @@ def describe(session: Session, pod: Obj, page: Page) -> None:
             known = {s['name']: s for s in status.get(states) or ()}
             for c in spec[key]:
                 page.line(f'{c["name"]}:', 1)
-                _container(page, c, known.get(c['name'], {}))
+                _container(page, c, known.get(c['name']))
     _conditions(page, status)
     _volumes(page, spec, 0)
     page.field('QoS Class', status.get('qosClass') or 'BestEffort')
@@ -92,7 +92,7 @@ def _toleration(t: Obj) -> str:
 
 
 def _container(page: Page, c: Obj, status: Obj | None) -> None:
-    """`status` None: within a template."""
+    """`status` None: within a template, or before a node has reported."""
     if status is not None:
         page.field('Container ID', status.get('containerID') or '', 2)
     page.field('Image', c.get('image', ''), 2)

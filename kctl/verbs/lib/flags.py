@@ -1,0 +1,111 @@
+"""kubectl's syntax of flags, and the flags that several verbs share.
+
+Source: the README of spf13/pflag, "Command line flag syntax".
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable, Sequence
+from typing import Any, TypeVar
+
+import click
+
+from kctl.verbs.lib.errors import CliError
+
+F = TypeVar('F', bound=Callable[..., Any])
+
+TRUE, FALSE = ('1', 't', 'T', 'true', 'True', 'TRUE'), ('0', 'f', 'F', 'false', 'False', 'FALSE')
+BEFORE_DASHES = 'kctl.before_dashes'
+"""Key of `click.Context.meta`: how many arguments stand before `--`. Absent without one."""
+
+
+class Option(click.Option):
+    """An option whose value is optional: alone it means `alone`, and it never takes the next word."""
+
+    def __init__(self, *args: Any, alone: str, **options: Any) -> None:
+        super().__init__(*args, **options)
+        self.alone = alone
+
+
+def for_click(ctx: click.Context, args: Sequence[str], *, until_word: bool = False) -> list[str]:
+    """The arguments in a form that click reads as kubectl would: `-o=name`, `--wait=0`, the last `--all` counts.
+
+    until_word: flags end at the first other word, which names a verb. Raises click.UsageError.
+    """
+    known = [option for option in ctx.command.get_params(ctx) if isinstance(option, click.Option)]
+    options = {name: option for option in known for name in (*option.opts, *option.secondary_opts)}
+    valued: list[str] = []
+    switches: dict[click.Option, list[str]] = {}
+    words: list[str] = []
+    rest = deque(args)
+    while rest and not (until_word and words):
+        if (arg := rest.popleft()) == '--':
+            ctx.meta[BEFORE_DASHES] = len(words)
+            break
+        if not arg.startswith('-') or arg == '-':
+            words.append(arg)
+            continue
+        name = arg.partition('=')[0] if arg.startswith('--') else arg[:2]
+        if (option := options.get(name)) is None:
+            text = f'flag: {name}' if arg.startswith('--') else f"shorthand flag: '{name[1]}' in {arg}"
+            raise click.UsageError(f'unknown {text}', ctx)
+        value = _value(ctx, option, name, arg[len(name) :], rest)
+        if not option.is_flag:
+            valued += [name, value]
+        elif value not in (*TRUE, *FALSE):
+            raise click.UsageError(f'invalid argument "{value}" for "{name}" flag: true or false is expected', ctx)
+        else:
+            switches[option] = (option.opts if (value in TRUE) == (name in option.opts) else option.secondary_opts)[:1]
+    words += rest
+    return [*valued, *(name for names in switches.values() for name in names), *(['--', *words] if words else ())]
+
+
+def _value(ctx: click.Context, option: click.Option, name: str, attached: str, rest: deque[str]) -> str:
+    if attached.startswith('='):
+        return attached[1:]
+    if option.is_flag:
+        if attached:  # `-it`
+            rest.appendleft(f'-{attached}')
+        return 'true'
+    if attached:
+        return attached
+    if isinstance(option, Option):
+        return option.alone
+    if not rest:
+        shown = name if name.startswith('--') else f"'{name[1]}' in {name}"
+        raise click.UsageError(f'flag needs an argument: {shown}', ctx)
+    return rest.popleft()
+
+
+def listed(ctx: click.Context, option: click.Parameter, values: Sequence[str]) -> tuple[str, ...]:
+    """The callback of an option that may be repeated and takes a list with commas."""
+    return tuple(part for value in values for part in value.split(',') if part)
+
+
+def together(*options: Callable[[F], F]) -> Callable[[F], F]:
+    def decorate(command: F) -> F:
+        for option in reversed(options):
+            command = option(command)
+        return command
+
+    return decorate
+
+
+def _no_kustomize(ctx: click.Context, option: click.Parameter, value: str | None) -> None:
+    if value:
+        raise CliError(f'kctl has no kustomize; `kubectl kustomize {value} | kctl {ctx.info_name} -f -` does it')
+
+
+ARGS = click.argument('args', nargs=-1)
+FILES: Callable[[Any], Any] = together(
+    click.option('-f', '--filename', 'files', multiple=True, callback=listed, help='File, directory, URL or -.'),
+    click.option('-R', '--recursive', is_flag=True, help='Read directories within directories too.'),
+)
+KUSTOMIZE = click.option('-k', '--kustomize', hidden=True, expose_value=False, callback=_no_kustomize)
+SELECTOR = click.option('-l', '--selector', default='', callback=lambda c, o, v: v.strip(), help='Label selector.')
+FIELD_SELECTOR = click.option(
+    '--field-selector', default='', callback=lambda c, o, v: v.strip(), help='Field selector.'
+)
+ALL = click.option('--all', 'all_', is_flag=True, help='All objects of the named types in the namespace.')
+ALL_NAMESPACES = click.option('-A', '--all-namespaces', is_flag=True, help='Select in all namespaces.')

@@ -1,0 +1,98 @@
+"""What the verbs that change something share: --dry-run, -o, --validate, the request and the line about it."""
+
+from __future__ import annotations
+
+import json
+from typing import Any
+
+import click
+
+from kcore.meta.objects import Obj
+from kctl import printers
+from kctl.verbs.lib import flags
+from kctl.verbs.lib.errors import CliError
+from kctl.verbs.lib.session import Session, say
+from kctl.verbs.lib.targets import Options
+
+PATCH_TYPES = {
+    'json': 'application/json-patch+json',
+    'merge': 'application/merge-patch+json',
+    'strategic': 'application/strategic-merge-patch+json',
+    'apply': 'application/apply-patch+yaml',
+}
+SUFFIXES = {'none': '', 'client': ' (dry run)', 'server': ' (server dry run)'}
+_LEVELS = {'strict': 'Strict', 'true': 'Strict', 'warn': 'Warn', 'ignore': 'Ignore', 'false': 'Ignore'}
+
+
+def _dry_run(ctx: click.Context, option: click.Parameter, value: str) -> str:
+    if value not in SUFFIXES:
+        raise CliError(f'Invalid dry-run value ({value}). Must be "none", "server", or "client".')
+    return value
+
+
+def _validation(ctx: click.Context, option: click.Parameter, value: str) -> str:
+    if value not in _LEVELS:
+        raise CliError(
+            f'invalid - validate option "{value}"; must be one of: strict (or true), warn, ignore (or false)'
+        )
+    return _LEVELS[value]
+
+
+DRY_RUN = click.option(
+    '--dry-run', cls=flags.Option, alone='client', default='none', callback=_dry_run,
+    help='client: send no change; server: let the server check it without storing it.',
+)  # fmt: skip
+VALIDATE = click.option(
+    '--validate', cls=flags.Option, alone='strict', default='strict', callback=_validation,
+    help='What an unknown field causes: strict, warn or ignore.',
+)  # fmt: skip
+OUTPUT = click.option('-o', '--output', default='', help='name, yaml, json, jsonpath=…')
+FIELD_MANAGER = click.option('--field-manager', default='', help='Name to own the fields under.')
+
+
+class Writer:
+    """Sends and reports the changes of one command. A wrong -o is refused before anything is sent."""
+
+    def __init__(self, session: Session, options: Options, manager: str = '') -> None:
+        self._session, self._dry_run = session, options.get('dry_run', 'none')
+        self.format = printers.Format(options.get('output', ''))
+        self.offline = self._dry_run == 'client'
+        """Nothing may be sent."""
+        self._params = {
+            'fieldManager': options.get('field_manager') or manager,
+            'fieldValidation': options.get('validate'),
+            'dryRun': 'All' if self._dry_run == 'server' else None,
+        }
+
+    def send(self, method: str, path: str, obj: Obj) -> Obj:
+        """The stored object; offline, the given one."""
+        return obj if self.offline else self._session.http.call(method, path, self._params, obj)
+
+    def patch(self, path: str, kind: str, patch: Any, unpatched: Obj, **params: str) -> Obj:
+        """The patched object; offline, the patch is applied here. Raises CliError, Refused."""
+        if self.offline:
+            return _patched(unpatched, kind, patch)
+        headers = {'Content-Type': PATCH_TYPES[kind]}
+        return self._session.http.call('PATCH', path, self._params | params, json.dumps(patch).encode(), headers)
+
+    def report(self, obj: Obj, done: str) -> None:
+        if self.format.name:
+            self.format.print(obj)
+        else:
+            say(f'{printers.label(obj)} {done}{SUFFIXES[self._dry_run]}')
+
+
+def _patched(obj: Obj, kind: str, patch: Any) -> Obj:
+    from kapi.schemas import builtin  # noqa: PLC0415 — only --dry-run=client patches here
+    from kcore.meta import patch as patches  # noqa: PLC0415
+
+    group, _, version = obj['apiVersion'].rpartition('/')
+    try:
+        if kind == 'json':
+            return patches.json_patch(obj, patch)
+        if kind == 'strategic' and (schema := builtin.find(group, version, obj['kind'])):
+            return patches.strategic_merge_patch(obj, patch, schema.root)
+        merged: Obj = patches.merge_patch(obj, patch)
+    except patches.PatchError as e:
+        raise CliError(str(e)) from None
+    return merged

@@ -1,0 +1,125 @@
+"""The command lines of table.txt do the same through `kctl` and through the real kubectl."""
+
+from __future__ import annotations
+
+import os
+import queue
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, chdir, closing
+from dataclasses import asdict
+
+import click
+import pytest
+
+from kclient.kubeconfig import load
+from kcore.env import Env
+from kctl.main import cli
+from kctl.testing import Cluster
+from tests.kctl.verbs.like_kubectl import files, rig
+from tests.kctl.verbs.like_kubectl.rig import Lane, Outcome, Row
+from tests.support.waiting import until_sync
+
+pytestmark = pytest.mark.whole
+
+ROWS = list(rig.rows())
+VERBS = (
+    'annotate', 'api-resources', 'api-versions', 'apply', 'cluster-info', 'cordon', 'create', 'delete', 'describe',
+    'exec', 'expose', 'get', 'label', 'logs', 'patch', 'port-forward', 'rollout', 'run', 'scale', 'top', 'uncordon',
+    'version', 'wait',
+)  # fmt: skip
+LANES = min(4, os.cpu_count() or 1)
+QUICK_EVERY = 4
+"""The quick tests have every row that deletes, and this share of the others."""
+
+
+@pytest.fixture(scope='module')
+def both(request, tmp_path_factory) -> Iterator[Callable[[Row], tuple[Outcome, Outcome]]]:
+    """What kubectl and `kctl` do with a row. kubectl works ahead, on all rows that this run has selected."""
+    folder = files.write(tmp_path_factory.mktemp('manifests'))
+    settings = {'node': {'stats_period_s': 1}}
+    with ExitStack() as stack:
+        cluster = stack.enter_context(Cluster(nodes=1, pods='process', controllers=[], settings=settings))
+        cluster.apply(files.WIDGETS)
+        cluster.patch('node/node-1', {'spec': {'unschedulable': True}})
+        config = load([cluster.kubeconfig], Env.real())
+
+        def lane(live: str = '') -> Lane:
+            return stack.enter_context(closing(Lane(config, tmp_path_factory.mktemp('home'), folder, live)))
+
+        ours, free = lane(), queue.SimpleQueue()
+        live = ours.prepare('live')
+        for _ in range(LANES):
+            free.put(lane(live))
+        stack.enter_context(chdir(folder))
+        for line, text in (('logs talk -c main', 'three'), ('logs talk -c side', 'aside'), ('top pod talk', 'talk')):
+            row = Row('live', line, frozenset())
+            until_sync(lambda row=row, text=text: text in ours.run(rig.kctl, row).out[0])
+
+        def theirs(row: Row) -> Outcome:
+            taken = free.get()
+            try:
+                return taken.run(rig.kubectl, row)
+            finally:
+                free.put(taken)
+
+        pool = ThreadPoolExecutor(LANES)
+        stack.callback(pool.shutdown, cancel_futures=True)
+        selected = [item.callspec.params['row'] for item in request.session.items if 'both' in item.fixturenames]
+        ahead = {row: pool.submit(theirs, row) for row in selected}
+
+        def run(row: Row) -> tuple[Outcome, Outcome]:
+            outcome = ours.run(rig.kctl, row)
+            return ahead[row].result(), outcome
+
+        yield run
+
+
+def _case(number: int, row: Row):
+    quick = number % QUICK_EVERY == 0 or row.line.startswith('delete')
+    return pytest.param(row, id=row.line, marks=() if quick else pytest.mark.needs('minutes'))
+
+
+@pytest.mark.parametrize('row', [_case(*each) for each in enumerate(ROWS)])
+def test_kctl_does_what_kubectl_does(both, row):
+    theirs, ours = map(asdict, both(row))
+    assert 'KCTL_TRACEBACK' not in ''.join(ours['err'])
+    if 'refused' in row.differs:
+        assert (ours['code'][-1], ours['out'][-1]) == (1, '')
+        assert ours['err'][-1].startswith('error: ')
+        assert [request for request in ours['requests'][-1] if request.method != 'GET'] == []
+        assert ours != theirs, 'the mark is out of date'
+        return
+    if 'says' in row.differs:
+        assert row.reason in ours['err'][-1]
+        assert theirs['err'][-1]
+    for aspect in {'err'} if 'says' in row.differs else row.differs:
+        assert ours.pop(aspect) != theirs.pop(aspect), 'the mark is out of date'
+    assert ours == theirs
+
+
+def test_the_table_is_large_and_few_rows_behave_differently():
+    assert len({row.line for row in ROWS}) == len(ROWS) >= 300
+    assert sum(bool(row.differs - {'says'}) for row in ROWS) < len(ROWS) / 25
+
+
+def _commands(path: tuple[str, ...], command: click.Command) -> Iterator[tuple[tuple[str, ...], click.Command]]:
+    if not isinstance(command, click.Group):
+        yield path, command
+        return
+    for name, below in command.commands.items():
+        yield from _commands((*path, name), below)
+
+
+def test_every_flag_of_every_verb_occurs_in_the_table():
+    steps = [step for row in ROWS for step in row.steps]
+    everywhere = {name for option in cli.params for name in option.opts}
+    missing = []
+    for verb in VERBS:
+        for path, command in _commands((verb,), cli.get_command(click.Context(cli), verb)):
+            for option in command.params:
+                where = steps if everywhere & {*option.opts} else [s for s in steps if tuple(s[: len(path)]) == path]
+                used = {word.partition('=')[0] for step in where for word in step}
+                if isinstance(option, click.Option) and used.isdisjoint(option.opts):
+                    missing.append(' '.join([*path, option.opts[-1]]))
+    assert missing == []
