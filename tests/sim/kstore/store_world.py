@@ -139,12 +139,13 @@ class StoreWorld:
     def start(self, machine: Machine) -> None:
         machine.task = machine.host.start(self._run(machine))
 
+    def place(self, machine: Machine) -> dict[str, Any]:
+        """The settings that say where a member's data and its peers are."""
+        return {'data_dir': Path('/data'), 'peers': {m.id: m.address for m in self.machines}}
+
     async def _run(self, machine: Machine) -> None:
         """What `kstore.server` does, without sockets of this world."""
-        addresses = {m.id: m.address for m in self.machines}
-        config = StoreConfig(
-            id=machine.id, data_dir=Path('/data'), listen=machine.address, peers=addresses, **self.options
-        )
+        config = StoreConfig(id=machine.id, listen=machine.address, **self.place(machine), **self.options)
         env = machine.host.env
         env.disk.mkdir(config.data_dir)
         member = Member(config, env, Engine(MemoryBackend(machine.image)))
@@ -309,6 +310,12 @@ class StoreWorld:
         env = self.world.host(f'client {self.clients - 1}').env  # each where a cut may put it
         return StoreClient(endpoints, env, deadline_s=self.deadline_s, follow_leader=follow)
 
+    def run(self, seconds: float) -> None:
+        try:
+            self.world.run(self.main(seconds * self.stretch))
+        except BaseExceptionGroup as e:
+            raise tasks.leaves(e)[0] from e
+
     async def main(self, seconds: float) -> None:
         loop = asyncio.get_running_loop()
         for machine in self.machines:
@@ -361,7 +368,7 @@ class StoreWorld:
         await asyncio.wait(workers)
         for worker in workers:
             worker.result()
-        await self._restore_voters()
+        await self.restore_voters()
         for _ in range(200):
             await asyncio.sleep(0.1)
             await self.bury()
@@ -370,7 +377,7 @@ class StoreWorld:
         else:
             raise Violation(f'liveness: no agreement after the faults: {self._states()}')
 
-    async def _restore_voters(self) -> None:
+    async def restore_voters(self) -> None:
         """Everyone is a voter again."""
         for _ in range(300):
             await asyncio.sleep(0.1)
@@ -417,7 +424,7 @@ class StoreWorld:
         judges.states_agree(dumps, ledger)
         judges.glimpses(history, ledger)
         judges.watch_guarantees(history, ledger, agreed)
-        judges.previous_values(history, ledger, dumps[1]['compacted'])
+        judges.previous_values(history, ledger, dumps[self.machines[0].id]['compacted'])
         dark = judges.Dark(self.dark, 2 * SLOWEST_S * ('slow disk' in self.faults))
         judges.lease_safety(history, ledger, self.changes, dark, self.world.clock.monotonic())
 
@@ -425,8 +432,5 @@ class StoreWorld:
 def simulate(seed: int, seconds: float = 8.0, **options: Any) -> StoreWorld:
     """One seeded run of virtual `seconds` and the time to settle. Raises Violation, or what a member died of."""
     world = StoreWorld(seed, **options)
-    try:
-        world.world.run(world.main(seconds * world.stretch))
-    except BaseExceptionGroup as e:
-        raise tasks.leaves(e)[0] from e
+    world.run(seconds)
     return world
