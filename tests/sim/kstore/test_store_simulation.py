@@ -11,6 +11,7 @@ import pytest
 from tests.sim.kstore.history import NEVER
 from tests.sim.kstore.store_world import FAULTS, NASTY, PORT, StoreWorld, simulate
 
+MINUTES = pytest.mark.needs('minutes')
 FOUND_BUGS = {
     12: 'a status request during recovery broke its connection',
     36: 'a write was refused for want of space although an earlier try of it had been applied',
@@ -25,7 +26,7 @@ FOUND_BUGS = {
 
 
 @pytest.mark.sim
-@pytest.mark.parametrize('start', range(0, 60, 10))
+@pytest.mark.parametrize('start', [0, 10, *(pytest.param(n, marks=MINUTES) for n in range(20, 60, 10))])
 def test_no_history_breaks_a_promise(start: int) -> None:
     for seed in range(start, start + 10):
         try:
