@@ -107,7 +107,6 @@ def run(directory: Path, servers: int, seconds: float, seed: int) -> int:
     except LabError as e:
         print(f'chaos: {e}', file=sys.stderr)
         return 2
-    print(f'FAILED; again with --seed {seed}' if lost else f'clean (seed {seed})')
     return int(lost > 0)
 
 

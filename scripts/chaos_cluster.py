@@ -1,0 +1,223 @@
+"""Cut the power of a whole cluster, flip bits in all its kinds of files, and start it with a wrong clock.
+
+The cluster is that of `kctl cluster up`, on one machine of a lab, with a file system of its own. After each fault it
+starts again, and chaos_contents.py checks its objects, history, stored logs, image and volume. Damage must be harmless,
+repaired, or reported. The exit code is 0 if so, 1 if not, and 2 if the cluster did not come up or back.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import random
+import shutil
+import sys
+import time
+from collections import Counter
+from collections.abc import Callable, Iterator
+from functools import partial
+from pathlib import Path
+
+import psutil
+
+from kclient.kubeconfig import load
+from kcore.env import Env
+from kctl.verbs.lib.errors import Refused, Unreachable
+from kctl.verbs.lib.http import Http
+from scripts import chaos_bits
+from scripts.chaos_contents import CANARY, KEEPER, REGISTRY_PORT, Contents, image
+from scripts.chaos_deck import deal, summary
+from scripts.chaos_disk import Disk
+from scripts.chaos_machines import meanwhile
+from scripts.lab import Lab, LabError, Machine, unavailable
+from tests.registry.server import RegistryServer
+
+UNCHECKED = 'unchecked'
+FILES = {
+    UNCHECKED: r'/persistent-volumes/|\.log$',
+    'store log': r'/wal/',
+    'store tables': r'/data\.mdb$',
+    'history': r'/history/',
+    'log store': r'/logstore/',
+    'image': r'/images/',
+    'checkpoint': r'/(pod|shim)\.json$',
+    'key or certificate': r'/pki/|/kubeconfig$',
+    'cluster.json': r'/cluster\.json$',
+}
+"""Volumes and plain logs are the users' own files, which have no checksum in Kubernetes either."""
+CLOCKS = ('-400d', '-2d', '+2d', '+400d')
+WRONG_CLOCK_S = 8.0
+"""How long a cluster runs with a wrong clock."""
+
+
+class Site:
+    """One machine with its disk, its registry and its cluster."""
+
+    def __init__(self, machine: Machine, stores: int) -> None:
+        self.machine, self.disk, self._stores = machine, Disk(machine), stores
+        self._data = self.disk.inside / 'cluster'
+        self._environment = {'KUBECONFIG': str(self._data / 'kubeconfig'), 'KUBELING_IMAGE_SOURCES': 'registry'}
+        self._image, self._registry = image(), contextlib.ExitStack()
+
+    @property
+    def data(self) -> Path:
+        return self.disk.outside / 'cluster'
+
+    def __enter__(self) -> Site:
+        self._equip()
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        with self._registry:
+            self.cluster('down')  # it has control groups, which outlive the machine
+
+    def _equip(self) -> None:
+        self.disk.mount()
+        with self.machine.network():
+            self._registry.enter_context(RegistryServer(self._image, REGISTRY_PORT))
+
+    def reboot(self) -> None:
+        self._registry.close()
+        self.machine.kill()
+        self.machine.boot()
+        self._equip()
+
+    def shell(self, line: str) -> str:
+        return self.machine.run('sh', '-c', line, env=self._environment).stdout
+
+    def cluster(self, *words: str, prefix: tuple[str, ...] = ()) -> str:
+        """Run `kctl cluster`. Returns its output if it fails."""
+        argv = (*prefix, 'kctl', 'cluster', *words, '--data-dir', self._data)
+        done = self.machine.run(*argv, env=self._environment, check=False, timeout=300)
+        return (done.stdout + done.stderr) * bool(done.returncode)
+
+    def up(self, *prefix: str) -> str:
+        return self.cluster('up', f'--stores={self._stores}', prefix=prefix)
+
+    def begin_up(self) -> None:
+        self.machine.start('kctl', 'cluster', 'up', '--data-dir', self._data, env=self._environment, log='up.log')
+
+    @contextlib.contextmanager
+    def api(self) -> Iterator[Http]:
+        access = load(self.data / 'kubeconfig', Env.real())
+        with self.machine.network(), contextlib.closing(Http(access, ())) as http:
+            yield http
+
+    def count(self, command: tuple[str, ...]) -> int:
+        """The processes with this command line."""
+        found = 0
+        for process in psutil.Process(self.machine.pid).parent().children(recursive=True):
+            with contextlib.suppress(psutil.Error):
+                found += tuple(process.cmdline()) == command
+        return found
+
+
+class Trials:
+    """Each fault leaves the cluster running."""
+
+    def __init__(self, site: Site, rng: random.Random) -> None:
+        self._site, self._rng = site, rng
+        self.contents = Contents(site.api, site.shell)
+        self.problems: list[str] = []
+        self.faults: dict[str, Callable[[], None]] = {
+            'power cut': partial(self._cut_power, twice=False),
+            'power cut during a start': partial(self._cut_power, twice=True),
+            **{f'clock {offset}': partial(self._wrong_clock, offset) for offset in CLOCKS},
+            **{f'flipped bit ({kind})': partial(self._flip, kind) for kind in (*FILES, 'other') if kind != UNCHECKED},
+        }
+
+    def check(self) -> None:
+        self.problems += self.contents.check()
+        if (count := self._site.count(KEEPER)) != 1:
+            self.problems.append(f'wrong: the container of the StatefulSet runs {count} times')
+
+    def _cut_power(self, *, twice: bool) -> None:
+        """The history and the log store do not sync each entry, so they may lose their newest."""
+        site = self._site
+        with meanwhile(self.contents.write):
+            self._black_out()
+        site.reboot()
+        if twice:
+            site.begin_up()
+            self._black_out()
+            site.reboot()
+        self.contents.versions.clear()
+        self.contents.lines.clear()
+        must(site.up())
+
+    def _black_out(self) -> None:
+        time.sleep(self._rng.uniform(0.5, 3.0))
+        self._site.disk.cut_power()
+        self._site.machine.kill()
+
+    def _wrong_clock(self, offset: str) -> None:
+        """That start may fail. The next one, with the right time, must find everything."""
+        must(self._site.cluster('down'))
+        wrong = ('faketime', '-m', '-f', offset)
+        if refusal := self._site.up('env', 'FAKETIME_DONT_FAKE_MONOTONIC=1', *wrong):
+            print(f'  the cluster does not start: {refusal.strip().splitlines()[-1]}', flush=True)
+        else:
+            time.sleep(WRONG_CLOCK_S)
+        must(self._site.cluster('down'))
+        must(self._site.up())
+
+    def _flip(self, kind: str) -> None:
+        site, rng = self._site, self._rng
+        with meanwhile(self.contents.write):
+            time.sleep(rng.uniform(0.5, 1.5))
+        site.reboot()
+        files = chaos_bits.by_kind(site.data.rglob('*'), FILES).get(kind)
+        if not files:
+            raise LabError(f'the cluster has no file of the kind {kind}')
+        file = rng.choice(files)
+        sound = file.read_bytes()
+        offset = chaos_bits.flip(file, rng, CANARY if rng.random() < 0.5 else b'')
+        print(f'  byte {offset} of {file.relative_to(site.data)}', flush=True)
+        if refusal := site.up():
+            print(f'  the cluster does not start: {refusal.strip()}', flush=True)
+            if file.name not in refusal:
+                self.problems.append(f'unnamed: the refusal does not name {file.name}')
+            must(site.cluster('down'))
+            file.write_bytes(sound)  # as from a backup
+            must(site.up())
+        for marker in site.data.glob('store-*/damaged'):
+            self._replace(marker)
+        {'history': self.contents.versions, 'log store': self.contents.lines}.get(kind, set()).clear()
+
+    def _replace(self, marker: Path) -> None:
+        """Do what a damaged member advises."""
+        _, found, rest = marker.read_text().partition('kctl cluster replace ')
+        if not found:
+            raise LabError(f'{marker.parent.name} names no remedy: {marker.read_text()}')
+        print(f'  {marker.parent.name} is replaced', flush=True)
+        must(self._site.cluster('replace', rest.split()[0].rstrip('`.,')))
+        self._site.machine.run('rm', '-r', self._site.disk.inside / 'cluster' / marker.parent.name)
+
+
+def must(failure: str) -> None:
+    if failure:
+        raise LabError(failure)
+
+
+def run(directory: Path, stores: int, seconds: float, seed: int, only: str) -> int:
+    rng, struck, began = random.Random(seed), Counter[str](), time.monotonic()
+    try:
+        must(unavailable() or ('' if shutil.which('faketime') else 'wrong clocks need the package faketime'))
+        with Lab(directory) as lab, Site(lab.machine(), stores) as site:
+            trials = Trials(site, rng)
+            deck = deal(trials.faults, only, rng)
+            must(site.up())
+            trials.contents.install()
+            trials.check()
+            while not trials.problems and (not struck or time.monotonic() - began < seconds):
+                fault = next(deck)
+                print(f'{time.monotonic() - began:6.1f}s  {fault}', flush=True)
+                trials.faults[fault]()
+                trials.check()
+                struck[fault] += 1
+    except (LabError, Refused, Unreachable) as e:
+        print(f'chaos: {e}', file=sys.stderr)
+        return 2
+    print(f'acknowledged {len(trials.contents.acknowledged)}\nlost or wrong {len(trials.problems)}')
+    print(summary(struck))
+    print(*trials.problems[:20], sep='\n', end='\n' * bool(trials.problems))
+    return int(bool(trials.problems))

@@ -1,0 +1,144 @@
+"""A store member as `scripts/chaos` runs it: the real one, with a disk that can lose power and a clock that can jump.
+
+    python -m scripts.chaos_member CONTROLS ROUTES FLAGS...
+
+CONTROLS is a directory that this process shares with the script. ROUTES maps the ports of the other members to the
+script's proxies, as JSON.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import os
+import random
+import signal
+import ssl
+import sys
+from collections.abc import Mapping
+from dataclasses import replace
+from datetime import datetime, timedelta
+from pathlib import Path
+
+from kcore import process
+from kcore.env import Env, ProtocolFactory, RealAppendFile, RealClock, RealDisk, RealNetwork
+from kstore.config import StoreConfig
+from kstore.server import run
+
+SECTOR = 512
+POWER_FAILS = signal.SIGUSR1
+"""After this signal no sync returns: the process stands between a write and its sync until it is killed."""
+
+
+class Controls:
+    """What the script and one member tell each other. It outlives the member's process."""
+
+    def __init__(self, directory: Path) -> None:
+        self.directory = directory
+        self._clock, self._synced = directory / 'clock', directory / 'synced'
+        self._synced.mkdir(parents=True, exist_ok=True)
+
+    def set_clock(self, offset_s: float) -> None:
+        RealDisk().replace(self._clock, str(offset_s).encode(), sync=False)
+
+    def clock_offset_s(self) -> float:
+        return float(self._clock.read_text()) if self._clock.exists() else 0.0
+
+    def note_of(self, file: Path) -> Path:
+        """The file that says up to which byte `file` is synced, and then names it."""
+        return self._synced / f'{file.parent.parent.name}-{file.name}'
+
+    def lose_unsynced(self, rng: random.Random) -> int:
+        """Treat what a dead member had not synced as a power cut may. Returns the bytes that were at stake."""
+        at_stake = 0
+        for note in sorted(self._synced.iterdir()):
+            size, _, name = note.read_text().partition(' ')
+            note.unlink()
+            if name and Path(name).exists():
+                at_stake += _tear(Path(name), int(size), rng)
+        return at_stake
+
+
+def _tear(path: Path, synced: int, rng: random.Random) -> int:
+    """The end of the file is cut off somewhere, or any of its sectors keep their old content, which is zeros."""
+    with path.open('r+b') as file:
+        end = synced + len(os.pread(file.fileno(), max(0, path.stat().st_size - synced), synced).rstrip(b'\0'))
+        if end > synced and rng.random() < 0.5:
+            file.truncate(rng.choice([synced, rng.randint(synced, end)]))
+        elif end > synced:
+            for sector in range(synced - synced % SECTOR, end, SECTOR):
+                start = max(sector, synced)
+                if rng.random() < 0.6:
+                    os.pwrite(file.fileno(), bytes(min(sector + SECTOR, end) - start), start)
+    return end - synced
+
+
+class _NotedFile(RealAppendFile):
+    def __init__(self, path: Path, preallocate: int, mode: int, disk: _Disk) -> None:
+        super().__init__(path, preallocate, mode)
+        self._disk, self._path = disk, path
+        note = disk.controls.note_of(path)
+        known = note.exists() and note.stat().st_size > 0  # then kill -9 may have left unsynced bytes in the cache
+        self._note = os.open(note, os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC, 0o600)
+        if not known:
+            self._write_note()
+
+    def _write_note(self) -> None:
+        os.pwrite(self._note, f'{self.size:016d} {self._path}'.encode(), 0)
+
+    def sync(self) -> None:
+        while self._disk.failing:
+            signal.pause()
+        super().sync()
+        self._write_note()
+
+    def truncate(self, size: int) -> None:
+        super().truncate(size)
+        self._write_note()
+
+    def close(self) -> None:
+        super().close()
+        os.close(self._note)
+
+
+class _Disk(RealDisk):
+    def __init__(self, controls: Controls) -> None:
+        super().__init__()
+        self.controls, self.failing = controls, False
+        signal.signal(POWER_FAILS, lambda *_: setattr(self, 'failing', True))
+
+    def open_append(self, path: Path, *, preallocate: int = 0, mode: int = 0o600) -> RealAppendFile:
+        super().open_append(path, mode=mode).close()  # creates it, and syncs its directory
+        return _NotedFile(path, preallocate, mode, self)
+
+
+class _Clock(RealClock):
+    def __init__(self, controls: Controls) -> None:
+        self._controls = controls
+
+    def wall(self) -> datetime:
+        return super().wall() + timedelta(seconds=self._controls.clock_offset_s())
+
+
+class _Network(RealNetwork):
+    def __init__(self, routes: Mapping[str, int]) -> None:
+        self._routes = routes
+
+    async def connect(
+        self, factory: ProtocolFactory, host: str, port: int, *, tls: ssl.SSLContext | None = None
+    ) -> tuple[asyncio.Transport, asyncio.Protocol]:
+        return await super().connect(factory, host, self._routes[str(port)], tls=tls)
+
+
+def main(directory: str, routes: str, *flags: str) -> int:
+    controls = Controls(Path(directory))
+    disk = _Disk(controls)
+
+    async def serve(config: StoreConfig, env: Env, ready: process.Ready) -> None:
+        await run(config, replace(env, disk=disk, clock=_Clock(controls), net=_Network(json.loads(routes))), ready)
+
+    return process.main('kstore', serve, StoreConfig.load(list(flags), prog='kstore'))
+
+
+if __name__ == '__main__':
+    sys.exit(main(*sys.argv[1:]))

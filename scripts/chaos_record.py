@@ -1,0 +1,138 @@
+"""The writers and the watcher of `scripts/chaos`, what they were told, and whether the members agree with it."""
+
+from __future__ import annotations
+
+import asyncio
+import random
+import sys
+from collections.abc import AsyncIterator, Sequence
+from dataclasses import dataclass, field
+from itertools import pairwise
+
+from kstore.client import StoreClient
+from kstore.errors import StoreError
+from kstore.model import prefix_end
+
+PREFIX = b'/chaos/'
+COUNTER = b'/chaos-counter'
+WRITE_PAUSE_S = 0.004
+"""Between two writes of one writer: enough load to be in the middle of something whenever a member dies."""
+READ_KEYS = 5_000
+"""Keys read at once: one long list would keep a busy member from its heartbeats."""
+
+State = dict[bytes, tuple[bytes, int, int]]
+"""Key → value, revision, version."""
+
+
+@dataclass
+class Record:
+    """The responses that clients received, and the events that the watcher saw."""
+
+    acknowledged: dict[bytes, tuple[bytes, int]] = field(default_factory=dict)
+    """Key → value and revision."""
+    uncertain: set[bytes] = field(default_factory=set)
+    increments: int = 0
+    increments_uncertain: int = 0
+    started: float = 0.0
+    last_ack: float = 0.0
+    longest_gap_s: float = 0.0
+    seen: list[tuple[int, bytes]] = field(default_factory=list)
+    out_of_order: int = 0
+    wrong: int = 0
+    """Keys that a damaged member served with another value, left out or invented."""
+
+    def ack(self, now: float) -> None:
+        self.longest_gap_s = max(self.longest_gap_s, now - self.last_ack)
+        self.last_ack = now
+
+    def say(self, text: str) -> None:
+        passed = asyncio.get_running_loop().time() - self.started
+        print(f'{passed:7.1f}s  {len(self.acknowledged):7d} acknowledged  {text}', file=sys.stderr, flush=True)
+
+    def some_bytes(self, rng: random.Random) -> bytes:
+        """An acknowledged key or value."""
+        key, (value, _) = rng.choice(list(self.acknowledged.items()) or [(b'', (b'', 0))])
+        return rng.choice([key, value])
+
+    async def pages(self, client: StoreClient) -> AsyncIterator[State]:
+        cuts = [PREFIX, *sorted({*self.acknowledged, *self.uncertain})[READ_KEYS::READ_KEYS], prefix_end(PREFIX)]
+        for start, end in pairwise(cuts):
+            yield {kv.key: (kv.value, kv.mod_revision, kv.version) for kv in (await client.range(start, end)).kvs}
+
+    async def compare(self, client: StoreClient) -> None:
+        """Read everything while the writers go on, and count what is wrong. Raises StoreError."""
+        due = dict(self.acknowledged)
+        async for page in self.pages(client):
+            for key, (value, revision, _) in page.items():
+                self.wrong += (value, revision) != due.pop(key, (_value_of(key), revision))
+        self.wrong += len(due)
+
+
+def _value_of(key: bytes) -> bytes:
+    return b'value of ' + key.removeprefix(PREFIX).replace(b'/', b':')
+
+
+async def write(client: StoreClient, name: str, record: Record, until: asyncio.Event) -> None:
+    """Put keys that no other client writes, until stopped."""
+    loop = asyncio.get_running_loop()
+    n = 0
+    while not until.is_set():
+        n += 1
+        key = PREFIX + f'{name}/{n:08d}'.encode()
+        value = _value_of(key)
+        try:
+            reply = await client.put(key, value)
+        except StoreError:
+            record.uncertain.add(key)
+            continue
+        record.acknowledged[key] = (value, reply.revision)
+        record.ack(loop.time())
+        await asyncio.sleep(WRITE_PAUSE_S)
+
+
+async def count(client: StoreClient, record: Record, until: asyncio.Event) -> None:
+    """Increment one key by compare-and-swap: a retry applied twice would show as a wrong sum."""
+    while not until.is_set():
+        try:
+            current = (await client.get(COUNTER)).kv
+            value = int(current.value) + 1 if current else 1
+            reply = await client.cas(COUNTER, current.mod_revision if current else 0, str(value).encode())
+            record.increments += reply.succeeded
+        except StoreError:
+            record.increments_uncertain += 1
+        await asyncio.sleep(WRITE_PAUSE_S)
+
+
+async def follow(client: StoreClient, record: Record) -> None:
+    """Watch everything from the first revision on."""
+    async with client.watch(PREFIX, prefix_end(PREFIX), revision=2, prev_kv=False) as stream:
+        async for batch in stream:
+            for event in batch.events:
+                revision = event.kv.mod_revision
+                if record.seen and revision < record.seen[-1][0]:
+                    record.out_of_order += 1
+                record.seen.append((revision, event.kv.key))
+
+
+def judge(record: Record, states: Sequence[State]) -> dict[str, int]:
+    """Every figure but the first must be 0."""
+    there = states[0]
+    lost = sum(
+        1 for state in states for key, (value, revision) in record.acknowledged.items()
+        if state.get(key, (b'', 0, 0))[:2] != (value, revision)
+    )  # fmt: skip
+    written = {(revision, key) for key, (_, revision, _) in there.items() if key != COUNTER}
+    seen = set(record.seen)
+    counter = int(there[COUNTER][0])
+    low, high = record.increments, record.increments + record.increments_uncertain
+    return {
+        'acknowledged': len(record.acknowledged) + record.increments,
+        'lost': lost + max(0, low - counter),
+        'served wrong': record.wrong,
+        'applied twice': sum(v > 1 for k, (_, _, v) in there.items() if k != COUNTER) + max(0, counter - high),
+        'members disagree': sum(state != there for state in states),
+        'watch duplicated': len(record.seen) - len(seen),
+        'watch missed': len(written - seen),
+        'watch invented': len(seen - written),
+        'watch out of order': record.out_of_order,
+    }
