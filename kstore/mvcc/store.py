@@ -38,6 +38,7 @@ _PLACE = Struct('>QQIQQ')
 _LOG_KEY = Struct('>QI')
 _U64 = Struct('>Q')
 _COUNT_ONLY, _KEYS_ONLY = int(RangeFlag.COUNT_ONLY), int(RangeFlag.KEYS_ONLY)  # `&` on a flag takes a microsecond
+_KEYS, _DEAD, _LOG = Table.KEYS, Table.DEAD, Table.LOG  # for puts and gets: each look-up in the enum takes 0.1 µs
 _NOWHERE = bytes(12)
 _HEAD = 13  # of a log record: the log key of the version before (12), then 1 for a put, 0 for a delete
 
@@ -133,12 +134,12 @@ class Store:
 
     def mod_revision(self, key: bytes) -> int:
         """0 when the key does not exist."""
-        raw = self.engine.get(Table.KEYS, key)
+        raw = self.engine.get(_KEYS, key)
         return 0 if raw is None else int.from_bytes(raw[8:16], 'big')
 
     def current(self, key: bytes) -> bytes | None:
         """The packed newest version, None when the key does not exist."""
-        raw = self.engine.get(Table.KEYS, key)
+        raw = self.engine.get(_KEYS, key)
         return None if raw is None else self._record(raw[8:20])[_HEAD:]
 
     def check_whole(self) -> None:
@@ -252,7 +253,7 @@ class Store:
                     yield log_key
 
     def _record(self, log_key: bytes) -> bytes:
-        record = self.engine.get(Table.LOG, log_key)
+        record = self.engine.get(_LOG, log_key)
         assert record is not None, 'a live version is always in the log'
         return record
 
@@ -272,13 +273,13 @@ class Store:
     def put(self, key: bytes, value: bytes, lease: int, revision: int, sub: int) -> Change:
         """Write a version of `key` at `revision`; the caller has checked that `lease` exists."""
         engine = self.engine
-        raw = engine.get(Table.KEYS, key)
+        raw = engine.get(_KEYS, key)
         if raw is None:
             create, version, before = revision, 1, _NOWHERE
-            dead = engine.get(Table.DEAD, key)
+            dead = engine.get(_DEAD, key)
             if dead is not None:
                 before = dead[8:20]
-                engine.delete(Table.DEAD, key)
+                engine.delete(_DEAD, key)
         else:
             create, _, _, version, old_lease = _PLACE.unpack(raw)
             version, before = version + 1, raw[8:20]
@@ -288,8 +289,8 @@ class Store:
             engine.put(Table.LEASED, lease.to_bytes(8, 'big') + key, b'')
         record = before + b'\x01' + pack((key, value, create, revision, version, lease))
         place = _PLACE.pack(create, revision, sub, version, lease)
-        engine.put(Table.KEYS, key, place)
-        engine.put(Table.LOG, place[8:20], record)
+        engine.put(_KEYS, key, place)
+        engine.put(_LOG, place[8:20], record)
         return Change(revision, key, record)
 
     def delete(self, key: bytes, revision: int, sub: int) -> Change | None:
