@@ -11,6 +11,7 @@ from kclient.kubeconfig import load
 from kcore.env import Env
 from kctl.backup.file import Writer, writing
 from kctl.backup.volumes import TORN, Fleet
+from kctl.local.components import SECRET_KEYS, TOKEN_KEY
 from kctl.local.layout import ClusterError, Layout, MachineLayout
 from kctl.machines.keys import SharedKeys
 from kctl.machines.members import store_client
@@ -43,6 +44,8 @@ def default_name(layout: Layout, env: Env) -> str:
 def save(layout: Layout, file: Path, passphrase: str, env: Env, *, volumes: bool = True) -> Saved:
     """Raises ClusterError, StoreError, OSError."""
     keys = SharedKeys.read(layout.pki, env)
+    if lost := [name for name in ('ca.crt', 'ca.key', f'{TOKEN_KEY}.key', SECRET_KEYS) if not keys.files.get(name)]:
+        raise ClusterError(f'{layout.pki / lost[0]} is missing or empty, and a backup without it cannot be restored.')
     head = {'layout': env.disk.read(layout.data / 'cluster.json').decode(), 'keys': keys.files}
     if isinstance(layout, MachineLayout):
         head['roster'] = Roster.load(layout, env).model_dump_json()

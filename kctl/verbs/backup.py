@@ -39,7 +39,7 @@ def backup(file: str, data_dir: Path, passphrase_file: Path | None, *, volumes: 
         layout = machine_in(data_dir, env, server=True)
     path = Path(file, default_name(layout, env)) if Path(file).is_dir() else Path(file)
     saved = save(layout, path, passphrase(passphrase_file, env, new=True), env, volumes=volumes)
-    holds = f'{"all objects and keys" if layout.stores else "the keys"}, and {saved.volumes} volumes and snapshots'
+    holds = f'{"all objects and keys" if layout.stores else "the keys"}, and {_counted(saved.volumes)}'
     rest = '' if layout.stores else '; back up the external store too'
     print(f'{path} ({path.stat().st_size / 1e6:.1f} MB) holds {holds}{rest}.', *saved.notes, sep='\n')
     if saved.missing:
@@ -94,5 +94,9 @@ def restore(
         configfile.export(data, env)  # it may name the directory of volumes
         done = asyncio.run(restoring.restore(file, passphrase(passphrase_file, env, new=False), data, wishes, env))
     verb = 'server' if isinstance(done.layout, MachineLayout) else 'cluster up'
-    start = f'The cluster is restored. Start it with: kctl {verb} --data-dir {shlex.quote(str(data_dir))}'
-    return print(f'{len(done.volumes)} volumes and snapshots are restored.', *done.notes, start, sep='\n')
+    start = f'Start it with: kctl {verb} --data-dir {shlex.quote(str(data_dir))}'
+    return print(*done.notes, f'The cluster is restored, with {_counted(len(done.volumes))}. {start}', sep='\n')
+
+
+def _counted(volumes: int) -> str:
+    return f'{volumes} volume{"" if volumes == 1 else "s"}'

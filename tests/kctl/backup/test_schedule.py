@@ -111,6 +111,14 @@ def test_copies_go_to_a_second_directory_and_to_a_command_and_their_failures_are
     assert not Journal.load(layout, env).error
 
 
+def test_a_backup_without_the_key_of_secrets_displaces_no_good_one(layout, env):
+    good = {back_up(layout, env) for _ in range(2)}
+    (layout.pki / 'encryption.keys').write_text('')
+    back_up(layout, env)
+    assert 'encryption.keys is missing or empty' in Journal.load(layout, env).error
+    assert listed(layout.backup_dir) == good
+
+
 def test_a_backup_whose_process_has_died_is_reported(layout, env):
     with journal.run_lock(layout, fcntl.LOCK_EX):
         with journal.changed(layout, env) as entries:
