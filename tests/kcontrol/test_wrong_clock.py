@@ -8,7 +8,9 @@ from datetime import timedelta
 
 import pytest
 
+from kcore.meta.objects import labels_of
 from kcore.meta.times import format_time
+from kcore.meta.tokensecrets import ACCOUNT, INVALID_SINCE, TYPE
 from kctl.testing import Cluster
 from tests.support.damage import YEAR_S, WrongClock
 from tests.testing.objects import obj, pod, pod_spec, script
@@ -64,3 +66,12 @@ async def test_a_pod_gets_the_time_for_which_it_tolerates_a_taint(error_s):
         assert len(await cluster.list('pods')) == 1
         await cluster.clock.advance(700)
         assert await cluster.list('pods') == []
+
+
+@pytest.mark.kubeling
+async def test_a_legacy_token_stays_valid():
+    async with Cluster(nodes=1) as cluster:
+        secret = obj('Secret', 'old', metadata={'annotations': {ACCOUNT: 'app'}}, type=TYPE)
+        await cluster.apply(obj('ServiceAccount', 'app', secrets=[{'name': 'old'}]), secret)
+        await start_manager(cluster, 2 * YEAR_S)
+        assert INVALID_SINCE not in labels_of(await cluster.get('secret/old'))

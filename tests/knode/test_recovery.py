@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hashlib
 import random
 import shutil
 from pathlib import Path
@@ -29,6 +30,10 @@ def container(p: dict) -> dict:
 
 def directory(world: World, p: dict) -> Path:
     return world.root / 'n1' / 'pods' / p['metadata']['uid']
+
+
+def digest(word: str) -> str:
+    return hashlib.sha256(hushed(word).encode()).hexdigest()
 
 
 async def remove(client, *names: str) -> None:
@@ -98,18 +103,18 @@ async def test_a_logout_that_empties_dev_shm_leaves_a_running_pod_its_secrets(wo
     secret = {'metadata': {'name': 's', 'namespace': 'default'}, 'stringData': {'k': hushed('one')}}
     await client.create(SECRETS, secret)
     seen = world.root / 'seen'
-    reader = pod('p', 'sh', '-c', f'while sleep 0.05; do cat /kubeling-secret/k > {seen}; done')
+    reader = pod('p', 'sh', '-c', f'while sleep 0.05; do sha256sum < /kubeling-secret/k > {seen}; done')
     reader['spec']['volumes'] = [{'name': 'v', 'secret': {'secretName': 's'}}]
     reader['spec']['containers'][0]['volumeMounts'] = [{'name': 'v', 'mountPath': '/kubeling-secret'}]
     made = await client.create(PODS, reader)
-    await until(lambda: seen.exists() and seen.read_text() == hushed('one'))
+    await until(lambda: seen.exists() and seen.read_text().startswith(digest('one')))
 
     shm = (world.root / 'n1' / LINK).resolve()
     outside = [*shm.rglob('*'), *directory(world, made).rglob('*')]
     assert not [path for path in outside if path.is_file() and hushed('one').encode() in path.read_bytes()]
     shutil.rmtree(shm, ignore_errors=True)
     await client.patch(SECRETS, 's', {'stringData': {'k': hushed('two')}}, 'default')
-    await until(seen.read_text, lambda text: text == hushed('two'))
+    await until(seen.read_text, lambda text: text.startswith(digest('two')))
     assert container(await wait_for(client, 'p', running))['restartCount'] == 0
     await remove(client, 'p')
 

@@ -4,14 +4,18 @@ from __future__ import annotations
 
 import json
 import random
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
+from kcore.env import Env
+from knode.images.collector import GcPolicy, ImageCollector
 from knode.images.store import ImageStore
+from knode.pods.metrics import KubeletMetrics
 from tests.registry.content import Entry
 from tests.registry.test_images import open_images, pull  # noqa: F401 — fixture
-from tests.support.damage import flip_bit
+from tests.support.damage import DAY_S, YEAR_S, WrongClock, flip_bit
 
 pytestmark = pytest.mark.needs('userns')
 # ruff: noqa: F811
@@ -53,3 +57,14 @@ async def test_an_older_releases_image_is_used_and_guarded_from_then_on(open_ima
     images = await open_images()
     damage = await ImageStore(images.records.env, tmp_path, registry=images).verify(stored)
     assert damage == f'The files of image "{stored}" on this node were damaged. It is pulled again'
+
+
+async def test_an_unused_image_does_not_expire_because_the_clock_is_corrected(open_images, stored, tmp_path):
+    clock = WrongClock(Env.real().clock, -YEAR_S)
+    env = replace(Env.real(), clock=clock)
+    store = ImageStore(env, tmp_path, registry=await open_images())
+    policy = GcPolicy(100, 80, 0.0, DAY_S)
+    collector = ImageCollector(env, store, policy, in_use=set, metrics=KubeletMetrics(), warn=print)
+    for clock.error_s, clock.passed_s, kept in ((-YEAR_S, 0, 1), (0, 0, 1), (0, 2 * DAY_S, 0)):
+        await collector.free(0)
+        assert len(store.kept()) == kept
