@@ -115,21 +115,26 @@ def check_tenant_gets_nothing_of_the_machine(api, server, pod, agent):
         assert client == agent.address
 
 
+def file_of(machine, path):
+    [found] = machine.home.glob(f'.kubeling*/{path}')
+    return found
+
+
 def pid_of(machine, component):
     """In the machine's own process namespace."""
-    return str(json.loads((machine.home / f'.kubeling/run/{component}.pid').read_text())['pid'])
+    return str(json.loads(file_of(machine, f'run/{component}.pid').read_text())['pid'])
 
 
 def restart_agents_without_the_api(*machines):
     """The first machine is the server."""
     for machine in machines:
-        saved = machine.home / '.kubeling/node-1/services.json'
+        saved = file_of(machine, 'node-1/services.json')
         until('the saved Services', lambda saved=saved: 'thief' in saved.read_text())
     machines[0].run('sh', '-c', 'kill -STOP "$1"', 'sh', pid_of(machines[0], 'api-1'))
     for machine in machines:
         machine.run('sh', '-c', 'kill -KILL "$1"', 'sh', pid_of(machine, 'node-1'))
     for machine in machines:
-        log = machine.home / '.kubeling/logs/node-1.log'
+        log = file_of(machine, 'logs/node-1.log')
         until('the new agent', lambda log=log: 'as they were last saved' in log.read_text())
 
 
