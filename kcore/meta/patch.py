@@ -9,7 +9,7 @@ Sources: RFC 6902, RFC 7386, apimachinery/pkg/util/strategicpatch/patch.go (orde
 from __future__ import annotations
 
 import copy
-from collections import deque
+from collections import Counter, deque
 from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Any, cast
 
@@ -22,6 +22,8 @@ from kcore.meta.schema import ANY, Node
 MAX_JSON_PATCH_OPERATIONS = 10_000
 COPIED_BYTES_MAX = 3 * 1024 * 1024
 """Of JSON that the `copy` operations of one patch may add; each could double what is there (upstream's figure)."""
+REPEATS_MAX = 16
+"""Items with one merge key and nested objects in a list of a strategic patch. Each goes over the whole stored item."""
 _SHOWN_CHARS_MAX = 200
 """Of a failed operation's path in the message."""
 _REJECTED = 'the server rejected our request due to an error in our request'
@@ -171,9 +173,9 @@ def _merge_value(before: Any, value: Any, schema: Node) -> Any:
 
 
 def _retain_keys(merged: Obj, patch: Obj) -> None:
-    keep = patch[_RETAIN]
-    if not isinstance(keep, list):
+    if not isinstance(patch[_RETAIN], list):
         raise BadPatch(f'{_RETAIN} must be a list of field names')
+    keep = _positions(patch[_RETAIN], '')
     for key, value in patch.items():
         field = key.removeprefix(_ORDER).removeprefix(_DELETE_FROM)
         if key not in {_RETAIN, _PATCH} and value is not None and field not in keep:
@@ -187,7 +189,8 @@ def _delete_primitives(merged: Obj, key: str, doomed: Any) -> None:
         raise BadPatch(f'{_DELETE_FROM}{key} must be a list')
     before = merged.get(key)
     if isinstance(before, list):
-        merged[key] = [item for item in before if item not in doomed]
+        gone = _positions(doomed, '')
+        merged[key] = [item for item in before if _hashable(item, '') not in gone]
 
 
 def _merge_ordered_lists(merged: Obj, patch: Obj, schema: Node) -> set[str]:
@@ -244,14 +247,15 @@ def _merge_list(original: list[Any], patch: list[Any], schema: Node) -> list[Any
     if 'merge' not in schema.strategies:
         return cast(list[Any], _without_directives(patch))
     if not schema.merge_key:
-        both = list(original)
-        both += [item for i, item in enumerate(patch) if item not in original and item not in patch[:i]]
-        return _in_order(both, patch, original, '')
+        known = _positions(original, '')
+        added = sorted(at for identity, at in _positions(patch, '').items() if identity not in known)
+        return _in_order([*original, *(patch[at] for at in added)], patch, original, '')
     key = schema.merge_key
     items = [item for item in patch if not (isinstance(item, dict) and item.get(_PATCH) is not None)]
     kept, replace = _apply_list_directives(original, patch, key) if len(items) < len(patch) else (original, False)
     if replace:
         return [_without_directives(item) for item in items]
+    _check_repeats(items, key)
     merged = list(kept)
     position = _positions(kept, key)
     undisturbed, last = len(position) == len(kept), -1
@@ -265,23 +269,35 @@ def _merge_list(original: list[Any], patch: list[Any], schema: Node) -> list[Any
     return merged if undisturbed else _in_order(merged, items, kept, key)
 
 
+def _check_repeats(items: list[Any], key: str) -> None:
+    if len(items) > REPEATS_MAX:
+        counts = Counter(_hashable(item, key) for item in items if isinstance(item, dict) and _has_objects(item))
+        if (most := max(counts.values(), default=0)) > REPEATS_MAX:
+            raise BadPatch(f'a list of the patch has {most} items with the same {key}, the limit is {REPEATS_MAX}')
+
+
+def _has_objects(item: Obj) -> bool:
+    """An empty list may stand for one of objects."""
+    values = (value[0] if isinstance(value, list) and value else value for value in item.values())
+    return '$' in ''.join(item) or any(isinstance(value, _NESTED) for value in values)
+
+
 def _apply_list_directives(original: list[Any], patch: list[Any], key: str) -> tuple[list[Any], bool]:
     """(what is left of the original, whether `$patch: replace` was among the items)."""
-    kept, replace = original, False
+    doomed, replace = set(), False
     for item in patch:
         directive = item.get(_PATCH) if isinstance(item, dict) else None
         if directive == 'delete':
-            doomed = item.get(key)
-            if doomed is None:
+            if item.get(key) is None:
                 raise BadPatch('delete patch type with no merge key defined')
-            kept = [o for o in kept if not (isinstance(o, dict) and o.get(key) == doomed)]
+            doomed.add(_hashable(item, key))
         elif directive == 'replace':
             replace = True
         elif directive == 'merge':
             raise BadPatch('merging lists cannot yet be specified in the patch')
         elif directive is not None:
             raise BadPatch(f'unknown patch type found: {directive}')
-    return kept, replace
+    return [o for o in original if not (isinstance(o, dict) and _hashable(o.get(key), '') in doomed)], replace
 
 
 def _hashable(item: Any, merge_key: str) -> Any:

@@ -165,3 +165,36 @@ def test_a_change_from_one_to_true_is_in_the_patch():
     found = patch.two_way_merge_patch({'a': {'b': 1, 'c': 1}, 'd': [0]}, {'a': {'b': True, 'c': 1}, 'd': [False]})
     assert repr(found) == repr({'a': {'b': True}, 'd': [False]})
     assert patch.two_way_merge_patch({'a': {80: 10**30}}, {'a': {80: 10**30}}) == {}
+
+
+class Counted(str):
+    """Counts how often such texts are compared."""
+
+    __slots__ = ()
+    compared = 0
+    __hash__ = str.__hash__
+
+    def __eq__(self, other):
+        Counted.compared += 1
+        return super().__eq__(other)
+
+
+@pytest.mark.parametrize(
+    'make',
+    [lambda names: {'set': names}, lambda names: {'$deleteFromPrimitiveList/set': names},
+     lambda names: {'items': [{'name': name, '$patch': 'delete'} for name in names]},
+     lambda names: {'labels': {'$retainKeys': names}}],
+)  # fmt: skip
+def test_a_strategic_patch_does_not_compare_each_item_with_each(make):
+    old, new = ([Counted(f'{prefix}{n}') for n in range(200)] for prefix in 'ab')
+    stored = {'set': old, 'items': [{'name': name} for name in old], 'labels': dict.fromkeys(old, '')}
+    Counted.compared = 0
+    patch.strategic_merge_patch(stored, make(new), SCHEMA)
+    assert Counted.compared < 2000
+
+
+def test_a_strategic_patch_cannot_merge_into_one_large_item_again_and_again():
+    stored = {'items': [{'name': 'a', 'inner': []}]}
+    assert patch.strategic_merge_patch(stored, {'items': [{'name': 'a', 'value': 'x'}] * 100}, SCHEMA)
+    with pytest.raises(patch.BadPatch, match='17 items with the same name, the limit is 16'):
+        patch.strategic_merge_patch(stored, {'items': [{'name': 'a', 'inner': [{'name': 'b'}]}] * 17}, SCHEMA)
