@@ -24,6 +24,7 @@ from kcore.meta.gvk import LEASES, NODES
 from kcore.meta.machines import taint_of
 from kcore.meta.objects import Obj, owner_ref, status_of
 from kcore.meta.times import format_micro
+from kcore.statefile import unseal, write_state
 from knode.addresses import AddressPool
 from knode.config import NodeConfig
 from knode.machine import describe
@@ -39,7 +40,7 @@ SETTLE_S = 100.0
 """Heartbeats follow a change for longer than the node controller checks them; see `kcore.routine`."""
 NOT_READY_TAINT = 'node.kubernetes.io/not-ready'
 CIDR_FILE = 'pod-cidr'
-"""In the data directory: the node's podCIDR."""
+"""In the data directory: the node's podCIDR, with a checksum. Releases up to 0.2.0 wrote the bare text."""
 ESSENTIAL = (
     'capacity', 'allocatable', 'addresses', 'daemonEndpoints', 'nodeInfo', 'images', 'runtimeHandlers', 'features',
 )  # fmt: skip
@@ -82,16 +83,22 @@ class NodeKeeper:
         self._leases = client.within(config.lease_duration_s / 4)
         """Gives up on a silent server in time to ask the others."""
         self._pressure: Collection[str] = ()
+        self._saved_cidr = ''
         self._remember_addresses()
 
     def _remember_addresses(self) -> None:
         """What the node was given before: static pods need addresses also while the API is away."""
         try:
-            self._pool.set_cidr(self._env.disk.read(self._config.data_dir / CIDR_FILE).decode())
+            data = self._env.disk.read(self._config.data_dir / CIDR_FILE)
+            if data[:1].isdigit():
+                self._pool.set_cidr(data.decode())
+            else:
+                self._saved_cidr = unseal(data)['cidr']
+                self._pool.set_cidr(self._saved_cidr)
         except FileNotFoundError:
             return
         except ValueError as e:
-            log.error('remembered pod addresses are damaged', err=str(e))
+            log.error('remembered pod addresses are damaged; the API server will replace them', err=str(e))
 
     def _on_node(self, old: Obj | None, new: Obj | None) -> None:
         self._node = new
@@ -102,7 +109,9 @@ class NodeKeeper:
             if cidr != self._pool.cidr:
                 log.info('pod addresses given', cidr=cidr)
                 self._pool.set_cidr(cidr)
-                self._env.disk.replace(self._config.data_dir / CIDR_FILE, cidr.encode())
+            if cidr != self._saved_cidr:
+                self._saved_cidr = cidr
+                write_state(self._env.disk, self._config.data_dir / CIDR_FILE, {'cidr': cidr})
             self.addressed.set()
         taints = [] if new is None else new['spec'].get('taints') or []
         if any(t['key'] == NOT_READY_TAINT and t['effect'] == 'NoSchedule' for t in taints):

@@ -9,6 +9,7 @@ from types import SimpleNamespace
 import pytest
 
 from kclient.errors import AlreadyExists
+from kclient.reflector import Put
 from kcore.meta.gvk import NODES
 from kcore.tasks import start_detached, stop
 from knode.addresses import AddressPool
@@ -121,3 +122,18 @@ async def test_an_address_that_the_node_does_not_have_leaves_its_status(cluster)
     await cluster.client.patch(NODES, name, stale, subresource='status')
     await cluster.clock.advance('15s')
     assert (await cluster.client.get(NODES, name))['status']['addresses'] == own
+
+
+def test_remembered_pod_addresses_of_an_older_release_get_a_checksum_and_damaged_ones_are_not_used(env, tmp_path):
+    def start():
+        config, pool = NodeConfig(name='n', kubeconfig='/dev/null', data_dir=tmp_path), AddressPool()
+        return NodeKeeper(config, Api(), env, pool, emit=print, details=dict), pool
+
+    path = tmp_path / 'pod-cidr'
+    path.write_text('127.64.9.0/24')
+    keeper, pool = start()
+    assert pool.cidr == '127.64.9.0/24'
+    keeper.informer.apply([Put({'metadata': {'name': 'n'}, 'spec': {'podCIDR': pool.cidr}})])
+    assert start()[1].cidr == pool.cidr
+    path.write_text(path.read_text().replace('.9.', '.8.'))
+    assert not start()[1].cidr
