@@ -17,7 +17,7 @@ from knode.mesh import offers
 from knode.mesh.frames import Kind
 from knode.mesh.link import Link
 from knode.mesh.peers import Peer
-from knode.proxy.model import Backend, Frontend, Plan, Target
+from knode.proxy.model import Backend, Frontend, Plan, Target, namespace_in
 from knode.proxy.ports import Ports
 from knode.proxy.remote import REMOTE_POD
 
@@ -111,4 +111,4 @@ class Dialler:
         node = self.peer.name
         (self._sources.add if frontends else self._sources.discard)(source)
         targets = {f: Target(REMOTE_POD, str(f), (Backend(f.ip, f.port, node),)) for f in frontends}
-        self._ports.set(f'{node} offers {source}', Plan(targets, {}, source.rpartition('/')[0]))
+        self._ports.set(f'{node} offers {source}', Plan(targets, {}, namespace_in(source)))

@@ -22,6 +22,9 @@ class Backlog(Generic[T]):
         self._queues: OrderedDict[str, OrderedDict[T, None]] = OrderedDict()
         self._filled = asyncio.Event()
 
+    def __bool__(self) -> bool:
+        return bool(self._queues)
+
     def __iter__(self) -> Iterator[T]:
         return chain.from_iterable(self._queues.values())
 

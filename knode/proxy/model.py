@@ -93,6 +93,11 @@ class Plan:
 NOTHING = Plan({}, {})
 
 
+def namespace_in(key: str) -> str:
+    """key: of a Service, a pod or an offer. Empty if it names none."""
+    return key.removeprefix(POD).rpartition('/')[0]
+
+
 def is_ipv4(text: str) -> bool:
     """In the usual form only. A socket would also take `0`, `127.1` or a name."""
     try:

@@ -12,7 +12,7 @@ from typing import NoReturn
 
 from kcore.env import Clock
 from knode.netns.networks import PodNetworks
-from knode.proxy.model import NOTHING, POD, Backend, Frontend, Plan, Target
+from knode.proxy.model import NOTHING, Backend, Frontend, Plan, Target, namespace_in
 from knode.proxy.ports import Ports
 
 NEW_S, QUICK_S = 2.0, 0.05
@@ -90,7 +90,7 @@ class PodPorts:
         self._set(uid, Plan({
             Frontend(protocol, ip, port): Target(name, f'{uid}:{protocol}:{port}', (Backend(ip, port),))
             for protocol, port in sorted(found)[:PORTS_MAX]
-        }, {}, name.removeprefix(POD).rpartition('/')[0]))  # fmt: skip
+        }, {}, namespace_in(name)))  # fmt: skip
 
     def _set(self, uid: str, plan: Plan) -> None:
         self._ports.set(f'address of {uid}', plan)

@@ -13,17 +13,20 @@ import structlog
 
 from kcore.env import Env
 from kcore.tasks import start_detached, start_restarting, stop
-from knode.netns.dnat import Dnat
+from knode.netns.dnat import NOWHERE, Dnat, Route
 from knode.netns.networks import PodNetworks
 from knode.proxy.backlog import Backlog, Slicer
 from knode.proxy.gate import Egress, Gate
 from knode.proxy.lead import Lead
-from knode.proxy.model import Address, Frontend, Target
+from knode.proxy.model import Frontend, namespace_in
 from knode.proxy.podports import Found, PodPorts
 from knode.proxy.ports import Ports
 from knode.proxy.work import Work
 
 log = structlog.get_logger('knode.proxy')
+
+BATCH = 96
+"""Frontends and backends after which a transaction of kernel rules is sent."""
 
 
 class PodSide:
@@ -78,30 +81,31 @@ class PodSide:
     def _follow(self, gate: Gate, frontend: Frontend, lead: Lead | None) -> None:
         gate.follow(frontend, lead)
         if frontend.protocol == 'TCP' and not self.networks.routes(frontend.ip):
-            self._changed.put(lead.target.service if lead else '', frontend)
+            self._changed.put(namespace_in(lead.target.service) if lead else '', frontend)
 
     async def _translate(self, dnat: Dnat | None, ports: Ports) -> NoReturn:
         """Keep the kernel's rules in line. Where it has none yet, the gate serves the frontend."""
         slicer = Slicer(self._env.clock)
         while True:
             await self._changed.wait()
-            frontend = self._changed.take()
-            if dnat is not None:
-                lead = ports.lead(frontend)
-                try:
-                    dnat.set((frontend.ip, frontend.port), self._for_kernel(lead.target) if lead else ())
-                except OSError as e:
-                    log.error('kernel rules of a service not changed', frontend=str(frontend), err=str(e))
+            routes, size = {}, 0
+            while self._changed and size < BATCH:
+                frontend = self._changed.take()
+                route = routes[frontend.ip, frontend.port] = self._for_kernel(ports.lead(frontend))
+                size += 1 + len(route.backends)
+            try:
+                if dnat is not None:
+                    dnat.update(routes)
+            except OSError as e:
+                log.error('kernel rules of services not changed', frontends=len(routes), err=str(e))
             await slicer.pause()
 
-    def _for_kernel(self, target: Target) -> list[Address]:
+    def _for_kernel(self, lead: Lead | None) -> Route:
         """All backends where the router reaches each and the choice does not depend on the client; else none."""
-        plain = not (target.affinity_s or target.near or target.sources)
-        return (
-            [b.address for b in target.backends]
-            if plain and all(self.networks.routes(b.ip) for b in target.backends)
-            else []
-        )
+        if lead is None or (target := lead.target).affinity_s or target.near or target.sources:
+            return NOWHERE
+        routed = all(self.networks.routes(b.ip) for b in target.backends)
+        return Route(namespace_in(target.service), [b.address for b in target.backends]) if routed else NOWHERE
 
 
 def _dnat(rules: socket.socket, pods: IPv4Network) -> Dnat | None:

@@ -27,7 +27,7 @@ from knode.proxy.health import HealthPort
 from knode.proxy.imported import EXPORT_INDEX, current, export_of
 from knode.proxy.listeners import Listeners
 from knode.proxy.metrics import ProxyMetrics, TrafficMetrics
-from knode.proxy.model import LOOPBACK, NOTHING, POD, Frontend, Health, Plan, is_ipv4
+from knode.proxy.model import LOOPBACK, NOTHING, POD, Frontend, Health, Plan, is_ipv4, namespace_in
 from knode.proxy.plan import SERVICE_LABEL, Facts, host_ports, plan
 from knode.proxy.podside import PodSide
 from knode.proxy.ports import ALLOCATED, KINDS, Ports, reason
@@ -110,7 +110,7 @@ class Proxier:
 
     def _mark(self, keys: Iterable[str]) -> None:
         for key in keys:
-            self._dirty.put(key.removeprefix(POD).partition('/')[0], key)
+            self._dirty.put(namespace_in(key), key)
             self._wake.set()
 
     def look(self) -> None:

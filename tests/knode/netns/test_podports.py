@@ -13,7 +13,9 @@ import pytest
 
 from kcore.env import Env
 from kcore.tasks import start_detached, stop
+from knode.netns import dnat, nft
 from knode.netns.networks import PodNetworks
+from knode.proxy.model import Backend, Frontend, Plan, Target
 from knode.proxy.podside import PodSide
 from knode.proxy.ports import Ports
 from knode.proxy.work import Work
@@ -104,3 +106,24 @@ async def test_a_port_that_the_host_has_taken_is_told_of(networks: PodNetworks, 
     await until(lambda: side.refused)
     server.close()
     assert side.refused == [(f'pod {a.uid}', 8080)]
+
+
+async def test_kernel_rules_change_in_batches_and_one_namespace_has_a_limit(networks, pod, side, monkeypatch) -> None:
+    await pod(networks, A)
+    monkeypatch.setattr(dnat, 'NAMESPACE_MAX', 300, raising=False)
+    commits, commit = [], nft.commit
+
+    def counted(netlink, *messages):
+        commit(netlink, *messages)
+        commits.append(b''.join(message.body for message in messages))
+
+    monkeypatch.setattr(nft, 'commit', counted)
+    for key, ip, count in (('big/s', '127.96.0.5', 400), ('small/s', '127.96.0.6', 1)):
+        target = Target(key, key, (Backend(A, 80),), pods_only=True)
+        side.ports.set(key, Plan({Frontend('TCP', ip, 1000 + n): target for n in range(count)}, {}))
+    await until(lambda: any(b'127.96.0.5:1299' in body for body in commits))
+    assert len(commits) < 20
+    assert [any(chain in body for body in commits) for chain in (b'127.96.0.6:1000', b'127.96.0.5:1300')] == [
+        True,
+        False,
+    ]
