@@ -23,7 +23,7 @@ import click
 from kcore import imports, tasks
 from kcore.meta.gvk import PODS
 from kcore.meta.objects import Obj
-from kctl.verbs.lib.errors import CliError, Refused, Unreachable
+from kctl.verbs.lib.errors import CliError, Unreachable, refusal
 from kctl.verbs.lib.session import Session, Verb, warn, with_session
 from kctl.verbs.lib.targets import named
 from kctl.verbs.logs import default_container, pods_of, valid_container
@@ -81,7 +81,7 @@ async def _run(session: Session, path: str, params: list[tuple[str, str]], optio
         from kcore.env import Env  # noqa: PLC0415
 
     config, server = session.config, session.http.server
-    async with http.session(Env.real(), headers=session.http.headers) as web:
+    async with http.session(Env.real(), headers=session.http.headers, raise_for_status=_check_upgrade) as web:
         try:
             connection = web.ws_connect(
                 server + path, params=params, protocols=PROTOCOLS, ssl=config.ssl_context() or True,
@@ -91,10 +91,14 @@ async def _run(session: Session, path: str, params: list[tuple[str, str]], optio
             async with connection as ws:
                 with _raw_terminal(options['tty'] and options['stdin']):
                     return await _talk(ws, options)
-        except aiohttp.WSServerHandshakeError as e:
-            raise Refused({'code': e.status, 'reason': '', 'message': e.message}) from None
         except aiohttp.ClientError as e:
             raise Unreachable(f'exec: {e}') from None
+
+
+async def _check_upgrade(response: aiohttp.ClientResponse) -> None:
+    """aiohttp's own error lacks the body, which has the reason."""
+    if response.status != 101:
+        raise CliError(f'unable to upgrade connection: {refusal(response.status, await response.read())}')
 
 
 async def _talk(ws: aiohttp.ClientWebSocketResponse, options: dict[str, Any]) -> int:

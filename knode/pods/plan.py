@@ -2,7 +2,7 @@
 
 Theory: no memory but the records, which live as long as the pod's directory; so an agent that starts afresh decides
 as one that never stopped. The pause before a restart doubles with each attempt from 10 s to 300 s (the first restart
-is immediate) and starts over after a run of ten minutes. Init containers run one after another in each new sandbox;
+is immediate) and starts over after a reboot or a run of ten minutes. Init containers run in turn in each new sandbox;
 sidecars are init containers that have only to have *started*. Main containers start in order, each when the postStart
 hook of the one before is done; ephemeral ones at once. Source: kuberuntime_manager.go computePodActions,
 client-go util/flowcontrol/backoff.go.

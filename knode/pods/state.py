@@ -37,6 +37,8 @@ class PodState:
     """Why containers have not been started, by name."""
     reported: Mapping[str, Any] | None = None
     """The latest status; None: no status has been computed yet."""
+    outlived: frozenset[str] = frozenset()
+    """Ids of containers whose sandbox was dead when the agent started. As after a kubelet's start, none backs off."""
     _witnessed: tuple[Record, ...] = field(init=False)
 
     def __post_init__(self) -> None:
@@ -116,7 +118,10 @@ class PodState:
         """By container name, oldest attempt first."""
         found: dict[str, list[Record]] = {}
         for record in self.driver.observe(self.handle) if self.handle is not None else ():
-            found.setdefault(record.name, []).append(record)
+            forgiven = record.id in self.outlived
+            found.setdefault(record.name, []).append(
+                replace(record, facts=replace(record.facts, backoff_s=0.0)) if forgiven else record
+            )
         for told in self._witnessed:
             found[told.name] = with_witnessed(found.get(told.name, []), told)
         return found

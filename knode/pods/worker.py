@@ -157,10 +157,13 @@ class PodWorker:
         self._host.addresses.adopt(state.uid, state.address)
         alive = await state.driver.recover(state.handle, self.wake)
         log.info('pod taken up again', alive=alive)
-        for record in state.driver.observe(state.handle):
+        records = state.driver.observe(state.handle)
+        for record in records:
             collect_log(self._host, state, record.log)
         if alive:
             self._volumes.resume()
+        else:
+            state.outlived = frozenset(record.id for record in records)
         if not state.checkpoint.level:  # release 0.2 saved none
             await self._confinement.read_level()
         # Reported before anything is started again: the API's last word may be from before a power cut.

@@ -76,6 +76,19 @@ async def test_pods_keep_their_addresses_and_none_runs_twice_when_the_node_loses
 
 
 @pytest.mark.needs('minutes')
+async def test_reboots_do_not_add_up_to_a_crash_loop(world, client):
+    await client.create(PODS, pod('p', 'sleep', '1000'))
+    await wait_for(client, 'p', running)
+    for count in (1, 2, 3):
+        await world.kill('knode')
+        kill_pods(world.root / 'n1', world.env)
+        await world.start_agent()
+        await wait_for(client, 'p', lambda p, count=count: running(p) and container(p)['restartCount'] == count)
+    await remove(client, 'p')
+    assert 'BackOff' not in {event['reason'] for event in (await client.list(EVENTS, 'default')).items}
+
+
+@pytest.mark.needs('minutes')
 async def test_a_running_pod_goes_on_whichever_bit_of_its_checkpoint_is_flipped(world, client):
     rng, names = random.Random(5), [f'p{n}' for n in range(6)]
     for name in names:

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Sequence
+from http.client import responses
 
 from kcore.meta.objects import Obj
 
@@ -61,3 +63,16 @@ class Failures(Exception):
 
     def __init__(self, errors: Sequence[Exception]) -> None:
         super().__init__('\n'.join(e.among_others() if isinstance(e, Refused) else str(e) for e in errors))
+
+
+def refusal(code: int, body: bytes) -> Refused:
+    """With the Status of a failure, or one made from what there is."""
+    try:
+        status = json.loads(body)
+    except ValueError:
+        status = None
+    if isinstance(status, dict) and status.get('kind') == 'Status':
+        return Refused({'code': code, **status})
+    text = body.decode('utf-8', 'replace').strip()[:500] or responses.get(code, str(code))
+    reason = {404: 'NotFound', 403: 'Forbidden', 503: 'ServiceUnavailable'}.get(code, '')
+    return Refused({'code': code, 'reason': reason, 'message': text})

@@ -22,7 +22,7 @@ from urllib.parse import quote, unquote, urlencode, urlsplit
 from kclient.kubeconfig import ClientConfig
 from kclient.proxies import proxy_for
 from kcore.meta.objects import Obj
-from kctl.verbs.lib.errors import Refused, Unreachable
+from kctl.verbs.lib.errors import Unreachable, refusal
 
 Headers = tuple[tuple[str, str], ...]
 
@@ -96,7 +96,7 @@ class Http:
                 continue
             self._warn(response)
             if response.status >= 400:
-                raise Refused(_status(response, raw))
+                raise refusal(response.status, raw)
             return raw
         raise Unreachable(f'{method} {path}: the server closed the connection')
 
@@ -122,7 +122,7 @@ class Http:
         try:
             response = self._send(connection, method, self._url(path, params), body, headers)
             if response.status >= 400:
-                raise Refused(_status(response, response.read()))
+                raise refusal(response.status, response.read())
             if connection.sock is not None:
                 connection.sock.settimeout(silence_s)
             while chunk := response.read1(65_536):
@@ -238,16 +238,3 @@ def _url(path: str, params: Mapping[str, Any] | None) -> str:
     given = {k: 'true' if v is True else v for k, v in given.items()}
     url = quote(path, safe="/:@!$&'()*+,;=~")
     return f'{url}?{urlencode(given, doseq=True)}' if given else url
-
-
-def _status(response: http.client.HTTPResponse, raw: bytes) -> Obj:
-    """The Status of a failure, or one made from what there is."""
-    try:
-        status = json.loads(raw)
-    except ValueError:
-        status = None
-    if isinstance(status, dict) and status.get('kind') == 'Status':
-        return {'code': response.status, **status}
-    text = raw.decode('utf-8', 'replace').strip()[:500] or response.reason
-    reason = {404: 'NotFound', 403: 'Forbidden', 503: 'ServiceUnavailable'}.get(response.status, '')
-    return {'code': response.status, 'reason': reason, 'message': text}

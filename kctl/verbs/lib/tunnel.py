@@ -12,7 +12,7 @@ from urllib.parse import urlsplit
 from kclient.kubeconfig import ClientConfig
 from kcore.env import Env
 from kcore.upgrade import Address, Duplex, UpgradeError, dial
-from kctl.verbs.lib.errors import CliError, Unreachable
+from kctl.verbs.lib.errors import CliError, Unreachable, refusal
 from knode.streams.spdy import DATA, RST_STREAM, SYN_STREAM, Spdy, SpdyError, control, data_frame
 
 PROTOCOL = 'portforward.k8s.io'
@@ -62,9 +62,9 @@ class Tunnel:
             address = Address(server.hostname, port, config.ssl_context())
             answer = await dial(Env.real().net, address, ('POST', server.path.rstrip('/') + path), sent)
             if answer.status != 101:
-                text = (await answer.body(REFUSAL_BYTES_MAX)).decode(errors='replace').strip()
+                why = refusal(answer.status, await answer.body(REFUSAL_BYTES_MAX))
                 answer.connection.close()
-                raise CliError(f'error upgrading connection: {text or answer.status}')
+                raise CliError(f'error upgrading connection: {why}')
         except (OSError, UpgradeError) as e:
             raise Unreachable(f'port-forward: {e}') from None
         return cls(answer.connection)
