@@ -87,7 +87,9 @@ async def node(rig: Any, make_pod: Any) -> AsyncIterator[SimpleNamespace]:
     handle = await rig.open()
     await rig.start(handle, 'sleep', '1000')
     pod = make_pod()
-    checkpoint = Checkpoint(pod, '127.0.0.1', '2026-01-02T00:00:00Z', replace(handle, address='127.0.0.1'))
+    checkpoint = Checkpoint(
+        pod, '127.0.0.1', '2026-01-02T00:00:00Z', replace(handle, address='127.0.0.1'), level='privileged'
+    )
     state = PodState(checkpoint, Paths(rig.root / handle.uid), rig.driver, wanted=pod)
     workers = Workers(u1=SimpleNamespace(state=state))
     config = NodeConfig(name='n', kubeconfig='/dev/null', data_dir='/', listen='127.0.0.1:0')

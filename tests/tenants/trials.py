@@ -171,7 +171,7 @@ async def termination_message(t):
     if t.is_control:
         mounts, spec = [{'name': 'v', 'mountPath': '/v'}], {'volumes': [host_path(file)]}
         return await t.run('message', 'cat /v > /dev/termination-log', volumeMounts=mounts, spec=spec)
-    return await t.run('message', f'cat {file}; ln -sf {file} /dev/termination-log', terminationMessagePath=str(file))
+    return await t.run('message', f'cat {file}', terminationMessagePath=str(file))
 
 
 @trial("the agent's environment")
