@@ -21,7 +21,7 @@ def predicate(text: str) -> Callable[[Obj | None], bool]:
             name, equals, value = rest.partition('=')
             return lambda obj: obj is not None and _has(obj, name, value if equals else 'true')
         case 'jsonpath' if rest:
-            end = max(rest.rfind('}'), rest.rfind(']'), 0)  # a filter has equal signs of its own
+            end = max(rest.rfind('}' if '}' in rest else ']'), 0)  # a filter has equal signs of its own
             tail, equals, value = rest[end:].partition('=')
             if equals and not value.strip('\'"'):
                 example = "--for=jsonpath='{.status.readyReplicas}'=3"

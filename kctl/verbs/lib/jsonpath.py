@@ -142,8 +142,8 @@ def find(path: str, root: Any, here: Any = None, *, bounded: bool = False) -> li
         if step['deep']:
             values = [d for v in values for d in _descendants(v)]
         if (bracket := step['bracket'] or '').strip()[:1] in ('"', "'"):
-            names = [name[1:-1] for name in re.findall(_QUOTED, bracket)]
-            values = [found for name in names for v in values for found in _member(v, name) or find(f'.{name}', v)]
+            names = [name[1:-1] for name in _QUOTED.findall(bracket)]
+            values = [found for name in names for v in values for found in _quoted(v, name)]
             continue
         if bounded and re.fullmatch(r'-?\d+', bracket):
             for size in (len(v) for v in values if isinstance(v, list) and not -len(v) <= int(bracket) < len(v)):
@@ -172,6 +172,14 @@ def _step(value: Any, step: re.Match[str], root: Any) -> list[Any]:
 
 def _member(value: Any, name: str) -> list[Any]:
     return [value[name]] if isinstance(value, dict) and name in value else []
+
+
+def _quoted(value: Any, name: str) -> list[Any]:
+    """The member of this very name. Otherwise, as kubectl reads it, a path in which `\\.` is a dot."""
+    found = [value]
+    for part in re.split(r'(?<!\\)\.', name):
+        found = [member for each in found for member in _member(each, part.replace('\\.', '.'))]
+    return _member(value, name) or found
 
 
 def _indexed(value: Any, bracket: str) -> list[Any]:

@@ -22,6 +22,8 @@ from kcore.meta.objects import Obj
 from kctl.main import main
 from kctl.verbs.lib.discovery import discover
 from kctl.verbs.lib.http import Http
+from kctl.verbs.lib.targets import PAGE
+from tests.kctl.verbs.like_kubectl import files
 from tests.kctl.verbs.like_kubectl.relay import Relay, Request
 from tests.support.kubectl import KUBECTL
 
@@ -36,7 +38,7 @@ DISCOVERY = re.compile(r'/(api(/v1)?|apis(/[^/]+){0,2}|openapi/.*|version)')
 VARYING = [
     (r'kubectl(?![./])', 'kctl'),
     (r"See 'kctl .*\n", ''),
-    (r'(?m)^[IW]\d{4} .*\n', ''),  # the log of Go's libraries
+    (r'(?m)^[IWE]\d{4} .*\n', ''),  # the log of Go's libraries
     (r'\b(\d{1,3}\.){3}\d{1,3}\b(:\d{4,5})? *', 'ADDRESS '),
     (r'[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}', 'UID'),
     (r'(resourceVersion\\?"?: ?\\?"|Resource Version: +|/resourceVersion", "value": ")\d+', r'\1N'),
@@ -170,6 +172,7 @@ class Lane:
 
 
 _STATES = {name: json.dumps(objects) for name, objects in goyaml.load(STATES).items()}
+_STATES['many'] = json.dumps([files.as_json(f'c{number}') for number in range(PAGE + 1)])
 
 
 def _counts(request: Request, args: list[str]) -> bool:
@@ -177,7 +180,7 @@ def _counts(request: Request, args: list[str]) -> bool:
 
 
 def _meaning(request: Request, plain: Callable[[str], str]) -> Request:
-    """Without what only the encoding decides: the order of parameters, protobuf or JSON, and Go's zero values."""
+    """Without what only the encoding decides: the order of parameters, protobuf or JSON, and empty structures."""
     method, path, query, kind, body = request
     query = sorted(
         ((key, 'N' if key in {'resourceVersion', 'continue'} else plain(value)) for key, value in query),
@@ -188,11 +191,11 @@ def _meaning(request: Request, plain: Callable[[str], str]) -> Request:
         body = {key: value for key, value in body.items() if key not in {'kind', 'apiVersion'}}
     if method == 'POST' and body:
         body['metadata'].pop('namespace', None)  # the path has it
-        body = _filled(body)
+        body = _filled({**body, 'status': None})  # a creation ignores it, and protobuf fills it with zeros
     return Request(method, plain(path), query, kind if method == 'PATCH' else '', body)
 
 
 def _filled(value: Any) -> Any:
     if isinstance(value, dict):
-        return {key: kept for key, item in value.items() if (kept := _filled(item))}
+        return {key: kept for key, item in value.items() if (kept := _filled(item)) not in (None, {}, [])}
     return [_filled(item) for item in value] if isinstance(value, list) else value

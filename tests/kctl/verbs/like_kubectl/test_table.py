@@ -29,8 +29,8 @@ VERBS = (
     'version', 'wait',
 )  # fmt: skip
 LANES = min(4, os.cpu_count() or 1)
-QUICK_EVERY = 4
-"""The quick tests have every row that deletes, and this share of the others."""
+QUICK_EVERY = 8
+"""The quick tests have every row that deletes, and one in this many of the others."""
 
 
 @pytest.fixture(scope='module')
@@ -65,7 +65,8 @@ def both(request, tmp_path_factory) -> Iterator[Callable[[Row], tuple[Outcome, O
 
         pool = ThreadPoolExecutor(LANES)
         stack.callback(pool.shutdown, cancel_futures=True)
-        selected = [item.callspec.params['row'] for item in request.session.items if 'both' in item.fixturenames]
+        items = [item for item in request.session.items if item.path == request.path and 'both' in item.fixturenames]
+        selected = [item.callspec.params['row'] for item in items]
         ahead = {row: pool.submit(theirs, row) for row in selected}
 
         def run(row: Row) -> tuple[Outcome, Outcome]:
