@@ -36,6 +36,7 @@ def etcd(tmp_path_factory):
 async def old(etcd, tmp_path, monkeypatch):
     monkeypatch.setattr(copying, 'PAGE_KEYS', 2)
     layout = Layout(tmp_path, stores=0, storage=await filled(etcd.url(), KEYS))
+    Plan(layout, ENV).prepare()
     layout.save(ENV)
     return layout
 
