@@ -93,6 +93,8 @@ async def put(client: StoreClient, args: argparse.Namespace, out: Output) -> int
 
 
 async def delete(client: StoreClient, args: argparse.Namespace, out: Output) -> int:
+    if not args.key:  # such as an unset variable
+        raise UsageError('the key is empty; as a prefix it would delete every key')
     reply = await client.delete_range(*_span(args))
     out.object({'deleted': reply.deleted, 'revision': reply.revision})
     return 0

@@ -49,6 +49,7 @@ async def test_what_is_put_is_shown_and_deleted(stores: Stores):
     assert rows[0]['results'][1]['kvs'][0]['value'] == '1'
     code, rows, _ = await kstore(store, 'status')
     assert (code, rows[0]['role'], rows[0]['revision']) == (0, 'leader', 3)
+    assert (await kstore(store, 'del', '', '--prefix'))[:2] == (2, [])
     assert (await kstore(store, 'del', '/', '--prefix'))[1] == [{'deleted': 2, 'revision': 4}]
     assert (await kstore(store, 'get', '/a'))[0] == 1
 
