@@ -97,7 +97,8 @@ async def _guard_tables(backend: LmdbBackend, member: Member) -> NoReturn:
     found: asyncio.Future[Corrupt] = asyncio.get_running_loop().create_future()
 
     def damaged(error: Corrupt) -> None:
-        member.stop_serving(error)
+        member.verifier.corrupt = str(error)
+        member.stop_serving()  # a command or an event may be half done
         found.set_result(error)
 
     backend.on_damage = damaged

@@ -99,6 +99,7 @@ class Member:
 
         self.outbox = Outbox()
         self.connections: dict[Connection, None] = {}  # ordered, so that a simulation replays exactly
+        self._serving = True
         self.leader_changes = 0
         self._elections: deque[dict[str, Any]] = deque(maxlen=20)
         self.fsm.on_changes = self._changed
@@ -124,8 +125,7 @@ class Member:
                 start_essential(group, 'hash check', self.verifier.run())
                 start_essential(group, 'peers', self.peers.run(tls))
         finally:
-            for connection in tuple(self.connections):
-                connection.close()
+            self.stop_serving()
         raise AssertionError('essential tasks never return')
 
     async def close(self) -> None:
@@ -138,9 +138,9 @@ class Member:
             self.node.writer.wal.close()
             self.fsm.close()
 
-    def stop_serving(self, damage: Corrupt) -> None:
-        """A command or an event may be half done, so nothing more reaches a client."""
-        self.verifier.corrupt = str(damage)
+    def stop_serving(self) -> None:
+        """Close all connections, also those that are still being accepted."""
+        self._serving = False
         for connection in tuple(self.connections):
             connection.close()
 
@@ -166,6 +166,8 @@ class Member:
     def opened(self, connection: Connection) -> None:
         if len(self.connections) >= CONNECTIONS_MAX:
             log.warning('connection refused', client=connection.name, err=f'more than {CONNECTIONS_MAX} connections')
+            connection.close()
+        elif not self._serving:
             connection.close()
         self.connections[connection] = None
 
