@@ -19,14 +19,20 @@ COMMON = frozenset({'images', 'logs', 'run'})
 """Folders of a cluster whose names other programs use, too. They stay in a directory that has other files."""
 CONTENTS = {'api': {'history'}, 'node': {'manifests', 'pods'}, 'store': {'lock', 'wal', 'state'}}
 """A component's folder is empty or has one of these. `node-18` may as well be a release of Node.js."""
+LEFTOVERS = ('store-[0-9]*/lock', 'api-[0-9]*/history', 'node-[0-9]*/pods', 'logs/store-[0-9].log')
+"""Components write these again if their directory is deleted while they run."""
 
 
 def note_earlier(data: Path, env: Env) -> None:
     """Before the first command writes to a directory."""
     names = env.disk.listdir(data)
-    earlier = sorted(name for name in names if name in COMMON or OWN.fullmatch(name))
-    if earlier and not {'.lock', LAYOUT_FILE} & set(names):
+    earlier = sorted(name for name in names if (name in COMMON or OWN.fullmatch(name)) and not _is_empty(data / name))
+    if earlier and not {'.lock', LAYOUT_FILE} & set(names) and not any(any(data.glob(sign)) for sign in LEFTOVERS):
         env.disk.replace(data / EARLIER_FILE, '\n'.join(earlier).encode())
+
+
+def _is_empty(path: Path) -> bool:
+    return path.is_dir() and not path.is_symlink() and not any(path.iterdir())
 
 
 def _is_own(path: Path) -> bool:
