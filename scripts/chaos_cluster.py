@@ -45,6 +45,8 @@ FILES = {
 }
 """Volumes and plain logs are the users' own files, which have no checksum in Kubernetes either."""
 CLOCKS = ('-400d', '-2d', '+2d', '+400d')
+FAKETIME = ('env', 'FAKETIME_DONT_FAKE_MONOTONIC=1', 'FAKETIME_FORCE_MONOTONIC_FIX=0', 'faketime', '-m', '-f')
+"""Without the second variable, Python's threads spin while they wait for each other."""
 WRONG_CLOCK_S = 8.0
 """How long a cluster runs with a wrong clock."""
 
@@ -152,8 +154,7 @@ class Trials:
     def _wrong_clock(self, offset: str) -> None:
         """That start may fail. The next one, with the right time, must find everything."""
         must(self._site.cluster('down'))
-        wrong = ('faketime', '-m', '-f', offset)
-        if refusal := self._site.up('env', 'FAKETIME_DONT_FAKE_MONOTONIC=1', *wrong):
+        if refusal := self._site.up(*FAKETIME, offset):
             print(f'  the cluster does not start: {refusal.strip().splitlines()[-1]}', flush=True)
         else:
             time.sleep(WRONG_CLOCK_S)
