@@ -26,6 +26,8 @@ from kcore.tasks import BadSetting
 
 log = structlog.get_logger('kapi.encryption')
 PREFIXES = ('/registry/secrets/',)
+FLAG = '--encryption-key-file'
+WRONG_KEY = 'The file (pki/encryption.keys) may be damaged: copy it from another server, or restore a backup'
 MAGIC = b'kubeling:aesgcm:v1:'
 NONCE_BYTES, KEY_BYTES, TAG_BYTES = 12, 32, 16
 DATA_KEY_USES_MAX = 1 << 24
@@ -116,16 +118,19 @@ class Sealer:
         size = NONCE_BYTES + KEY_BYTES + TAG_BYTES
         wrapped, nonce, sealed = body[:size], body[size : size + NONCE_BYTES], body[size + NONCE_BYTES :]
         try:
-            return self._unwrap(name.decode(), wrapped).decrypt(nonce, sealed, key.encode())
+            return self._unwrap(key, name.decode(), wrapped).decrypt(nonce, sealed, key.encode())
         except (InvalidTag, UnicodeDecodeError, ValueError):
             raise Sealed(f'{key}: the stored value is damaged or was sealed for another name') from None
 
-    def _unwrap(self, name: str, wrapped: bytes) -> AESGCM:
+    def _unwrap(self, of: str, name: str, wrapped: bytes) -> AESGCM:
         found = self._opened.get((name, wrapped))
         if found is None:
             if name not in self._keys:
-                raise UnknownKey(f'a stored value needs the encryption key "{name}", which is not in the key file')
-            key = self._keys[name].decrypt(wrapped[:NONCE_BYTES], wrapped[NONCE_BYTES:], MAGIC + name.encode())
+                raise UnknownKey(f'{FLAG}: {of} needs the encryption key "{name}", which is not in the file')
+            try:
+                key = self._keys[name].decrypt(wrapped[:NONCE_BYTES], wrapped[NONCE_BYTES:], MAGIC + name.encode())
+            except InvalidTag:
+                raise Sealed(f'{FLAG}: the key "{name}" does not open {of}. {WRONG_KEY}') from None
             if len(self._opened) >= OPENED_KEYS_MAX:
                 self._opened.pop(next(iter(self._opened)))
             found = self._opened[name, wrapped] = AESGCM(key)

@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import Any
 
 from cryptography import x509
-from cryptography.exceptions import InvalidSignature
+from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
@@ -40,6 +40,8 @@ ALIAS = 'kubeling'
 """Context of the first API server in every kubeconfig; the second one's is `kubeling-2`."""
 
 SERVER, CLIENT = ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH
+DAMAGE = (ValueError, InvalidSignature, UnsupportedAlgorithm, x509.InvalidVersion)
+"""What cryptography raises for a file with a flipped bit."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,8 +76,11 @@ class Authority:
         try:
             certificates = x509.load_pem_x509_certificates(self.certificate_pem)
             key = serialization.load_pem_private_key(env.disk.read(self._key_file), None)
-        except (ValueError, FileNotFoundError) as e:
-            raise ClusterError(f'the authority {self.file} is damaged ({e}); restore it and its key.') from e
+            for root in filter(_is_root, certificates):
+                root.verify_directly_issued_by(root)
+        except (*DAMAGE, FileNotFoundError) as e:
+            why = str(e) or 'its signature is wrong'
+            raise ClusterError(f'{self.file} is damaged, or {self._key_file.name} is ({why}); restore both.') from e
         if not isinstance(key, ec.EllipticCurvePrivateKey):
             raise ClusterError(f'{self._key_file} is not an EC key.')
         self._key = key
@@ -177,11 +182,16 @@ class Authority:
     def _good(self, certificate: Path, key: Path, leaf: Leaf) -> bool:
         if not (self._env.disk.exists(certificate) and self._env.disk.exists(key)):
             return False
+        chain, secret = self._env.disk.read(certificate), self._env.disk.read(key)
         try:
-            have = x509.load_pem_x509_certificate(self._env.disk.read(certificate))
-        except ValueError:  # damaged: a leaf is cheap
+            have, *_ = x509.load_pem_x509_certificates(chain)
+            have.verify_directly_issued_by(self._certificate)  # the authority may have been replaced
+            private = serialization.load_pem_private_key(secret, None)
+        except DAMAGE:  # a leaf is cheap
             return False
-        if not self._signed(have):
+        if not isinstance(private, ec.EllipticCurvePrivateKey) or private.public_key() != have.public_key():
+            return False
+        if not (chain.startswith(_pem(have)) and secret == key_pem(private)):  # OpenSSL is stricter about PEM
             return False
         return self._lasting(have, RENEW_BEFORE_DAYS) and have.subject == _subject(leaf) and _serves(have, leaf)
 
@@ -189,14 +199,6 @@ class Authority:
         """When the certificate of `leaf` begins and ends. Raises FileNotFoundError, ValueError."""
         have = x509.load_pem_x509_certificate(self._env.disk.read(self._folder / f'{leaf.name}.crt'))
         return have.not_valid_before_utc, have.not_valid_after_utc
-
-    def _signed(self, have: x509.Certificate) -> bool:
-        """Whether the current authority signed it: the authority may have been replaced."""
-        try:
-            have.verify_directly_issued_by(self._certificate)
-        except (ValueError, InvalidSignature):
-            return False
-        return True
 
     def issue(self, leaf: Leaf) -> tuple[bytes, bytes]:
         """A new certificate with its chain, and its key."""
@@ -256,6 +258,14 @@ def signed_by(authorities: bytes, data: bytes, signature: bytes) -> bool:
                 key.verify(signature, data, ec.ECDSA(hashes.SHA256()))
                 return True
     return False
+
+
+def _is_root(certificate: x509.Certificate) -> bool:
+    """By two signs, because a flipped bit may have removed one."""
+    if certificate.issuer == certificate.subject:
+        return True
+    ids = [e.value.key_identifier for e in certificate.extensions if hasattr(e.value, 'key_identifier')]
+    return len(set(ids)) < len(ids)
 
 
 def _secret_key(number: int) -> bytes:

@@ -120,3 +120,11 @@ def test_key_files_are_read_strictly(tmp_path: Path, env: Any) -> None:
         file.write_text(bad)
         with pytest.raises(BadKeyFile):
             load_keys(file, env)
+
+
+def test_a_damaged_key_is_not_taken_for_a_damaged_value() -> None:
+    sealed = Sealer(ONE).seal(KEY, b'{}')
+    with pytest.raises(
+        Sealed, match=r'^--encryption-key-file: the key "one" does not open /registry/secrets/default/s'
+    ):
+        Sealer({'one': b'0' + b'1' * 31}).open(KEY, sealed)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import random
 import ssl
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
@@ -17,6 +18,7 @@ from kclient.kubeconfig import load as load_config
 from kcore.env import Env
 from kctl.local.layout import ClusterError
 from kctl.local.pki import LEAF_DAYS, RENEW_BEFORE_DAYS, Authority, Leaf, kubeconfig
+from tests.support.damage import flip_bit
 
 NODE = Leaf('node-1', 'system:node:node-1', ('system:nodes',), ('node-1', '127.128.0.1'))
 
@@ -83,6 +85,25 @@ def test_a_damaged_leaf_is_made_anew(authority: Authority) -> None:
     certificate = authority.ensure(NODE)[0]
     certificate.write_text('x')
     assert load(authority.ensure(NODE)[0]).subject
+
+
+def test_a_leaf_is_usable_whichever_bit_of_its_files_was_flipped(authority: Authority) -> None:
+    rng = random.Random(1)
+    for _ in range(100):
+        flip_bit(rng.choice(authority.ensure(NODE)), rng)
+        ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER).load_cert_chain(*authority.ensure(NODE))
+
+
+def test_an_authority_with_a_flipped_bit_is_named_or_unchanged(authority: Authority) -> None:
+    rng, sound, right = random.Random(1), authority.file.read_bytes(), load(authority.file)
+    for _ in range(100):
+        authority.file.write_bytes(sound)
+        flip_bit(authority.file, rng)
+        try:
+            outcome = load(Authority(authority.file.parent, Env.real()).file) == right
+        except ClusterError as e:
+            outcome = str(authority.file) in str(e)
+        assert outcome
 
 
 def test_a_damaged_authority_is_one_sentence_that_names_the_folder(authority: Authority, tmp_path: Path) -> None:
