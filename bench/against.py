@@ -36,9 +36,8 @@ def ratios(other: Path, clients: int, rounds: int, seconds: float) -> list[tuple
         with kstore() as ours, kstore(checkout=other) as theirs:
             for n in range(rounds):
                 order = 1 if (start + n) % 2 else -1
-                mine, its = [one_round(target, clients, seconds, f'{n}.') for target in (ours, theirs)[::order]][
-                    ::order
-                ]
+                measured = [one_round(target, clients, seconds, f'{n}.') for target in (ours, theirs)[::order]]
+                mine, its = measured[::order]
                 found.append((mine[0] / its[0], mine[1] / its[1]))
     return found
 

@@ -114,9 +114,8 @@ def rm(session: Session, images: Sequence[str], nodes: Sequence[str]) -> int:
 
 def _nodes(session: Session, names: Sequence[str]) -> list[Node]:
     http = session.http
-    found = [http.get(f'/api/v1/nodes/{checked(name, "node name")}') for name in names] or http.get('/api/v1/nodes')[
-        'items'
-    ]
+    named = [http.get(f'/api/v1/nodes/{checked(name, "node name")}') for name in names]
+    found = named or http.get('/api/v1/nodes')['items']
     if not found:
         raise CliError('the cluster has no nodes')
     return [Node(http, n['metadata']['name'], n['status'].get('nodeInfo', {}).get('architecture', '')) for n in found]
