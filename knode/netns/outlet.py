@@ -43,10 +43,10 @@ class Outlet:
         listener.listen(BACKLOG)
         number = listener.getsockname()[1]
         datagrams.setsockopt(socket.IPPROTO_IP, IP_RECVORIGDSTADDR, 1)
-        datagrams.bind(('0.0.0.0', number))  # noqa: S104
+        datagrams.bind(('0.0.0.0', 0))  # noqa: S104
         self.listener, self.datagrams, self.queue = listener, datagrams, PacketQueue(queue, number)
         with rules:
-            nft.commit(Netlink(rules), *_table(pods, number, meshed=meshed))
+            nft.commit(Netlink(rules), *_table(pods, number, datagrams.getsockname()[1], meshed=meshed))
 
     def close(self) -> None:
         self.listener.close()
@@ -58,8 +58,8 @@ class Outlet:
         self.queue.accept(packet, REFUSED)
 
 
-def _table(pods: IPv4Network, number: int, *, meshed: bool) -> Iterator[Message]:
-    """number: of the queue, and port of both sockets."""
+def _table(pods: IPv4Network, number: int, udp_port: int, *, meshed: bool) -> Iterator[Message]:
+    """number: of the queue, and the TCP listener's port."""
     name = f'outlet-{pods.network_address}'
     yield from (nft.table(name), nft.no_table(name), nft.table(name))
     yield nft.base_chain(name, 'ask', nft.Hook.PREROUTING, ASK_PRIORITY)
@@ -70,7 +70,7 @@ def _table(pods: IPv4Network, number: int, *, meshed: bool) -> Iterator[Message]
         yield nft.rule(name, 'ask', tcp, nft.queue(number))
         yield nft.rule(name, 'take', tcp, unmarked, nft.tproxy(number))
         yield nft.rule(name, 'take', udp, nft.to_socket(), nft.accept())
-        yield nft.rule(name, 'take', udp, nft.to_local(), nft.tproxy(number))
+        yield nft.rule(name, 'take', udp, nft.to_local(), nft.tproxy(udp_port))
 
 
 def _taken(pods: IPv4Network, *, meshed: bool) -> Iterator[bytes]:

@@ -16,6 +16,7 @@ import pytest
 
 from kcore.env import Env
 from knode.netns.networks import PodNetworks
+from knode.netns.pool import awaited
 from knode.proxy.gate import Gate, may_reach
 from knode.proxy.model import Backend, Frontend, Plan, Target
 from knode.proxy.ports import Ports
@@ -140,6 +141,20 @@ async def test_a_service_leads_to_pods_and_to_programs_of_the_host(networks, pod
     gate.ports.set('d/s', Plan({}, {}))
     with pytest.raises(OSError, match=REFUSED):
         await a.do('connect', 'it', SERVICE.ip, SERVICE.port)
+
+
+async def test_a_flow_on_the_number_of_the_new_listener_does_not_keep_an_agent_out(networks, monkeypatch) -> None:
+    bind = socket.socket.bind
+
+    def taken_for_udp(sock: socket.socket, address: tuple[str, int]) -> None:
+        bind(sock, address)
+        if sock.type == socket.SOCK_STREAM:
+            bind(flow, sock.getsockname())
+
+    with await awaited(networks._pools[socket.SOCK_DGRAM].take) as flow:
+        monkeypatch.setattr(socket.socket, 'bind', taken_for_udp)
+        await networks.probe()
+        assert flow.getsockname()[1]
 
 
 async def test_the_next_agent_takes_over(networks, pod, gate, serve) -> None:
