@@ -52,11 +52,6 @@ def hold(data_dir: Path) -> Iterator[None]:
         os.close(fd)
 
 
-def has_data(data_dir: Path, disk: Disk) -> bool:
-    """Whether anything is left of a member. Its lock and its note of damage do not count."""
-    return any(disk.exists(data_dir / name) for name in (OWNER, 'wal', 'state'))
-
-
 def check_owner(data_dir: Path, disk: Disk, member: int) -> None:
     """Raises Refused for another member's directory: two members with one past could vote twice in a term.
 

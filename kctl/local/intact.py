@@ -4,9 +4,8 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from kcore.env import Env
+from kcore.env import Disk, Env
 from kctl.local.layout import ClusterError, Layout, MachineLayout
-from kstore.datadir import has_data
 
 RESTORE = 'restore a backup with `kctl restore FILE --force`, which loses the writes after it'
 REMAINS = (
@@ -59,6 +58,11 @@ def mark_served(layout: Layout, member: int, env: Env) -> None:
 
 def has_served(layout: Layout, n: int, env: Env) -> bool:
     return env.disk.exists(layout.data / 'cluster.json') and not env.disk.exists(_marker(layout, layout.member(n)))
+
+
+def has_data(store_data: Path, disk: Disk) -> bool:
+    """Whether anything is left of a member. Its lock and its note of damage do not count."""
+    return any(disk.exists(store_data / name) for name in ('member', 'wal', 'state'))
 
 
 def is_lost(layout: Layout, n: int, env: Env) -> bool:

@@ -9,6 +9,7 @@ from kcore.meta.gvk import NAMESPACES, SECRETS
 from kcore.meta.programs import ENFORCE
 from kctl.local import pki
 from tests.conformance.pods import says
+from tests.hush import hushed
 from tests.tenants.world import RESTRICTED
 
 pytestmark = pytest.mark.e2e
@@ -33,7 +34,8 @@ while True:
 async def test_stand_ins_serve_without_the_files_of_the_machine(pods, tmp_path):
     await pods.client.patch(NAMESPACES, pods.namespace, {'metadata': {'labels': {ENFORCE: 'restricted'}}})
     leaf = pki.Authority(tmp_path / 'pki', Env.real()).ensure(pki.Leaf('pod', 'pod'))
-    await pods.make(SECRETS, 'files', stringData={'index.html': 'mine', 'pair': ''.join(f.read_text() for f in leaf)})
+    pair = ''.join(file.read_text() for file in leaf)
+    await pods.make(SECRETS, 'files', stringData={'index.html': hushed('mine'), 'pair': pair})
     volumes = [{'name': 'v', 'secret': {'secretName': 'files'}}]
 
     def with_volume(path, **more):
@@ -52,7 +54,7 @@ async def test_stand_ins_serve_without_the_files_of_the_machine(pods, tmp_path):
         async with await pods.client.request('GET', path, headers=headers) as answer:
             return answer.status, '' if answer.status == 101 else await answer.text()
 
-    assert await proxied('site:80') == (200, 'mine')
+    assert await proxied('site:80') == (200, hushed('mine'))
     assert await proxied('https:tls:443') == (200, 'secure')
     assert await proxied('https:tls:443', Connection='Upgrade', Upgrade='websocket') == (101, '')
     status, text = await proxied('site:81')

@@ -16,6 +16,7 @@ import pytest
 
 from kcore.env import Env
 from kcore.tasks import EXIT_DAMAGED
+from kctl.local.intact import has_data
 from kstore import datadir
 from kstore.engine.disk import LmdbBackend
 from kstore.engine.layers import Engine, Table
@@ -181,7 +182,7 @@ async def test_a_member_that_lost_its_log_is_not_taken_for_a_new_one(stores: Any
     for _ in range(2):
         with pytest.raises(Corrupt, match='has run before, but its log is missing'):
             await store.start(1, **options)
-    assert datadir.has_data(directory, env.disk) == (not options)
+    assert has_data(directory, env.disk) == (not options)
 
 
 async def test_lost_tables_are_refilled_by_a_whole_log_and_refused_after_a_shorter_one(stores: Any, env: Env):
