@@ -17,6 +17,7 @@ WITHOUT_NAMESPACES = (
 """The limit belongs to the new user namespace, not to the machine."""
 
 
+@pytest.mark.needs('minutes')
 async def test_up_prints_the_remedy_and_pods_get_events(registry, tmp_path, port_bases):
     machine = LocalCluster(tmp_path / 'cluster', next(port_bases))
     machine.prefix = WITHOUT_NAMESPACES

@@ -63,6 +63,7 @@ def test_the_documented_fault_rule_works_and_the_exit_code_is_passed_on(start, t
     assert 'a fault rule is in effect' in (tmp_path / 'logs/api-1.log').read_text()
 
 
+@pytest.mark.needs('minutes')
 def test_sigkill_leaves_no_command_and_no_pod(start):
     pod = 'kubectl run p --image=busybox -- sleep 601; kubectl wait --for=condition=Ready pod/p --timeout=90s'
     process = start(

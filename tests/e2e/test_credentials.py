@@ -25,7 +25,7 @@ from kcore.meta.gvk import NODES, PODS, SERVICEACCOUNTS
 from knode.join import Credentials, Invitation
 from tests.e2e.conftest import LocalCluster
 
-pytestmark = pytest.mark.e2e
+pytestmark = [pytest.mark.e2e, pytest.mark.needs('minutes')]
 
 
 def test_the_store_answers_those_with_its_own_certificates_and_nobody_else(cluster: LocalCluster):
@@ -211,7 +211,6 @@ class Later:
         return self._clock.monotonic()
 
 
-@pytest.mark.needs('minutes')
 async def test_a_joined_node_renews_its_certificates_by_itself_and_follows_a_new_authority(
     cluster: LocalCluster, tmp_path: Path
 ):

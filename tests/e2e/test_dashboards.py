@@ -52,6 +52,7 @@ def undeclared(queried: str, exposition: str) -> set[str]:
     return {name for name in missing if not any(fnmatch(name, pattern) for pattern in declared)}
 
 
+@pytest.mark.needs('minutes')
 def test_api_server_and_node_agent_export_what_the_mixin_queries(cluster: LocalCluster) -> None:
     node = '/api/v1/nodes/node-1/proxy/metrics'
     for path, queried in (('/metrics', API_SERVER), (node, KUBELET), (f'{node}/cadvisor', CADVISOR)):

@@ -64,6 +64,7 @@ def test_a_killed_container_is_restarted_and_counted(hello: LocalCluster) -> Non
     assert again.pid != process.pid
 
 
+@pytest.mark.needs('minutes')
 def test_pods_outlive_their_agent_and_are_adopted(hello: LocalCluster) -> None:
     def state(pod: dict[str, Any]) -> tuple[int, int]:
         return container_processes(hello, pod['status']['podIP'])[0].pid, restarts(pod)
@@ -88,6 +89,7 @@ def test_another_manager_acts_after_the_leader_was_killed(hello: LocalCluster) -
     add_pods(hello)
 
 
+@pytest.mark.needs('minutes')
 def test_everything_killed_at_once_comes_back(hello: LocalCluster) -> None:
     hello.kubectl('create', 'configmap', 'precious', '--from-literal=a=b')
     names = {p['metadata']['name'] for p in pods(hello)}

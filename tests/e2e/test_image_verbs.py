@@ -19,6 +19,7 @@ pytestmark = [pytest.mark.e2e, pytest.mark.needs('userns')]
 MIRRORED = '127.0.0.1:9'
 
 
+@pytest.mark.needs('minutes')
 def test_images_are_loaded_run_listed_pulled_and_removed(new_cluster, tmp_path, capsys, monkeypatch):
     cluster, [base] = new_cluster(), shell()[0]
     monkeypatch.setenv('KUBECONFIG', str(cluster.data / 'kubeconfig'))

@@ -11,7 +11,7 @@ import pytest
 
 from tests.e2e.conftest import ROOT, LocalCluster
 
-pytestmark = pytest.mark.e2e
+pytestmark = [pytest.mark.e2e, pytest.mark.needs('minutes')]
 EXPERIMENTS = (ROOT / 'docs' / 'learn.md').read_text().split('\n## ')[1:]
 STEP = re.compile(r'^\$ ((?:.*\\\n)*.*)\n((?:[^$`].*\n)*)', re.MULTILINE)
 """A command with its continuation lines, and the output below it."""

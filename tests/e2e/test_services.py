@@ -118,6 +118,7 @@ async def test_all_pods_answer_at_the_cluster_ip_and_at_the_node_port_of_each_no
         assert {await ask(address, served['ports'][0]['nodePort']) for _ in range(12)} == pods
 
 
+@pytest.mark.needs('minutes')
 async def test_a_rolling_restart_under_load_fails_no_request(cluster, namespace, served):
     load = Load(served['clusterIP'], 8000)
 
@@ -130,6 +131,7 @@ async def test_a_rolling_restart_under_load_fails_no_request(cluster, namespace,
     assert len(load.answers) >= 6  # the three before, and the three after
 
 
+@pytest.mark.needs('minutes')
 async def test_when_an_agent_is_killed_the_others_serve_new_connections_at_once(cluster, served):
     """What was on its way through the killed one, or reached it while it died, is lost."""
     for node in ('node-1', 'node-2'):

@@ -22,7 +22,7 @@ from kcore.meta.gvk import SECRETS
 from tests.e2e.conftest import ROOT, LocalCluster
 from tests.hush import hushed, leaks
 
-pytestmark = pytest.mark.e2e
+pytestmark = [pytest.mark.e2e, pytest.mark.needs('minutes')]
 
 
 class Machines:
@@ -98,7 +98,6 @@ def test_a_closed_machine_is_made_up_for_by_the_other_two(machines: Machines) ->
     cluster.kubectl('wait', 'node/node-1', '--for=condition=Ready', '--timeout=60s')
 
 
-@pytest.mark.needs('minutes')
 def test_the_same_machine_cannot_run_twice(machines: Machines) -> None:
     second = machines.cluster.kctl('cluster', 'server', '2', '--data-dir', str(machines.cluster.data), check=False)
     assert second.returncode == 1
@@ -106,7 +105,6 @@ def test_the_same_machine_cannot_run_twice(machines: Machines) -> None:
     assert 'already runs' in second.stderr
 
 
-@pytest.mark.needs('minutes')
 async def test_a_quota_is_exact_while_the_stores_leader_dies_and_no_secret_lies_open(
     machines: Machines,
 ) -> None:

@@ -68,6 +68,7 @@ def test_a_small_cluster_of_one_store_and_one_node_comes_up(new_cluster: Callabl
     assert agent.children() == []
 
 
+@pytest.mark.needs('minutes')
 def test_api_processes_share_connections_and_objects_and_outlive_each_other(new_cluster):
     cluster = new_cluster()
     cluster.up('--stores', '1', '--nodes', '0', '--api-processes', '2')

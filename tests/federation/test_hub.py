@@ -67,6 +67,7 @@ async def outage(hub, member, name):
         yield
 
 
+@pytest.mark.needs('minutes')
 async def test_the_documented_split_moves_when_a_member_dies_and_returns_with_it(cluster):
     assert not [crd for crd in await cluster.list('crd') if re.search('federation|multicluster', name_of(crd))]
     async with members(cluster, 'a', 'b', 'c') as (a, b, c):

@@ -50,6 +50,7 @@ async def manager(fake, tmp_path):
 
 
 @pytest.mark.e2e
+@pytest.mark.needs('minutes')
 async def test_a_leader_that_slept_past_its_lease_wakes_up_powerless(fake, manager, until):
     def holder() -> str:
         lease = fake.one('leases', 'kube-controller-manager', 'kube-system')

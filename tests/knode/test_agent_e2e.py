@@ -106,10 +106,9 @@ async def test_the_outcome_of_a_finished_pod_is_reported(client):
         await wait_for(client, name, lambda p: p is None)
 
 
-@pytest.mark.needs('userns')
-@pytest.mark.parametrize('steps', [5, pytest.param(16, marks=pytest.mark.needs('minutes'))])
-async def test_status_converges_to_the_truth_whatever_is_killed(tmp_path, remaining, steps):
-    await kills.storm(tmp_path, steps=steps, seed=7)
+@pytest.mark.needs('userns', 'minutes')
+async def test_status_converges_to_the_truth_whatever_is_killed(tmp_path, remaining):
+    await kills.storm(tmp_path, steps=16, seed=7)
     assert remaining(tmp_path) == []
 
 

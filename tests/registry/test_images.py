@@ -138,6 +138,7 @@ asyncio.run(main())
 
 
 @pytest.mark.e2e
+@pytest.mark.needs('minutes')
 async def test_an_agent_that_is_killed_at_any_moment_leaves_no_part_of_a_layer(tmp_path, served):
     chance, killed = random.Random(7), 0
     for turn in range(5):

@@ -117,6 +117,7 @@ def run_pytest(tmp_path):
     return run
 
 
+@pytest.mark.needs('minutes')
 def test_every_snippet_of_the_tutorial_runs_and_simulated_pods_need_no_linux(run_pytest, tmp_path):
     for name, text in SNIPPETS:
         path = tmp_path / (name or 'test_sites.py')
@@ -143,6 +144,7 @@ def test_four_workers_have_four_clusters_and_each_test_a_namespace(run_pytest):
 
 
 @pytest.mark.parametrize(('name', 'code'), [('SIGINT', 2), ('SIGKILL', -9)])
+@pytest.mark.needs('minutes')
 def test_an_interrupted_run_leaves_no_process(run_pytest, name, code):
     run_pytest(INTERRUPTED.format(name), '--kubeling-pods=process', code)
 

@@ -18,6 +18,7 @@ from tests.testing.day import day
 from tests.testing.objects import AUTOSCALER, REQUESTS, deployment, obj, pod, set_load
 
 
+@pytest.mark.needs('minutes')
 def test_a_day_replays_from_its_seed_in_another_process():
     argv, env = [sys.executable, '-m', 'tests.testing.day', '7'], {**os.environ, 'PYTHONHASHSEED': 'random'}
     here = run(day(7))
