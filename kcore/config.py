@@ -22,9 +22,13 @@ from kcore.log import Level
 C = TypeVar('C', bound='Config')
 
 
-def _address(value: str) -> str:
+def is_address(value: str) -> bool:
     host, _, port = value.rpartition(':')
-    if not host or not port.isdigit() or int(port) > 65535:
+    return bool(host) and port.isdecimal() and int(port) <= 65535
+
+
+def _address(value: str) -> str:
+    if not is_address(value):
         raise ValueError('must be HOST:PORT, for example 127.0.0.1:6443')
     return value
 

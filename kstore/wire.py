@@ -107,9 +107,11 @@ class Hello:
     """Cluster id; 0 from a client that does not know it."""
     member: int
     """Member id; 0 from a client."""
+    address: str = ''
+    """Of a peer that has joined, for members that have missed that. Releases up to 0.2.0 ignore it."""
 
     def encode(self) -> bytes:
-        return frame(pack([MAGIC, VERSION, int(self.role), self.cluster, self.member]))
+        return frame(pack([MAGIC, VERSION, int(self.role), self.cluster, self.member, *filter(None, [self.address])]))
 
     @staticmethod
     def decode(payload: bytes) -> Hello:
@@ -117,12 +119,12 @@ class Hello:
         value = unpack(payload)
         if not isinstance(value, list) or len(value) < 5 or value[0] != MAGIC:
             raise ProtocolError('not a kstore connection')
-        _, version, role, cluster, member = value[:5]
+        _, version, role, cluster, member, address = [*value, ''][:6]
         if version != VERSION:
             raise ProtocolError(f'protocol version {version!r} is not supported, this is {VERSION}')
         if role not in (Role.CLIENT, Role.PEER) or not isinstance(cluster, int) or not isinstance(member, int):
             raise ProtocolError('malformed hello')
-        return Hello(Role(role), cluster, member)
+        return Hello(Role(role), cluster, member, address if isinstance(address, str) else '')
 
 
 def frame(payload: bytes) -> bytes:

@@ -15,6 +15,7 @@ from typing import Any
 
 import structlog
 
+from kcore.config import is_address
 from kstore.command import Action, Command
 from kstore.errors import BadRequest, NotLeader, Refused, StoreError, Timeout
 from kstore.member.barrier import ReadBarrier
@@ -84,8 +85,7 @@ class Admin:
     def _add(self, ticket: Ticket, member: Any, address: Any) -> None:
         known = self._member_ids()
         txn.check_int(member, 'member')
-        host, _, port = address.rpartition(':') if isinstance(address, str) else ('', '', '')
-        if not 0 < member < 1 << 31 or not host or not port.isdigit() or int(port) > 65_535:
+        if not 0 < member < 1 << 31 or not isinstance(address, str) or not is_address(address):
             raise BadRequest('add wants a member id from 1 to 2^31-1 and HOST:PORT')
         if member in known:
             raise Refused(f'{member} is a member already')

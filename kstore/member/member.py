@@ -12,7 +12,7 @@ from typing import Any, NoReturn
 
 import structlog
 
-from kcore.config import split_address
+from kcore.config import is_address, split_address
 from kcore.env import Env
 from kcore.tasks import start_essential
 from kcore.tls import ClientTls
@@ -47,6 +47,8 @@ log = structlog.get_logger('kstore.member')
 
 CONNECTIONS_MAX = 10_000
 """Open connections of clients and peers; one more is closed at once."""
+NEWCOMERS_MAX = 16
+"""Peers that are dialled although the log does not name them yet. Then the earliest is forgotten."""
 PROGRESS_S = 1.0
 """Interval of progress notices to idle watches that asked for them."""
 
@@ -65,6 +67,8 @@ class Member:
         """Set once this member has known a leader."""
         self.members: dict[int, str] = {}
         """Address of every member, this one included."""
+        self._newcomers: dict[int, tuple[str, int]] = {}
+        """Peers that say that they have joined, until this member's own log tells of them."""
         self.peers = Peers(self._hello, {}, env)
         self._members_changed()
         ticks = config.tick_ms / 1000, config.election_ticks, config.heartbeat_ticks
@@ -146,9 +150,26 @@ class Member:
 
     def _members_changed(self) -> None:
         """Compute the addresses: `--peers`, overridden by replicated changes."""
-        known = {**self.config.members, **self.fsm.members()}
+        changed = self.fsm.members()
+        known = {**self.config.members, **changed}
         self.members = {m: a for m, a in sorted(known.items()) if a}
-        self.peers.update({m: split_address(a) for m, a in self.members.items() if m != self.config.id})
+        self._newcomers = {m: a for m, a in self._newcomers.items() if m not in known}
+        others = {m: split_address(a) for m, a in self.members.items() if m != self.config.id}
+        self.peers.announce(changed.get(self.config.id, ''))
+        self.peers.update(others | self._newcomers)
+
+    def _admit(self, theirs: Hello) -> None:
+        """A member that has missed a join may need the newcomer as its leader, or for a majority. Raises ProtocolError.
+
+        etcd does the same with the header X-PeerURLs (rafthttp, `addRemoteFromRequest`).
+        """
+        joined = theirs.cluster == self._hello.cluster and is_address(theirs.address)
+        if not joined or theirs.member in {0, self.config.id, *self.fsm.members()}:
+            raise ProtocolError(f'there is no member {theirs.member}')
+        if len(self._newcomers) >= NEWCOMERS_MAX:
+            del self._newcomers[next(iter(self._newcomers))]
+        self._newcomers[theirs.member] = split_address(theirs.address)
+        self._members_changed()
 
     # -- connections ---------------------------------------------------------------------------------------------
 
@@ -160,7 +181,7 @@ class Member:
         if theirs.cluster and theirs.cluster != self._hello.cluster:
             raise ProtocolError('this member belongs to another cluster')
         if theirs.role is Role.PEER and theirs.member not in self.peers.addresses:
-            raise ProtocolError(f'there is no member {theirs.member}')
+            self._admit(theirs)
         return self._hello
 
     def opened(self, connection: Connection) -> None:

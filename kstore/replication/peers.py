@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
 from typing import Any, NoReturn, cast
 
 import structlog
@@ -188,6 +189,10 @@ class Peers:
         """Send `[id, result]`; dropped when the link is down or full."""
         if self.up(peer) and not self._links[peer].full:
             self._links[peer].answer(item)
+
+    def announce(self, address: str) -> None:
+        """This member's address, for the hello of links that are dialled from now on."""
+        self._hello = replace(self._hello, address=address)
 
     def update(self, addresses: Mapping[int, tuple[str, int]]) -> None:
         """The other members are now these: new ones are dialled, links to those that are gone are closed."""

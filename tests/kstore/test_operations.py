@@ -66,6 +66,23 @@ async def test_a_member_joins_as_a_learner_is_promoted_and_removed(stores: Store
     assert gone not in (await joined.status())['members']
 
 
+async def test_a_member_that_missed_a_join_makes_a_majority_with_the_newcomer(stores: Stores):
+    store = await stores(3)
+    await store.kill(3)
+    client = await store.client()
+    await client.member_add(4, store.add(4))
+    await store.start(4, join=True)
+    await promote(client, 4)
+    leader = (await client.status())['leader']
+    await client.member_remove(3 - leader)
+    await client.put(b'/a', b'1')
+    for founder in (1, 2):
+        await store.kill(founder)
+    await store.start(3, peers={m: store.addresses[m] for m in (1, 2, 3)})
+    returned = await store.client(endpoints=[store.endpoints[2]], follow_leader=False)
+    assert (await returned.get(b'/a')).kv.value == b'1'
+
+
 async def test_a_removed_leader_leaves_its_address_to_its_successor(stores: Stores):
     store = await stores(3)
     first = await store.client()

@@ -7,6 +7,8 @@ and an empty disk, at an address that a removed member may have had. At the end 
 from __future__ import annotations
 
 import asyncio
+import errno
+import os
 import random
 from collections.abc import Awaitable, Callable
 from pathlib import Path
@@ -16,6 +18,7 @@ from kcore import tasks
 from kstore.client import StoreClient
 from kstore.engine.memory import Image
 from kstore.errors import Refused, StoreError
+from kstore.replication import wal
 from tests.sim.kstore.raft_world import Violation
 from tests.sim.kstore.store_world import Machine, StoreWorld
 
@@ -47,6 +50,12 @@ class MembersWorld(StoreWorld):
     def place(self, machine: Machine) -> dict[str, Any]:
         peers, joins = self._peers[machine.id], machine.id > self._founders
         return {'data_dir': Path(f'/data-{machine.id}'), 'peers': peers, 'join': joins}
+
+    def may_die_of(self, machine: Machine, reason: str) -> bool:
+        """A new member cannot create its log on a full disk. It has promised nothing, and is started again."""
+        if os.strerror(errno.ENOSPC) in reason:
+            return not wal.begun(Path(f'/data-{machine.id}/wal'), machine.host.disk)
+        return super().may_die_of(machine, reason)
 
     async def torment(self, until: float) -> None:
         self._operator = tasks.start_detached('operator', self._operate())

@@ -182,6 +182,9 @@ class StoreWorld:
         if not task.cancelled():
             task.exception()
 
+    def may_die_of(self, machine: Machine, reason: str) -> bool:
+        return 'sync failed' in reason  # our own text: nothing else fails a sync
+
     async def bury(self) -> None:
         """A member whose disk failed it has ended itself; one that ended for another reason is a bug."""
         for machine in self.machines:
@@ -189,7 +192,7 @@ class StoreWorld:
                 error = machine.task.exception()
                 assert error is not None
                 reasons = [str(e) for e in tasks.leaves(error)]
-                if not any('sync failed' in r for r in reasons):  # our own text: nothing else fails a sync
+                if not any(self.may_die_of(machine, reason) for reason in reasons):
                     raise Violation(f'member {machine.id} died: {reasons}') from error
                 self.deaths += reasons
                 machine.host.disk.sync_error = None
