@@ -160,6 +160,9 @@ def main() -> int:
                 code = break_store(args, directory)
         except NoSuchFault as e:
             parser.error(str(e))
+        except KeyboardInterrupt:
+            print('chaos: interrupted, so nothing was judged', file=sys.stderr)
+            return 130
     print(f'FAILED; again with --seed {args.seed}' if code else f'clean (seed {args.seed})')
     return code
 
