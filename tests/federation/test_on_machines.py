@@ -32,7 +32,7 @@ class Site:
         self.start()
 
     def start(self):
-        self.cluster.start(self.machine, 'kctl', 'server')
+        self.cluster.start(self.machine, 'kctl', 'server', '--machine-programs=allow')
 
     def kctl(self, *words, **options):
         return self.cluster.kctl(self.machine, *words, **options)

@@ -154,9 +154,12 @@ async def test_without_the_privilege_for_low_ports_services_and_pods_say_so(env,
         async with connected(world) as admin:
             await admin.create(SERVICES, service('low', '', port=80))
             await admin.create(ENDPOINTSLICES, piece('low', f'{NET}.222', port=8080))
-            await until(lambda: _count(admin, 'ServiceNotServed'))
-            low = [e for e in await events(admin, 'ServiceNotServed') if e['involvedObject']['name'] == 'low']
-            assert 'take privilege that the node agent does not have' in low[0]['message']
+
+            async def said() -> str:
+                found = await events(admin, 'ServiceNotServed')
+                return ' '.join(e['message'] for e in found if e['involvedObject']['name'] == 'low')
+
+            await until(said, lambda text: 'take privilege that the node agent does not have' in text)
             await admin.create(PODS, pod('p', 'sh', '-c', 'test -n "$KUBELING_NAMESERVER" && exec sleep 100'))
             await until(lambda: _count(admin, 'MissingClusterDNS'))
     finally:
@@ -165,7 +168,7 @@ async def test_without_the_privilege_for_low_ports_services_and_pods_say_so(env,
 
 
 async def _count(admin: Client, reason: str) -> bool:
-    return bool([e for e in await events(admin, reason) if e['involvedObject']['name'] in {'low', 'p'}])
+    return bool([e for e in await events(admin, reason) if e['involvedObject']['name'] == 'p'])
 
 
 @pytest.mark.parametrize(

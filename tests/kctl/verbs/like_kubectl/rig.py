@@ -140,6 +140,8 @@ class Lane:
             self._relay.requests = sent = []
             args = [arg.replace('$NS', namespace).replace('$KUBECONFIG', env['KUBECONFIG']) for arg in args]
             code, out, err = program(args, stdin.replace(b'$NS', namespace.encode()), env)
+            if '--all-containers' in args:  # kubectl's order of the containers differs from run to run
+                out = b''.join(sorted(out.splitlines(keepends=True), key=lambda line: line.partition(b']')[0]))
             kept = [_meaning(r, plain) for r in sent if _counts(r, args)]
             reads = {repr(request): request for request in kept if request.method == 'GET' and code == 0}
             outcome.requests.append([reads[key] for key in sorted(reads)] + [r for r in kept if r.method != 'GET'])
