@@ -13,7 +13,7 @@ import pytest
 from tests.e2e.conftest import LocalCluster
 from tests.support.waiting import until_sync
 
-pytestmark = [pytest.mark.e2e, pytest.mark.timeout(180)]
+pytestmark = [pytest.mark.e2e, pytest.mark.timeout(180), pytest.mark.needs('minutes')]
 conformance = pytest.mark.conformance
 Run = Callable[..., str]
 SLEEP = ['sh', '-c', 'exec sleep 1000']

@@ -25,7 +25,7 @@ from tests.e2e.conftest import LocalCluster
 from tests.support import waiting
 from tests.support.ports import free_port
 
-pytestmark = [pytest.mark.e2e, pytest.mark.timeout(180), pytest.mark.needs('userns')]
+pytestmark = [pytest.mark.e2e, pytest.mark.timeout(180), pytest.mark.needs('userns', 'minutes')]
 scenarios = Scenarios()
 scenario = scenarios.add
 HTTP, UDP = 8080, 8081

@@ -23,7 +23,7 @@ from kctl.local.layout import PORT_BASE
 from tests.e2e.conftest import ROOT, LocalCluster
 from tests.support.ports import free_ports
 
-pytestmark = pytest.mark.e2e
+pytestmark = [pytest.mark.e2e, pytest.mark.needs('minutes')]
 
 EXAMPLE = ROOT / 'examples/monitoring'
 INFO, ERROR = '{"level":"info","status":200}', '{"level":"error","status":503}'
@@ -202,7 +202,6 @@ async def test_prometheus_scrapes_all_targets_and_every_panel_has_data(cluster: 
             (tmp_path / 'token').unlink()
 
 
-@pytest.mark.needs('minutes')
 async def test_a_killed_agent_is_reported_and_no_line_is_lost_or_repeated(cluster: LocalCluster, loki):
     """The pod writes 12 MB, so its log rotates."""
     script = 'for i in $(seq 0 59); do seq -f %02000g ${i}00 ${i}99; sleep 0.05; done'

@@ -27,7 +27,7 @@ import pytest
 from tests.e2e.conftest import ROOT, LocalCluster
 from tests.support.kubectl import KUBECTLS
 
-pytestmark = pytest.mark.e2e
+pytestmark = [pytest.mark.e2e, pytest.mark.needs('minutes')]
 
 MIB = 1 << 20
 PORT = 8097
