@@ -40,8 +40,8 @@ ALIAS = 'kubeling'
 """Context of the first API server in every kubeconfig; the second one's is `kubeling-2`."""
 
 SERVER, CLIENT = ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH
-DAMAGE = (ValueError, InvalidSignature, UnsupportedAlgorithm, x509.InvalidVersion)
-"""What cryptography raises for a file with a flipped bit."""
+DAMAGE = (ValueError, InvalidSignature, UnsupportedAlgorithm, x509.InvalidVersion, UserWarning)
+"""What cryptography raises for a file with a flipped bit. Its warnings are raised where warnings are errors."""
 
 
 @dataclass(frozen=True, slots=True)
