@@ -14,7 +14,7 @@ from kcore.env import Clock
 SKEW_S = 300.0
 """The clocks of two machines may differ by this much, and both be right."""
 UNWATCHED_S_MAX = 30 * 86_400.0
-"""More time than this is not believed to have passed while nobody watched."""
+"""A deadline that is further past when a component first sees it is taken for an error of the clock."""
 
 
 class Deadlines:

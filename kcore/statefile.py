@@ -23,7 +23,7 @@ _MARK_DAMAGE_MAX = 4
 
 
 class Damaged(ValueError):
-    """Stored bytes are not those that were written. Whoever catches it names the repair."""
+    """Stored bytes are not those that were written. The caller adds the command that repairs the file."""
 
 
 def seal(data: bytes) -> bytes:

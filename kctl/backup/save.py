@@ -32,7 +32,7 @@ class Saved:
     missing: list[str] = field(default_factory=list)
     """Sentences about what should be in the backup and is not."""
     notes: list[str] = field(default_factory=list)
-    """Other sentences that whoever makes or restores the backup should read."""
+    """Warnings that `kctl backup` and `kctl restore` print."""
 
 
 def default_name(layout: Layout, env: Env) -> str:
