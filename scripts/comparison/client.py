@@ -1,0 +1,83 @@
+"""A blocking HTTP client that sends requests as they are given, also wrong ones, and retries nothing."""
+
+from __future__ import annotations
+
+import http.client
+import json
+import select
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any
+from urllib.parse import urlencode, urlsplit
+
+from kclient import kubeconfig
+from kcore.env import Env
+
+JSON = 'application/json'
+TIMEOUT_S = 70.0
+
+
+@dataclass(frozen=True, slots=True)
+class Request:
+    method: str
+    path: str
+    body: Any = None
+    """Bytes are sent unchanged; other values are encoded as JSON."""
+    query: Mapping[str, Any] = field(default_factory=dict)
+    headers: Mapping[str, str] = field(default_factory=dict)
+
+    @property
+    def target(self) -> str:
+        separator = '&' if '?' in self.path else '?'
+        return self.path + (separator + urlencode(self.query, doseq=True) if self.query else '')
+
+    @property
+    def data(self) -> bytes | None:
+        return self.body if self.body is None or isinstance(self.body, bytes) else json.dumps(self.body).encode()
+
+
+@dataclass(frozen=True, slots=True)
+class Answer:
+    code: int
+    body: Any
+    """The decoded JSON, the list of a watch's events, or else text."""
+    warnings: tuple[str, ...] = ()
+
+    @property
+    def ok(self) -> bool:
+        return self.code < 300
+
+
+class Client:
+    """One connection to the API server of a kubeconfig."""
+
+    def __init__(self, path: Path) -> None:
+        config = kubeconfig.load(path, Env.real())
+        url = urlsplit(config.servers[0])
+        self._connection = http.client.HTTPSConnection(url.netloc, context=config.ssl_context(), timeout=TIMEOUT_S)
+        self._headers = {'Accept': JSON, 'Content-Type': JSON, 'User-Agent': 'twin'}
+        if config.token:
+            self._headers['Authorization'] = f'Bearer {config.token}'
+
+    def send(self, request: Request) -> Answer:
+        """Raises OSError and HTTPException. A header with an empty value is left out."""
+        connection = self._connection
+        if connection.sock and select.select([connection.sock], [], [], 0)[0]:  # the server has closed it
+            connection.close()
+        headers = {name: value for name, value in {**self._headers, **request.headers}.items() if value}
+        try:
+            connection.request(request.method, request.target, request.data, headers)
+            response = connection.getresponse()
+            data = response.read()
+        except (OSError, http.client.HTTPException):
+            connection.close()
+            raise
+        body: Any = data.decode(errors='replace')
+        if data and response.headers.get_content_type() == JSON:
+            watch = response.status == 200 and (request.query.get('watch') or '/watch/' in request.path)
+            body = [json.loads(line) for line in data.splitlines()] if watch else json.loads(data)
+        return Answer(response.status, body, tuple(response.headers.get_all('Warning', ())))
+
+    def close(self) -> None:
+        self._connection.close()

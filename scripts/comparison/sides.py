@@ -1,0 +1,161 @@
+"""Starts the two API servers on loopback: the real one with its etcd, and ours with its storage in memory."""
+
+from __future__ import annotations
+
+import argparse
+import contextlib
+import http.client
+import os
+import shutil
+import signal
+import socket
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Iterator
+from pathlib import Path
+
+from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat, load_pem_private_key
+
+from kcore.env import Env
+from kctl.local.pki import Authority, Leaf, kubeconfig
+from scripts.comparison.client import Client, Request
+
+ROOT = Path(__file__).resolve().parents[2]
+INSTALL = 'micromamba create -p DIR -c conda-forge kubernetes-server=1.33.4 etcd'
+SERVICE_CIDR = '127.96.0.0/16'
+ISSUER = 'https://kubernetes.default.svc.cluster.local'
+START_S = 120.0
+
+
+class SetupError(Exception):
+    """The comparison cannot run."""
+
+
+class Side:
+    """A control plane: its directory, its certificates and its processes."""
+
+    def __init__(self, name: str, folder: Path, stack: contextlib.ExitStack, programs: Path | None = None) -> None:
+        self.name = name
+        self.folder = folder / name
+        self.authority = Authority(self.folder, Env.real())
+        """Its files are `ca.crt` and `ca.key` in `folder`."""
+        self.token_key = self.authority.signing_key('sa')
+        self.kubeconfig = self.folder / 'kubeconfig'
+        self._stack = stack
+        self._programs = programs
+        self._processes: dict[str, subprocess.Popen[bytes]] = {}
+
+    def program(self, name: str) -> str:
+        """The path of one of upstream's programs."""
+        if found := shutil.which(name, path=self._programs):
+            return found
+        raise SetupError(f'{name} is not in {self._programs or "the PATH"}; run `{INSTALL}`, then pass --bin DIR/bin')
+
+    def start(self, name: str, *command: str | Path) -> None:
+        """Run a process until the comparison ends. It logs to `<folder>/<name>.log`."""
+        environment = {key: value for key, value in os.environ.items() if not key.lower().endswith('_proxy')}
+        with (self.folder / f'{name}.log').open('wb') as log:
+            process = subprocess.Popen(
+                command, cwd=ROOT, env=environment, stdin=subprocess.DEVNULL, stdout=log, stderr=log
+            )
+        self._processes[name] = process
+        self._stack.callback(process.wait)
+        self._stack.callback(process.kill)
+
+    def check(self) -> None:
+        """Raises SetupError if a process has ended."""
+        for name, process in self._processes.items():
+            if process.poll() is not None:
+                log = (self.folder / f'{name}.log').read_text(errors='replace')[-2000:]
+                raise SetupError(f'{name} of the side "{self.name}" ended with {process.returncode}:\n{log}')
+
+    def client(self) -> Client:
+        """A new connection, which is closed when the comparison ends."""
+        return self._stack.enter_context(contextlib.closing(Client(self.kubeconfig)))
+
+    def serving(self) -> tuple[int, Path, Path]:
+        """A port, a certificate and a key for the API server. The kubeconfig is written for them."""
+        port = free_port()
+        certificate, key = self.authority.issue(Leaf('admin', 'admin', ('system:masters',)))
+        servers = [f'https://127.0.0.1:{port}']
+        self.kubeconfig.write_bytes(kubeconfig(servers, self.authority.certificate_pem, certificate, key, 'admin'))
+        return port, *self.authority.ensure(Leaf('server', 'kube-apiserver', serves=('127.0.0.1',)))
+
+    def wait_until_ready(self) -> None:
+        client, deadline = self.client(), time.monotonic() + START_S
+        paths = ('/readyz', '/api/v1/namespaces/default/services/kubernetes')
+        while time.monotonic() < deadline:
+            self.check()
+            with contextlib.suppress(OSError, http.client.HTTPException):
+                if all(client.send(Request('GET', path)).ok for path in paths):
+                    return
+            time.sleep(0.2)
+        raise SetupError(f'the API server of the side "{self.name}" is not ready after {START_S:.0f} s')
+
+
+def free_port() -> int:
+    with socket.create_server(('127.0.0.1', 0)) as listener:
+        return int(listener.getsockname()[1])
+
+
+def _start_real(side: Side) -> None:
+    port, certificate, key = side.serving()
+    server, clients, peers = side.program('kube-apiserver'), *(f'http://127.0.0.1:{free_port()}' for _ in range(2))
+    verifying = side.folder / 'sa.pub'  # kube-apiserver finds no public key in a PKCS #8 file
+    public = load_pem_private_key(side.token_key.read_bytes(), None).public_key()
+    verifying.write_bytes(public.public_bytes(Encoding.PEM, PublicFormat.SubjectPublicKeyInfo))
+    side.start(
+        'etcd', side.program('etcd'), '--data-dir', side.folder / 'etcd', '--unsafe-no-fsync',
+        '--listen-client-urls', clients, '--advertise-client-urls', clients,
+        '--listen-peer-urls', peers, '--initial-advertise-peer-urls', peers, '--initial-cluster', f'default={peers}',
+    )  # fmt: skip
+    side.start(
+        'api', server, '--etcd-servers', clients, '--secure-port', str(port),
+        '--bind-address', '127.0.0.1', '--advertise-address', '127.0.0.1', '--endpoint-reconciler-type', 'none',
+        '--tls-cert-file', certificate, '--tls-private-key-file', key, '--client-ca-file', side.authority.file,
+        '--service-account-key-file', verifying, '--service-account-signing-key-file', side.token_key,
+        '--service-account-issuer', ISSUER, '--service-cluster-ip-range', SERVICE_CIDR,
+        '--authorization-mode', 'Node,RBAC', '--enable-admission-plugins', 'NodeRestriction', '--allow-privileged',
+    )  # fmt: skip
+
+
+def _start_ours(side: Side, service_cidr: str) -> None:
+    port, certificate, key = side.serving()
+    side.start(
+        'api', sys.executable, '-m', 'kapi', '--storage', 'memory://', '--listen', f'127.0.0.1:{port}',
+        '--tls-cert', certificate, '--tls-key', key, '--client-ca', side.authority.file,
+        '--service-account-signing-key-file', side.token_key, '--service-account-issuer', ISSUER,
+        '--service-cidr', service_cidr, '--history-retention-s', '0',
+    )  # fmt: skip
+
+
+def service_cidr(side: Side) -> str:
+    answer = side.client().send(Request('GET', '/apis/networking.k8s.io/v1/servicecidrs/kubernetes'))
+    return str(answer.body['spec']['cidrs'][0])
+
+
+def add_flags(parser: argparse.ArgumentParser) -> None:
+    """The flags whose values `both` takes."""
+    parser.add_argument('--bin', type=Path, metavar='DIR', help='where kube-apiserver and etcd are; default: the PATH')
+    parser.add_argument(
+        '--real', type=Path, metavar='KUBECONFIG', help='use this throwaway cluster instead of starting one'
+    )
+
+
+@contextlib.contextmanager
+def both(programs: Path | None = None, existing: Path | None = None) -> Iterator[tuple[Side, Side]]:
+    """The real side and ours, ready and without controllers. `existing` is the kubeconfig of a running real one."""
+    with contextlib.ExitStack() as stack:
+        stack.callback(signal.signal, signal.SIGTERM, signal.signal(signal.SIGTERM, signal.default_int_handler))
+        folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix='kubeling-twin-')))
+        real, ours = Side('real', folder, stack, programs), Side('ours', folder, stack, programs)
+        if existing:
+            real.kubeconfig = existing
+        else:
+            _start_real(real)
+        _start_ours(ours, service_cidr(real) if existing else SERVICE_CIDR)
+        for side in (real, ours):
+            side.wait_until_ready()
+        yield real, ours
