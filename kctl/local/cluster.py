@@ -25,6 +25,7 @@ from kctl.local.layout import (
     DNS_PORT,
     HEALTHZ_PORT,
     NODES_MAX,
+    OPTIONAL,
     PORT_BASE_MAX,
     STORES_MAX,
     ClusterError,
@@ -51,6 +52,7 @@ def shape(
     name: str | None = None,
     storage: str | None = None,
     image_sources: str | None = None,
+    without: str | None = None,
     **saved: Any,
 ) -> Layout:
     """The layout to start: what the flags say, else what ran here before, else the defaults.
@@ -91,6 +93,7 @@ def shape(
         base, stores=stores or base.stores, port_base=port_base or base.port_base, name=name or base.name,
         simulated_nodes=base.simulated_nodes if simulated_nodes is None else simulated_nodes,
         image_sources=base.image_sources if image_sources is None else parse_sources(image_sources),
+        without=base.without if without is None else _optional_parts(without),
         **{field: value for field, value in saved.items() if value is not None},
     )  # fmt: skip
     if storage is not None:
@@ -107,6 +110,13 @@ def shape(
     return replace(
         wanted, nodes=base.nodes if nodes is None else nodes, apis=apis, shared_api_port=apis > 1, managers=2
     )
+
+
+def _optional_parts(text: str) -> tuple[str, ...]:
+    named = {part.strip() for part in text.split(',')} - {''}
+    if not named <= set(OPTIONAL):
+        raise ClusterError(f'--without must be controllers, scheduler or both with a comma between, not {text!r}.')
+    return tuple(sorted(named))
 
 
 def has_own_store(layout: Layout) -> ClusterError:

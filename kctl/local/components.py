@@ -325,6 +325,8 @@ class Plan:
             'cluster-dns': lay.cluster_dns,
             'cluster-signing-cert-file': self._ca,
             'cluster-signing-key-file': str(lay.pki / 'ca.key'),
+            **({'controllers': '[]'} if 'controllers' in lay.without else {}),
+            **({'no-scheduler': ''} if 'scheduler' in lay.without else {}),
         }
 
     def _node_flags(self, n: int) -> dict[str, str]:

@@ -64,6 +64,8 @@ NEW_SOURCES = ('registry', 'catalogue')
 OLD_SOURCES = ('catalogue', 'registry')
 """Of a cluster whose file names none, as commit 7cb9d41 wrote it."""
 
+OPTIONAL = ('controllers', 'scheduler')
+
 Role = Literal['store', 'api', 'manager', 'node', 'coordinator', 'simulator']
 
 
@@ -103,6 +105,8 @@ class Layout:
     backup_passphrase_file: str = ''
     backup_copy_dir: str = ''
     backup_command: str = ''
+    without: tuple[str, ...] = ()
+    """The OPTIONAL parts that the managers do not run, because the user runs others."""
 
     @property
     def simulators(self) -> int:

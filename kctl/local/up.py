@@ -90,7 +90,9 @@ async def up(layout: Layout, reports_fd: int, env: Env, progress: Progress) -> N
         await _components(layout, reports, progress)
         async with Client(load(layout.kubeconfig, env), env, user_agent='kctl') as client:
             await delete_surplus(client, layout.simulated_nodes, progress)
-            if layout.nodes:
+            if 'controllers' in layout.without:
+                progress.say(f'Nodes become Ready when a controller gives them a podCIDR in {layout.cluster_cidr}.')
+            elif layout.nodes:
                 await _real_nodes(layout, client, progress)
         for line in reports.warnings():
             progress.say(line)
@@ -113,12 +115,13 @@ async def _real_nodes(layout: Layout, client: Client, progress: Progress) -> Non
 
 async def _components(layout: Layout, reports: Reports, progress: Progress) -> None:
     majority, simulated = layout.stores // 2 + 1, layout.simulated_nodes
+    managers = f'manager without {" and ".join(layout.without)}' if layout.without else ''
     parts: tuple[tuple[Role, int, int, str], ...] = (
         ('store', layout.stores, majority, f'store: {majority} of {layout.stores} members, one leads'),
         ('api', layout.apis, layout.apis, 'API server at ' + layout.api_urls()[0]),
         # An agent is ready once its Node and pods are as they are now, not as an earlier life left them in the store.
         ('node', layout.nodes, layout.nodes, f'{layout.nodes} node agent{"s" * (layout.nodes != 1)}'),
-        ('manager', layout.managers, 1, 'controller manager and scheduler'),
+        ('manager', layout.managers, 1, managers or 'controller manager and scheduler'),
         ('simulator', layout.simulators, layout.simulators, f'{simulated} simulated node{"s" * (simulated != 1)}'),
     )
     for role, count, need, what in (part for part in parts if part[1]):

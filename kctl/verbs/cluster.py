@@ -36,6 +36,9 @@ for _verb in (cluster_end.list_, cluster_end.down, cluster_end.delete, cluster_r
 @click.option('--nodes', type=int, help='Node agents (2).')
 @click.option('--simulated-nodes', type=int, help='Nodes whose pods have no processes; thousands fit (0).')
 @click.option('--api-processes', type=int, help='API servers that share the port, to use several cores (1).')
+@click.option(
+    '--without', metavar='PARTS', help="Leave out controllers, scheduler or both, to run others; '' runs all."
+)
 @click.option('--port-base', type=int, help='First port; the API server listens on PORT_BASE+3 (6440).')
 @image_options
 @programs_option('allow')

@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 
+from kcontrol.config import ControlConfig
 from kcore.env import Env
 from kctl.local import claims
 from kctl.local.cluster import check_ports, prepare, shape
@@ -95,6 +96,22 @@ def test_api_processes_have_separate_audit_logs(tmp_path: Path, monkeypatch) -> 
     first, second = (c.command for c in Plan(start(tmp_path, api_processes=2), ENV).components() if c.role == 'api')
     assert '--audit-log-path' not in first
     assert '--audit-log-path audit-2' in second
+
+
+def test_controllers_and_scheduler_stay_left_out_until_that_is_changed(tmp_path: Path) -> None:
+    def runs(**flags: str) -> tuple[bool, bool]:
+        layout = start(tmp_path, **flags)
+        manager = next(c for c in Plan(layout, ENV).components() if c.role == 'manager')
+        Plan(layout, ENV).prepare()
+        layout.save(ENV)
+        config = ControlConfig.load(manager.flags, prog='manager')
+        return config.wants('deployment'), config.scheduler
+
+    assert runs(without='scheduler, controllers') == runs() == (False, False)
+    assert runs(without='scheduler') == (True, False)
+    assert runs(without='') == (True, True)
+    with pytest.raises(ClusterError, match='--without must be'):
+        runs(without='nodes')
 
 
 def test_the_sources_of_images_are_kept_and_may_change(tmp_path: Path) -> None:
@@ -273,6 +290,7 @@ def test_every_version_of_the_cluster_file_opens(tmp_path: Path) -> None:
         {'simulated_nodes': 5000},
         {'machine_programs': 'refuse', 'taints': ('a:NoSchedule',), 'disable_agent': True, 'backup_keep': 3}
         | {f'backup_{name}': name for name in ('schedule', 'dir', 'passphrase_file', 'copy_dir', 'command')},
+        {'without': ('scheduler',)},
     ):
         written |= added
         read = asdict(Layout.parse(tmp_path, json.dumps(written).encode()))
