@@ -80,6 +80,9 @@ class World:
 
     async def delete(self, name: str) -> None:
         await self.client.delete(PODS, name, self.namespace)
+        await self.gone(name)
+
+    async def gone(self, name: str) -> None:
         ask = partial(self.client.list, PODS, self.namespace, field_selector=f'metadata.name={name}')
         await until(ask, lambda found: not found.items, **PATIENTLY)
 

@@ -282,7 +282,7 @@ async def test_a_pod_comes_and_goes(world: World) -> None:
     await world.running('p')
     pod = await world.client.delete(PODS, 'p', world.namespace, grace_period_s=30)
     assert pod['metadata']['deletionGracePeriodSeconds'] == 30
-    await world.delete('p')
+    await world.gone('p')
 
 
 @conformance('[sig-node] Pods should allow activeDeadlineSeconds to be updated [NodeConformance] [Conformance]')
