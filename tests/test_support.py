@@ -4,12 +4,15 @@ from __future__ import annotations
 
 import os
 import re
+import socket
+import socketserver
 import subprocess
 import sys
 
 import pytest
 
 from scripts.localcluster import ROOT
+from tests.support.servers import serving
 
 NEEDY = """
 import pytest
@@ -93,6 +96,18 @@ def test_a_leak_fails_the_test_that_made_it_and_no_later_one(run):
     outcomes, text = run(LEAKY)
     assert outcomes == {'body': 'ERROR', 'fixture': 'ERROR', 'innocent': 'PASSED'}
     assert 'unclosed <socket.socket' in text
+
+
+def test_an_error_in_a_test_s_server_fails_the_test_unless_its_client_hung_up():
+    class Failing(socketserver.StreamRequestHandler):
+        def handle(self):
+            raise KeyError if self.rfile.read(1) == b'k' else BrokenPipeError
+
+    with pytest.RaisesGroup(KeyError), serving(socketserver.TCPServer(('127.0.0.1', 0), Failing)) as server:
+        for word in (b'k', b'p'):
+            with socket.create_connection(server.server_address) as client:
+                client.sendall(word)
+                assert client.recv(1) == b''
 
 
 def test_no_test_skips_without_declaring_a_need():

@@ -5,14 +5,15 @@ from __future__ import annotations
 import base64
 import json
 import re
-import threading
 from collections.abc import Callable
+from contextlib import ExitStack
 from dataclasses import dataclass, field
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import Any, Self
 from urllib.parse import parse_qs, urlsplit
 
 from tests.registry.content import Content, digest_of
+from tests.support.servers import serving
 
 _PATH = re.compile(r'/v2/(?P<name>.+)/(?P<kind>manifests|blobs)/(?P<target>[^/]+)')
 
@@ -45,22 +46,19 @@ class RegistryServer:
         self.serving_blob: Callable[[str], object] = lambda digest: None
         """Called before each blob is sent. A test can block in it."""
         self._http = ThreadingHTTPServer(('127.0.0.1', port), _Handler)
-        self._http.daemon_threads = True
         self._http.registry = self  # type: ignore[attr-defined]
-        self._thread = threading.Thread(target=self._http.serve_forever, args=(0.02,), daemon=True)
+        self._running = ExitStack()
 
     @property
     def address(self) -> str:
         return f'127.0.0.1:{self._http.server_address[1]}'
 
     def __enter__(self) -> Self:
-        self._thread.start()
+        self._running.enter_context(serving(self._http))
         return self
 
     def __exit__(self, *_: object) -> None:
-        self._http.shutdown()
-        self._thread.join()
-        self._http.server_close()
+        self._running.close()
 
     def asked(self, kind: str) -> list[str]:
         """Targets of the requests for `blobs` or `manifests`, in order."""

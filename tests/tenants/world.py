@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import socket
-import threading
 from dataclasses import dataclass, replace
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
@@ -19,6 +18,7 @@ from kcore.meta.gvk import NAMESPACES, PODS, SERVICEACCOUNTS, Resource
 from kcore.meta.programs import ENFORCE, NETWORK
 from tests.conformance.pods import PATIENTLY, World, first
 from tests.e2e.conftest import LocalCluster
+from tests.support.servers import serving
 from tests.support.waiting import until
 
 MARKER = 'found the marker'
@@ -58,13 +58,8 @@ def marker_server(host):
         server.server_bind()
         server.server_activate()
         server.paths = []
-        thread = threading.Thread(target=server.serve_forever, args=(0.05,))
-        thread.start()
-        try:
+        with serving(server):
             yield server
-        finally:
-            server.shutdown()
-            thread.join()
 
 
 @dataclass

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import http.server
 import socket
-import threading
 from collections.abc import Iterator
 
 import pytest
@@ -13,6 +12,7 @@ from kclient.kubeconfig import ClientConfig
 from kctl.verbs.lib.errors import Unreachable
 from kctl.verbs.lib.http import Http
 from kctl.verbs.lib.session import Flags, Session
+from tests.support.servers import serving
 
 
 class Kept(http.server.BaseHTTPRequestHandler):
@@ -41,14 +41,10 @@ class Kept(http.server.BaseHTTPRequestHandler):
 
 @pytest.fixture
 def server() -> Iterator[http.server.ThreadingHTTPServer]:
-    with http.server.ThreadingHTTPServer(('127.0.0.1', 0), Kept) as made:
+    with serving(http.server.ThreadingHTTPServer(('127.0.0.1', 0), Kept)) as made:
         made.heard = []
         made.url = f'http://127.0.0.1:{made.server_port}'
-        thread = threading.Thread(target=made.serve_forever, kwargs={'poll_interval': 0.01})
-        thread.start()
         yield made
-        made.shutdown()
-        thread.join()
 
 
 def test_a_create_whose_connection_breaks_is_not_sent_again(server):

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import threading
 from collections.abc import Iterator
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import Any
@@ -12,6 +11,7 @@ from urllib.parse import parse_qs, urlsplit
 import pytest
 
 from kctl.main import main
+from tests.support.servers import serving
 
 
 def pod(name: str, *containers: str, phase: str = 'Running') -> dict[str, Any]:
@@ -90,8 +90,6 @@ def _discovery(root: str) -> dict[str, Any]:
 @pytest.fixture
 def kctl(tmp_path, capfdbinary) -> Iterator[Any]:
     server = ThreadingHTTPServer(('127.0.0.1', 0), Handler)
-    thread = threading.Thread(target=server.serve_forever, kwargs={'poll_interval': 0.01})
-    thread.start()
     config = tmp_path / 'config'
     config.write_text(json.dumps({
         'current-context': 'c',
@@ -107,10 +105,8 @@ def kctl(tmp_path, capfdbinary) -> Iterator[Any]:
         out, err = capfdbinary.readouterr()
         return code, out.decode(), err.decode()
 
-    yield call
-    server.shutdown()
-    thread.join(10)
-    server.server_close()
+    with serving(server):
+        yield call
 
 
 def test_a_log_is_copied_with_the_flags_as_parameters(kctl):

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import http.server
-import threading
 from functools import partial
 
 import pytest
 
 from kcore import KUBERNETES, __version__
+from tests.support.servers import serving
 
 CONFIG = """
 apiVersion: v1
@@ -66,14 +66,10 @@ def test_version_and_completion(kctl):
 def test_a_manifest_is_read_from_a_url(space, tmp_path):
     (tmp_path / 'c.yaml').write_text(CONFIG % ('far', '1'))
     handler = partial(http.server.SimpleHTTPRequestHandler, directory=str(tmp_path))
-    with http.server.ThreadingHTTPServer(('127.0.0.1', 0), handler) as web:
-        thread = threading.Thread(target=web.serve_forever, kwargs={'poll_interval': 0.01})
-        thread.start()
+    with serving(http.server.ThreadingHTTPServer(('127.0.0.1', 0), handler)) as web:
         url = f'http://127.0.0.1:{web.server_port}'
         assert space('apply', '-f', f'{url}/c.yaml').out == 'configmap/far created\n'
         assert 'unable to read URL' in space('apply', '-f', f'{url}/none.yaml').err
-        web.shutdown()
-        thread.join()
 
 
 def test_describe_node_counts_sidecars(space):

@@ -8,7 +8,6 @@ import select
 import socket
 import socketserver
 import ssl
-import threading
 from collections.abc import Iterator
 from contextlib import suppress
 from http.client import parse_headers
@@ -34,13 +33,6 @@ class Relay(socketserver.ThreadingTCPServer):
         self.target, self.tls, self.token = urlsplit(url), tls, token
         self.url = f'http://127.0.0.1:{self.server_address[1]}'
         self.requests: list[Request] = []
-        self._thread = threading.Thread(target=self.serve_forever, args=(0.01,))
-        self._thread.start()
-
-    def server_close(self) -> None:
-        self.shutdown()
-        self._thread.join()
-        super().server_close()
 
 
 class _Connection(socketserver.BaseRequestHandler):

@@ -10,7 +10,7 @@ import shlex
 import subprocess
 import sys
 from collections.abc import Callable, Iterator
-from contextlib import redirect_stderr, redirect_stdout
+from contextlib import ExitStack, redirect_stderr, redirect_stdout
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -26,6 +26,7 @@ from kctl.verbs.lib.targets import PAGE
 from tests.kctl.verbs.like_kubectl import files
 from tests.kctl.verbs.like_kubectl.relay import Relay, Request
 from tests.support.kubectl import KUBECTL
+from tests.support.servers import serving
 
 Program = Callable[[list[str], bytes, dict[str, str]], tuple[int, bytes, bytes]]
 """(arguments, standard input, environment) → exit code, output, errors."""
@@ -109,14 +110,15 @@ class Lane:
     """Runs one command at a time. It keeps its discovery cache, and each namespace until something writes there."""
 
     def __init__(self, config: ClientConfig, home: Path, files: Path, live: str = '') -> None:
-        self._relay = Relay(config.servers[0], config.ssl_context(), config.token)
+        self._running = ExitStack()
+        self._relay = self._running.enter_context(serving(Relay(config.servers[0], config.ssl_context(), config.token)))
         self._http, self._home, self._files = Http(config, ()), home, files
         self._catalog = discover(self._http)
         self._untouched = {'live': live}
 
     def close(self) -> None:
         self._http.close()
-        self._relay.server_close()
+        self._running.close()
 
     def run(self, program: Program, row: Row) -> Outcome:
         namespace = self._untouched.get(row.state) or self.prepare(row.state)

@@ -1,0 +1,35 @@
+"""Servers of the standard library, run on a thread for the length of a test."""
+
+from __future__ import annotations
+
+import socketserver
+import sys
+import threading
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import TypeVar
+
+Server = TypeVar('Server', bound=socketserver.BaseServer)
+
+
+@contextmanager
+def serving(server: Server) -> Iterator[Server]:
+    """Closes the server at the end, and then raises the errors of its handlers, which `socketserver` only prints."""
+    errors: list[Exception] = []
+
+    def remember(*_: object) -> None:
+        error = sys.exception()
+        if isinstance(error, Exception) and not isinstance(error, ConnectionError):  # a client may hang up
+            errors.append(error)
+
+    server.handle_error = remember  # type: ignore[method-assign]
+    thread = threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True)
+    with server:
+        thread.start()
+        try:
+            yield server
+        finally:
+            server.shutdown()
+            thread.join()
+    if errors:
+        raise ExceptionGroup("The test's server failed.", errors)
