@@ -1,0 +1,91 @@
+"""Send the same requests to a real kube-apiserver and to ours, and report how the answers differ.
+
+The exit code is 0 if the thresholds hold, 1 if they do not, and 2 if the comparison cannot run.
+`scripts/twin scenarios` compares the controllers instead.
+"""
+
+from __future__ import annotations
+
+import argparse
+import re
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+
+from scripts.comparison import cases, generator, sides
+from scripts.comparison.corpus import Corpus
+from scripts.comparison.runner import Runner
+from scripts.comparison.session import Case
+from scripts.comparison.shapes import Catalog
+from scripts.comparison.values import samples
+
+SHARES = {'creates': 0.48, 'updates': 0.32, 'tables': 0.05, 'custom-creates': 0.1, 'custom-updates': 0.05}
+"""The generated categories, and how they share the requests of a seed."""
+CORPUS = ('corpus-definitions', 'corpus-objects')
+
+
+def _names(text: str) -> list[str]:
+    return text.split(',')
+
+
+def parse(arguments: list[str]) -> argparse.Namespace:
+    everything = [*CORPUS, *SHARES, *cases.categories()]
+    parser = argparse.ArgumentParser(prog='scripts/twin', description=__doc__)
+    sides.add_flags(parser)
+    add = parser.add_argument
+    add('--category', type=_names, default=everything, help=f'with commas; default: {", ".join(everything)}')
+    add('--kind', type=_names, help='only the generated and corpus cases of these kinds, with commas')
+    add('--case', default='', metavar='REGEX', help='only the cases whose names match')
+    add('--field', default='', metavar='REGEX', help='the generator changes only the fields whose paths match')
+    add('--seed', type=int, nargs='+', default=[1], help='the generator runs once for each (default: 1)')
+    add('--requests', type=int, default=2000, help='generated requests for each seed (default: 2000)')
+    add('--corpus', type=Path, metavar='DIR', help='a directory with crds.jsonl.gz and manifests.jsonl.gz')
+    add('--shrink', type=int, default=20, metavar='N', help='shrink the requests of at most N causes (default: 20)')
+    add('--table', type=Path, metavar='FILE', help='also write the table of figures to this file')
+    options = parser.parse_args(arguments)
+    if unknown := set(options.category) - set(everything):
+        parser.error(f'unknown category: {", ".join(sorted(unknown))}')
+    return options
+
+
+def _generated(options: argparse.Namespace, catalog: Catalog, corpus: Corpus | None) -> Iterator[Case]:
+    shares = {category: share for category, share in SHARES.items() if category in options.category}
+    if not shares:
+        return
+    own = samples()['custom']
+    custom = [
+        generator.custom(catalog, own['definition'], own['objects']),
+        *(corpus.subjects(catalog) if corpus else ()),
+    ]
+    builtin = list(generator.builtin(catalog))
+    for category, share in shares.items():
+        subjects = custom if category.startswith('custom-') else builtin
+        subjects = [subject for subject in subjects if not options.kind or subject.kind in options.kind]
+        requests = round(options.requests * share / sum(shares.values()))
+        for seed in options.seed:
+            yield from generator.Generator(seed, options.field).cases(category, subjects, requests)
+
+
+def _all(options: argparse.Namespace, catalog: Catalog) -> Iterator[Case]:
+    for category in cases.categories():
+        if category in options.category:
+            yield from cases.written(category)
+    corpus = Corpus(options.corpus) if options.corpus else None
+    if corpus:
+        yield from (case for case in (*corpus.definitions(), *corpus.objects()) if case.category in options.category)
+    yield from _generated(options, catalog, corpus)
+
+
+def main(arguments: list[str]) -> int:
+    options = parse(arguments)
+    with sides.both(options.bin, options.real) as (real, ours):
+        catalog = Catalog(real.client())
+        runner = Runner(real, ours, catalog.resources, shrinks=options.shrink)
+        chosen = (case for case in _all(options, catalog) if not options.kind or case.kind in options.kind)
+        runner.run(case for case in chosen if re.search(options.case, case.name))
+    report = runner.report
+    failures = [f'FAILED: {failure}' for failure in report.failures()]
+    sys.stdout.writelines(f'{line}\n' for line in (*report.details(), '', *report.table(), *failures))
+    if options.table:
+        options.table.write_text(''.join(f'{line}\n' for line in report.table()))
+    return 1 if failures else 0

@@ -1,0 +1,30 @@
+"""The deliberate differences. They lower the figures like any other, but a request that only we accept is allowed."""
+
+from __future__ import annotations
+
+import re
+from dataclasses import dataclass
+
+from scripts.comparison.compare import Difference
+
+
+@dataclass(frozen=True, slots=True)
+class Known:
+    row: str
+    """The first words of a row in docs/divergences.md."""
+    there: str = ''
+    here: str = ''
+    """Regular expressions for the two sides of a difference."""
+
+
+KNOWN = (
+    Known('Endpoints and EndpointSlices may have loopback addresses', there=r'^422 [^|]*in the loopback range[^|]*$'),
+    Known('List items carry apiVersion and kind', there=r'^items\[\d+\]\.(apiVersion|kind): <absent>'),
+)
+
+
+def row_of(difference: Difference) -> str:
+    """Empty if the difference is not deliberate."""
+    return next(
+        (k.row for k in KNOWN if re.search(k.there, difference.there) and re.search(k.here, difference.here)), ''
+    )
