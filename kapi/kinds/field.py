@@ -92,6 +92,17 @@ class Field:
         """The same path with another value, to check a part of a text or the key of an entry."""
         return type(self)(value, self.parent, self.key)
 
+    def named(self, key: str) -> Field:
+        """The same value under another key, where upstream's errors misname a field."""
+        return Field(self.value, self.parent, key)
+
+    def at(self, path: str) -> Field:
+        """The same value at another path from the root."""
+        above = self.parent
+        while not isinstance(above, Root):
+            above = above.parent
+        return Field(self.value, above, path)
+
     @property
     def given(self) -> bool:
         return self.value is not None
