@@ -13,7 +13,9 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from scripts.comparison import cases, generator, sides
+from scripts.comparison.client import Request
 from scripts.comparison.corpus import Corpus
+from scripts.comparison.report import Report
 from scripts.comparison.runner import Runner
 from scripts.comparison.session import Case
 from scripts.comparison.shapes import Catalog
@@ -21,6 +23,8 @@ from scripts.comparison.values import samples
 
 SHARES = {'creates': 0.48, 'updates': 0.32, 'tables': 0.05, 'custom-creates': 0.1, 'custom-updates': 0.05}
 """The generated categories, and how they share the requests of a seed."""
+DOCUMENT = sides.ROOT / 'docs' / 'compatibility.md'
+HEADING = '## Beside the real API server'
 CORPUS = ('corpus-definitions', 'corpus-objects')
 
 
@@ -41,7 +45,7 @@ def parse(arguments: list[str]) -> argparse.Namespace:
     add('--requests', type=int, default=2000, help='generated requests for each seed (default: 2000)')
     add('--corpus', type=Path, metavar='DIR', help='a directory with crds.jsonl.gz and manifests.jsonl.gz')
     add('--shrink', type=int, default=20, metavar='N', help='shrink the requests of at most N causes (default: 20)')
-    add('--table', type=Path, metavar='FILE', help='also write the table of figures to this file')
+    add('--write', action='store_true', help='put the figures into docs/compatibility.md')
     options = parser.parse_args(arguments)
     if unknown := set(options.category) - set(everything):
         parser.error(f'unknown category: {", ".join(sorted(unknown))}')
@@ -72,20 +76,34 @@ def _all(options: argparse.Namespace, catalog: Catalog) -> Iterator[Case]:
             yield from cases.written(category)
     corpus = Corpus(options.corpus) if options.corpus else None
     if corpus:
-        yield from (case for case in (*corpus.definitions(), *corpus.objects()) if case.category in options.category)
+        yield from (
+            case for case in (*corpus.definitions(), *corpus.objects(catalog)) if case.category in options.category
+        )
     yield from _generated(options, catalog, corpus)
+
+
+def _publish(options: argparse.Namespace, report: Report, version: str) -> None:
+    flags = f'--seed {" ".join(map(str, options.seed))} --requests {options.requests}'
+    lines = [
+        DOCUMENT.read_text().partition(HEADING)[0].rstrip(), '', HEADING, '',
+        f'The same requests went to kube-apiserver {version} and to ours. Each cell counts the answers that agree.',
+        '[testing.md](testing.md#the-twin) explains the rows and columns.', '',
+        '```sh', f'./scripts/twin {flags}{" --corpus DIR" * bool(options.corpus)} --write', '```', '', *report.table(),
+    ]  # fmt: skip
+    DOCUMENT.write_text('\n'.join(lines) + '\n')
 
 
 def main(arguments: list[str]) -> int:
     options = parse(arguments)
     with sides.both(options.bin, options.real) as (real, ours):
         catalog = Catalog(real.client())
+        version = real.client().send(Request('GET', '/version')).body['gitVersion']
         runner = Runner(real, ours, catalog.resources, shrinks=options.shrink)
         chosen = (case for case in _all(options, catalog) if not options.kind or case.kind in options.kind)
         runner.run(case for case in chosen if re.search(options.case, case.name))
     report = runner.report
     failures = [f'FAILED: {failure}' for failure in report.failures()]
     sys.stdout.writelines(f'{line}\n' for line in (*report.details(), '', *report.table(), *failures))
-    if options.table:
-        options.table.write_text(''.join(f'{line}\n' for line in report.table()))
+    if options.write:
+        _publish(options, report, version)
     return 1 if failures else 0

@@ -34,11 +34,12 @@ class Corpus:
             play = partial(_create, None, [definition])
             yield Case('corpus-definitions', definition['metadata']['name'], play, definition['kind'])
 
-    def objects(self) -> Iterator[Case]:
+    def objects(self, catalog: Catalog) -> Iterator[Case]:
+        """A kind that is not served gets one request, because all would get the same 404."""
         for (version, kind), objects in self._objects.items():
-            yield Case(
-                'corpus-objects', f'{kind}.{version}', partial(_create, self._defining(version, kind), objects), kind
-            )
+            definition = self._defining(version, kind)
+            sent = objects if definition or (version, kind) in catalog.resources else objects[:1]
+            yield Case('corpus-objects', f'{kind}.{version}', partial(_create, definition, sent), kind)
 
     def subjects(self, catalog: Catalog) -> Iterator[generator.Subject]:
         for (version, kind), objects in self._objects.items():

@@ -48,8 +48,9 @@ class Side:
         self._processes: dict[str, subprocess.Popen[bytes]] = {}
 
     def program(self, name: str) -> str:
-        """The path of one of upstream's programs."""
-        if found := shutil.which(name, path=self._programs):
+        """The path of one of upstream's programs. One that was installed with kube-apiserver is preferred."""
+        server = shutil.which('kube-apiserver', path=self._programs)
+        if found := server and (shutil.which(name, path=Path(server).resolve().parent) or shutil.which(name)):
             return found
         raise SetupError(f'{name} is not in {self._programs or "the PATH"}; run `{INSTALL}`, then pass --bin DIR/bin')
 

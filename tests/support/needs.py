@@ -124,6 +124,11 @@ NEEDS: dict[str, Need] = {
     'gosu': debian('gosu', 'gosu'),
     'h2load': debian('nghttp2-client', 'h2load'),
     'ip': debian('iproute2', 'ip'),
+    'kube-apiserver': Need(
+        lambda: shutil.which('kube-apiserver'),
+        'micromamba create -p DIR -c conda-forge kubernetes-server=1.33.4 etcd, and add DIR/bin to the PATH',
+        program=True,
+    ),
     'loop-devices': Need(lambda: os.access('/dev/loop-control', os.W_OK), 'run as root where /dev/loop-control exists'),
     'mariadb': debian('mariadb-server', 'mariadbd'),
     'nginx': debian('nginx-light', 'nginx'),

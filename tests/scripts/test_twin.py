@@ -1,0 +1,117 @@
+"""The twin's masks, verdicts, grouping and shrinking, and a short run beside the real API server."""
+
+import subprocess
+from datetime import UTC, datetime
+
+import pytest
+
+from kcore.meta.times import format_time
+from scripts.comparison import known
+from scripts.comparison.client import Answer, Request
+from scripts.comparison.compare import LENIENT, judge
+from scripts.comparison.report import Report
+from scripts.comparison.session import Case, Exchange
+from scripts.comparison.shrink import shrink
+from scripts.comparison.sides import ROOT, SERVICE_CIDR
+
+NOW = format_time(datetime.now(UTC))
+UID = '0a1b2c3d-0000-4000-8000-00000000000{}'
+CASE = Case('things', 'case', lambda api: None)
+
+
+def verdict(there, here, sent=None):
+    answers = (answer if isinstance(answer, Answer) else Answer(200, answer) for answer in (there, here))
+    return judge(*(Exchange('', Request('POST', '/', sent), answer) for answer in answers), SERVICE_CIDR)
+
+
+def refusal(*causes):
+    listed = [{'field': field, 'reason': 'FieldValueInvalid', 'message': message} for field, message in causes]
+    return Answer(422, {'reason': 'Invalid', 'message': f'X is invalid: {causes}', 'details': {'causes': listed}})
+
+
+def report_of(*pairs):
+    report = Report()
+    for number, (there, here) in enumerate(pairs):
+        request = Request('POST', '/', 'x' * (len(pairs) - number))
+        report.add(CASE, Exchange('', request, there), verdict(there, here))
+    return report
+
+
+@pytest.mark.parametrize(
+    ('there', 'here', 'sent', 'same'),
+    [
+        ({'uid': UID.format(1), 'resourceVersion': '1'}, {'uid': UID.format(2), 'resourceVersion': '2'}, None, True),
+        ({'resourceVersion': '1'}, {}, None, False),
+        ({'time': NOW}, {'time': '2020-01-02T03:04:05Z'}, None, False),
+        ({'time': '2020-01-02T03:04:06Z'}, {'time': '2020-01-02T03:04:05Z'}, None, False),
+        ({'ip': '127.96.0.7', 'nodePort': 30001}, {'ip': '127.96.9.9', 'nodePort': 30002}, None, True),
+        ({'ip': '127.96.0.7'}, {'ip': '127.96.9.9'}, {'ip': '127.96.0.7'}, False),
+        ({'nodePort': 30001}, {'nodePort': 30002}, {'nodePort': 30001}, False),
+        ({'ip': '10.0.0.1'}, {'ip': '10.0.0.2'}, None, False),
+        ({'name': 'a-bcdfg'}, {'name': 'a-hjklm'}, {'generateName': 'a-'}, True),
+        ({'name': 'a-bcdfg'}, {'name': 'a-hjklm'}, None, False),
+        ({'a': None}, {}, None, True),
+        ({'a': False}, {}, None, False),
+        ({'a': {}}, {}, None, False),
+        ({'a': 0}, {'a': False}, None, False),
+        ({'a': [1, 2]}, {'a': [2, 1]}, None, False),
+    ],
+)
+def test_only_what_must_differ_is_masked(there, here, sent, same):
+    assert verdict(there, here, sent).agreed == {'status code': True, 'object': same}
+
+
+def test_managed_fields_are_a_column_of_their_own():
+    there, here = ({'metadata': {'managedFields': [{'manager': 'm', 'fieldsV1': {key: {}}}]}} for key in ('f:a', 'f:b'))
+    assert verdict(there, here).agreed == {'status code': True, 'object': True, 'managedFields': False}
+
+
+def test_causes_are_a_set_of_fields_and_types_and_their_texts_are_the_message():
+    assert all(verdict(refusal(('a', 'x'), ('b', 'y')), refusal(('b', 'y'), ('a', 'x'))).agreed.values())
+    assert verdict(refusal(('a', 'x')), refusal(('a', 'y'))).agreed == {
+        'status code': True,
+        'causes': True,
+        'message': False,
+    }
+    assert not verdict(refusal(('a', 'x')), refusal(('b', 'x'))).agreed['causes']
+
+
+def test_one_cause_in_several_places_is_one_group_with_its_smallest_request():
+    probe = {'probe': {'delay': 0}}
+    report = report_of(
+        ({'a': [{'probe': {}}]}, {'a': [probe]}), ({'b': {'probe': {}}}, {'b': probe}), ({'c': 1}, {'c': 2})
+    )
+    assert [(g.difference.cause, g.count, g.request.body) for g in report.groups.values()] == [
+        ('probe.delay is only here', 2, 'xx'),
+        ('c differs', 1, 'x'),
+    ]
+
+
+def test_a_run_fails_below_a_threshold_and_for_an_unlisted_request_that_only_we_accept():
+    agreeing = [({}, {})] * 999
+    loopback = refusal(('ip', 'may not be in the loopback range'))
+    assert not list(report_of(*agreeing, (loopback, {}), (Answer(500, {}), {})).failures())
+    assert [f.partition(':')[0] for f in report_of(*agreeing, (refusal(('a', 'x')), {})).failures()] == [LENIENT]
+    assert [f.partition(':')[0] for f in report_of(*agreeing[1:], ({}, {'a': 1})).failures()] == [
+        'status code and object'
+    ]
+    assert list(Report().failures()) == ['no request was compared']
+
+
+def test_shrinking_keeps_the_kind_and_what_the_difference_needs():
+    body = {'kind': 'K', 'a': 1, 'spec': {'b': [{'c': 1}, {'bad': 0, 'd': 2}, 3], 'e': {'f': 4}}}
+    assert shrink(body, lambda smaller: 'bad' in str(smaller)) == {'kind': 'K', 'spec': {'b': [{'bad': 0}]}}
+    assert shrink(body, lambda smaller: True, tries=1) == {'kind': 'K', 'spec': body['spec']}
+
+
+@pytest.mark.parametrize('entry', known.KNOWN, ids=lambda entry: entry.row)
+def test_a_known_difference_is_a_documented_divergence(entry):
+    assert f'\n| {entry.row}' in (ROOT / 'docs' / 'divergences.md').read_text()
+
+
+@pytest.mark.e2e
+@pytest.mark.needs('kube-apiserver')
+def test_a_short_run_agrees_with_the_real_api_server():
+    command = [ROOT / 'scripts' / 'twin', '--category', 'services,creates,updates,tables', '--requests', '1200']
+    done = subprocess.run(command, capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stdout + done.stderr
