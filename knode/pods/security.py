@@ -2,7 +2,8 @@
 
 A container of a privileged agent keeps the capabilities that container engines give by default, plus `add`, minus
 `drop`; the others leave its bounding set. A default profile that is not applied (AppArmor; seccomp for programs of the
-machine) is announced by an event. A named profile is refused, since the pod relies on it.
+machine) is announced by an event, and so is what container engines ignore: SELinux options without SELinux, unknown
+capabilities. A named profile is refused, since the pod relies on it.
 Source: capabilities(7), containerd oci.WithDefaultSpec.
 """
 
@@ -29,6 +30,7 @@ DEFAULT = frozenset({
     'CHOWN', 'DAC_OVERRIDE', 'FSETID', 'FOWNER', 'MKNOD', 'NET_RAW', 'SETGID', 'SETUID', 'SETFCAP', 'SETPCAP',
     'NET_BIND_SERVICE', 'SYS_CHROOT', 'KILL', 'AUDIT_WRITE',
 })  # fmt: skip
+_KNOWN = frozenset({*NAMES, 'ALL'})
 
 
 def merged(pod: Obj, c: Obj) -> dict[str, Any]:
@@ -36,12 +38,13 @@ def merged(pod: Obj, c: Obj) -> dict[str, Any]:
     return {**(pod['spec'].get('securityContext') or {}), **(c.get('securityContext') or {})}
 
 
+def _listed(security: Obj, side: str) -> set[str]:
+    return {name.upper().removeprefix('CAP_') for name in (security.get('capabilities') or {}).get(side) or ()}
+
+
 def bounding(security: Obj, can: Capabilities) -> tuple[int, ...] | None:
     """Numbers of the capabilities that the container keeps; None: all that the agent has. Raises RunError."""
-    wanted = security.get('capabilities') or {}
-    add, drop = ({n.upper().removeprefix('CAP_') for n in wanted.get(k) or ()} for k in ('add', 'drop'))
-    if unknown := sorted((add | drop) - {*NAMES, 'ALL'}):
-        raise RunError(f'unknown capability "CAP_{unknown[0]}"')
+    add, drop = (_listed(security, side) & _KNOWN for side in ('add', 'drop'))
     if not can.change_user:
         if security.get('privileged'):
             raise RunError('privileged: this node agent has no privilege to give')
@@ -120,8 +123,6 @@ def check(security: Obj, can: Capabilities) -> None:
         raise RunError('seccompProfile Localhost: this node applies no seccomp profiles')
     if (security.get('appArmorProfile') or {}).get('type') == 'Localhost':
         raise RunError('appArmorProfile Localhost: this node applies no AppArmor profiles')
-    if security.get('seLinuxOptions'):
-        raise RunError('seLinuxOptions: this node sets no SELinux labels')
     if security.get('procMount') == 'Unmasked':
         raise RunError('procMount Unmasked: it needs hostUsers false, which this node does not support')
     if security.get('readOnlyRootFilesystem') and not can.isolates_fs:
@@ -134,6 +135,10 @@ def announcements(security: Obj, can: Capabilities) -> list[str]:
         k for k in ('seccompProfile', 'appArmorProfile') if (security.get(k) or {}).get('type') == 'RuntimeDefault'
     ]
     found = [f'{k} RuntimeDefault is not enforced for this container' for k in asked]
+    if security.get('seLinuxOptions'):
+        found.append('seLinuxOptions are ignored: this node sets no SELinux labels')
+    if unknown := sorted((_listed(security, 'add') | _listed(security, 'drop')) - _KNOWN):
+        found.append(f'unknown capabilities are ignored: {", ".join(unknown)}')
     strange = set(groups(security)) - {os.getegid(), *os.getgroups()}
     if strange and not can.change_user:
         names = ', '.join(map(str, sorted(strange)))

@@ -38,7 +38,6 @@ def test_a_privileged_agent_bounds_capabilities_as_engines_do(wishes, kept):
     [
         ({'privileged': True}, 'no privilege to give'),
         ({'capabilities': {'add': ['NET_ADMIN']}}, 'cannot be added: this node agent is not privileged'),
-        ({'capabilities': {'drop': ['NONE']}}, 'unknown capability "CAP_NONE"'),
     ],
 )
 def test_an_agent_without_privilege_refuses_to_pretend(wishes, words):
@@ -90,7 +89,6 @@ def test_root_is_refused_where_it_must_not_be(make_pod):
     [
         ({'seccompProfile': {'type': 'Localhost', 'localhostProfile': 'x'}}, 'no seccomp profiles'),
         ({'appArmorProfile': {'type': 'Localhost', 'localhostProfile': 'x'}}, 'no AppArmor profiles'),
-        ({'seLinuxOptions': {'level': 's0'}}, 'no SELinux labels'),
         ({'procMount': 'Unmasked'}, 'procMount Unmasked'),
         ({'readOnlyRootFilesystem': True}, 'cannot give containers a mount namespace'),
     ],
@@ -105,6 +103,20 @@ def test_a_default_profile_is_announced_as_not_enforced():
     security.check(wishes, USER)
     (text,) = security.announcements(wishes, ROOT)
     assert text.startswith('seccompProfile RuntimeDefault is not enforced')
+
+
+@pytest.mark.parametrize(
+    ('wishes', 'words'),
+    [
+        ({'seLinuxOptions': {'level': 's0'}}, 'seLinuxOptions are ignored'),
+        ({'capabilities': {'add': ['NONE'], 'drop': ['NET_RAWW']}}, 'unknown capabilities are ignored: NET_RAWW, NONE'),
+    ],
+)
+def test_what_a_kubelet_ignores_is_announced_and_stops_no_container(wishes, words):
+    security.check(wishes, USER)
+    assert (security.bounding(wishes, USER), security.bounding(wishes, ROOT)) == (None, numbers(*DEFAULT))
+    (text,) = security.announcements(wishes, ROOT)
+    assert text.startswith(words)
 
 
 def test_groups_that_cannot_be_given_are_announced():
