@@ -1,7 +1,7 @@
 """Picks the backend for a new connection or flow: round robin, or session affinity. Pure.
 
 An unknown client is placed by a hash of client and backend. So most clients keep their backend when a proxy takes over
-from a dead one or loses its table.
+from a dead one or loses its table. A client whose affinity has run out moves on to the next backend.
 """
 
 from __future__ import annotations
@@ -31,16 +31,13 @@ class Choice:
         if not count:
             return []
         if affinity_s:
-            known = self._known(client, affinity_s, now)
-            first = backends.index(known) if known in backends else _by_hash(backends, client)
+            known, seen = self._clients.get(client, (None, now))
+            expired = now - seen >= affinity_s
+            first = backends.index(known) + expired if known in backends else _by_hash(backends, client)
         else:
             first = self._turn % count
             self._turn = first + 1
         return [backends[(first + i) % count] for i in range(min(count, TRIES_MAX))]
-
-    def _known(self, client: str, affinity_s: int, now: float) -> Backend | None:
-        backend, seen = self._clients.get(client, (None, 0.0))
-        return backend if now - seen < affinity_s else None
 
     def keep(self, client: str, backend: Backend, now: float) -> None:
         """The client was sent there."""

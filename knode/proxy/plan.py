@@ -29,7 +29,8 @@ from knode.proxy.endpoints import Offered, Slices, anywhere, on_each_node
 from knode.proxy.model import LOOPBACK, MACHINE, NOTHING, POD, Address, Backend, Frontend, Health, Plan, Target, is_ipv4
 
 SERVICE_LABEL = 'kubernetes.io/service-name'
-OTHER_PROXY_LABEL = 'service.kubernetes.io/service-proxy-name'
+AVOIDED_LABELS = frozenset({'service.kubernetes.io/service-proxy-name', 'service.kubernetes.io/headless'})
+"""kube-proxy does not watch the Services and slices that have one of these."""
 ZONE_LABEL = 'topology.kubernetes.io/zone'
 RANGES_ANNOTATION = 'service.beta.kubernetes.io/load-balancer-source-ranges'
 EXTERNAL = frozenset({'NodePort', 'LoadBalancer'})
@@ -67,9 +68,13 @@ def plan(service: Obj, slices: Iterable[Obj], facts: Facts) -> Plan:
     """slices: those of the Service, in any order."""
     spec = service['spec']
     address = spec.get('clusterIP')
-    if spec.get('type') == 'ExternalName' or address in {None, '', 'None'} or OTHER_PROXY_LABEL in labels_of(service):
+    if spec.get('type') == 'ExternalName' or address in {None, '', 'None'} or not _is_watched(service):
         return NOTHING
-    return _Planner(service, Slices(slices), facts).plan()
+    return _Planner(service, Slices(filter(_is_watched, slices)), facts).plan()
+
+
+def _is_watched(obj: Obj) -> bool:
+    return AVOIDED_LABELS.isdisjoint(labels_of(obj))
 
 
 class _Planner:

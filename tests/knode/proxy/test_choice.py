@@ -47,6 +47,14 @@ def test_a_client_keeps_its_backend_until_it_is_silent_too_long_or_the_backend_g
     assert first(picks.order(BACKENDS, 'c', 10, 110.0)) == first(Choice().order(BACKENDS, 'c', 10, 0.0))
 
 
+def test_a_client_whose_affinity_has_run_out_is_placed_anew():
+    picks, got = Choice(), set()
+    for now in range(0, 60, 20):
+        got.add(backend := first(picks.order(BACKENDS[:3], 'c', 15, now)))
+        picks.keep('c', backend, now)
+    assert got == {*BACKENDS[:3]}
+
+
 def test_a_proxy_that_knows_nobody_sends_each_client_where_another_one_does_and_moves_only_those_of_a_lost_backend():
     here, there = Choice(), Choice()
     before = {c: first(here.order(BACKENDS, c, 10, 0.0)) for c in CLIENTS}

@@ -82,10 +82,17 @@ def test_endpoints_that_end_serve_only_when_none_is_ready():
         {'clusterIP': ''},
         {'type': 'ExternalName', 'externalName': 'x', 'clusterIP': None},
         {'labels': {'service.kubernetes.io/service-proxy-name': 'other'}},
+        {'labels': {'service.kubernetes.io/headless': ''}},
     ],
 )
 def test_some_services_are_not_the_proxys_matter(spec):
     assert not plan(service(**spec), [piece(endpoint(2))], FACTS).targets
+
+
+@pytest.mark.parametrize('label', ['service.kubernetes.io/headless', 'service.kubernetes.io/service-proxy-name'])
+def test_a_slice_with_a_label_that_kube_proxy_avoids_gets_no_connections(label):
+    avoided = piece(endpoint(3)) | {'metadata': {'name': 's-2', 'labels': {label: ''}}}
+    assert led(plan(service(), [piece(endpoint(2)), avoided], FACTS)) == ['127.64.1.2']
 
 
 @pytest.mark.parametrize(
