@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Collection
+from decimal import Decimal
 from typing import Any, NoReturn
 
 import structlog
@@ -20,6 +21,7 @@ from kclient.informer import Informer
 from kcore import routine
 from kcore.backoff import Backoff
 from kcore.env import Env
+from kcore.meta import quantity
 from kcore.meta.gvk import LEASES, NODES
 from kcore.meta.machines import taint_of
 from kcore.meta.objects import Obj, owner_ref, status_of
@@ -28,7 +30,7 @@ from kcore.statefile import unseal, write_state
 from knode.addresses import AddressPool
 from knode.config import NodeConfig
 from knode.machine import describe
-from knode.node_status import Machine, conditions, labels, node_status, resources, transitions
+from knode.node_status import Machine, conditions, extended, labels, node_status, resources, transitions
 
 log = structlog.get_logger('knode.node')
 
@@ -177,7 +179,7 @@ class NodeKeeper:
                 'annotations': {k: v for k, v in self.annotations.items() if v is not None},
             },
             'spec': {'taints': taints} if taints else {},
-            'status': self._status([]),
+            'status': self._status({}),
         }
         try:
             self._node = await self._client.create(NODES, wanted)
@@ -208,24 +210,26 @@ class NodeKeeper:
         for reason in transitions(before.get('conditions') or (), status['conditions']):
             self._emit('Normal', reason, f'Node {self._config.name} status is now: {reason}')
 
-    def _status(self, before: list[dict[str, Any]]) -> dict[str, Any]:
+    def _status(self, before: Obj) -> dict[str, Any]:
+        """before: the status in the API. Extended resources are allocatable while its capacity has them."""
         status = node_status(self._machine, self.address, self.port) | self._details()
+        status['allocatable'] |= dict.fromkeys(extended(before.get('allocatable'))) | extended(before.get('capacity'))
         ready = '' if self._pool.cidr else 'container runtime network not ready: the node has no podCIDR yet'
         if self._closing:
             ready = SHUTTING_DOWN
-        status['conditions'] = conditions(self._pressure, ready, before, self._env.clock.wall())
+        status['conditions'] = conditions(self._pressure, ready, before.get('conditions') or [], self._env.clock.wall())
         return status
 
     async def _report(self) -> None:
         node = self._node
         if node is None:
             return
-        status = self._status(status_of(node).get('conditions') or [])
+        status = self._status(status_of(node))
         essence = _essence(status)
         now = self._env.clock.monotonic()
         # What others made of the status (a lost node's conditions become Unknown) has to be put right at once.
         agreed = _essence(status_of(node))
-        same = essence == self._sent and all(agreed.get(k) == v for k, v in essence.items())
+        same = essence == self._sent and all(_agrees(k, agreed[k], v) for k, v in essence.items())
         unannounced = self._closing and not self._reported.is_set()  # if it was not Ready, only the message changes
         if same and not unannounced and now - self._sent_at < self._config.status_period_s:
             return
@@ -314,3 +318,14 @@ def _essence(status: dict[str, Any]) -> dict[str, Any]:
         if c['type'] in {'Ready', 'MemoryPressure', 'DiskPressure', 'PIDPressure'}
     }
     return keep
+
+
+def _agrees(field: str, found: Any, wanted: Any) -> bool:
+    """Resources count by their amounts, and those of other writers do not count."""
+    if field not in {'capacity', 'allocatable'}:
+        return bool(found == wanted)
+    return all(_amount((found or {}).get(name)) == _amount(text) for name, text in wanted.items())
+
+
+def _amount(text: str | None) -> Decimal | None:
+    return None if text is None else quantity.parse(text)

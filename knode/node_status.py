@@ -77,6 +77,15 @@ def resources(machine: Machine) -> dict[str, str]:
     }
 
 
+def is_extended(name: str) -> bool:
+    """A resource that others advertise for the node."""
+    return '/' in name and 'kubernetes.io/' not in name and not name.startswith('requests.')
+
+
+def extended(listed: Mapping[str, str] | None) -> dict[str, str]:
+    return {name: amount for name, amount in (listed or {}).items() if is_extended(name)}
+
+
 def node_status(machine: Machine, address: str, port: int) -> dict[str, Any]:
     """What the machine is and where its agent serves."""
     return {

@@ -8,7 +8,7 @@ from kcore.meta import localvolumes
 from kcore.meta.objects import Obj, annotations_of, labels_of, name_of, spec_of, status_of
 from kcore.meta.simulation import PREFIX, SIMULATED, SIMULATOR, address, node_number
 from knode.fleet.config import FleetConfig
-from knode.node_status import PRESSURES, Machine, conditions, labels, node_status, simulated_machine
+from knode.node_status import PRESSURES, Machine, conditions, extended, labels, node_status, simulated_machine
 
 STATE = f'{PREFIX}state'
 UNREACHABLE = 'Unreachable'
@@ -70,7 +70,9 @@ def _status(node: Obj, config: FleetConfig, now: datetime) -> Obj:
     problem = f'the annotation {STATE} is NotReady' if state == 'NotReady' else ''
     if state not in STATES:
         problem = f'the annotation {STATE} must be one of {", ".join(STATES)}, not {state[:63]!r}'
-    return node_status(_machine(name, config), address(node_number(name), 1), 0) | {
+    status = node_status(_machine(name, config), address(node_number(name), 1), 0)
+    return status | {
+        'allocatable': status['allocatable'] | extended(status_of(node).get('capacity')),
         'conditions': conditions({state}, problem, status_of(node).get('conditions') or [], now),
         'features': {'supplementalGroupsPolicy': True},
     }

@@ -14,6 +14,7 @@ from dataclasses import dataclass
 from kcore.meta.objects import Obj, spec_of, status_of
 from kcore.meta.selectors import LabelOp, Requirement
 from kcore.meta.tolerations import tolerated
+from knode.node_status import is_extended
 from knode.pods.isolation import forbidden_sysctl
 from knode.pods.model import Verdict, containers_of
 from knode.pods.resources import amount, is_critical, qos_class, requests
@@ -71,7 +72,8 @@ def judge(pod: Obj, others: Iterable[Obj], allocatable: Mapping[str, str], node:
     hopeless = forbidden_sysctl(pod) or _system(pod) or _groups(pod, node)
     if hopeless is not None:
         return Judgement(hopeless)
-    shortages = tuple(_shortages(pod, others, allocatable))
+    advertised = status_of(node or {}).get('allocatable') or {}
+    shortages = tuple(_shortages(pod, others, {**advertised, **allocatable}))
     unfit = _selected(pod, node) or _ports(pod, others) or _tainted(pod, node)
     if is_critical(pod):
         return Judgement(unfit, () if unfit else shortages)
@@ -161,7 +163,7 @@ def _shortages(pod: Obj, others: Collection[Obj], allocatable: Mapping[str, str]
     most = int(allocatable.get(PODS, '110'))
     if len(others) + 1 > most:
         yield Shortage(PODS, 1, len(others), most)
-    mine = {n: wanted for n, wanted in requests(pod).items() if wanted and (n in allocatable or not _is_extended(n))}
+    mine = {n: wanted for n, wanted in requests(pod).items() if wanted and (n in allocatable or not is_extended(n))}
     used: dict[str, int] = {}
     for other in others if mine else ():
         for name, wanted in requests(other).items():
@@ -170,11 +172,6 @@ def _shortages(pod: Obj, others: Collection[Obj], allocatable: Mapping[str, str]
         capacity = amount(name, allocatable.get(name, '0'))
         if used.get(name, 0) + wanted > capacity:
             yield Shortage(name, wanted, used.get(name, 0), capacity)
-
-
-def _is_extended(name: str) -> bool:
-    """A resource that the cluster may know of and this node does not."""
-    return '/' in name and 'kubernetes.io/' not in name and not name.startswith('requests.')
 
 
 # --- making room

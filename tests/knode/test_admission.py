@@ -80,6 +80,9 @@ def field(name):
         ({'containers': [asks(**{'hugepages-2Mi': '2Mi'})]}, NODE, 'OutOfhugepages-2Mi',
          "Node didn't have enough resource: hugepages-2Mi, requested: 2097152, used: 0, capacity: 0"),
         ({'containers': [asks(**{'example.com/gpu': '1'})]}, NODE, None, ''),
+        ({'containers': [asks(**{'example.com/gpu': '2'})]},
+         {**NODE, 'status': {'allocatable': {'example.com/gpu': '1'}}}, 'OutOfexample.com/gpu',
+         "Node didn't have enough resource: example.com/gpu, requested: 2, used: 0, capacity: 1"),
         ({'containers': [asks(cpu='9')], **CRITICAL, **port(80)}, NODE, 'NodePorts', PORTS),
     ],
 )  # fmt: skip

@@ -19,6 +19,7 @@ from knode.node_status import PRESSURES, transitions
 from tests.support.waiting import WITHIN_S
 
 CALM = {**dict.fromkeys(PRESSURES, 'False'), 'Ready': 'True'}
+DONGLE = 'example.com/dongle'
 
 
 def listed(conditions):
@@ -122,6 +123,19 @@ async def test_an_address_that_the_node_does_not_have_leaves_its_status(cluster)
     await cluster.client.patch(NODES, name, stale, subresource='status')
     await cluster.clock.advance('15s')
     assert (await cluster.client.get(NODES, name))['status']['addresses'] == own
+
+
+@pytest.mark.kubeling
+@pytest.mark.whole
+async def test_an_extended_resource_is_allocatable_while_it_is_in_the_capacity(cluster):
+    name = (await cluster.client.list(NODES)).items[0]['metadata']['name']
+    for amount in ('4', '2', None):
+        await cluster.client.patch(NODES, name, {'status': {'capacity': {DONGLE: amount}}}, subresource='status')
+        await cluster.clock.advance('1s')
+        node = await cluster.client.get(NODES, name)
+        assert node['status']['allocatable'].get(DONGLE) == amount
+        await cluster.clock.advance('30s')
+        assert await cluster.client.get(NODES, name) == node
 
 
 def test_remembered_pod_addresses_of_an_older_release_get_a_checksum_and_damaged_ones_are_not_used(env, tmp_path):
