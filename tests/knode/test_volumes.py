@@ -107,6 +107,13 @@ def volumes(env, tmp_path, make_state):
     return made
 
 
+@pytest.mark.parametrize(('medium', 'mode'), [('', 0o2777), ('Memory', 0o3777)])
+async def test_an_empty_directory_is_sticky_if_it_is_in_memory(volumes, make_pod, medium, mode):
+    listed = [{'name': 'v', 'emptyDir': {'medium': medium}}]
+    await volumes.set_up(make_pod(volumes=listed, securityContext={'fsGroup': os.getegid()}))
+    assert volumes.path('v').stat().st_mode & 0o7777 == mode
+
+
 async def test_a_missing_object_keeps_the_old_files_and_holds_up_no_other_volume(volumes, make_pod):
     names = ('one', 'two')
     pod = make_pod(volumes=[{'name': n, 'configMap': {'name': n}} for n in names])

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import stat
 
 from kcore.meta import quantity
 from knode.errors import VolumeError
@@ -17,7 +18,9 @@ async def empty_dir(volume: Volume) -> None:
     volume.host.env.disk.mkdir(path, 0o777)
     if gid is not None:
         os.chown(path, -1, gid)
-    path.chmod(0o777 if gid is None else 0o2777)  # the umask must not narrow it: other users' containers share it
+    inherited = 0 if gid is None else stat.S_ISGID
+    sticky = stat.S_ISVTX if source.get('medium') == 'Memory' else 0  # as the root of a new tmpfs is
+    path.chmod(0o777 | inherited | sticky)  # the umask must not narrow it: other users share it
 
 
 def in_memory(state: PodState) -> dict[str, int]:
