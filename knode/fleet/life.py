@@ -105,6 +105,10 @@ class Life:
         while True:
             view = self._view(now)
             decision = decide(view)
+            if decision.restarts and self._reported != status(view, self._place()):
+                self._report(view, done=False)
+                self._wake(0.001)  # the sender takes this status before the next one replaces it
+                return
             if not sum(self._perform(action, view) for action in decision.actions):
                 break
         self._report(view, done=decision.done)
@@ -149,8 +153,11 @@ class Life:
                 return False
         return True
 
+    def _place(self) -> Place:
+        return Place(self._address, self._site.host_ip, self._start_time, {}, self._reported)
+
     def _report(self, view: View, *, done: bool) -> None:
-        now = status(view, Place(self._address, self._site.host_ip, self._start_time, {}, self._reported))
+        now = status(view, self._place())
         if self._reported is None and not done:
             self._site.statuses.resume(self.pod, now)
         elif now != self._reported or done:

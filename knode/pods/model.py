@@ -16,6 +16,8 @@ WHERE: Mapping[str, str] = {
 }  # fmt: skip
 """Kind → the spec's list that holds it."""
 
+CREATING = 'ContainerCreating'
+
 MINIMUM_GRACE_S = 1.0
 """What a container gets when a pod is deleted with grace 0 or by force."""
 SIGNAL_GRACE_S = 2.0
@@ -27,6 +29,7 @@ class Wait:
     """Why a container has not been started."""
 
     reason: str
+    """CREATING while its start is under way."""
     message: str = ''
     retry_at: float = 0.0
     """Wall seconds."""
@@ -177,6 +180,11 @@ Action = OpenSandbox | CloseSandbox | Start | Stop | Resize
 class Decision:
     actions: tuple[Action, ...] = ()
     wake_at: float | None = None
-    """Wall seconds at which time alone changes the decision."""
+    """Wall seconds at which time alone changes the decision or the status."""
     done: bool = False
     """The pod had to end and nothing of it runs any more."""
+
+    @property
+    def restarts(self) -> bool:
+        """Then the exit is reported first, which the next attempt would hide."""
+        return any(isinstance(action, Start) and action.attempt for action in self.actions)

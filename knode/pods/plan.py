@@ -18,6 +18,8 @@ BACKOFF_BASE_S = 10.0
 BACKOFF_CAP_S = 300.0
 BACKOFF_RESET_S = 600.0
 """A run that lasted this long is forgiven what came before it."""
+EXIT_SHOWN_S = 1.0
+"""For so long the status shows a container's exit, before it shows the back-off. A kubelet needs at least this."""
 
 
 def decide(view: View) -> Decision:
@@ -80,6 +82,11 @@ def resume_at(record: Record) -> float:
     if record.ran_s >= BACKOFF_RESET_S:
         return 0.0
     return record.finished_s + record.facts.backoff_s
+
+
+def backs_off(record: Record, now: float) -> bool:
+    """Whether the status of a finished container says CrashLoopBackOff. It does so until the next attempt."""
+    return resume_at(record) > record.finished_s and now >= record.finished_s + EXIT_SHOWN_S
 
 
 def next_backoff(record: Record | None) -> float:
@@ -146,6 +153,8 @@ def _consider(view: View, container: Obj, kind: Kind, starts: list[Action], wake
         due = max(due, wait.retry_at)
     if due > view.now:
         wakes.append(due)
+        if r is not None and view.now < r.finished_s + EXIT_SHOWN_S:
+            wakes.append(r.finished_s + EXIT_SHOWN_S)
         return
     starts.append(Start(container, kind, r.attempt + 1 if r is not None else 0, backoff_s))
 

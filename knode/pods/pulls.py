@@ -23,7 +23,7 @@ from knode.images.registry.keyring import Keyring, of_secrets
 from knode.images.store import Pull, Secrets
 from knode.pods.confinement import Confinement
 from knode.pods.host import Host
-from knode.pods.model import WHERE, Start, Wait
+from knode.pods.model import CREATING, WHERE, Start, Wait
 
 log = structlog.get_logger('knode.pulls')
 
@@ -115,7 +115,7 @@ class Pulls:
         pull = self._under_way[key] = self._host.images.pull(key[1], secrets, capabilities=capabilities)
         pull.task.add_done_callback(lambda _: self._pulled(key[0]))
         self._report_at[key] = FIRST_REPORT_S
-        return Wait('ContainerCreating', '', now + FIRST_REPORT_S)
+        return Wait(CREATING, '', now + FIRST_REPORT_S)
 
     def _follow(self, key: tuple[str, str], pull: Pull, now: float, say: Say) -> Image | Wait:
         if not pull.task.done():
@@ -145,7 +145,7 @@ class Pulls:
         if took >= self._report_at[key]:
             say('Normal', 'Pulling', text)
             self._report_at[key] *= 2
-        return Wait('ContainerCreating', text, now + self._report_at[key] - took)
+        return Wait(CREATING, text, now + self._report_at[key] - took)
 
     def _fail(self, key: tuple[str, str], error: ImageError, now: float, say: Say, *, asked: bool = True) -> Wait:
         """asked: the Pulling event has already been emitted."""

@@ -9,9 +9,9 @@ from typing import Any
 
 from kcore.meta.objects import Obj, status_of
 from kcore.meta.times import format_time
-from knode.pods.model import Kind, View, containers_of
+from knode.pods.model import CREATING, Kind, View, Wait, containers_of
 from knode.pods.phase import phase
-from knode.pods.plan import resized, restarts, resume_at
+from knode.pods.plan import backs_off, resized, restarts
 from knode.pods.resources import qos_class
 from knode.runtime.driver import NS, Record
 
@@ -145,23 +145,23 @@ def _states(
     view: View, place: Place, c: Obj, kind: Kind, *, latest: Record | None, previous: Record | None
 ) -> tuple[dict[str, Any], dict[str, Any]]:
     last = {'terminated': _terminated(place, previous)} if previous else {}
-    wait = view.waits.get(c['name'])
-    if latest is None or (wait is not None and not latest.running):
-        return _never_started(view, c, kind), {'terminated': _terminated(place, latest)} if latest else {}
+    wait = view.waits.get(c['name']) or Wait(CREATING)
+    if latest is None or (wait.reason != CREATING and not latest.running):
+        return _waiting(view, wait), {'terminated': _terminated(place, latest)} if latest else {}
     if latest.running:
         return {'running': {'startedAt': _time(latest.started_ns)}}, last
     ended = {'terminated': _terminated(place, latest)}
     ending = view.grace_s is not None or view.verdict is not None
     if ending or not restarts(view, latest, kind):
         return ended, last
-    if kind in {'main', 'sidecar', 'init'} and resume_at(latest) > view.now:
+    if backs_off(latest, view.now):
         return {'waiting': {'reason': 'CrashLoopBackOff', 'message': backoff_message(view.pod, latest)}}, ended
     if latest.reason == 'StartError':
         return {'waiting': {'reason': 'RunContainerError', 'message': latest.message}}, ended
     if why := latest.facts.post_start_error:
         return {'waiting': {'reason': 'PostStartHookError', 'message': why}}, ended
     if latest.facts.replaced:  # under the policy Never, the API takes a terminated state as final
-        return {'waiting': {'reason': 'ContainerCreating'}}, ended
+        return _waiting(view, wait), ended
     return ended, last
 
 
@@ -178,23 +178,12 @@ def _duration(seconds: float) -> str:
     return f'{whole // 60}m{whole % 60}s' if whole >= 60 else f'{whole}s'
 
 
-def _never_started(view: View, c: Obj, kind: Kind) -> dict[str, Any]:
-    wait = view.waits.get(c['name'])
-    if wait is not None:
-        waiting = {'reason': wait.reason}
-        if wait.message:
-            waiting['message'] = wait.message
-        return {'waiting': waiting}
-    before = [x for x, k in containers_of(view.spec) if k in {'init', 'sidecar'} and x is not c]
-    if (kind == 'main' and before) or (
-        kind in {'init', 'sidecar'} and before and before[0] is not c and _earlier(view, c)
-    ):
-        return {'waiting': {'reason': 'PodInitializing'}}
-    return {'waiting': {'reason': 'ContainerCreating' if kind in {'main', 'ephemeral'} else 'PodInitializing'}}
-
-
-def _earlier(view: View, c: Obj) -> bool:
-    return (view.spec.get('initContainers') or [c])[0] is not c
+def _waiting(view: View, wait: Wait) -> dict[str, Any]:
+    initializing = wait.reason == CREATING and view.spec.get('initContainers')
+    waiting = {'reason': 'PodInitializing' if initializing else wait.reason}
+    if wait.message:
+        waiting['message'] = wait.message
+    return {'waiting': waiting}
 
 
 def _terminated(place: Place, r: Record) -> dict[str, Any]:

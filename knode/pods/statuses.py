@@ -75,7 +75,7 @@ class Statuses:
         before = self._pending.get(uid)
         since = before.since if before is not None else self._env.clock.monotonic()
         self._pending[uid] = _Pending(pod, status, finished or (before is not None and before.finished), since)
-        if status.get('phase') == 'Pending' and not self._pending[uid].finished:
+        if _is_starting(status) and not self._pending[uid].finished:
             self._queue.add_after(uid, SETTLE_S)
         else:
             self._queue.add(uid)
@@ -195,6 +195,12 @@ def _unless_refused(pod: Obj) -> Iterator[None]:
         if not _is_refusal(e):
             raise
         log.error('request was refused', object=key_of(pod), err=str(e))
+
+
+def _is_starting(status: Mapping[str, Any]) -> bool:
+    """An init container that has failed is no mere step."""
+    exits = (c['state'].get('terminated') or {} for c in status.get('initContainerStatuses') or ())
+    return status.get('phase') == 'Pending' and not any(state.get('exitCode') for state in exits)
 
 
 def _is_refusal(error: ApiError) -> bool:

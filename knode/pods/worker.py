@@ -204,7 +204,9 @@ class PodWorker:
             await self._host.checkpoints.save(self.state.checkpoint)
             self.state.unsaved = False
         await self._look_after_sandbox()
-        decision = decide(self.view())
+        decision = decide(view := self.view())
+        if decision.restarts:
+            self.reporter.report(view, done=False)
         starting = any(isinstance(a, OpenSandbox | Start) for a in decision.actions)
         if starting:
             await self._confinement.read_level()

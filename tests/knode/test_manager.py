@@ -56,6 +56,24 @@ def test_a_critical_pod_waits_until_others_have_made_room(node):
     assert next(at for at, n, s in node.told if n == 'critical' and s['phase'] == 'Running') == pytest.approx(14, abs=1)
 
 
+def test_each_exit_of_a_container_is_reported_before_its_restart(node):
+    async def script():
+        node.create('p', {'run-for': '3', 'exit-code': '1'}, restartPolicy='OnFailure')
+        await asyncio.sleep(17.5)
+
+    node.run(script)
+    states = (state for _, _, status in node.told for state in status['containerStatuses'][0]['state'].values())
+    reasons = [reason for reason, _ in itertools.groupby(state.get('reason', 'Running') for state in states)]
+    assert reasons[reasons.index('Running') :] == [
+        'Running',
+        'Error',
+        'Running',
+        'Error',
+        'CrashLoopBackOff',
+        'Running',
+    ]
+
+
 def test_a_critical_pod_that_is_deleted_while_it_waits_is_not_started(node):
     async def script():
         node.create('small', {'stop-for': '4'}, containers=asks('4'))

@@ -74,7 +74,7 @@ def test_an_unready_container_is_named(make_pod, make_view, make_record):
 
 
 def test_a_crashing_container_shows_back_off_and_its_last_state(make_pod, make_view, make_record):
-    got = status(make_view(make_pod(), make_record(attempt=3, ended=2, backoff_s=40.0)), PLACE)
+    got = status(make_view(make_pod(), make_record(attempt=3, ended=2, backoff_s=40.0, age=1.0)), PLACE)
     c = got['containerStatuses'][0]
     assert c['state'] == {
         'waiting': {
@@ -84,6 +84,30 @@ def test_a_crashing_container_shows_back_off_and_its_last_state(make_pod, make_v
     }
     assert c['lastState']['terminated']['exitCode'] == 2
     assert c['restartCount'] == 3
+
+
+@pytest.mark.parametrize(
+    ('age', 'waits', 'shown'),
+    [
+        (0.5, {}, 'Error'),
+        (41.0, {}, 'CrashLoopBackOff'),
+        (41.0, {'c': Wait('ContainerCreating')}, 'CrashLoopBackOff'),
+        (41.0, {'c': Wait('ErrImagePull')}, 'ErrImagePull'),
+    ],
+)
+def test_an_exit_is_shown_first_and_then_the_back_off_until_the_next_start(
+    make_pod, make_view, make_record, *, age, waits, shown
+):
+    got = status(make_view(make_pod(), make_record(attempt=3, ended=2, backoff_s=40.0, age=age), waits=waits), PLACE)
+    [state] = got['containerStatuses'][0]['state'].values()
+    assert state['reason'] == shown
+
+
+def test_a_pod_with_init_containers_is_initializing_while_its_images_are_pulled(make_pod, make_view):
+    pulling = dict.fromkeys('ic', Wait('ContainerCreating'))
+    got = status(make_view(make_pod(initContainers=[{'name': 'i', 'image': 'x'}]), waits=pulling), PLACE)
+    for c in (*got['initContainerStatuses'], *got['containerStatuses']):
+        assert c['state'] == {'waiting': {'reason': 'PodInitializing'}}
 
 
 @pytest.mark.parametrize(
@@ -101,7 +125,7 @@ def test_a_container_that_could_not_be_started_says_why_until_it_is_started_agai
     c = status(make_view(make_pod(), first), PLACE)['containerStatuses'][0]
     assert c['state'] == {'waiting': {'reason': reason, 'message': message}}
     assert c['lastState']['terminated']['exitCode'] == 128
-    second = replace(make_record(attempt=1, ended=128, backoff_s=10.0, **given), **fields)
+    second = replace(make_record(attempt=1, ended=128, backoff_s=10.0, age=1.0, **given), **fields)
     c = status(make_view(make_pod(), first, second), PLACE)['containerStatuses'][0]
     assert c['state']['waiting']['reason'] == 'CrashLoopBackOff'
     never = status(make_view(make_pod(restartPolicy='Never'), first), PLACE)
