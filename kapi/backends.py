@@ -1,19 +1,21 @@
 """How to reach a server that an object names: by URL, by Service, trusting a CA bundle.
 
 A Service is resolved to a ready address of its EndpointSlices (or Endpoints), because the API server is no pod and
-needs no virtual address; the certificate is checked against the Service's name.
+needs no virtual address; the certificate is checked against the Service's name. A pod's port that the machine does not
+serve is reached through the pod's node agent.
 """
 
 from __future__ import annotations
 
 import base64
 import random
+import socket
 import ssl
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import lru_cache
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 from urllib.parse import urlsplit
 
 from kapi.storage.cache import Cache
@@ -21,6 +23,7 @@ from kcore import http
 from kcore.env import Env
 from kcore.meta.objects import Obj, spec_of
 from kcore.meta.simulation import is_simulated_address
+from kcore.net import Network
 from kcore.trust import foreign_client
 
 CONNECTIONS_MAX = 256
@@ -36,6 +39,35 @@ _SLICES = '/registry/discovery.k8s.io/endpointslices/'
 
 class EndpointUnknown(Exception):
     """The Service is missing, has no such port, or no ready address."""
+
+
+class Endpoint(NamedTuple):
+    host: str
+    port: int
+    pod: str = ''
+    """Its name, in the namespace of the Service; empty: the endpoint is no pod."""
+
+
+def pod_name(endpoint: Obj) -> str:
+    """endpoint: of an EndpointSlice, or an address of Endpoints."""
+    reference = endpoint.get('targetRef') or {}
+    return reference.get('name', '') if reference.get('kind') == 'Pod' else ''
+
+
+def is_served(port: int) -> bool:
+    """Whether the agents of this machine may listen at a pod's port on its behalf. They have this process's user."""
+    return port >= 1024 or _may_bind(port)
+
+
+@lru_cache(1024)
+def _may_bind(port: int) -> bool:
+    with socket.socket() as sock:
+        sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        try:
+            sock.bind(('127.0.0.1', port))
+        except OSError as e:
+            return not isinstance(e, PermissionError)
+    return True
 
 
 @dataclass(frozen=True, slots=True)
@@ -88,7 +120,7 @@ class Resolver:
         self._cache = cache
         self._rng = rng
 
-    def address(self, namespace: str, name: str, port: int) -> tuple[str, int]:
+    def address(self, namespace: str, name: str, port: int) -> Endpoint:
         """A ready host and port behind the Service, chosen by chance. Raises EndpointUnknown."""
         entry = self._cache.peek(f'{_SERVICES}{namespace}/{name}')
         if entry is None:
@@ -98,13 +130,13 @@ class Resolver:
         if wanted is None:
             raise EndpointUnknown(f'no service port {port} found for service "{name}"')
         if spec.get('type') == 'ExternalName':
-            return str(spec.get('externalName')), port
-        ready = [found for found in self._ready(namespace, name, wanted) if not is_simulated_address(found[0])]
+            return Endpoint(str(spec.get('externalName')), port)
+        ready = [found for found in self._ready(namespace, name, wanted) if not is_simulated_address(found.host)]
         if not ready:
             raise EndpointUnknown(f'no endpoints available for service "{name}"')
         return self._rng.choice(ready)
 
-    def _ready(self, namespace: str, name: str, port: Obj) -> Iterator[tuple[str, int]]:
+    def _ready(self, namespace: str, name: str, port: Obj) -> Iterator[Endpoint]:
         port_name = port.get('name') or ''
         found = False
         for entry in self._cache.resource(_SLICES).select(f'{_SLICES}{namespace}/'):
@@ -115,39 +147,49 @@ class Resolver:
                 for endpoint in entry.obj.get('endpoints') or ():
                     if (endpoint.get('conditions') or {}).get('ready') is not False and number:
                         found = True
-                        yield from ((address, number) for address in endpoint.get('addresses') or ())
+                        yield from (Endpoint(a, number, pod_name(endpoint)) for a in endpoint.get('addresses') or ())
         if found:
             return
         legacy = self._cache.peek(f'{_ENDPOINTS}{namespace}/{name}')
         for subset in (legacy.obj.get('subsets') or ()) if legacy is not None else ():
             for number in (p.get('port') for p in subset.get('ports') or () if (p.get('name') or '') == port_name):
-                yield from ((a['ip'], number) for a in subset.get('addresses') or ())
+                yield from (Endpoint(a['ip'], number, pod_name(a)) for a in subset.get('addresses') or ())
 
 
 class Transport:
-    """Requests to such servers; one pool, opened at the first use."""
+    """Requests to such servers; the pools open at the first use."""
 
-    def __init__(self, cache: Cache, env: Env, client_cert: tuple[str, str] | None = None) -> None:
-        """client_cert: the files (certificate, key) that identify this server to aggregated servers."""
+    def __init__(self, cache: Cache, env: Env, pods: Network, client_cert: tuple[str, str] | None = None) -> None:
+        """
+        pods:         reaches the host `POD.NAMESPACE` through its node agent.
+        client_cert:  the files (certificate, key) that identify this server to aggregated servers.
+        """
         self._resolver = Resolver(cache, env.rng)
         self._disk = env.disk
         self._client_cert = client_cert
         self._pool = http.Pool(env, CONNECTIONS_MAX)
+        self._pods = http.Pool(replace(env, net=pods), CONNECTIONS_MAX)
         self._context = lru_cache(TLS_CONTEXTS_MAX)(_context)
 
     def url(self, backend: Backend, path: str) -> str:
         """Raises EndpointUnknown."""
+        return self._route(backend)[1] + path
+
+    def _route(self, backend: Backend) -> tuple[http.Pool, str]:
         if backend.url:
-            return backend.url + path
-        host, port = self._resolver.address(backend.namespace, backend.service, backend.port)
-        return f'https://[{host}]:{port}{path}' if ':' in host else f'https://{host}:{port}{path}'
+            return self._pool, backend.url
+        host, port, pod = self._resolver.address(backend.namespace, backend.service, backend.port)
+        if pod and not is_served(port):
+            return self._pods, f'https://{pod}.{backend.namespace}:{port}'
+        return self._pool, f'https://[{host}]:{port}' if ':' in host else f'https://{host}:{port}'
 
     def request(self, backend: Backend, method: str, path: str, **options: Any) -> Any:
         """An aiohttp request context. Raises EndpointUnknown; ssl.SSLError for a bad CA bundle."""
         if not backend.url:
             options['server_hostname'] = backend.host
             options.setdefault('headers', {})['Host'] = backend.host
-        return self._pool.request(method, self.url(backend, path), ssl=self._tls(backend), **options)
+        pool, origin = self._route(backend)
+        return pool.request(method, origin + path, ssl=self._tls(backend), **options)
 
     def _tls(self, backend: Backend) -> ssl.SSLContext:
         pair = None
@@ -157,6 +199,7 @@ class Transport:
         return self._context(backend.ca_bundle, backend.insecure, pair)
 
     async def close(self) -> None:
+        await self._pods.close()
         await self._pool.close()
 
 

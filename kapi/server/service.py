@@ -50,6 +50,7 @@ from kapi.server.kubelet import Kubelets
 from kapi.server.metrics import Metrics, StateCollector
 from kapi.server.openapi import OpenApi
 from kapi.server.pipeline import serve
+from kapi.server.podnetwork import NamedPods
 from kapi.server.respond import error_reply, finish
 from kapi.server.routes import subresources_of
 from kapi.server.schemas import Schemas
@@ -82,7 +83,10 @@ class ApiServer(Services):
         )
         self.authn = self.authentication.union
         self.tokens = self.authentication.tokens
-        self.webhooks = WebhookClient(self.cache, env)
+        self.kubelets = Kubelets(config, env)
+        pods = NamedPods(env.net, self.cache, self.kubelets)
+        self.transport = Transport(self.cache, env, pods, config.proxy_client_pair)
+        self.webhooks = WebhookClient(Transport(self.cache, env, pods))
         needs = plugins.Needs(
             self.cache, env, self.authz, self.rbac, self.tokens, self.catalog.by_kind, self.catalog.find,
             self.catalog.equivalents, lambda: env.disk.read(config.client_ca), self.webhooks,
@@ -110,9 +114,7 @@ class ApiServer(Services):
         self.audit_log = audit_log(config.audit_policy_file, config.audit_log_path, env, rotation)
         self.streams = 0
         self.faults = Faults(env.rng)
-        self.kubelets = Kubelets(config, env)
         self.figures = Figures(self.kubelets.summary, env.clock)
-        self.transport = Transport(self.cache, env, config.proxy_client_pair)
         self.custom = Registrar(self.cache, self.catalog, self.schemas, self.transport, env.new_uid)
         chosen = [name for name in addons.names() if config.addons and name not in config.disable_addons]
         self._addons = Addons(OwnWrites(self.registry, env.clock, addons.MANAGER), self.catalog, self.custom, chosen)

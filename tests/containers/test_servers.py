@@ -3,12 +3,17 @@
 from __future__ import annotations
 
 import asyncio
+import base64
 import subprocess
 
 import pytest
 
-from kcore.meta.gvk import SERVICES
-from tests.conformance.pods import WITHIN_S, condition, first, says
+from kclient.errors import ApiError
+from kcore.env import Env
+from kcore.meta.gvk import CONFIGMAPS, SECRETS, SERVICES, Resource
+from kctl.local import pki
+from tests.conformance.pods import PATIENTLY, WITHIN_S, World, condition, first, says
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.e2e
 
@@ -138,3 +143,64 @@ async def test_connections_between_pods_outlive_the_agents_also_through_a_servic
     assert pods.sh('db', patiently(f'echo quit | nc db.{pods.namespace} 80')) == '+OK', (
         'a pod reaches itself by its Service'
     )
+
+
+VALIDATING = Resource(
+    'admissionregistration.k8s.io',
+    'v1',
+    'validatingwebhookconfigurations',
+    'ValidatingWebhookConfiguration',
+    namespaced=False,
+)
+WEBHOOK = """
+import http.server, json, socketserver, ssl
+class Handler(http.server.BaseHTTPRequestHandler):
+    def do_POST(self):
+        review = json.loads(self.rfile.read(int(self.headers['Content-Length'])))
+        review['response'] = {'uid': review['request']['uid'], 'allowed': False, 'status': {'message': 'not today'}}
+        self.do_GET(json.dumps(review))
+    def do_GET(self, body='here'):
+        self.wfile.write(f'HTTP/1.0 200 OK\\r\\nContent-Length: {len(body)}\\r\\n\\r\\n{body}'.encode())
+tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+tls.load_cert_chain('/tls/pair')
+server = socketserver.ThreadingTCPServer(('', 443), Handler)
+server.socket = tls.wrap_socket(server.socket, server_side=True)
+server.serve_forever()
+"""
+
+
+async def test_the_api_server_reaches_a_low_port_as_a_proxy_and_as_the_client_of_a_webhook(pods, tmp_path):
+    authority, stranger = (pki.Authority(tmp_path / name, Env.real()) for name in 'ab')
+    leaf = authority.ensure(pki.Leaf('pod', 'pod', serves=(f'w.{pods.namespace}.svc',)))
+    await pods.make(SECRETS, 'tls', stringData={'pair': ''.join(file.read_text() for file in leaf)})
+    container = probed(tcpSocket={'port': 443}) | {'volumeMounts': [{'name': 'v', 'mountPath': '/tls'}]}
+    volumes = [{'name': 'v', 'secret': {'secretName': 'tls'}}]
+    await World.create(pods, 'w', 'python3', '-c', WEBHOOK, image='python', container=container, volumes=volumes)
+    await pods.make(SERVICES, 'w', spec={'selector': {'name': 'w'}, 'ports': [{'port': 443}]})
+
+    async def proxied(plural):
+        path = f'/api/v1/namespaces/{pods.namespace}/{plural}/https:w:443/proxy/'
+        async with await pods.client.request('GET', path) as answer:
+            return await answer.text()
+
+    async def refusal():
+        try:
+            await pods.client.create(CONFIGMAPS, {'metadata': {'generateName': 'c', 'namespace': pods.namespace}})
+        except ApiError as e:
+            return str(e)
+        return ''
+
+    await pods.ready('w')
+    assert await proxied('pods') == 'here'
+    await until(lambda: proxied('services'), lambda text: text == 'here', **PATIENTLY)
+    for trusted, words in ((stranger, 'failed to verify certificate'), (authority, 'denied the request: not today')):
+        bundle = base64.b64encode(trusted.certificate_pem).decode()
+        hook = {
+            'name': 'low.example.com', 'admissionReviewVersions': ['v1'], 'sideEffects': 'None',
+            'clientConfig': {'service': {'namespace': pods.namespace, 'name': 'w'}, 'caBundle': bundle},
+            'namespaceSelector': {'matchLabels': {'kubernetes.io/metadata.name': pods.namespace}},
+            'rules': [{'apiGroups': [''], 'apiVersions': ['v1'], 'operations': ['*'], 'resources': ['configmaps']}],
+        }  # fmt: skip
+        await pods.client.create(VALIDATING, {'metadata': {'name': pods.namespace}, 'webhooks': [hook]})
+        await until(refusal, lambda text, words=words: words in text, **PATIENTLY)
+        await pods.client.delete(VALIDATING, pods.namespace)

@@ -13,8 +13,6 @@ import aiohttp
 import orjson
 
 from kapi.backends import SUCCESS, Backend, EndpointUnknown, Transport
-from kapi.storage.cache import Cache
-from kcore.env import Env
 from kcore.http import failure_text, read_all
 from kcore.meta.objects import Obj
 
@@ -31,8 +29,8 @@ class CallFailed(Exception):
 
 
 class WebhookClient:
-    def __init__(self, cache: Cache, env: Env) -> None:
-        self._transport = Transport(cache, env)
+    def __init__(self, transport: Transport) -> None:
+        self._transport = transport
 
     async def close(self) -> None:
         await self._transport.close()

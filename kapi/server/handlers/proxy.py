@@ -3,6 +3,7 @@
 The name may say scheme and port: `https:web:8443`. Credentials of the client stay here. After an upgrade to
 WebSocket or SPDY only bytes pass. Redirects and links are rewritten by `kapi/server/links.py`.
 In a namespace that enforces a Pod Security level, only pods are reached, and only through their node agents.
+Elsewhere the agents reach those ports of pods that the machine does not serve.
 Source: pkg/registry/core/{pod,service,node}/rest, apimachinery pkg/util/net SplitSchemeNamePort.
 """
 
@@ -21,6 +22,7 @@ from aiohttp import web
 from multidict import CIMultiDict
 from yarl import URL
 
+from kapi.backends import is_served, pod_name
 from kapi.errors import BadRequest, InternalError, Unavailable
 from kapi.registry.kind import Kind
 from kapi.server import browsers, tunnel
@@ -102,7 +104,9 @@ async def _pod(ctx: Context, kind: Kind, named: Named) -> Target:
         if not port:
             raise BadRequest(f'pod {named.name} has no port named "{named.port}"')
     url = f'{named.scheme}://{_host(address)}:{port}'
-    return Target(url, await _network_of(ctx, pod, named.scheme) if await _is_confined(ctx) else None)
+    if is_served(int(port)) and not await _is_confined(ctx):
+        return Target(url)
+    return Target(url, await _network_of(ctx, pod, named.scheme))
 
 
 async def _service(ctx: Context, kind: Kind, named: Named) -> Target:
@@ -119,21 +123,16 @@ async def _service(ctx: Context, kind: Kind, named: Named) -> Target:
         for port in subset.get('ports') or ()
         if port.get('name', '') == ports[0].get('name', '')
         for address in subset.get('addresses') or ()
-        if not is_simulated_address(address['ip']) and (not confined or _pod_name(address))
+        if not is_simulated_address(address['ip']) and (not confined or pod_name(address))
     ]
     if not found:
         raise Unavailable(f'no endpoints available for service "{named.name}"')
     chosen, number = ctx.server.env.rng.choice(found)
     url = f'{named.scheme}://{_host(chosen["ip"])}:{number}'
-    if not confined:
+    if not confined and (is_served(number) or not pod_name(chosen)):
         return Target(url)
-    pod = await _get(ctx, 'pods', ctx.info.namespace, _pod_name(chosen))
+    pod = await _get(ctx, 'pods', ctx.info.namespace, pod_name(chosen))
     return Target(url, await _network_of(ctx, pod, named.scheme))
-
-
-def _pod_name(address: Obj) -> str:
-    reference = address.get('targetRef') or {}
-    return reference.get('name', '') if reference.get('kind') == 'Pod' else ''
 
 
 async def _node(ctx: Context, kind: Kind, named: Named) -> Target:
