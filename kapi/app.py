@@ -26,8 +26,6 @@ from kcore.tls import Identity
 
 log = structlog.get_logger('kapi')
 
-KEEPALIVE_S = 90.0
-"""Idle connections stay open this long (upstream's figure); clients close theirs earlier or try again."""
 SHUTDOWN_S = 2.0
 """How long open requests may finish at an orderly stop; watches are cut at once."""
 STORAGE_RETRY_S = 0.2
@@ -43,7 +41,7 @@ def tls_context(config: ApiConfig, env: Env) -> ssl.SSLContext:
     proxies = config.requestheader_client_ca_file
     return Identity(
         env, (config.tls_cert, config.tls_key), (config.client_ca, *((proxies,) if proxies is not None else ())),
-        client_certificates=ssl.CERT_OPTIONAL, protocols=('http/1.1',),
+        client_certificates=ssl.CERT_OPTIONAL, protocols=('h2', 'http/1.1'),
     ).server()  # fmt: skip
 
 
@@ -105,8 +103,7 @@ async def _keep_sealed(storage: EncryptedStorage) -> NoReturn:
 async def _serve(server: ApiServer, tls: ssl.SSLContext, ready: Ready) -> NoReturn:
     config = server.config
     low_level = Listener(
-        server.handle, keepalive_timeout=KEEPALIVE_S, max_line_size=HEAD_BYTES_MAX, max_field_size=HEADER_BYTES_MAX,
-        access_log=None, turns=server.fairness.turns,
+        server.handle, max_line_size=HEAD_BYTES_MAX, max_field_size=HEADER_BYTES_MAX, turns=server.fairness.turns,
     )  # fmt: skip
     runner = web.ServerRunner(low_level, access_log=None, shutdown_timeout=SHUTDOWN_S)
     await runner.setup()

@@ -1,4 +1,4 @@
-"""One HTTP connection: aiohttp's parser and requests, served one after another by a single task.
+"""One HTTP/1.1 connection: aiohttp's parser and requests, served one after another by a single task.
 
 Source of the attributes that start with an underscore: aiohttp 3.14, web_protocol.py.
 """
@@ -8,7 +8,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable
-from typing import Any
+from typing import Any, cast
 
 import structlog
 from aiohttp import EMPTY_PAYLOAD, StreamReader, web
@@ -35,7 +35,7 @@ class Connection(RequestHandler):
     And it lets a new request wait unread when its flow has had its share of the turn.
     """
 
-    __slots__ = ('_held', '_reads', '_serve', 'body', 'busy', 'flow', 'head_bytes', 'head_since')
+    __slots__ = ('_held', '_multiplex', '_reads', '_serve', 'body', 'busy', 'flow', 'head_bytes', 'head_since')
 
     def __init__(
         self,
@@ -43,11 +43,13 @@ class Connection(RequestHandler):
         serve: Serve,
         *,
         loop: asyncio.AbstractEventLoop,
+        multiplex: Callable[[asyncio.Transport], None],
         reads: Reads | None = None,
         **options: Any,
     ) -> None:
+        """`multiplex` takes the transport of a client that has chosen HTTP/2."""
         super().__init__(manager, loop=loop, **options | {'access_log': None})
-        self._serve = serve
+        self._serve, self._multiplex = serve, multiplex
         self._reads = reads
         self._held = b''
         self.flow = ''
@@ -57,6 +59,13 @@ class Connection(RequestHandler):
         """Of the last request."""
         self.head_since: float | None = loop.time()
         self.head_bytes = 0
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        tls = transport.get_extra_info('ssl_object')
+        if tls is not None and tls.selected_alpn_protocol() == 'h2':
+            self._multiplex(cast(asyncio.Transport, transport))
+        else:
+            super().connection_made(transport)
 
     def data_received(self, data: bytes) -> None:
         if not self.busy and self.body.is_eof():

@@ -15,10 +15,12 @@ from typing import Any, NoReturn, cast
 
 import structlog
 from aiohttp import web
+from aiohttp.tcp_helpers import tcp_nodelay
 from aiohttp.web_protocol import RequestHandler
 
 from kapi.flow.turns import LoopBudget
 from kapi.server.connection import Connection, Serve
+from kapi.server.http2 import Http2Connection, Shared
 from kcore import routine, tasks
 from kcore.net import Acceptor, Incoming, Network
 
@@ -28,6 +30,8 @@ CONNECTIONS_MAX = 10_000
 """One more is closed at once."""
 REQUEST_S = 30.0
 """A request whose head is not whole by then ends its connection, and so does a first one that does not come."""
+KEEPALIVE_S = 90.0
+"""Idle connections stay open this long (upstream's figure); clients close theirs earlier or try again."""
 HANDSHAKES, HANDSHAKE_S = 16, 0.1
 """So many are made at once, each a millisecond of work or two; one that takes longer waits for its client."""
 ACCEPT_RETRY_S = 0.2
@@ -47,20 +51,32 @@ class Listener(web.Server):
         turns: LoopBudget | None = None,
         connections_max: int = CONNECTIONS_MAX,
         request_s: float = REQUEST_S,
+        keepalive_timeout: float = KEEPALIVE_S,
         **options: Any,
     ) -> None:
         # Upstream takes no compressed bodies either; unpacking one would cost the loop what its sender likes.
-        super().__init__(cast(Any, handler), auto_decompress=False, **options)
+        super().__init__(cast(Any, handler), auto_decompress=False, keepalive_timeout=keepalive_timeout, **options)
         self._serve = handler
         self._reads = turns.reads if turns is not None else None
         self._connections_max, self._request_s = connections_max, request_s
+        self._http2 = Shared(handler, self._reads, keepalive_timeout, connections_max)
         self._sweeping: routine.Timer | None = None
 
     def __call__(self) -> RequestHandler:
-        return Connection(self, self._serve, loop=self._loop, reads=self._reads, **self._kwargs)
+        return Connection(
+            self, self._serve, loop=self._loop, multiplex=self._multiplex, reads=self._reads, **self._kwargs
+        )
 
     def connection_made(self, handler: RequestHandler, transport: asyncio.Transport) -> None:
         super().connection_made(handler, transport)
+        self._admit(transport)
+
+    def _multiplex(self, transport: asyncio.Transport) -> None:
+        tcp_nodelay(transport, True)
+        Http2Connection(transport, self._http2)
+        self._admit(transport)
+
+    def _admit(self, transport: asyncio.Transport) -> None:
         if self.full(-1):
             transport.abort()
             return
@@ -69,26 +85,35 @@ class Listener(web.Server):
 
     def full(self, coming: int) -> bool:
         """Whether there is no room for one more connection beside these and so many that are to be made."""
-        full = len(self._connections) + coming >= self._connections_max
+        full = len(self._connections) + len(self._http2.connections) + coming >= self._connections_max
         if full:
             log.warning('too many connections', limit=self._connections_max)
         return full
 
     def _sweep(self) -> None:
         """Close what has been under way for too long; look again while there are connections."""
-        latest = self._loop.time() - self._request_s
-        for connection in list(self._connections):
-            assert isinstance(connection, Connection)
-            if connection.head_since is not None and connection.head_since < latest:
+        now = self._loop.time()
+        for connection in (*self._connections, *self._http2.connections):
+            assert isinstance(connection, Connection | Http2Connection)
+            if connection.head_since is not None and connection.head_since < now - self._request_s:
                 connection.abort('a request did not come in time')
+        for multiplexed in list(self._http2.connections):
+            if not multiplexed.handlers and multiplexed.idle_since < now - self._http2.idle_s:
+                multiplexed.close()
         self._sweeping = None
-        if self._connections:
+        if self._connections or self._http2.connections:
             self._sweeping = routine.Timer(self._request_s / SWEEPS, self._sweep)
 
     async def shutdown(self, timeout: float | None = None) -> None:
         if self._sweeping is not None:
             self._sweeping.cancel()
-        await super().shutdown(timeout)
+        await asyncio.gather(super().shutdown(timeout), *(c.shutdown(timeout) for c in self._http2.connections))
+
+    def abort(self) -> None:
+        """End all connections at once, as the death of the process does."""
+        for transport in [c.transport for c in (*self._connections, *self._http2.connections)]:
+            if transport is not None:
+                transport.abort()
 
 
 class Door:

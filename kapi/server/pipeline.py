@@ -25,9 +25,10 @@ from kapi.registry.catalog import key_prefix
 from kapi.registry.options import text
 from kapi.server import audit, browsers, causes, negotiation, websockets
 from kapi.server.accounting import account, count_long_running
-from kapi.server.connection import Answer, Connection
+from kapi.server.connection import Answer
 from kapi.server.context import Context, Reply
 from kapi.server.dispatch import dispatch
+from kapi.server.http2 import UNKNOWN, connection_of
 from kapi.server.respond import error_reply, finish, not_found_text
 from kcore.meta.selectors import parse_field_selector
 from kcore.meta.times import parse_duration
@@ -81,7 +82,7 @@ async def fairness(ctx: Context) -> None:
         ticket = fair.classify(info, ctx.user)
         fair.turns.note_request(ticket.flow)
         ctx.answer_headers |= ticket.headers
-        if isinstance(connection := ctx.raw.protocol, Connection):
+        if connection := connection_of(ctx.raw):
             # Probes are exempt for all users, so they may begin at any time, but are not all read at once.
             connection.flow = '' if MASTERS in ctx.user.groups else ticket.flow
         if not inflight.exempt(info, ctx.user):
@@ -287,6 +288,6 @@ async def serve(ctx: Context) -> Answer:
 
 async def _refuse(ctx: Context) -> None:
     """Let other requests run before a refusal is sent, because the client may retry at once."""
-    if isinstance(ctx.raw.protocol, Connection):
-        ctx.raw.protocol.flow = ctx.raw.protocol.flow or REFUSED
+    if (connection := connection_of(ctx.raw)) and connection.flow in {'', UNKNOWN}:
+        connection.flow = REFUSED
     await ctx.server.fairness.turns.refusals.turn()

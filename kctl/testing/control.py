@@ -74,9 +74,7 @@ class Api(Machine):
                 self.ready.set()
                 await asyncio.Event().wait()
         finally:
-            for connection in listener.connections:
-                if connection.transport is not None:
-                    connection.transport.abort()
+            listener.abort()
             await cancel(*self._handlers)
             await listener.shutdown(0)
 

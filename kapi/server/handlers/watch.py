@@ -28,6 +28,7 @@ from kapi.registry.selection import Selection, select
 from kapi.server import audit, websockets
 from kapi.server.context import Context
 from kapi.server.handlers.get import namespace_of
+from kapi.server.http2 import when_left
 from kapi.server.lists import CHUNK_BYTES, SLICE_ITEMS
 from kapi.server.negotiation import PARTIAL, Form
 from kapi.server.respond import warning_headers
@@ -208,6 +209,7 @@ class _Stream:
         """Until the time is up (returns), the client leaves (ConnectionResetError) or is cut (Overflow)."""
         transport = self.ctx.raw.transport
         self.watcher.on_cut = transport.abort if transport is not None else None
+        when_left(self.ctx.raw, self.watcher.cut)
         self._arm()
         ending = self.loop.call_at(self.end, self.watcher.wake)
         try:

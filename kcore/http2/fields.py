@@ -1,0 +1,66 @@
+"""Header fields: the rules for those of a request, and the encoding of ours. Pure. Source: RFC 9113 (8), RFC 7541."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable
+from typing import NamedTuple
+
+from hpack.hpack import encode_integer
+
+from kcore.http2.frames import StreamViolation
+
+Field = tuple[bytes, bytes]
+OF_CONNECTION = frozenset({b'connection', b'keep-alive', b'proxy-connection', b'transfer-encoding', b'upgrade'})
+"""Headers that HTTP/2 forbids."""
+NO_TABLE = b'\x20'
+"""Begins our first block. With a table of size 0, the client's setting of the size does not matter."""
+_PSEUDO = frozenset({b':method', b':scheme', b':authority', b':path'})
+_NAME = re.compile(rb"[-!#$%&'*+.^_`|~0-9a-z]+").fullmatch
+_METHOD = re.compile(rb"[-!#$%&'*+.^_`|~0-9a-zA-Z]+").fullmatch
+_PATH = re.compile(rb'/[^\x00-\x20\x7f]*|\*').fullmatch
+_CONTROL = re.compile(rb'[\x00-\x08\x0a-\x1f\x7f]').search
+
+
+class Head(NamedTuple):
+    method: bytes
+    authority: bytes
+    path: bytes
+    headers: list[Field]
+    length: int | None
+
+
+def request_head(fields: Iterable[Field]) -> Head:
+    """CONNECT is not served, so a request needs a path. Raises StreamViolation."""
+    pseudo: dict[bytes, bytes] = {}
+    headers: list[Field] = []
+    length = None
+    for name, value in fields:
+        if name in _PSEUDO and not headers and name not in pseudo and not _CONTROL(value):
+            pseudo[name] = value
+            continue
+        check_field(name, value)
+        if name == b'content-length':
+            if length is not None or not value.isdigit() or len(value) > 18:
+                raise StreamViolation('the Content-Length is invalid')
+            length = int(value)
+        headers.append((name, value))
+    method, path = pseudo.get(b':method', b''), pseudo.get(b':path', b'')
+    if not (_METHOD(method) and _PATH(path) and pseudo.get(b':scheme')):
+        raise StreamViolation('the method, the scheme or the path is invalid')
+    return Head(method, pseudo.get(b':authority', b''), path, headers, length)
+
+
+def check_field(name: bytes, value: bytes) -> None:
+    """Raises StreamViolation."""
+    if not _NAME(name) or _CONTROL(value) or name in OF_CONNECTION or (name == b'te' and value != b'trailers'):
+        raise StreamViolation('a header is invalid')
+
+
+def encode(fields: Iterable[Field]) -> bytes:
+    """As plain literals. Compression would cost more CPU than the rest of a response, and save 200 bytes."""
+    return b''.join([b'\0%b%b%b%b' % (_size(name), name, _size(value), value) for name, value in fields])
+
+
+def _size(text: bytes) -> bytes | bytearray:
+    return len(text).to_bytes() if len(text) < 127 else encode_integer(len(text), 7)

@@ -1,0 +1,251 @@
+"""Streams, and the output that they share: flow control in both directions."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import deque
+from collections.abc import Callable, Iterable, Sequence
+from typing import Protocol
+
+from kcore.http2 import fields, frames
+from kcore.http2.fields import Field
+from kcore.http2.frames import DATA, FRAME_BYTES_MAX, Code, StreamViolation, frame
+
+STREAM_WINDOW = 256 * 1024
+"""Bytes of a request's body that the client may send ahead of the application."""
+FLUSH_BYTES = 64 * 1024
+"""Less than this waits for the end of the event-loop iteration, so that all streams share one write."""
+CREDIT_MAX, CREDIT_PER_S = 2_000, 500
+"""Frames that are neither a request nor its body. What the server sends earns more, for window updates and pings."""
+
+
+class Receiver(Protocol):
+    """The application's side of a stream. The methods must not raise."""
+
+    def on_data(self, data: bytes) -> None: ...
+
+    def on_end(self, trailers: Sequence[Field]) -> None:
+        """The request is whole."""
+
+    def on_lost(self) -> None:
+        """The stream was reset, or its connection has ended."""
+
+
+class Output:
+    """Writes frames. Streams that have data take turns with one frame each, while window and socket have room."""
+
+    def __init__(self, transport: asyncio.Transport, on_closed: Callable[[Stream], None]) -> None:
+        self.loop = asyncio.get_running_loop()
+        self.transport, self.on_closed = transport, on_closed
+        self.window = self.first_window = frames.FIRST_WINDOW
+        self.ready: dict[Stream, None] = {}
+        self.is_full = False
+        self.backlog = 0
+        """Bytes that were added since the socket is full."""
+        self.credit = float(CREDIT_MAX)
+        self._credited_at = self.loop.time()
+        self._parts: list[bytes] = []
+        self._size = 0
+        self._table_size = fields.NO_TABLE
+
+    def add(self, data: bytes) -> None:
+        if not self._parts:
+            self.loop.call_soon(self.flush)
+        self._parts.append(data)
+        self._size += len(data)
+        if self.is_full:
+            self.backlog += len(data)
+        if self._size >= FLUSH_BYTES:
+            self.flush()
+
+    def add_fields(self, number: int, headers: Iterable[Field], *, end: bool) -> None:
+        block, self._table_size = self._table_size + fields.encode(headers), b''
+        self.add(frames.header_frames(number, block, end=end))
+
+    def flush(self) -> None:
+        parts, self._parts, self._size = self._parts, [], 0
+        if parts and not self.transport.is_closing():
+            self.transport.write(b''.join(parts))
+
+    def pump(self) -> None:
+        while self.ready and self.window > 0 and not self.is_full:
+            stream = next(iter(self.ready))
+            del self.ready[stream]
+            stream.send_frame()
+
+    def charge(self, cost: int) -> None:
+        """Raises Violation when the client has sent too much that serves no request."""
+        now = self.loop.time()
+        self.credit = min(CREDIT_MAX, self.credit + (now - self._credited_at) * CREDIT_PER_S) - cost
+        self._credited_at = now
+        if self.credit < 0:
+            raise frames.Violation('too many frames serve no request', Code.ENHANCE_YOUR_CALM)
+
+
+class Stream:
+    """One request and its response: `begin`, any number of `send`, and `end`; or `reset`. A closed one ignores them."""
+
+    def __init__(self, output: Output, number: int, length: int | None, *, is_received: bool) -> None:
+        self.number, self.receiver = number, IGNORED
+        self.is_received = is_received
+        """Whether the request has ended."""
+        self.is_closed = self.was_reset = self._is_answered = False
+        self.unsent = 0
+        self._output = output
+        self._window = output.first_window
+        self._chunks: deque[bytes | memoryview] = deque()
+        self._trailers: Sequence[Field] | None = None
+        """Not None once the application has ended the response."""
+        self._drained: asyncio.Event | None = None
+        self._due = length
+        self._unacknowledged = 0
+        self._is_throttled = False
+
+    # — called by the application —
+
+    def begin(self, headers: Iterable[Field], *, end: bool = False) -> None:
+        """`headers` start with `:status`, and their names are in lower case."""
+        if not self.is_closed:
+            self._output.add_fields(self.number, headers, end=end)
+            if end:
+                self._finish()
+
+    def send(self, data: bytes) -> None:
+        """Never waits; `drain` bounds the memory."""
+        if data and not self.is_closed:
+            self._chunks.append(data)
+            self.unsent += len(data)
+            self._output.credit += 2
+            self._output.ready[self] = None
+            self._output.pump()
+
+    def end(self, data: bytes = b'', trailers: Sequence[Field] = ()) -> None:
+        self._trailers = trailers
+        if data or self._chunks:
+            self.send(data)
+        elif trailers:
+            self.begin(trailers, end=True)
+        elif not self.is_closed:
+            self._output.add(frame(DATA, frames.END_STREAM, self.number))
+            self._finish()
+
+    async def drain(self) -> None:
+        """Wait until all is sent. Raises ConnectionResetError."""
+        if self.unsent:
+            self._drained = self._drained or asyncio.Event()
+            await self._drained.wait()
+        if self.was_reset:
+            raise ConnectionResetError('the stream was reset')
+
+    def reset(self, code: Code = Code.INTERNAL_ERROR) -> None:
+        """After a whole response it only tells the client to send no more of its request."""
+        if not self.is_closed:
+            code = Code.NO_ERROR if self._is_answered else code
+            self._output.add(frame(frames.RST_STREAM, 0, self.number, code.to_bytes(4)))
+            self.lose()
+
+    def throttle(self, *, on: bool) -> None:
+        """While it is on, the client gets no new window for the request's body."""
+        self._is_throttled = on
+        self._acknowledge()
+
+    # — called by the connection —
+
+    def receive(self, data: bytes, size: int) -> None:
+        """`size` includes the padding. Raises StreamViolation."""
+        self._unacknowledged += size
+        if self._unacknowledged > STREAM_WINDOW:
+            raise StreamViolation('the body passes its window', Code.FLOW_CONTROL_ERROR)
+        if self._due is not None:
+            self._due -= len(data)
+            if self._due < 0:
+                raise StreamViolation('the body is longer than its Content-Length')
+        if data:
+            self.receiver.on_data(data)
+        self._acknowledge()
+
+    def receive_end(self, trailers: Sequence[Field] = ()) -> None:
+        """Raises StreamViolation."""
+        if self._due:
+            raise StreamViolation('the body is shorter than its Content-Length')
+        self.is_received = True
+        self.receiver.on_end(trailers)
+        if self._is_answered and not self.is_closed:
+            self._close()
+
+    def widen(self, size: int) -> None:
+        """Raises StreamViolation."""
+        self._window += size
+        if self._window > frames.WINDOW_MAX:
+            raise StreamViolation('the window is too large', Code.FLOW_CONTROL_ERROR)
+        if self._chunks:
+            self._output.ready[self] = None
+
+    def send_frame(self) -> None:
+        output, chunk = self._output, self._chunks[0]
+        size = min(len(chunk), self._window, output.window, FRAME_BYTES_MAX)
+        if size <= 0:
+            return  # `widen` brings it back
+        if size < len(chunk):
+            view = memoryview(chunk)
+            chunk, self._chunks[0] = view[:size], view[size:]
+        else:
+            self._chunks.popleft()
+        self._window -= size
+        self.unsent -= size
+        output.window -= size
+        output.credit += size >> 9
+        is_last = not self.unsent and self._trailers is not None
+        output.add(frame(DATA, frames.END_STREAM if is_last and not self._trailers else 0, self.number, chunk))
+        if self.unsent:
+            output.ready[self] = None
+            return
+        self._wake()
+        if is_last and self._trailers:
+            self.begin(self._trailers, end=True)
+        elif is_last:
+            self._finish()
+
+    def lose(self) -> None:
+        self.was_reset, self.unsent = True, 0
+        self._chunks.clear()
+        self._output.ready.pop(self, None)
+        self._wake()
+        receiver = self.receiver
+        self._close()
+        receiver.on_lost()
+
+    def _finish(self) -> None:
+        self._is_answered = True
+        if self.is_received:
+            self._close()
+
+    def _close(self) -> None:
+        self.is_closed = True
+        self.receiver = IGNORED  # no cycle is left for the garbage collector
+        self._output.on_closed(self)
+
+    def _wake(self) -> None:
+        if self._drained is not None:
+            self._drained.set()
+            self._drained = None
+
+    def _acknowledge(self) -> None:
+        is_due = self._unacknowledged >= STREAM_WINDOW // 4 and not self._is_throttled
+        if is_due and not (self.is_closed or self.is_received):
+            self._output.add(frame(frames.WINDOW_UPDATE, 0, self.number, self._unacknowledged.to_bytes(4)))
+            self._unacknowledged = 0
+
+
+class _Ignored:
+    def on_data(self, data: bytes) -> None:
+        pass
+
+    def on_end(self, trailers: Sequence[Field]) -> None:
+        pass
+
+    def on_lost(self) -> None:
+        pass
+
+
+IGNORED: Receiver = _Ignored()

@@ -1,0 +1,162 @@
+"""The API server over HTTP/2, with httpx as its client, and with raw frames for a client that misbehaves."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import ssl
+from collections.abc import AsyncIterator
+from typing import Any
+
+import httpx
+import orjson
+from aiohttp import web
+
+from kapi.app import tls_context
+from kapi.flow.turns import READS_OF_FLOW, LoopBudget
+from kapi.server.http2 import HANDLERS_MAX
+from kapi.server.listener import Listener
+from kcore.http2 import fields, frames
+from kcore.http2.frames import Code, frame
+from tests.support.waiting import until
+
+CM = '/api/v1/namespaces/default/configmaps'
+
+
+def client_tls(authority: Any) -> ssl.SSLContext:
+    tls = ssl.create_default_context(cafile=authority.directory / 'ca.crt')
+    tls.load_cert_chain(*authority.issue('user-admin-system-masters', 'admin', 'system:masters'))
+    tls.set_alpn_protocols(['h2'])
+    return tls
+
+
+class Raw:
+    def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        self._reader, self.write = reader, writer.write
+
+    def get(self, number: int, path: str = '/') -> None:
+        head = [(b':method', b'GET'), (b':scheme', b'https'), (b':path', path.encode())]
+        self.write(frames.header_frames(number, fields.encode(head), end=True))
+
+    def reset(self, number: int) -> None:
+        self.write(frame(frames.RST_STREAM, 0, number, bytes(4)))
+
+    async def next(self, kind: int) -> tuple[int, bytes]:
+        """Stream and payload of the next frame of this type."""
+        while True:
+            first, _, number = frames.HEAD.unpack(await self._reader.readexactly(9))
+            payload = await self._reader.readexactly(first >> 8)
+            if first & 0xFF == kind:
+                return number, payload
+
+
+@contextlib.asynccontextmanager
+async def raw(authority: Any, port: int, window: int = frames.FIRST_WINDOW) -> AsyncIterator[Raw]:
+    reader, writer = await asyncio.open_connection('127.0.0.1', port, ssl=client_tls(authority))
+    writer.write(frames.PREFACE + frames.settings({frames.INITIAL_WINDOW_SIZE: window}))
+    try:
+        async with asyncio.timeout(20):
+            yield Raw(reader, writer)
+    finally:
+        writer.transport.abort()
+
+
+@contextlib.asynccontextmanager
+async def listening(world: Any, answer: Any, **options: Any) -> AsyncIterator[tuple[Listener, int]]:
+    listener, tls = Listener(answer, **options), tls_context(world.config, world.server.env)
+    with contextlib.closing(await world.server.env.net.listen(listener, '127.0.0.1', 0, tls=tls)) as server:
+        yield listener, server.address[1]
+    await listener.shutdown(0)
+
+
+async def test_one_connection_serves_a_watch_and_every_kind_of_request_beside_it(world: Any, authority: Any) -> None:
+    async with (
+        httpx.AsyncClient(base_url=world.base, verify=client_tls(authority), http2=True, timeout=20) as client,
+        client.stream('GET', f'{CM}?watch=1&fieldSelector=metadata.name=big') as watch,
+    ):
+        big = {'metadata': {'name': 'big'}, 'data': {'a': 'x' * 900_000}}
+        made = await client.post(CM, json=big | {'more': 1})
+        assert (made.http_version, made.status_code, made.json()['data']) == ('HTTP/2', 201, big['data'])
+        assert made.headers['warning'] == '299 - "unknown field \\"more\\""'
+        assert orjson.loads(await anext(watch.aiter_lines()))['object'] == made.json()
+        listed = await client.get(CM)
+        assert (listed.headers['content-encoding'], listed.json()['items']) == ('gzip', [made.json()])
+        assert (await client.head('/version')).content == b''
+        assert (await client.post(CM, content=bytes(4 << 20))).status_code == 413
+        assert (await client.get('/version', headers={b'a': b'\xff'})).status_code == 400
+        assert (await client.get('/version', headers={f'h{n}': '' for n in range(129)})).status_code == 431
+        review = await client.post('/apis/authentication.k8s.io/v1/selfsubjectreviews', json={})
+        assert review.json()['status']['userInfo']['username'] == 'admin'
+        assert review.extensions['network_stream'] is watch.extensions['network_stream']
+
+
+async def test_a_watch_ends_when_it_is_reset_or_too_slow_and_its_connection_stays(
+    world: Any, api: Any, authority: Any, monkeypatch: Any
+) -> None:
+    monkeypatch.setattr('kapi.storage.watchers.WATCH_BUFFER_EVENTS_MAX', 1)
+    watchers = world.server.cache.resource('/registry/configmaps/').hub
+    async with raw(authority, int(world.base.rpartition(':')[2]), window=0) as client:
+        for number in (1, 3):
+            client.get(number, f'{CM}?watch=1')
+            await client.next(frames.HEADERS)
+        client.reset(1)
+        await until(lambda: len(watchers) == 1)
+        for name in 'abc':
+            await api.post(CM, {'metadata': {'name': name}})
+        assert await client.next(frames.RST_STREAM) == (3, Code.INTERNAL_ERROR.to_bytes(4))
+        client.get(5, '/version')
+        assert (await client.next(frames.HEADERS))[0] == 5
+
+
+async def test_handlers_are_bounded_take_turns_and_finish_at_a_shutdown(world: Any, authority: Any) -> None:
+    turns, go, began = LoopBudget(lambda: 0), asyncio.Event(), []
+
+    async def answer(request: web.BaseRequest) -> web.Response:
+        began.append(turns.backlog())
+        await go.wait()
+        return web.Response(text='late')
+
+    async with listening(world, answer, turns=turns) as (listener, port), raw(authority, port) as client:
+        for batch in (range(1, 200, 2), range(201, 400, 2)):
+            for number in batch:
+                client.get(number)
+            await until(lambda batch=batch: len(began) == batch.stop // 2)
+            for number in set(batch) - {399}:
+                client.reset(number)
+        assert (len(began), began[READS_OF_FLOW]) == (HANDLERS_MAX, True)
+        client.get(401)
+        assert await client.next(frames.RST_STREAM) == (401, Code.REFUSED_STREAM.to_bytes(4))
+        stopping = asyncio.create_task(listener.shutdown(20))
+        await client.next(frames.GOAWAY)
+        go.set()
+        assert await client.next(frames.DATA) == (399, b'late')
+        await stopping
+
+
+async def test_an_unread_response_and_then_the_idle_connection_end(world: Any, authority: Any) -> None:
+    async def answer(request: web.BaseRequest) -> web.Response:
+        return web.Response(text='unread')
+
+    async with (
+        listening(world, answer, keepalive_timeout=0.05, request_s=1.5) as (_, port),
+        raw(authority, port, window=0) as client,
+    ):
+        client.get(1)
+        assert (await client.next(frames.RST_STREAM))[0] == 1
+        assert await client.next(frames.GOAWAY) == (0, (1).to_bytes(4) + Code.NO_ERROR.to_bytes(4))
+
+
+async def test_a_full_server_gives_each_connection_an_even_share(world: Any, authority: Any) -> None:
+    async def answer(request: web.BaseRequest) -> web.StreamResponse:
+        await web.StreamResponse().prepare(request)
+        await asyncio.Event().wait()
+        raise AssertionError
+
+    async with listening(world, answer, connections_max=4) as (_, port):
+        for served in (4, 2):
+            async with raw(authority, port) as client:
+                for number in range(1, 2 * served, 2):
+                    client.get(number)
+                    assert (await client.next(frames.HEADERS))[0] == number
+                client.get(99)
+                assert await client.next(frames.RST_STREAM) == (99, Code.REFUSED_STREAM.to_bytes(4))
