@@ -112,6 +112,11 @@ def _sharing_flags(n: int) -> dict[str, str]:
     return flags
 
 
+def _programs_flag(layout: Layout) -> dict[str, str]:
+    """`allow` is the default of the components, and must not override a variable that refuses."""
+    return {'machine-programs': 'refuse'} if layout.machine_programs != 'allow' else {}
+
+
 class Plan:
     """Makes the certificates and kubeconfigs of a layout and the components' flags."""
 
@@ -308,7 +313,7 @@ class Plan:
             'history-dir': str(lay.data / name_of('api', n) / 'history'),
             'service-cidr': lay.service_cidr,
             'addons': '',
-            **self._programs_flag(),
+            **_programs_flag(lay),
             **(_sharing_flags(n) if lay.shared_api_port else {}),
         }
 
@@ -346,15 +351,11 @@ class Plan:
             'cluster-dns': lay.cluster_dns,
             'dns-listen': join((lay.node_address(n), lay.agent_port(DNS_PORT))),
             **node_flags(lay.image_sources, lay.registry_mirrors, lay.insecure_registries),
-            **self._programs_flag(),
+            **_programs_flag(lay),
             'reserved-addresses': ','.join(dict.fromkeys(map(join, self._listeners()))),
             'image-dir': str(lay.data / 'images'),
             'volume-dir': os.path.abspath(os.environ.get('KNODE_VOLUME_DIR') or lay.data / 'persistent-volumes'),
         }
-
-    def _programs_flag(self) -> dict[str, str]:
-        """`allow` is the default of the components, and must not override a variable that refuses."""
-        return {'machine-programs': 'refuse'} if self._layout.machine_programs != 'allow' else {}
 
     def _listeners(self) -> Iterator[tuple[str, int]]:
         """Where the components besides the node agents listen."""
