@@ -17,6 +17,7 @@ from kapi.memo import Memo
 from kapi.registry.kind import Kind
 from kapi.registry.options import DeleteOptions, WriteOptions, admission_options
 from kapi.storage.base import StorageError
+from kapi.storage.cache import Cache
 from kapi.storage.resource import ResourceCache
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj
@@ -109,11 +110,24 @@ class Plugin:
             return 'never'
         return 'always' if self.configuration is None else 'if configured'
 
+    def may_change(self, a: Attributes) -> bool:
+        """False if `mutate` has nothing to do for this update, which saves a copy of the object."""
+        return True
+
     async def mutate(self, a: Attributes) -> None:
         """Change `a.obj` in place. Raises Forbidden, Invalid, NotFound."""
 
     async def validate(self, a: Attributes) -> None:
         """Refuse, or do nothing; never changes `a.obj`."""
+
+
+async def look_up(cache: Cache, key: str) -> Obj | None:
+    """A stored object, also one that another API server created a moment ago."""
+    entry = cache.peek(key)
+    if entry is None:
+        await cache.fresh()
+        entry = cache.peek(key)
+    return entry.obj if entry is not None else None
 
 
 Steps = list[tuple[Plugin, ResourceCache | None]]
@@ -139,8 +153,8 @@ class Chain:
         return steps
 
     def mutates(self, a: Attributes) -> bool:
-        """Whether `mutate` would call a plugin now."""
-        return any(needed is None or needed.entries for _, needed in self._steps('mutate', a))
+        """Whether `mutate` may change the object of an update."""
+        return any((needed is None or needed.entries) and p.may_change(a) for p, needed in self._steps('mutate', a))
 
     async def mutate(self, a: Attributes) -> None:
         for plugin, needed in self._steps('mutate', a):

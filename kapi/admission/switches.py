@@ -16,6 +16,8 @@ OFF = frozenset({'AlwaysPullImages', 'DenyServiceExternalIPs', 'OwnerReferencesP
 """Plugins that judge only where --enable-admission-plugins names them, as upstream's do."""
 OWN = frozenset({'CertificateRequests', 'FaultRules', 'InProcess', 'MachinePrograms', 'RbacEscalation', 'TokenSecret'})
 """Parts of the server that upstream has outside of admission, or under other names: nobody turns them off."""
+GATED = frozenset({'ClusterTrustBundleAttest', 'PodTopologyLabels'})
+"""Upstream has these on, but they act only behind closed feature gates. The flags accept their names."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,7 +32,7 @@ class Switches:
 
     def chosen(self, plugins: Sequence[Plugin]) -> list[Plugin]:
         """Raises BadSetting: a name that is unknown, or in both lists."""
-        names = {p.name for p in plugins} - OWN
+        names = {p.name for p in plugins} - OWN | GATED
         for flag, given in (('enable', self.on), ('disable', self.off)):
             if unknown := [n for n in given if n not in names]:
                 known = ', '.join(sorted(names))

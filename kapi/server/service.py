@@ -89,7 +89,7 @@ class ApiServer(Services):
         self.webhooks = WebhookClient(Transport(self.cache, env, pods))
         needs = plugins.Needs(
             self.cache, env, self.authz, self.rbac, self.tokens, self.catalog.by_kind, self.catalog.find,
-            self.catalog.equivalents, lambda: env.disk.read(config.client_ca), self.webhooks,
+            self.catalog.equivalents, self.webhooks,
             lambda body, obj: self.schemas.conform(body, obj, 'Ignore')[0], self.schemas.node, self.catalog,
         )  # fmt: skip
         switches = Switches(

@@ -8,7 +8,12 @@ from dataclasses import dataclass
 from kapi.admission.chain import Chain
 from kapi.admission.matching import Equivalents, Selection
 from kapi.admission.plugins.always_pull_images import AlwaysPullImages
-from kapi.admission.plugins.certificates import CertificateRequests
+from kapi.admission.plugins.certificates import (
+    CertificateApproval,
+    CertificateRequests,
+    CertificateSigning,
+    CertificateSubjectRestriction,
+)
 from kapi.admission.plugins.claim_resize import ClaimResize
 from kapi.admission.plugins.default_classes import DefaultIngressClass, DefaultStorageClass
 from kapi.admission.plugins.default_toleration_seconds import DefaultTolerationSeconds
@@ -27,6 +32,7 @@ from kapi.admission.plugins.rbac_escalation import RbacEscalation
 from kapi.admission.plugins.resource_quota import ResourceQuota
 from kapi.admission.plugins.runtime_class import RuntimeClass
 from kapi.admission.plugins.service_account import ServiceAccount
+from kapi.admission.plugins.storage_protection import StorageProtection
 from kapi.admission.plugins.taint_nodes import TaintNodesByCondition
 from kapi.admission.plugins.token_secret import TokenSecret
 from kapi.admission.plugins.validating_policy import ValidatingPolicies
@@ -57,8 +63,6 @@ class Needs:
     find_resource: Callable[[str, str, str], Kind | None]
     """The kind of a group, version and plural."""
     equivalents: Equivalents
-    authority: Callable[[], bytes]
-    """The client CA (PEM), which token Secrets carry as `ca.crt`."""
     webhooks: WebhookClient
     conform: Conform
     """An object as its schema wants it, after a webhook changed it. Raises BadRequest."""
@@ -76,7 +80,7 @@ def chain(needs: Needs, switches: Switches) -> Chain:
         NamespaceLifecycle(cache),
         LimitRanger(cache),
         ServiceAccount(cache, needs.env),
-        TokenSecret(cache, needs.tokens, needs.authority),
+        TokenSecret(cache, needs.tokens),
         NodeRestriction(cache, authz),
         TaintNodesByCondition(),
         AlwaysPullImages(),
@@ -85,14 +89,18 @@ def chain(needs: Needs, switches: Switches) -> Chain:
         Priority(cache),
         DefaultTolerationSeconds(),
         DefaultStorageClass(cache),
-        DefaultIngressClass(cache),
+        StorageProtection(),
+        OwnerReferences(authz, needs.find_kind),
         ClaimResize(cache),
         RuntimeClass(cache),
+        CertificateRequests(needs.env),
+        CertificateApproval(authz),
+        CertificateSigning(authz),
+        CertificateSubjectRestriction(),
+        DefaultIngressClass(cache),
         DenyServiceExternalIPs(),
         FaultRules(cache, needs.kinds),
-        CertificateRequests(authz, needs.env),
         RbacEscalation(authz, needs.rbac),
-        OwnerReferences(authz, needs.find_kind),
         InProcess.load(switches.modules),
         MutatingPolicies(
             cache, needs.find_kind, authz, conform=needs.conform, node=needs.node, selection=selection

@@ -31,8 +31,7 @@ class CertificateRequests(Plugin):
     operations: frozenset[Operation] = frozenset({'CREATE', 'UPDATE'})
     about = frozenset({(GROUP, PLURAL)})
 
-    def __init__(self, authz: Union, env: Env) -> None:
-        self._authz = authz
+    def __init__(self, env: Env) -> None:
         self._env = env
 
     async def mutate(self, a: Attributes) -> None:
@@ -64,23 +63,25 @@ class CertificateRequests(Plugin):
             obj['status'] = {**status, 'conditions': conditions} if conditions else status
 
     async def validate(self, a: Attributes) -> None:
-        r = a.kind.resource
-        if (r.group, r.plural) != (GROUP, PLURAL) or a.obj is None:
+        if a.obj is None:
             return
-        if a.operation == 'CREATE':
-            _check_request(a.obj)
-            return
-        old, new = status_of(a.old or {}), status_of(a.obj)
-        if a.subresource == 'approval':
-            await self._need(a, 'approve')
-        elif a.subresource == 'status' and any(old.get(k) != new.get(k) for k in ('certificate', 'conditions')):
-            await self._need(a, 'sign')
-        _keep_decisions(a, old, new)
+        if a.old is not None:
+            _keep_decisions(a, status_of(a.old), status_of(a.obj))
+        elif _parsed(spec_of(a.obj).get('request') or '') is None:
+            why = 'Invalid value: "": PEM block type must be CERTIFICATE REQUEST, properly signed'
+            raise InvalidObject('CertificateSigningRequest', GROUP, a.name, [Invalid('spec.request', why)])
+
+
+class _SignerPermission(Plugin):
+    operations: frozenset[Operation] = frozenset({'UPDATE'})
+    about = frozenset({(GROUP, PLURAL)})
+
+    def __init__(self, authz: Union) -> None:
+        self._authz = authz
 
     async def _need(self, a: Attributes, verb: str) -> None:
         """On `signers` with the signer's name, or `domain/*`."""
-        assert a.obj is not None
-        signer = str(spec_of(a.obj).get('signerName') or '')
+        signer = str(spec_of(a.old or {}).get('signerName') or '')
         for name in (signer, f'{signer.partition("/")[0]}/*'):
             question = Question(a.user, verb, GROUP, '*', 'signers', '', '', name)
             if (await self._authz.decide(question)).verdict == 'allow':
@@ -89,16 +90,36 @@ class CertificateRequests(Plugin):
         raise Forbidden.on(a.kind.resource, a.name, why)
 
 
-def _check_request(obj: Obj) -> None:
-    spec, name = spec_of(obj), obj['metadata'].get('name', '')
-    request = _parsed(spec.get('request') or '')
-    if request is None:
-        why = 'Invalid value: "": PEM block type must be CERTIFICATE REQUEST, properly signed'
-        raise InvalidObject('CertificateSigningRequest', GROUP, name, [Invalid('spec.request', why)])
-    groups = [a.value for a in request.subject.get_attributes_for_oid(NameOID.ORGANIZATION_NAME)]
-    if spec.get('signerName') == API_CLIENT_SIGNER and MASTERS in groups:
-        why = f'use of {API_CLIENT_SIGNER} signer with {MASTERS} group is not allowed'
-        raise Forbidden(f'{PLURAL}.{GROUP} "{name}" is forbidden: {why}')
+class CertificateApproval(_SignerPermission):
+    name = 'CertificateApproval'
+    subresources = frozenset({'approval'})
+
+    async def validate(self, a: Attributes) -> None:
+        await self._need(a, 'approve')
+
+
+class CertificateSigning(_SignerPermission):
+    name = 'CertificateSigning'
+    subresources = frozenset({'status'})
+
+    async def validate(self, a: Attributes) -> None:
+        old, new = status_of(a.old or {}), status_of(a.obj or {})
+        if any(old.get(key) != new.get(key) for key in ('certificate', 'conditions')):
+            await self._need(a, 'sign')
+
+
+class CertificateSubjectRestriction(Plugin):
+    name = 'CertificateSubjectRestriction'
+    operations: frozenset[Operation] = frozenset({'CREATE'})
+    about = frozenset({(GROUP, PLURAL)})
+
+    async def validate(self, a: Attributes) -> None:
+        spec = spec_of(a.obj or {})
+        request = _parsed(spec.get('request') or '') if spec.get('signerName') == API_CLIENT_SIGNER else None
+        groups = request.subject.get_attributes_for_oid(NameOID.ORGANIZATION_NAME) if request else ()
+        if any(group.value == MASTERS for group in groups):
+            why = f'use of {API_CLIENT_SIGNER} signer with {MASTERS} group is not allowed'
+            raise Forbidden.on(a.kind.resource, a.name, why)
 
 
 def _parsed(text: str) -> x509.CertificateSigningRequest | None:

@@ -1,4 +1,4 @@
-"""PersistentVolumeClaimResize: only a claim of a class that allows it may ask for more (bound it must be, too).
+"""PersistentVolumeClaimResize: only a bound claim of a class that allows it may ask for more.
 
 Source: plugin/pkg/admission/storage/persistentvolume/resize/admission.go.
 """
@@ -26,6 +26,8 @@ class ClaimResize(Plugin):
     async def validate(self, a: Attributes) -> None:
         if not a.is_for('', 'persistentvolumeclaims') or a.obj is None or a.old is None or _asks(a.obj) <= _asks(a.old):
             return
+        if get_path(a.old, 'status.phase') != 'Bound':
+            raise Forbidden.on(a.kind.resource, a.name, 'Only bound persistent volume claims can be expanded')
         if _class_of(a.obj) != _class_of(a.old) or not self._growing(_class_of(a.obj)):
             raise Forbidden.on(
                 a.kind.resource, a.name, 'only dynamically provisioned pvc can be resized and the storageclass that '

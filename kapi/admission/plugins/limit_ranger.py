@@ -5,16 +5,16 @@ Source: plugin/pkg/admission/limitranger/admission.go.
 
 from __future__ import annotations
 
+import operator
 from collections.abc import Iterator
-from decimal import Decimal
 
 from kapi.admission.chain import Attributes, Operation, Plugin
 from kapi.errors import Forbidden
 from kapi.storage.cache import Cache
 from kcore.meta import quantity
-from kcore.meta.objects import Obj, spec_of
-from kcore.meta.podresources import exactly, pod_total
-from kcore.meta.quantity import QuantityError, parse
+from kcore.meta.objects import Obj, deleting, get_path, spec_of
+from kcore.meta.podresources import Side, exactly, pod_total
+from kcore.meta.quantity import parse
 
 LIMIT_RANGES = '/registry/limitranges/'
 ANNOTATION = 'kubernetes.io/limit-ranger'
@@ -25,110 +25,101 @@ class LimitRanger(Plugin):
     operations: frozenset[Operation] = frozenset({'CREATE', 'UPDATE'})
     about = frozenset({('', 'pods'), ('', 'persistentvolumeclaims')})
     subresources = frozenset({'', 'resize'})
+    keeps_defaults = True
 
     def __init__(self, cache: Cache) -> None:
         self._cache = cache
         self.configuration = cache.resource(LIMIT_RANGES)
 
-    def _limits(self, namespace: str) -> Iterator[Obj]:
-        for entry in self._cache.resource(LIMIT_RANGES).select(f'{LIMIT_RANGES}{namespace}/'):
-            yield from spec_of(entry.obj).get('limits') or ()
+    def may_change(self, a: Attributes) -> bool:
+        return bool(a.subresource)
+
+    def _ranges(self, a: Attributes) -> list[list[Obj]]:
+        """The limits of each LimitRange that applies. An update of a pod cannot change its resources."""
+        if a.old is not None and (deleting(a.old) or a.is_for('', 'pods')):
+            return []
+        entries = self._cache.resource(LIMIT_RANGES).select(f'{LIMIT_RANGES}{a.namespace}/')
+        return [spec_of(entry.obj).get('limits') or [] for entry in entries]
 
     async def mutate(self, a: Attributes) -> None:
-        if a.operation != 'CREATE' or not a.is_for('', 'pods') or a.obj is None:
-            return
-        for limit in self._limits(a.namespace):
-            if limit.get('type') == 'Container':
-                _fill(a.obj, limit)
+        if a.obj is not None and a.kind.resource.plural == 'pods':
+            for limits in self._ranges(a):
+                _fill(a.obj, [limit for limit in limits if limit.get('type') == 'Container'])
 
     async def validate(self, a: Attributes) -> None:
-        pod = a.is_for('', 'pods') and a.operation == 'CREATE'
-        if a.obj is None or not (pod or a.is_for('', 'persistentvolumeclaims') or a.is_for('', 'pods', 'resize')):
-            return
-        faults: list[str] = []
-        for limit in self._limits(a.namespace):
-            faults += _broken(limit, a.kind.resource.plural, spec_of(a.obj))
-        if faults:
-            text = faults[0] if len(faults) == 1 else f'[{", ".join(faults)}]'
-            raise Forbidden.on(a.kind.resource, a.name, text)
+        spec, check = spec_of(a.obj or {}), _of_pod if a.kind.resource.plural == 'pods' else _of_claim
+        for limits in self._ranges(a):
+            if faults := list(dict.fromkeys(fault for limit in limits for fault in check(limit, spec))):
+                raise Forbidden.on(a.kind.resource, a.name, faults[0] if len(faults) == 1 else f'[{", ".join(faults)}]')
 
 
-def _fill(pod: Obj, limit: Obj) -> None:
-    """Defaults for each container; the annotation says which, as upstream's does."""
+def _fill(pod: Obj, limits: list[Obj]) -> None:
+    """Give each container the defaults that it lacks, and list them in an annotation."""
+    defaults = {
+        side: {name: amount for limit in limits for name, amount in (limit.get(source) or {}).items()}
+        for side, source in (('requests', 'defaultRequest'), ('limits', 'default'))
+    }
     notes = []
-    for field, word in (('initContainers', 'init container'), ('containers', 'container')):
+    for field, word in (('containers', 'container'), ('initContainers', 'init container')):
         for container in pod['spec'].get(field) or ():
-            for side, source in (('requests', 'defaultRequest'), ('limits', 'default')):
-                defaults = limit.get(source) or {}
-                resources = container.setdefault('resources', {}) if defaults else container.get('resources') or {}
-                given = resources.get(side) or {}
-                missing = {k: v for k, v in defaults.items() if k not in given}
-                if side == 'requests':
-                    # A stated limit is the request where none is stated; that beats the range's default.
-                    missing = {k: v for k, v in missing.items() if k not in (resources.get('limits') or {})}
-                if missing:
-                    resources[side] = {**given, **missing}
-                    notes.append(f'{", ".join(sorted(missing))} {side[:-1]} for {word} {container.get("name", "")}')
+            resources = container['resources']
+            for side, amounts in defaults.items():
+                if missing := sorted(amounts.keys() - (resources.get(side) or {}).keys()):
+                    resources[side] = amounts | (resources.get(side) or {})
+                    notes.append(f'{", ".join(missing)} {side[:-1]} for {word} {container.get("name", "")}')
     if notes:
-        annotations = pod['metadata'].setdefault('annotations', {})
-        annotations[ANNOTATION] = f'LimitRanger plugin set: {"; ".join(notes)}'
+        pod['metadata'].setdefault('annotations', {})[ANNOTATION] = f'LimitRanger plugin set: {"; ".join(notes)}'
 
 
-def _broken(limit: Obj, plural: str, spec: Obj) -> Iterator[str]:
-    kind = limit.get('type')
-    if plural == 'persistentvolumeclaims':
-        if kind == 'PersistentVolumeClaim':
-            resources = spec.get('resources') or {}
-            requests = _amounts(resources.get('requests'))
-            yield from _bounds(limit, 'PersistentVolumeClaim', requests, requests)
+def _of_claim(limit: Obj, spec: Obj) -> Iterator[str]:
+    if limit.get('type') == 'PersistentVolumeClaim':
+        requests = {'request': get_path(spec, 'resources.requests') or {}}
+        yield from _bounds(limit, 'min', requests)
+        yield from _bounds(limit, 'max', requests)
+
+
+def _of_pod(limit: Obj, spec: Obj) -> Iterator[str]:
+    containers = [*(spec.get('containers') or ()), *(spec.get('initContainers') or ())]
+    if limit.get('type') == 'Container':
+        stated = [container.get('resources') or {} for container in containers]
+    elif limit.get('type') == 'Pod':
+        stated = [{side: _total(spec, containers, side) for side in ('requests', 'limits')}]
+    else:
         return
-    if kind == 'Container':
-        for container in [*(spec.get('initContainers') or ()), *(spec.get('containers') or ())]:
-            resources = container.get('resources') or {}
-            yield from _bounds(
-                limit, 'Container', _amounts(resources.get('requests')), _amounts(resources.get('limits'))
-            )
-    elif kind == 'Pod':
-        yield from _bounds(limit, 'Pod', pod_total(spec, 'requests', exactly), pod_total(spec, 'limits', exactly))
+    for resources in stated:
+        requests, limits = resources.get('requests') or {}, resources.get('limits') or {}
+        yield from _bounds(limit, 'min', {'request': requests, 'limit': limits})
+        yield from _bounds(limit, 'max', {'limit': limits, 'request': requests})
+        yield from _ratios(limit, requests, limits)
 
 
-def _amounts(listed: Obj | None) -> dict[str, Decimal]:
-    found = {}
-    for name, text in (listed or {}).items():
-        try:
-            found[name] = parse(text)
-        except QuantityError:
-            continue  # the kind's own rules say so
-    return found
+def _total(spec: Obj, containers: list[Obj], side: Side) -> Obj:
+    """Without overhead. Each sum has the notation of its first part."""
+    first = {k: v for c in (*reversed(containers), spec) for k, v in (get_path(c, f'resources.{side}') or {}).items()}
+    total = pod_total(spec | {'overhead': None}, side, exactly)
+    return {name: quantity.format(amount, quantity.format_of(first[name])) for name, amount in total.items()}
 
 
-def _bounds(limit: Obj, kind: str, requests: dict[str, Decimal], limits: dict[str, Decimal]) -> Iterator[str]:
-    claim = kind == 'PersistentVolumeClaim'
-    for name, text in (limit.get('min') or {}).items():
-        asked = requests.get(name)
-        if asked is None:
-            yield f'minimum {name} usage per {kind} is {text}.  No request is specified'
-        elif asked < parse(text):
-            yield f'minimum {name} usage per {kind} is {text}, but request is {_show(asked)}'
-        elif not claim and name in limits and limits[name] < parse(text):
-            yield f'minimum {name} usage per {kind} is {text}, but limit is {_show(limits[name])}'
-    for name, text in (limit.get('max') or {}).items():
-        bound = limits.get(name)
-        if bound is None:
-            yield f'maximum {name} usage per {kind} is {text}.  No limit is specified'
-        elif bound > parse(text):
-            yield f'maximum {name} usage per {kind} is {text}, but {"request" if claim else "limit"} is {_show(bound)}'
-        elif requests.get(name, Decimal(0)) > parse(text):
-            yield f'maximum {name} usage per {kind} is {text}, but request is {_show(requests[name])}'
-    for name, text in (limit.get('maxLimitRequestRatio') or {}).items():
-        asked, bound = requests.get(name, Decimal(0)), limits.get(name, Decimal(0))
-        what = f'{name} max limit to request ratio per {kind} is {text}'
+def _bounds(limit: Obj, bound: str, sides: dict[str, Obj]) -> Iterator[str]:
+    """The first of `sides` must state each bounded resource."""
+    needed, beyond = next(iter(sides)), operator.lt if bound == 'min' else operator.gt
+    for name, allowed in (limit.get(bound) or {}).items():
+        rule = f'{bound}imum {name} usage per {limit["type"]} is {allowed}'
+        if name not in sides[needed]:
+            yield f'{rule}.  No {needed} is specified'
+            continue
+        for side, amounts in sides.items():
+            if name in amounts and beyond(parse(amounts[name]), parse(allowed)):
+                yield f'{rule}, but {side} is {amounts[name]}'
+                break
+
+
+def _ratios(limit: Obj, requests: Obj, limits: Obj) -> Iterator[str]:
+    for name, allowed in (limit.get('maxLimitRequestRatio') or {}).items():
+        asked, bound = parse(requests.get(name, 0)), parse(limits.get(name, 0))
+        rule = f'{name} max limit to request ratio per {limit["type"]} is {allowed}'
         if not asked or not bound:
-            side = 'request' if not asked else 'limit'
-            yield f'{what}, but no {side} is specified or {side} is 0'
-        elif bound / asked > parse(text):
-            yield f'{what}, but provided ratio is {float(bound / asked):.6f}'
-
-
-def _show(amount: Decimal) -> str:
-    return quantity.format(amount)
+            side = 'limit' if asked else 'request'
+            yield f'{rule}, but no {side} is specified or {side} is 0'
+        elif bound / asked > parse(allowed):
+            yield f'{rule}, but provided ratio is {float(bound / asked):.6f}'

@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-from kapi.admission.chain import Attributes, Operation, Plugin
+from kapi.admission.chain import Attributes, Operation, Plugin, look_up
 from kapi.errors import Forbidden, NotFound
 from kapi.storage.cache import Cache
-from kapi.storage.entries import Entry
 from kcore.meta.gvk import NAMESPACES
-from kcore.meta.objects import status_of
+from kcore.meta.objects import deleting, status_of
 
 IMMORTAL = frozenset({'default', 'kube-system', 'kube-public'})
 
@@ -28,11 +27,10 @@ class NamespaceLifecycle(Plugin):
             return
         if not a.namespace or not a.kind.resource.namespaced:
             return
-        namespace = await self._find(a.namespace)
+        namespace = await look_up(self._cache, f'/registry/namespaces/{a.namespace}')
         if namespace is None:
             raise NotFound.of(NAMESPACES, a.namespace)
-        meta = namespace.obj['metadata']
-        if status_of(namespace.obj).get('phase') == 'Terminating' or meta.get('deletionTimestamp'):
+        if status_of(namespace).get('phase') == 'Terminating' or deleting(namespace):
             why = f'unable to create new content in namespace {a.namespace} because it is being terminated'
             cause = {
                 'reason': 'NamespaceTerminating',
@@ -40,12 +38,3 @@ class NamespaceLifecycle(Plugin):
                 'field': 'metadata.namespace',
             }
             raise Forbidden.on(a.kind.resource, a.name, why, causes=[cause])
-
-    async def _find(self, name: str) -> Entry | None:
-        key = f'/registry/namespaces/{name}'
-        found = self._cache.peek(key)
-        if found is None:
-            # Perhaps made through another API server a moment ago.
-            await self._cache.fresh()
-            found = self._cache.peek(key)
-        return found

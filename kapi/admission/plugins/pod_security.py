@@ -6,17 +6,20 @@ the templates of workloads. Source: k8s.io/pod-security-admission/admission/admi
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Iterator
+from functools import lru_cache
 from itertools import islice
 
 from kapi.admission.chain import Attributes, Operation, Plugin
-from kapi.admission.podsecurity.checks import LATEST, LEVELS, Level, Violation, version_of, violations
+from kapi.admission.podsecurity.checks import LATEST, LEVELS, Level, version_of, violations
 from kapi.admission.podsecurity.templates import TEMPLATES, template_of
 from kapi.errors import Forbidden, InvalidObject
 from kapi.registry.strategy import Invalid
 from kapi.storage.cache import Cache
 from kcore.meta.gvk import NAMESPACES
-from kcore.meta.objects import Obj, spec_of
+from kcore.meta.objects import Obj, annotations_of, labels_of, name_of, spec_of
+from kcore.meta.programs import NETWORK
 
 PREFIX = 'pod-security.kubernetes.io/'
 MODES = ('enforce', 'audit', 'warn')
@@ -36,59 +39,26 @@ class PodSecurity(Plugin):
     async def validate(self, a: Attributes) -> None:
         if a.obj is None:
             return
+        pod = a.kind.resource.plural == 'pods'
+        if a.subresource and not pod:
+            return
         if a.is_for('', 'namespaces'):
-            if not a.subresource:
-                _check_labels(a.obj, a.old)
-                a.warnings.extend(self._tightened(a.obj, a.old))
-            return
-        pod = a.is_for('', 'pods') or a.is_for('', 'pods', 'ephemeralcontainers') or a.is_for('', 'pods', 'resize')
-        r = a.kind.resource
-        if not a.namespace or not (pod or ((r.group, r.plural) in TEMPLATES and not a.subresource)):
-            return
-        if pod and a.old is not None and _same(a.obj, a.old):
+            _check_labels(a.obj, a.old)
+            a.warnings += [*_later_versions(a.obj, a.old), *self._tightened(a.obj, a.old)]
             return
         labels = self._labels(a.namespace)
-        if not any(k.startswith(PREFIX) for k in labels):
-            return
-        template = a.obj if pod else template_of(a.obj)
-        self._judge(a, labels, template, pod=pod)
-
-    def _judge(self, a: Attributes, labels: Obj, template: Obj, *, pod: bool) -> None:
-        meta, spec = template.get('metadata') or {}, spec_of(template)
-        warned = ''
-        for mode in MODES:
-            level = labels.get(f'{PREFIX}{mode}')
-            if level not in LEVELS or level == 'privileged':
-                continue
-            version = labels.get(f'{PREFIX}{mode}-version') or 'latest'
-            if mode == 'enforce' and pod:
-                a.annotations[f'{PREFIX}enforce-policy'] = f'{level}:{version}'
-            broken = violations(level, version_of(version) or LATEST, meta, spec)
-            if not broken:
-                continue
-            text = _text(level, version, broken)
-            if mode == 'enforce' and pod:
-                raise Forbidden.on(a.kind.resource, a.name, f'violates {text}')
-            if mode == 'warn':
-                warned = text
-            if mode == 'audit':
-                a.annotations[f'{PREFIX}audit-violations'] = f'would violate {text}'
-        if warned:
-            a.warnings.append(f'would violate {warned}')
+        if any(key.startswith(PREFIX) for key in labels) and not (pod and a.old and _judged(a.obj) == _judged(a.old)):
+            _judge(a, labels, a.obj if pod else template_of(a.obj), pod=pod)
 
     def _tightened(self, namespace: Obj, old: Obj | None) -> Iterator[str]:
         """Warnings about pods that are there already and that the new level to enforce would refuse."""
-        (level, version), (before, _) = _enforced(namespace), _enforced(old or {})
-        name = namespace['metadata'].get('name', '')
-        if old is None or _enforced(old) == (level, version) or LEVELS.index(level) < LEVELS.index(before):
+        (level, version), (before, version_before) = (_policy(labels_of(n or {}), 'enforce') for n in (namespace, old))
+        if old is None or (version == version_before and LEVELS.index(level) <= LEVELS.index(before)):
             return
-        faulty: dict[str, list[str]] = {}
-        prefix = f'/registry/pods/{name}/'
-        for entry in islice(self._cache.resource('/registry/pods/').select(prefix), PODS_MAX):
-            broken = violations(level, version_of(version) or LATEST, entry.obj['metadata'], spec_of(entry.obj))
-            if broken:
-                reasons = ', '.join(dict.fromkeys(v.reason for v in broken))
-                faulty.setdefault(reasons, []).append(entry.obj['metadata']['name'])
+        name, faulty = name_of(namespace), defaultdict[str, list[str]](list)
+        for entry in islice(self._cache.resource('/registry/pods/').select(f'/registry/pods/{name}/'), PODS_MAX):
+            if broken := violations(level, version_of(version) or LATEST, entry.obj['metadata'], spec_of(entry.obj)):
+                faulty[', '.join(dict.fromkeys(v.reason for v in broken))].append(name_of(entry.obj))
         if faulty:
             yield f'existing pods in namespace "{name}" violate the new PodSecurity enforce level "{level}:{version}"'
         for reasons, names in sorted(faulty.items(), key=lambda f: f[1]):
@@ -101,21 +71,49 @@ class PodSecurity(Plugin):
         return (entry.obj['metadata'].get('labels') or {}) if entry is not None else {}
 
 
-def _enforced(namespace: Obj) -> tuple[Level, str]:
-    labels = (namespace.get('metadata') or {}).get('labels') or {}
-    level = labels.get(f'{PREFIX}enforce')
-    return (level if level in LEVELS else 'privileged'), labels.get(f'{PREFIX}enforce-version') or 'latest'
+def _policy(labels: Obj, mode: str) -> tuple[Level, str]:
+    """The level and version of a mode. Without a level of its own, `warn` follows `enforce`."""
+    level, version = labels.get(f'{PREFIX}{mode}'), labels.get(f'{PREFIX}{mode}-version')
+    if mode == 'warn' and level is None:
+        level, enforced = _policy(labels, 'enforce')
+        version = version or enforced
+    return (level if level in LEVELS else 'privileged'), version or 'latest'
 
 
-def _text(level: Level, version: str, broken: list[Violation]) -> str:
-    return f'PodSecurity "{level}:{version}": {", ".join(map(str, broken))}'
+def _judge(a: Attributes, labels: Obj, template: Obj, *, pod: bool) -> None:
+    @lru_cache
+    def broken(level: Level, version: str) -> str:
+        found = violations(level, version_of(version) or LATEST, template.get('metadata') or {}, spec_of(template))
+        return f'PodSecurity "{level}:{version}": {", ".join(map(str, found))}' if found else ''
+
+    if text := broken(*_policy(labels, 'audit')):
+        a.annotations[f'{PREFIX}audit-violations'] = f'would violate {text}'
+    if pod:
+        enforced = _policy(labels, 'enforce')
+        a.annotations[f'{PREFIX}enforce-policy'] = ':'.join(enforced)
+        if text := broken(*enforced):
+            raise Forbidden.on(a.kind.resource, a.name, f'violates {text}')
+    if text := broken(*_policy(labels, 'warn')):
+        a.warnings.append(f'would violate {text}')
 
 
-def _same(new: Obj, old: Obj) -> bool:
-    """Updates that change neither the spec nor the AppArmor annotations need no new judgement."""
-    return new.get('spec') == old.get('spec') and new['metadata'].get('annotations') == old['metadata'].get(
-        'annotations'
-    )
+def _judged(pod: Obj) -> tuple[object, ...]:
+    """An update of a pod is judged again only if it changes these: the images, and the choice of the network."""
+    spec = spec_of(pod)
+    images = [
+        c.get('image') for key in ('containers', 'initContainers', 'ephemeralContainers') for c in spec.get(key) or ()
+    ]
+    return images, annotations_of(pod).get(NETWORK)
+
+
+def _later_versions(namespace: Obj, old: Obj | None) -> Iterator[str]:
+    for key in (f'{PREFIX}{mode}-version' for mode in MODES):
+        version = labels_of(namespace).get(key, '')
+        if version != labels_of(old or {}).get(key) and (version_of(version) or LATEST) > LATEST:
+            yield (
+                f'metadata.labels[{key}]: these standards need Kubernetes {version[1:]}; '
+                f'Kubernetes {LATEST[0]}.{LATEST[1]} applies its own instead'
+            )
 
 
 def _check_labels(namespace: Obj, old: Obj | None) -> None:

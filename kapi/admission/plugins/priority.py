@@ -1,20 +1,24 @@
-"""Priority: the class named by a pod becomes its number; no class means the global default, or zero."""
+"""Priority: the class named by a pod becomes its number; no class means the global default, or zero.
+
+Source: plugin/pkg/admission/priority/admission.go.
+"""
 
 from __future__ import annotations
 
-from kapi.admission.chain import Attributes, Operation, Plugin
+from kapi.admission.chain import Attributes, Operation, Plugin, look_up
 from kapi.errors import Forbidden
 from kapi.storage.cache import Cache
 from kcore.meta.gvk import PODS
-from kcore.meta.objects import Obj
+from kcore.meta.objects import Obj, name_of, spec_of
 
 PREFIX = '/registry/scheduling.k8s.io/priorityclasses/'
+_COMPUTED = {'priority': 'integer value of priority', 'preemptionPolicy': 'string value of PreemptionPolicy'}
 
 
 class Priority(Plugin):
     name = 'Priority'
-    operations: frozenset[Operation] = frozenset({'CREATE'})
-    about = frozenset({('', 'pods')})
+    operations: frozenset[Operation] = frozenset({'CREATE', 'UPDATE'})
+    about = frozenset({('', 'pods'), ('scheduling.k8s.io', 'priorityclasses')})
     subresources = frozenset({''})
     keeps_defaults = True
 
@@ -24,35 +28,48 @@ class Priority(Plugin):
         self._global: Obj | None = None
         self._changes = -1
 
-    async def mutate(self, a: Attributes) -> None:
-        if a.obj is None:
-            return
-        spec = a.obj.setdefault('spec', {})
-        name = spec.get('priorityClassName') or ''
-        found = await self._class(name) if name else self._default()
-        if found is None and name:
-            raise Forbidden.on(PODS, a.name, f'no PriorityClass with name {name} was found')
-        value = found['value'] if found else 0
-        if spec.get('priority') is not None and spec['priority'] != value:
-            why = (
-                'the integer value of priority must not be provided in pod spec; priority admission controller '
-                f'computed {value} from the given PriorityClass name'
-            )
-            raise Forbidden.on(PODS, a.name, why)
-        spec['priority'] = value
-        if found:
-            spec['priorityClassName'] = found['metadata']['name']
-        spec.setdefault('preemptionPolicy', (found or {}).get('preemptionPolicy') or 'PreemptLowerPriority')
+    def may_change(self, a: Attributes) -> bool:
+        return bool(_left_out(a))
 
-    async def _class(self, name: str) -> Obj | None:
-        entry = self._cache.peek(PREFIX + name)
-        if entry is None:
-            await self._cache.fresh()
-            entry = self._cache.peek(PREFIX + name)
-        return entry.obj if entry is not None else None
+    async def mutate(self, a: Attributes) -> None:
+        if a.obj is None or not a.is_for('', 'pods'):
+            return
+        spec = a.obj['spec']
+        if a.old is not None:
+            spec |= _left_out(a)
+            return
+        name = spec.get('priorityClassName')
+        found = await look_up(self._cache, PREFIX + name) if name else self._default()
+        if found is not None:
+            spec['priorityClassName'] = name_of(found)
+        elif name:
+            raise Forbidden.on(PODS, a.name, f'no PriorityClass with name {name} was found')
+        found = found or {}
+        _compute(a, spec, 'priority', found.get('value') or 0)
+        _compute(a, spec, 'preemptionPolicy', found.get('preemptionPolicy') or 'PreemptLowerPriority')
+
+    async def validate(self, a: Attributes) -> None:
+        if a.obj is None or not a.obj.get('globalDefault') or (a.old or {}).get('globalDefault'):
+            return  # earlier releases allowed several defaults, and each of them can still be updated
+        await self._cache.fresh()
+        if (other := self._default()) is not None:
+            why = f'PriorityClass {name_of(other)} is already marked as default. Only one default can exist'
+            raise Forbidden.on(a.kind.resource, a.name, why)
 
     def _default(self) -> Obj | None:
         if self._changes != self._classes.changes:
             found = [e.obj for e in self._classes.select(PREFIX) if e.obj.get('globalDefault')]
             self._global, self._changes = min(found, key=lambda c: c['value'], default=None), self._classes.changes
         return self._global
+
+
+def _left_out(a: Attributes) -> Obj:
+    """The computed fields that the stored pod has and its update lacks."""
+    new, old = spec_of(a.obj or {}), spec_of(a.old or {})
+    return {key: old[key] for key in _COMPUTED if key in old and key not in new}
+
+
+def _compute(a: Attributes, spec: Obj, key: str, value: object) -> None:
+    if spec.setdefault(key, value) != value:
+        why = f'priority admission controller computed {value} from the given PriorityClass name'
+        raise Forbidden.on(PODS, a.name, f'the {_COMPUTED[key]} ({spec[key]}) must not be provided in pod spec; {why}')

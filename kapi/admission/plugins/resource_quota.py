@@ -36,14 +36,16 @@ class ResourceQuota(Plugin):
         if not quotas:
             return
         resource = a.kind.storage or a.kind.resource
-        change = Change(resource, f'{key_prefix(resource)}{a.namespace}/{a.name}', _wanted(a))
+        name = resource.qualified
         for quota in sorted(quotas, key=lambda q: str(q['metadata']['name'])):
             hard = spec_of(quota).get('hard') or {}
-            if not in_scope(quota, resource.qualified, a.obj):
+            if not in_scope(quota, name, a.obj):
                 continue
-            if a.operation == 'CREATE' and a.is_for('', 'pods'):
+            counted = a.old if a.old is not None and in_scope(quota, name, a.old) else None
+            change = Change(resource, f'{key_prefix(resource)}{a.namespace}/{a.name}', _added(name, a.obj, counted))
+            if name == 'pods' and (counted is None or a.subresource):
                 _insist(a, quota['metadata']['name'], _missing(hard, spec_of(a.obj)))
-            if not any(name in hard and amount > 0 for name, amount in change.amounts.items()):
+            if not any(what in hard and amount > 0 for what, amount in change.amounts.items()):
                 continue
             key = f'{QUOTAS}{a.namespace}/{quota["metadata"]["name"]}'
             try:
@@ -54,13 +56,10 @@ class ResourceQuota(Plugin):
                 a.undo.append(partial(self._ledger.give_back, key, change.key))
 
 
-def _wanted(a: Attributes) -> Amounts:
-    """What the write adds to the namespace."""
-    resource = a.kind.storage or a.kind.resource
-    assert a.obj is not None
-    new = usage_of(resource.qualified, a.obj)
-    old = usage_of(resource.qualified, a.old) if a.old is not None else {}
-    return {name: amount - old.get(name, Decimal(0)) for name, amount in new.items()}
+def _added(resource: str, obj: Obj, counted: Obj | None) -> Amounts:
+    """What the write adds to a quota. `counted` is the stored object, if the quota's scopes select it."""
+    old = usage_of(resource, counted) if counted is not None else {}
+    return {name: amount - old.get(name, Decimal(0)) for name, amount in usage_of(resource, obj).items()}
 
 
 def _insist(a: Attributes, quota: str, lacking: dict[str, list[str]]) -> None:
@@ -72,7 +71,7 @@ def _insist(a: Attributes, quota: str, lacking: dict[str, list[str]]) -> None:
 def _missing(hard: Mapping[str, str], spec: Obj) -> dict[str, list[str]]:
     """Compute resources that the quota limits and containers do not state: resource → container names."""
     found: dict[str, list[str]] = {}
-    for name in hard:
+    for name in () if spec.get('resources') else hard:
         side, _, resource = name.rpartition('.')
         resource = resource if side else name
         if side not in {'', 'requests', 'limits'} or resource not in {'cpu', 'memory'}:

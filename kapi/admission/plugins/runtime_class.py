@@ -2,13 +2,18 @@
 
 from __future__ import annotations
 
-from kapi.admission.chain import Attributes, Operation, Plugin
+from math import inf
+
+from kapi.admission.chain import Attributes, Operation, Plugin, look_up
 from kapi.errors import Forbidden
 from kapi.storage.cache import Cache
 from kcore.meta.gvk import PODS
-from kcore.meta.objects import Obj
+from kcore.meta.objects import Obj, get_path, spec_of
+from kcore.meta.podresources import exactly
 
 CLASSES = '/registry/node.k8s.io/runtimeclasses/'
+MERGED_MAX = 200
+"""Each toleration is compared with every other one, so a longer list only loses its repetitions."""
 
 
 class RuntimeClass(Plugin):
@@ -22,44 +27,61 @@ class RuntimeClass(Plugin):
         self._cache = cache
 
     async def mutate(self, a: Attributes) -> None:
-        if a.obj is None:
+        if a.obj is None or (found := await self._class_of(a)) is None:
             return
-        spec = a.obj.setdefault('spec', {})
-        name = spec.get('runtimeClassName')
-        if not name:
-            if spec.get('overhead'):
-                raise Forbidden.on(
-                    PODS, a.name, 'pod rejected: Pod Overhead set without corresponding RuntimeClass defined Overhead'
-                )
-            return
-        found = await self._find(name)
-        if found is None:
-            raise Forbidden.on(PODS, a.name, f'pod rejected: RuntimeClass "{name}" not found')
-        self._overhead(a, spec, (found.get('overhead') or {}).get('podFixed'))
-        self._schedule(a, spec, found.get('scheduling') or {})
+        spec = a.obj['spec']
+        if fixed := get_path(found, 'overhead.podFixed'):
+            _check_overhead(a, spec.setdefault('overhead', dict(fixed)), fixed)
+        if (scheduling := found.get('scheduling')) is not None:
+            _schedule(a, spec, scheduling)
 
-    def _overhead(self, a: Attributes, spec: Obj, fixed: Obj | None) -> None:
-        if spec.get('overhead') and spec['overhead'] != (fixed or {}):
-            why = "pod rejected: Pod's Overhead doesn't match RuntimeClass's defined Overhead"
+    async def validate(self, a: Attributes) -> None:
+        overhead, fixed = spec_of(a.obj or {}).get('overhead'), (await self._class_of(a) or {}).get('overhead')
+        if fixed is not None:
+            _check_overhead(a, overhead, fixed.get('podFixed'))
+        elif overhead:
+            why = 'pod rejected: Pod Overhead set without corresponding RuntimeClass defined Overhead'
             raise Forbidden.on(PODS, a.name, why)
-        if fixed:
-            spec['overhead'] = dict(fixed)
 
-    def _schedule(self, a: Attributes, spec: Obj, scheduling: Obj) -> None:
-        selector = spec.get('nodeSelector') or {}
-        for key, value in (scheduling.get('nodeSelector') or {}).items():
-            if selector.get(key, value) != value:
-                at = f'nodeSelector[{key}]'
-                why = f'pod rejected: conflict: runtimeClass.scheduling.{at} = {value}; pod.spec.{at} = {selector[key]}'
-                raise Forbidden.on(PODS, a.name, why)
-            spec.setdefault('nodeSelector', {})[key] = value
-        for toleration in scheduling.get('tolerations') or ():
-            if toleration not in (spec.get('tolerations') or ()):
-                spec.setdefault('tolerations', []).append(dict(toleration))
+    async def _class_of(self, a: Attributes) -> Obj | None:
+        if not (name := spec_of(a.obj or {}).get('runtimeClassName')):
+            return None
+        if (found := await look_up(self._cache, CLASSES + name)) is None:
+            raise Forbidden.on(PODS, a.name, f'pod rejected: RuntimeClass "{name}" not found')
+        return found
 
-    async def _find(self, name: str) -> Obj | None:
-        entry = self._cache.peek(CLASSES + name)
-        if entry is None:
-            await self._cache.fresh()
-            entry = self._cache.peek(CLASSES + name)
-        return entry.obj if entry is not None else None
+
+def _check_overhead(a: Attributes, overhead: Obj | None, fixed: Obj | None) -> None:
+    if exactly(overhead) != exactly(fixed):
+        raise Forbidden.on(PODS, a.name, "pod rejected: Pod's Overhead doesn't match RuntimeClass's defined Overhead")
+
+
+def _schedule(a: Attributes, spec: Obj, scheduling: Obj) -> None:
+    for key, value in (scheduling.get('nodeSelector') or {}).items():
+        if (own := spec.setdefault('nodeSelector', {}).setdefault(key, value)) != value:
+            at = f'nodeSelector[{key}]'
+            raise Forbidden.on(PODS, a.name, f'conflict: runtimeClass.scheduling.{at} = {value}; pod.spec.{at} = {own}')
+    if tolerations := [*(spec.get('tolerations') or ()), *map(dict, scheduling.get('tolerations') or ())]:
+        spec['tolerations'] = _without_redundant(tolerations)
+
+
+def _without_redundant(tolerations: list[Obj]) -> list[Obj]:
+    """Without repetitions, and without those that another one covers. Source: pkg/util/tolerations."""
+    distinct = list({frozenset(t.items()): t for t in tolerations}.values())
+    if len(distinct) > MERGED_MAX:
+        return distinct
+    kept: list[Obj] = []
+    for i, toleration in enumerate(distinct):
+        if not any(_covers(other, toleration) for other in (*kept, *distinct[i + 1 :])):
+            kept.append(toleration)
+    return kept
+
+
+def _covers(wide: Obj, narrow: Obj) -> bool:
+    exists, seconds = wide.get('operator') == 'Exists', wide.get('tolerationSeconds')
+    return (
+        (wide.get('key') == narrow.get('key') or (exists and not wide.get('key')))
+        and wide.get('effect') in {None, narrow.get('effect')}
+        and (wide.get('effect') != 'NoExecute' or seconds is None or narrow.get('tolerationSeconds', inf) <= seconds)
+        and (exists or (narrow.get('operator') == 'Equal' and narrow.get('value') == wide.get('value')))
+    )

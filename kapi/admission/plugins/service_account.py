@@ -7,13 +7,16 @@ namespace; see docs/divergences.md. Source: plugin/pkg/admission/serviceaccount/
 
 from __future__ import annotations
 
-from kapi.admission.chain import Attributes, Operation, Plugin
+from collections.abc import Iterator
+
+from kapi.admission.chain import Attributes, Operation, Plugin, look_up
 from kapi.errors import Forbidden
 from kapi.registry.metadata import generated_name
 from kapi.storage.cache import Cache
 from kcore.env import Env
 from kcore.meta.gvk import PODS
-from kcore.meta.objects import Obj, spec_of
+from kcore.meta.objects import Obj, annotations_of, get_path, name_of
+from kcore.meta.podrefs import named_in
 
 DEFAULT = 'default'
 MOUNT_PATH = '/var/run/secrets/kubernetes.io/serviceaccount'
@@ -21,61 +24,56 @@ VOLUME_PREFIX = 'kube-api-access-'
 TOKEN_LIFETIME_S = 3_607
 """An hour and an odd rest, by which auditors tell tokens mounted by default (upstream's figure)."""
 MIRROR = 'kubernetes.io/config.mirror'
+ENFORCE_SECRETS = 'kubernetes.io/enforce-mountable-secrets'
 
 
 class ServiceAccount(Plugin):
     name = 'ServiceAccount'
-    operations: frozenset[Operation] = frozenset({'CREATE'})
+    operations: frozenset[Operation] = frozenset({'CREATE', 'UPDATE'})
     about = frozenset({('', 'pods')})
-    subresources = frozenset({''})
+    subresources = frozenset({'', 'ephemeralcontainers'})
     keeps_defaults = True
 
     def __init__(self, cache: Cache, env: Env) -> None:
         self._cache = cache
         self._env = env
 
+    def may_change(self, a: Attributes) -> bool:
+        return False
+
     async def mutate(self, a: Attributes) -> None:
-        if a.obj is None or _mirror(a.obj):
+        if a.obj is None or a.old is not None:
             return
-        spec = a.obj.setdefault('spec', {})
-        name = spec.get('serviceAccountName') or spec.get('serviceAccount') or DEFAULT
-        spec['serviceAccountName'] = spec['serviceAccount'] = name
-        account = await self._find(a.namespace, name)
+        spec = a.obj['spec']
+        if _mirror(a.obj):
+            _check_mirror(a, spec)
+            return
+        spec['serviceAccountName'] = spec['serviceAccount'] = spec.get('serviceAccountName') or DEFAULT
+        account = await self._account(a, spec)
+        if _wants_token(spec, account):
+            self._mount(spec)
+        if not spec.get('imagePullSecrets') and account.get('imagePullSecrets'):
+            spec['imagePullSecrets'] = [dict(s) for s in account['imagePullSecrets']]
+        _check_secrets(a, spec, account)
+
+    async def validate(self, a: Attributes) -> None:
+        if a.obj is None or (a.old is not None and not a.subresource):
+            return
+        spec = a.obj['spec']
+        if a.old is None and _mirror(a.obj):
+            _check_mirror(a, spec)
+        else:
+            _check_secrets(a, spec, await self._account(a, spec))
+
+    async def _account(self, a: Attributes, spec: Obj) -> Obj:
+        """Empty for a `default` account that does not exist yet."""
+        if not (name := spec.get('serviceAccountName')):
+            raise Forbidden.on(PODS, a.name, f'no service account specified for pod {a.namespace}/{a.name}')
+        account = await look_up(self._cache, f'/registry/serviceaccounts/{a.namespace}/{name}')
         if account is None and name != DEFAULT:
             why = f'error looking up service account {a.namespace}/{name}: serviceaccount "{name}" not found'
             raise Forbidden.on(PODS, a.name, why)
-        if _wants_token(spec, account or {}):
-            self._mount(spec)
-        if account is not None and not spec.get('imagePullSecrets') and account.get('imagePullSecrets'):
-            spec['imagePullSecrets'] = [dict(s) for s in account['imagePullSecrets']]
-
-    async def validate(self, a: Attributes) -> None:
-        if a.obj is None:
-            return
-        if _mirror(a.obj):
-            self._check_mirror(a)
-            return
-        if not a.obj['spec'].get('serviceAccountName'):
-            raise Forbidden.on(PODS, a.name, 'no service account specified for pod')
-
-    def _check_mirror(self, a: Attributes) -> None:
-        """A mirror pod's containers run without the API, so it may name nothing of it."""
-        spec = spec_of(a.obj or {})
-        if spec.get('serviceAccountName'):
-            raise Forbidden.on(PODS, a.name, 'a mirror pod may not reference service accounts')
-        if any('secret' in v for v in spec.get('volumes') or ()):
-            raise Forbidden.on(PODS, a.name, 'a mirror pod may not reference secrets')
-        projected = [s for v in spec.get('volumes') or () for s in (v.get('projected') or {}).get('sources') or ()]
-        if any('serviceAccountToken' in s for s in projected):
-            raise Forbidden.on(PODS, a.name, 'a mirror pod may not use ServiceAccountToken volume projections')
-
-    async def _find(self, namespace: str, name: str) -> Obj | None:
-        key = f'/registry/serviceaccounts/{namespace}/{name}'
-        entry = self._cache.peek(key)
-        if entry is None:
-            await self._cache.fresh()
-            entry = self._cache.peek(key)
-        return entry.obj if entry is not None else None
+        return account or {}
 
     def _mount(self, spec: Obj) -> None:
         containers = [*(spec.get('initContainers') or ()), *(spec.get('containers') or ())]
@@ -94,6 +92,49 @@ class ServiceAccount(Plugin):
 
 def _mirror(pod: Obj) -> bool:
     return MIRROR in (pod['metadata'].get('annotations') or {})
+
+
+def _check_mirror(a: Attributes, spec: Obj) -> None:
+    """A mirror pod's containers run without the API, so it may name nothing of it."""
+    if spec.get('serviceAccountName'):
+        raise Forbidden.on(PODS, a.name, 'a mirror pod may not reference service accounts')
+    if any(resource == 'secrets' and name for resource, name in named_in(spec, a.name)):
+        raise Forbidden.on(PODS, a.name, 'a mirror pod may not reference secrets')
+    projected = [s for v in spec.get('volumes') or () for s in get_path(v, 'projected.sources') or ()]
+    if any('serviceAccountToken' in s for s in projected):
+        raise Forbidden.on(PODS, a.name, 'a mirror pod may not use ServiceAccountToken volume projections')
+
+
+def _check_secrets(a: Attributes, spec: Obj, account: Obj) -> None:
+    """An account may restrict its pods to the Secrets that it lists."""
+    if annotations_of(account).get(ENFORCE_SECRETS) not in {'1', 't', 'T', 'true', 'True', 'TRUE'}:
+        return
+    why = f'is not allowed because service account {name_of(account)} does not reference that'
+    allowed = {secret.get('name') for secret in account.get('secrets') or ()}
+    for user, name in _secrets_used(spec, ephemeral=bool(a.subresource)):
+        if name not in allowed:
+            raise Forbidden.on(PODS, a.name, f'{user} secret.secretName="{name or ""}" {why} secret')
+    allowed = {secret.get('name') for secret in account.get('imagePullSecrets') or ()}
+    for i, secret in enumerate(() if a.subresource else spec.get('imagePullSecrets') or ()):
+        if (name := secret.get('name')) not in allowed:
+            raise Forbidden.on(PODS, a.name, f'imagePullSecrets[{i}].name="{name or ""}" {why} imagePullSecret')
+
+
+def _secrets_used(spec: Obj, *, ephemeral: bool) -> Iterator[tuple[str, str | None]]:
+    """A description of each use, and the name of its Secret."""
+    lists = {'ephemeralContainers': 'ephemeral '} if ephemeral else {'initContainers': 'init ', 'containers': ''}
+    for volume in () if ephemeral else spec.get('volumes') or ():
+        if 'secret' in volume:
+            yield 'volume with', volume['secret'].get('secretName')
+    for key, word in lists.items():
+        for container in spec.get(key) or ():
+            user = f'{word}container {container.get("name")} with'
+            for variable in container.get('env') or ():
+                if (ref := get_path(variable, 'valueFrom.secretKeyRef')) is not None:
+                    yield f'{user} envVar {variable.get("name")} referencing', ref.get('name')
+            for source in container.get('envFrom') or ():
+                if 'secretRef' in source:
+                    yield f'{user} envFrom referencing', source['secretRef'].get('name')
 
 
 def _wants_token(spec: Obj, account: Obj) -> bool:

@@ -1,8 +1,8 @@
 """The token controller. Source: pkg/controller/serviceaccount/tokens_controller.go.
 
-Differs: the API server puts the token in when the Secret is written (`kapi/admission/plugins/token_secret.py`), since
-only it holds the signing key. A Secret that was written before its account gets one from the TokenRequest API, bound to
-the Secret, that lasts ten years instead of for ever.
+Only the API server holds the signing key, so it adds the token to this controller's write
+(`kapi/admission/plugins/token_secret.py`). Another API server is asked for a token that is bound to the Secret and
+lasts ten years.
 """
 
 from __future__ import annotations
@@ -51,11 +51,11 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
     ca = c.client.config.ca_data or b''
     data = {'ca.crt': _encode(ca), 'namespace': _encode(namespace.encode())}
     held = secret.get('data') or {}
-    if not held.get('token'):
-        data['token'] = _encode((await _token(c, secret, account)).encode())
-    if known != uid_of(account) or any(held.get(k) != v for k, v in data.items()):
+    if known != uid_of(account) or not held.get('token') or any(held.get(k) != v for k, v in data.items()):
         mark = {'metadata': {'annotations': {ACCOUNT_UID: uid_of(account)}}}
-        await c.patch(SECRETS, secret, {'data': data, **mark})
+        secret = await c.patch(SECRETS, secret, {'data': data, **mark})
+        if not secret['data'].get('token'):
+            await c.patch(SECRETS, secret, {'data': {'token': _encode((await _token(c, secret, account)).encode())}})
     return None
 
 

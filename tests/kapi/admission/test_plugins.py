@@ -329,7 +329,7 @@ async def check_owners(world: Any, api: Any, enforced: bool) -> None:
     [
         (
             Switches(on=('Nonsense',)),
-            '--enable-admission-plugins: Nonsense is unknown; there are DefaultIngressClass, ',
+            '--enable-admission-plugins: Nonsense is unknown; there are ClusterTrustBundleAttest, ',
         ),
         (Switches(off=('RbacEscalation',)), '--disable-admission-plugins: RbacEscalation is unknown'),
         (Switches(on=('Priority',), off=('Priority',)), 'both name Priority'),

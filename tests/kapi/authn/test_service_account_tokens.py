@@ -12,7 +12,7 @@ import pytest
 
 from kapi.authn import keys
 from kclient.certificates import key_pem
-from kcore.meta.tokensecrets import INVALID_SINCE, LAST_USED, TRACKING
+from kcore.meta.tokensecrets import ACCOUNT_UID, INVALID_SINCE, LAST_USED, TRACKING
 
 CORE = '/api/v1/namespaces/default'
 ACCOUNT = f'{CORE}/serviceaccounts/app'
@@ -179,24 +179,28 @@ async def test_a_token_does_not_say_by_which_key_it_is_judged(world: Any, accoun
         assert (await whoami(world, token)).status == 401
 
 
-async def test_an_old_style_secret_gets_a_token_that_dies_with_it(world: Any, api: Any, account: Any) -> None:
+async def legacy_token(api: Any) -> str:
+    """Create the Secret `old`, and write to it what the token controller writes."""
     meta = {'name': 'old', 'annotations': {'kubernetes.io/service-account.name': 'app'}}
-    body = {'metadata': meta, 'type': 'kubernetes.io/service-account-token'}
-    made = await api.post(f'{CORE}/secrets', body)
-    assert made.status == 201, made.text
-    data = {k: base64.b64decode(v).decode() for k, v in made.json['data'].items()}
-    assert set(data) == {'token', 'namespace', 'ca.crt'}
-    assert (await whoami(world, data['token'])).json['status']['userInfo']['username'].endswith(':app')
+    made = await api.post(f'{CORE}/secrets', {'metadata': meta, 'type': 'kubernetes.io/service-account-token'})
+    assert made.status == 201
+    assert 'data' not in made.json
+    uid = (await api.get(f'{CORE}/serviceaccounts/app')).json['metadata']['uid']
+    change = {'metadata': {'annotations': {ACCOUNT_UID: uid}}, 'data': {'namespace': 'ZGVmYXVsdA=='}}
+    return base64.b64decode((await api.patch(f'{CORE}/secrets/old', change)).json['data']['token']).decode()
+
+
+async def test_an_old_style_secret_gets_a_token_that_dies_with_it(world: Any, api: Any, account: Any) -> None:
+    token = await legacy_token(api)
+    assert (await whoami(world, token)).json['status']['userInfo']['username'].endswith(':app')
     await api.delete(f'{CORE}/secrets/old')
-    assert (await whoami(world, data['token'])).status == 401
+    assert (await whoami(world, token)).status == 401
 
 
 async def test_the_day_on_which_a_secrets_token_was_used_is_noted_and_an_invalid_one_is_refused(
     world: Any, api: Any, account: Any
 ) -> None:
-    meta = {'name': 'old', 'annotations': {'kubernetes.io/service-account.name': 'app'}}
-    made = await api.post(f'{CORE}/secrets', {'metadata': meta, 'type': 'kubernetes.io/service-account-token'})
-    token = base64.b64decode(made.json['data']['token']).decode()
+    token = await legacy_token(api)
     today = f'{world.server.env.clock.wall():%Y-%m-%d}'
     since = await api.get('/api/v1/namespaces/kube-system/configmaps/' + TRACKING)
     assert since.json['data'] == {'since': today}
