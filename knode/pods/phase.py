@@ -5,7 +5,7 @@
 | one failed for good | – | Never | Failed |
 | not all done | – | any | Pending |
 | done | one was never started | any | Pending |
-| done | one runs | any | Running |
+| done | one runs, or was stopped to be replaced | any | Running |
 | done | all ended | Always | Running |
 | done | all ended with 0 | OnFailure, Never | Succeeded |
 | done | all ended, one badly | Never | Failed |
@@ -41,13 +41,14 @@ def _by_containers(view: View) -> str:
         return 'Pending'
     if not all(r is not None for r in mains):
         return 'Pending'
-    if any(r.running for r in mains if r is not None):
+    ending = view.grace_s is not None
+    if any(r.running or (r.facts.replaced and not ending) for r in mains if r is not None):
         return 'Running'
     if view.restart_policy == 'Always':
-        return 'Running' if view.grace_s is None else _ended(mains)
+        return _ended(mains) if ending else 'Running'
     if all(r.exit_code == 0 for r in mains if r is not None):
         return 'Succeeded'
-    return 'Failed' if view.restart_policy == 'Never' or view.grace_s is not None else 'Running'
+    return 'Failed' if view.restart_policy == 'Never' or ending else 'Running'
 
 
 def _ended(mains: list[Record | None]) -> str:

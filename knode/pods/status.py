@@ -9,9 +9,9 @@ from typing import Any
 
 from kcore.meta.objects import Obj, status_of
 from kcore.meta.times import format_time
-from knode.pods.model import CREATING, Kind, View, Wait, containers_of
+from knode.pods.model import CREATING, Checks, Kind, View, Wait, containers_of
 from knode.pods.phase import phase
-from knode.pods.plan import backs_off, resized, restarts
+from knode.pods.plan import EXIT_SHOWN_S, backs_off, resized, restarts
 from knode.pods.resources import qos_class
 from knode.runtime.driver import NS, Record
 
@@ -41,7 +41,7 @@ class Place:
 
 def status(view: View, place: Place) -> dict[str, Any]:
     """The whole status; conditions of other writers are kept from the pod."""
-    view = _settled(view)
+    view = _bridged(_settled(view), place.reported or {})
     old: Obj = status_of(view.pod)
     lists: dict[str, list[dict[str, Any]]] = {'init': [], 'main': [], 'ephemeral': []}
     for c, kind in containers_of(view.spec):
@@ -91,6 +91,20 @@ def _settled(view: View) -> View:
     )
 
 
+def _bridged(view: View, reported: Mapping[str, Any]) -> View:
+    """A container that was just stopped to be replaced stays as reported: a kubelet stops and starts it in one step."""
+    if view.grace_s is not None or view.verdict is not None:
+        return view
+    for shown in reported.get('containerStatuses') or ():
+        r = view.latest(shown['name'])
+        if r and r.facts.replaced and view.now < r.finished_s + EXIT_SHOWN_S and 'running' in shown['state']:
+            records = {**view.records, r.name: [*view.records[r.name][:-1], replace(r, finished_ns=0)]}
+            view = replace(
+                view, records=records, checks={**view.checks, r.id: Checks(shown['started'], shown['ready'])}
+            )
+    return view
+
+
 def _container(view: View, place: Place, c: Obj, kind: Kind) -> dict[str, Any]:
     records = view.records.get(c['name'], ())
     latest = records[-1] if records else None
@@ -105,7 +119,7 @@ def _container(view: View, place: Place, c: Obj, kind: Kind) -> dict[str, Any]:
         ready = latest is not None and bool(latest.finished_ns) and latest.exit_code == 0
     result = {
         'name': c['name'],
-        'image': c['image'],
+        'image': (latest.facts.image if latest else '') or c['image'],
         'imageID': latest.facts.image_id if latest else '',
         'containerID': f'{RUNTIME}://{latest.id}' if latest else '',
         'state': state,

@@ -269,7 +269,18 @@ def test_a_container_that_never_started_has_failed_with_its_pod_if_its_turn_had_
 
 def test_a_container_that_will_be_replaced_is_not_reported_as_terminated(make_pod, make_record, make_view):
     view = make_view(make_pod(restartPolicy='Never'), make_record(ended=0, facts={'replaced': True}))
-    assert [*status(view, PLACE)['containerStatuses'][0]['state']] == ['waiting']
+    got = status(view, PLACE)
+    assert (got['phase'], [*got['containerStatuses'][0]['state']]) == ('Running', ['waiting'])
+
+
+@pytest.mark.parametrize('ready', [True, False])
+def test_a_new_image_changes_no_status_unless_the_restart_takes_long(make_pod, make_record, make_view, ready):
+    running, changed = make_record(), make_pod(containers=[{'name': 'c', 'image': 'new'}])
+    before = status(make_view(make_pod(), running, checks={running.id: Checks(ready=ready)}), PLACE)
+    stopped, place = make_record(ended=143, facts={'replaced': True}), replace(PLACE, reported=before)
+    assert status(make_view(changed, stopped), place) == before
+    [late] = status(make_view(changed, stopped, now=stopped.finished_s + 1), place)['containerStatuses']
+    assert ([*late['state']], late['ready']) == (['waiting'], False)
 
 
 @pytest.mark.parametrize(('policy', 'shown'), [('OnFailure', 'terminated'), ('Always', 'running')])
