@@ -345,7 +345,7 @@ async def test_match_conditions_are_kept_and_bad_ones_refused(api, hook, kind):
     assert held['webhooks'][0]['matchConditions'] == one
     held['webhooks'][0]['matchConditions'] = two
     assert (await api.put(f'{path}/w', held)).json['webhooks'][0]['matchConditions'] == two
-    bad = [{'name': 'bad', 'expression': 'bad bad expression ...'}]
+    bad = [{'name': 'bad', 'expression': '... [] bad expression'}]
     refusal = await api.post(path, webhooks(f'{hook.base}/allow', rule('configmaps'), name='x', matchConditions=bad))
     assert (refusal.status, 'compilation failed' in refusal.json['message']) == (422, True)
 

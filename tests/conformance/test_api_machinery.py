@@ -6,6 +6,15 @@ import pytest
 
 conformance = pytest.mark.conformance
 MAPS = '/api/v1/namespaces/default/configmaps'
+LOCATED = {
+    'v1/namespaces', 'admissionregistration.k8s.io/v1/validatingwebhookconfigurations', 'apps/v1/deployments',
+    'apiextensions.k8s.io/v1/customresourcedefinitions', 'apiregistration.k8s.io/v1/apiservices', 'batch/v1/jobs',
+    'authentication.k8s.io/v1/tokenreviews', 'authorization.k8s.io/v1/selfsubjectaccessreviews',
+    'autoscaling/v1/horizontalpodautoscalers', 'autoscaling/v2/horizontalpodautoscalers', 'events.k8s.io/v1/events',
+    'certificates.k8s.io/v1/certificatesigningrequests', 'coordination.k8s.io/v1/leases', 'storage.k8s.io/v1/csinodes',
+    'discovery.k8s.io/v1/endpointslices', 'networking.k8s.io/v1/ingresses', 'node.k8s.io/v1/runtimeclasses',
+    'policy/v1/poddisruptionbudgets', 'scheduling.k8s.io/v1/priorityclasses',
+}  # fmt: skip
 
 
 @conformance('Watchers should observe add, update, and delete watch notifications on configmaps')
@@ -66,6 +75,7 @@ async def test_pages_have_one_version_and_no_gaps(api):
         versions.add(page['metadata']['resourceVersion'])
         token = page['metadata'].get('continue', '')
         if not token:
+            assert 'remainingItemCount' not in page['metadata']
             break
         assert page['metadata']['remainingItemCount'] == 23 - len(names)
     assert names == [f't{i:02}' for i in range(23)]
@@ -122,11 +132,14 @@ async def test_every_group_prefers_one_of_its_versions(api):
 
 @conformance('Discovery should locate the groupVersion and a resource within each APIGroup')
 async def test_every_group_version_lists_resources(api):
-    for group in (await api.get('/apis')).json['groups']:
-        for version in group['versions']:
-            found = (await api.get(f'/apis/{version["groupVersion"]}')).json
-            assert found['groupVersion'] == version['groupVersion']
-            assert found['resources']
+    versions = [v['groupVersion'] for group in (await api.get('/apis')).json['groups'] for v in group['versions']]
+    located = set()
+    for version in ('v1', *versions):
+        found = (await api.get('/api/v1' if version == 'v1' else f'/apis/{version}')).json
+        assert found['groupVersion'] == version
+        assert found['resources']
+        located |= {f'{version}/{resource["name"]}' for resource in found['resources']}
+    assert located >= LOCATED
 
 
 @conformance(
@@ -140,6 +153,11 @@ async def test_aggregated_discovery_lists_every_group(api, version):
     assert f'v={version}' in reply.headers['Content-Type']
     aggregated = {g['metadata']['name'] for g in reply.json['items']}
     assert aggregated == {g['name'] for g in (await api.get('/apis')).json['groups']}
+    groups = [*reply.json['items'], *(await api.get('/api', headers={'Accept': accept})).json['items']]
+    assert {
+        f'{g["metadata"].get("name", "")}/{v["version"]}/{r["resource"]}'.lstrip('/')
+        for g in groups for v in g['versions'] for r in v['resources']
+    } >= LOCATED  # fmt: skip
 
 
 DEPLOYMENT = (
@@ -154,8 +172,8 @@ DEPLOYMENTS = '/apis/apps/v1/namespaces/default/deployments'
 async def test_unknown_and_duplicate_fields_are_told(api):
     strict = await api.post(f'{DEPLOYMENTS}?fieldValidation=Strict', DEPLOYMENT % b'')
     assert strict.status == 400
-    assert 'unknown field "spec.unknownField"' in strict.json['message']
-    assert 'duplicate field "spec.replicas"' in strict.json['message']
+    both = 'strict decoding error: unknown field "spec.unknownField", duplicate field "spec.replicas"'
+    assert both in strict.json['message']
     warned = await api.post(f'{DEPLOYMENTS}?fieldValidation=Warn', DEPLOYMENT % b'')
     assert warned.status == 201
     assert len(warned.headers.getall('Warning')) == 2
@@ -165,7 +183,7 @@ async def test_unknown_and_duplicate_fields_are_told(api):
 async def test_unknown_metadata_fields_are_told(api):
     strict = await api.post(f'{DEPLOYMENTS}?fieldValidation=Strict', DEPLOYMENT % b',"unknownMeta":"foo"')
     assert strict.status == 400
-    assert 'unknown field "metadata.unknownMeta"' in strict.json['message']
+    assert 'strict decoding error: unknown field "metadata.unknownMeta"' in strict.json['message']
 
 
 @conformance('ConfigMap should fail to create ConfigMap with empty key')
@@ -188,7 +206,7 @@ async def test_what_is_immutable_stays(api, plural):
     path = f'/api/v1/namespaces/default/{plural}'
     await api.post(path, {'metadata': {'name': 'i'}, 'data': {'a': 'eA=='}})
     assert (await api.patch(f'{path}/i', {'immutable': True})).status == 200
-    for change in ({'immutable': None}, {'data': {'a': 'eQ=='}}):
+    for change in ({'immutable': None}, {'immutable': False}, {'data': {'a': 'eQ=='}}):
         assert (await api.patch(f'{path}/i', change)).status == 422
     assert (await api.patch(f'{path}/i', {'metadata': {'labels': {'a': 'b'}}})).status == 200
 

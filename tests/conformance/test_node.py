@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import asyncio
 import base64
-import json
 from contextlib import aclosing
 from pathlib import Path
 
@@ -17,7 +16,9 @@ import pytest
 
 from kclient.errors import Invalid
 from kcore.meta.gvk import CONFIGMAPS, NODES, PODS, SECRETS, SERVICES
-from kcore.meta.objects import Obj
+from kcore.meta.objects import Obj, get_condition
+from kcore.meta.times import parse_time
+from tests.conformance.controllers.workloads import unversioned
 from tests.conformance.pods import PATIENTLY, WITHIN_S, World, condition, ended, first, says
 from tests.conformance.scenarios import Ends, run_together, together
 from tests.e2e.conftest import LocalCluster
@@ -206,7 +207,7 @@ BLACKBOX = '[sig-node] Container Runtime blackbox test on terminated container s
             ),
         ),
         pytest.param(
-            'printf OK > /dev/termination-log', 'FallbackToLogsOnError', 'Succeeded', 'OK',
+            'printf OK > /dev/termination-log; echo DONE', 'FallbackToLogsOnError', 'Succeeded', 'OK',
             marks=[pytest.mark.needs('userns'), conformance(
                 BLACKBOX + 'from file when pod succeeds and TerminationMessagePolicy FallbackToLogsOnError is set [NodeConformance] [Conformance]'
             )],
@@ -244,7 +245,7 @@ async def test_restart_policies_lead_to_their_phases(world: World, policy: str, 
         'n=$(cat /restart-count/n 2>/dev/null || echo 0); echo $((n+1)) > /restart-count/n; '
         f'[ {policy} = Always ] && [ $n -ge 1 ] && exec sleep 1000; [ $n -ge 1 ] && exit 0; exit 1'
     )
-    volumes = [{'name': 'v', 'emptyDir': {}}]
+    volumes = [{'name': 'v', 'emptyDir': {'medium': 'Memory'}}]
     await world.create('p', 'sh', '-c', script, container=mounts, volumes=volumes, restartPolicy=policy)
     wanted = min(restarts, 1)
     pod = await world.until('p', lambda p: p['status'].get('phase') == phase and first(p)['restartCount'] >= wanted)
@@ -268,9 +269,8 @@ async def test_output_is_in_the_log(world: World) -> None:
 )
 @together
 async def test_a_failing_pod_has_a_reason_and_can_be_deleted(world: World) -> None:
-    await world.create('p', 'false', restartPolicy='Always')
-    pod = await world.until('p', lambda p: ended(p) or (first(p).get('lastState') or {}).get('terminated'))
-    last = ended(pod) or first(pod)['lastState']['terminated']
+    await world.create('p', 'false')
+    last = ended(await world.until('p', ended))
     assert (last['exitCode'], last['reason']) == (1, 'Error')
     await world.delete('p')
 
@@ -301,6 +301,20 @@ def inits(*scripts: str) -> list[Obj]:
     return [{'name': f'init{n}', 'image': 'busybox', 'command': ['sh', '-c', s]} for n, s in enumerate(scripts, 1)]
 
 
+def stays_uninitialized(pod: Obj) -> bool:
+    """Checks one state on the pod's way. False while the node has not reported it."""
+    states = [s['state'] for s in (first(pod), *pod['status'].get('initContainerStatuses', ())) if s]
+    assert not states or 'waiting' in states[0]
+    assert {s['waiting']['reason'] for s in states if 'waiting' in s} <= {'PodInitializing'}
+    return bool(states)
+
+
+def incomplete(pod: Obj) -> str:
+    found = get_condition(pod, 'Initialized')
+    assert (found['status'], found['reason']) == ('False', 'ContainersNotInitialized')
+    return found['message']
+
+
 @pytest.mark.parametrize(
     'policy',
     [
@@ -329,9 +343,9 @@ async def test_init_containers_run_to_their_end_first(world: World, policy: str)
 @together
 async def test_a_failing_init_container_fails_a_pod_that_never_restarts(world: World) -> None:
     await world.create('p', 'sleep', '1000', initContainers=inits('true', 'false'))
-    pod = await world.phase('p', 'Failed')
-    assert 'PodInitializing' in json.dumps(first(pod)['state'])
-    assert condition(pod, 'Initialized') == 'False'
+    pod = await world.until('p', lambda p: stays_uninitialized(p) and p['status']['phase'] == 'Failed')
+    assert [s['state']['terminated']['exitCode'] for s in pod['status']['initContainerStatuses']] == [0, 1]
+    assert incomplete(pod) == 'containers with incomplete status: [init2]'
 
 
 @conformance(
@@ -340,10 +354,13 @@ async def test_a_failing_init_container_fails_a_pod_that_never_restarts(world: W
 @together
 async def test_a_failing_init_container_is_tried_again(world: World) -> None:
     await world.create('p', 'sleep', '1000', restartPolicy='Always', initContainers=inits('false', 'true'))
-    pod = await world.until('p', lambda p: (p['status'].get('initContainerStatuses') or [{}])[0].get('restartCount'))
-    assert pod['status']['phase'] == 'Pending'
-    assert 'waiting' in first(pod)['state']
-    assert 'waiting' in pod['status']['initContainerStatuses'][1]['state']
+    pod = await world.until(
+        'p', lambda p: stays_uninitialized(p) and p['status']['initContainerStatuses'][0]['restartCount']
+    )
+    failing, second = pod['status']['initContainerStatuses']
+    assert (pod['status']['phase'], failing['lastState']['terminated']['exitCode']) == ('Pending', 1)
+    assert second['state']['waiting']['reason'] == 'PodInitializing'
+    assert incomplete(pod) == 'containers with incomplete status: [init1 init2]'
 
 
 # --- hooks and probes
@@ -512,7 +529,7 @@ async def test_a_container_is_not_ready_before_its_delay(world: World) -> None:
     pod = await world.until('p', lambda p: condition(p, 'Ready') == 'True')
     since = next(c for c in pod['status']['conditions'] if c['type'] == 'Ready')['lastTransitionTime']
     started = first(pod)['state']['running']['startedAt']
-    assert int(since[-3:-1]) != int(started[-3:-1])
+    assert (parse_time(since) - parse_time(started)).total_seconds() >= 3
     assert first(pod)['restartCount'] == 0
 
 
@@ -546,13 +563,22 @@ async def test_a_debugger_is_put_into_a_running_pod(world: World) -> None:
     await world.create('p', 'sleep', '1000')
     await world.running('p')
     debugger = {'name': 'debugger', 'image': 'busybox', 'command': ['sh', '-c', 'echo polo; sleep 1000']}
-    patch = {'spec': {'ephemeralContainers': [debugger]}}
-    await world.client.patch(PODS, 'p', patch, world.namespace, kind='strategic', subresource='ephemeralcontainers')
+    patch = {'spec': {'ephemeralContainers': [{**debugger, 'stdin': True, 'tty': True}]}}
+    patched = await world.client.patch(
+        PODS, 'p', patch, world.namespace, kind='strategic', subresource='ephemeralcontainers'
+    )
+    assert patched['metadata']['generation'] == 2
     pod = await world.until(
         'p', lambda p: 'running' in ((p['status'].get('ephemeralContainerStatuses') or [{}])[0].get('state') or {})
     )
     assert first(pod)['restartCount'] == 0
     await says(world, 'p', 'polo', container='debugger')
+    query = [('stdout', '1'), ('container', 'debugger'), ('command', 'echo'), ('command', 'marco')]
+    assert (await channels(world, 'p/exec', query, 'channel.k8s.io'))[1] == b'marco\n'
+    pod = unversioned(await world.client.get(PODS, 'p', world.namespace, subresource='ephemeralcontainers'))
+    pod['spec']['ephemeralContainers'].append({**debugger, 'name': 'second'})
+    updated = await world.client.update(PODS, pod, subresource='ephemeralcontainers')
+    assert [c['name'] for c in updated['spec']['ephemeralContainers']] == ['debugger', 'second']
 
 
 async def channels(world: World, path: str, query: list[tuple[str, str]], protocol: str) -> tuple[str, bytes]:

@@ -128,8 +128,8 @@ def expanding(value: str | None = None) -> Obj:
     env: Obj = {'name': 'SUB', 'value': value}
     if value is None:
         env = {'name': 'SUB', 'valueFrom': {'fieldRef': {'fieldPath': "metadata.annotations['mysubpath']"}}}
-    mounts = [{'name': 'v', 'mountPath': '/sub', 'subPathExpr': '$(SUB)'}, {'name': 'v', 'mountPath': '/all'}]
-    return {'env': [env], 'volumeMounts': mounts}
+    mounts = [{'name': 'v', 'mountPath': '/sub', 'subPathExpr': '$(SUB)/$(LEAF)'}, {'name': 'v', 'mountPath': '/all'}]
+    return {'env': [env, {'name': 'LEAF', 'value': 'leaf'}], 'volumeMounts': mounts}
 
 
 VOLUME = [{'name': 'v', 'emptyDir': {}}]
@@ -137,7 +137,7 @@ VOLUME = [{'name': 'v', 'emptyDir': {}}]
 
 @scenario('Variable Expansion should allow substituting values in a volume subpath')
 async def a_sub_path_is_expanded(world: World, name: str) -> None:
-    script = 'touch /sub/f && ls /all/foo'
+    script = 'touch /sub/f && ls /all/foo/leaf'
     assert await world.output(name, 'sh', '-c', script, container=expanding('foo'), volumes=VOLUME) == 'f\n'
 
 
@@ -164,7 +164,12 @@ scenario('Variable Expansion should fail substituting values in a volume subpath
 )
 async def an_expansion_is_mended(world: World, name: str) -> None:
     await world.create(
-        name, 'sh', '-c', 'echo x > /sub/test.log; ls /all/mypath; sleep 1000', container=expanding(), volumes=VOLUME
+        name,
+        'sh',
+        '-c',
+        'echo x > /sub/test.log; ls /all/mypath/leaf; sleep 1000',
+        container=expanding(),
+        volumes=VOLUME,
     )
     await world.until(
         name, lambda p: (first(p).get('state') or {}).get('waiting', {}).get('reason') == 'CreateContainerConfigError'
@@ -401,6 +406,11 @@ async def proxies(world: World, name: str) -> None:
             answer = await world.client.request(method, path)
             assert await answer.text() == said, (method, path)
     assert (await world.client.request('HEAD', f'{base}/pods/{name}:8080/proxy/')).status == 200
+    for path, method in product(
+        (f'{base}/pods/{name}/proxy', f'{base}/services/{name}:80/proxy'), ('GET', 'HEAD', 'PUT')
+    ):
+        answer = await world.client.request(method, path, params={'method': method})
+        assert answer.status == (200 if method == 'PUT' else 301), (method, path)
 
 
 @pytest.fixture(scope='module')

@@ -46,11 +46,15 @@ class Row:
 
     @property
     def needs_root(self) -> bool:
-        return 'securityContext' in self.spec
+        return 'runAsUser' in self.spec.get('securityContext', {})
 
 
 def as_user(group: int | None = None) -> Obj:
     return {'securityContext': {'runAsUser': USER} | ({} if group is None else {'fsGroup': group})}
+
+
+def at_level(level: str, **security: int) -> Obj:
+    return {'securityContext': {'seLinuxOptions': {'level': level}, **security}}
 
 
 def source(kind: str, name: str, mode: int | None = None, **rest: object) -> Obj:
@@ -133,13 +137,13 @@ def empty_directories() -> Iterator[Row]:
         shown = 'tmpfs\n' if medium else ''
         name = 'tmpfs' if medium else 'default medium'
         yield Row(f'EmptyDir volumes volume on {name} should have the correct mode', volume,
-                  f'stat -c %a /v/x; {kind}', f'777\n{shown}')  # fmt: skip
+                  f'stat -c %a /v/x; {kind}', f'{1777 if medium else 777}\n{shown}', spec=at_level('s0'))  # fmt: skip
         for user in ('root', 'non-root'):
             for mode in ('0644', '0666', '0777'):
                 script = f'echo content > /v/x/f; chmod {mode} /v/x/f; stat -c %a /v/x/f; cat /v/x/f; stat -c %u /v/x/f; {kind}'
                 owner = USER if user == 'non-root' else 0 if WITH_IMAGES else os.geteuid()
                 prints = f'{mode[1:]}\ncontent\n{owner}\n{shown}'
-                spec = as_user() if user == 'non-root' else {}
+                spec = at_level('s0', runAsUser=USER) if user == 'non-root' else at_level('s0')
                 yield Row(f'EmptyDir volumes should support ({user},{mode},{short})', volume, script, prints, spec=spec)
 
 
@@ -165,20 +169,21 @@ def wrapped() -> Iterator[Row]:
 
 def sub_paths() -> Iterator[Row]:
     """A file of an atomic volume mounted by itself: it stays readable under its own name."""
-    own = {'path': 'data-1', 'fieldRef': {'fieldPath': 'metadata.name'}}
+    own = {'path': 'downward/podname', 'fieldRef': {'fieldPath': 'metadata.name'}}
     title = 'Subpath Atomic writer volumes should support subpaths with '
     script = 'for i in 1 2 3; do cat /sub/file || exit 1; done'
-    mount = {'name': 'x', 'mountPath': '/sub/file', 'subPath': 'data-1'}
-    for word, volume, prints in (
-        ('configmap pod', source('ConfigMap', 'o'), 'value-1' * 3),
-        ('secret pod', source('Secrets', 'o'), 'value-1' * 3),
-        ('projected pod', source('Projected configMap', 'o'), 'value-1' * 3),
-        ('downward pod', downward(False, own), '{pod}' * 3),
+    mount, spec = {'name': 'x', 'mountPath': '/sub/file'}, at_level('s0:c0,c1')
+    nested = {'key': 'data-1', 'path': 'projected/key'}
+    for word, volume, path, prints in (
+        ('configmap pod', source('ConfigMap', 'o'), 'data-1', 'value-1' * 3),
+        ('secret pod', source('Secrets', 'o'), 'data-1', 'value-1' * 3),
+        ('projected pod', source('Projected configMap', 'o', items=[nested]), nested['path'], 'value-1' * 3),
+        ('downward pod', downward(False, own), own['path'], '{pod}' * 3),
     ):
-        yield Row(title + word, {'x': volume}, script, prints, mounts=(mount,))
-    over = {**mount, 'mountPath': '/etc/passwd'}
+        yield Row(title + word, {'x': volume}, script, prints, spec=spec, mounts=({**mount, 'subPath': path},))
+    over = {**mount, 'mountPath': '/etc/resolv.conf', 'subPath': 'data-1'}
     yield Row(f'{title}configmap pod with mountPath of existing file', {'x': source('ConfigMap', 'o')},
-              'cat /etc/passwd', 'value-1', mounts=(over,))  # fmt: skip
+              'cat /etc/resolv.conf', 'value-1', spec=spec, mounts=(over,))  # fmt: skip
 
 
 ROWS = [*of_objects(), *of_the_pod(), *empty_directories(), *wrapped(), *sub_paths()]

@@ -11,7 +11,7 @@ import pytest
 
 from kcontrol.kinds import JOBS, REPLICATIONCONTROLLERS
 from kcore.meta.gvk import CONFIGMAPS, PODS, REPLICASETS, Resource
-from kcore.meta.objects import Obj
+from kcore.meta.objects import Obj, get_condition
 from tests.conformance.pods import PATIENTLY, World, condition, first, open_world, says
 from tests.conformance.scenarios import Ends, Scenario, Scenarios
 from tests.e2e.conftest import LocalCluster
@@ -51,7 +51,8 @@ async def tasks_are_restarted(world: World, name: str) -> None:
     pod = template(name, 'sh', '-c', script, policy='OnFailure', volumeMounts=[{'name': 'd', 'mountPath': '/d'}])
     pod['spec']['volumes'] = [{'name': 'd', 'emptyDir': {}}]
     await world.make(JOBS, name, spec={'completions': 4, 'parallelism': 2, 'template': pod})
-    await job_until(world, name, lambda j: condition(j, 'Complete') == 'True')
+    job = await job_until(world, name, lambda j: condition(j, 'Complete') == 'True')
+    assert (job['status']['succeeded'], get_condition(job, 'Complete')['reason']) == (4, 'CompletionsReached')
     restarts = [
         first(p)['restartCount'] for p in await pods_of(world, name, 4, lambda p: p['status']['phase'] == 'Succeeded')
     ]

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Any
 
 import pytest
@@ -15,14 +16,15 @@ MARKED = {'namespaceSelector': {'matchLabels': {'policies': 'yes'}}}
 RULE = {'apiGroups': ['apps'], 'apiVersions': ['v1'], 'operations': ['CREATE'], 'resources': ['deployments']}
 
 
-async def enforce(api: Any, validations: list[Obj], variables: list[Obj] | None = None) -> None:
+async def enforce(api: Any, validations: list[Obj], variables: Sequence[Obj] = (), warned: Sequence[str] = ()) -> None:
     """A policy on Deployments, bound to the marked namespace."""
     await api.post('/api/v1/namespaces', {'metadata': {'name': 'marked', 'labels': {'policies': 'yes'}}})
-    spec = {'matchConstraints': {'resourceRules': [RULE]}, 'validations': validations, 'variables': variables or []}
+    spec = {'matchConstraints': {'resourceRules': [RULE]}, 'validations': validations, 'variables': variables}
     made = await api.post(f'{GROUP}/validatingadmissionpolicies', {'metadata': {'name': 'p'}, 'spec': spec})
     assert made.status == 201, made.text
     status = made.json['status']
-    assert status == {'observedGeneration': 1, 'typeChecking': {}}  # a client waits for it before it goes on
+    assert status['observedGeneration'] == 1  # a client waits for it before it goes on
+    assert [w['fieldRef'] for w in status['typeChecking'].get('expressionWarnings', ())] == list(warned)
     bound = {'policyName': 'p', 'validationActions': ['Deny'], 'matchResources': MARKED}
     made = await api.post(f'{GROUP}/validatingadmissionpolicybindings', {'metadata': {'name': 'b'}, 'spec': bound})
     assert made.status == 201, made.text
@@ -39,11 +41,12 @@ async def deploy(api: Any, name: str, replicas: int, namespace: str = 'marked') 
 @conformance(f'{SUITE} should validate against a Deployment')
 async def test_deployments_are_judged_where_the_binding_says(api):
     await enforce(api, [
-        {'expression': 'object.spec.replicas > 1', 'messageExpression': "'wants more than ' + string(1) + ' replica'"},
+        {'expression': 'object.spec.replicas > 1', 'messageExpression': "'wants more, got ' + object.spec.replicas"},
         {'expression': "namespaceObject.metadata.name == 'marked'", 'message': 'wrong namespace'},
-    ])  # fmt: skip
+    ], warned=['spec.validations[0].messageExpression'])  # fmt: skip
     refused = await deploy(api, 'one', 1)
-    assert (refused.status, 'wants more than 1 replica' in refused.json['message']) == (422, True)
+    assert refused.status == 422
+    assert 'failed expression: object.spec.replicas > 1' in refused.json['message']  # a string plus a number fails
     assert (await deploy(api, 'two', 2)).status == 201
     assert (await deploy(api, 'elsewhere', 1, 'default')).status == 201
 

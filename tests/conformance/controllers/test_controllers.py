@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import pytest
 
-from kclient.errors import TooManyRequests
+from kclient.errors import Forbidden, TooManyRequests
 from kcontrol.kinds import (
     CONTROLLERREVISIONS,
     CRONJOBS,
@@ -155,7 +155,11 @@ async def test_a_deleted_revision_is_written_again(admin, agent, controllers, un
     await admin.create(DAEMONSETS, workload())
     await until(count(CONTROLLERREVISIONS, 1))
     (first,) = (await admin.list(CONTROLLERREVISIONS, 'default')).items
-    await admin.delete(CONTROLLERREVISIONS, name_of(first), 'default')
+    label = {'metadata': {'labels': {'stage': 'patched'}}}
+    patched = await admin.patch(CONTROLLERREVISIONS, name_of(first), label, 'default', kind='strategic')
+    patched['metadata']['labels']['stage'] = 'updated'
+    assert (await admin.update(CONTROLLERREVISIONS, patched))['data'] == first['data']
+    await admin.delete_collection(CONTROLLERREVISIONS, 'default', label_selector='stage=updated')
 
     async def again() -> bool:
         found = (await admin.list(CONTROLLERREVISIONS, 'default')).items
@@ -227,9 +231,13 @@ async def test_an_eviction_waits_for_its_budget(admin, agent, controllers, until
     name = name_of((await admin.list(PODS, 'default')).items[0])
     body = {'apiVersion': 'policy/v1', 'kind': 'Eviction', 'metadata': {'name': name, 'namespace': 'default'}}
     monkeypatch.setattr('kclient.transport.RETRIES_MAX', 0)
-    with pytest.raises(TooManyRequests):
-        await admin.create(PODS, body, subresource='eviction', name=name)
-    await admin.patch(PODDISRUPTIONBUDGETS, 'web', {'spec': {'minAvailable': 1}}, 'default')
+    for generation, limits in enumerate(({}, {'minAvailable': None, 'maxUnavailable': 0}), 1):
+        await admin.patch(PODDISRUPTIONBUDGETS, 'web', {'spec': limits}, 'default')
+        await until(field(PODDISRUPTIONBUDGETS, 'status.observedGeneration', generation))
+        with pytest.raises(TooManyRequests) as refused:
+            await admin.create(PODS, body, subresource='eviction', name=name)
+        assert [cause['reason'] for cause in refused.value.status['details']['causes']] == ['DisruptionBudget']
+    await admin.patch(PODDISRUPTIONBUDGETS, 'web', {'spec': {'minAvailable': 1, 'maxUnavailable': None}}, 'default')
     await until(field(PODDISRUPTIONBUDGETS, 'status.disruptionsAllowed', 1))
     await admin.create(PODS, body, subresource='eviction', name=name)
 
@@ -245,13 +253,25 @@ async def test_an_eviction_waits_for_its_budget(admin, agent, controllers, until
 )
 async def test_a_quota_follows_the_life_of_what_it_counts(admin, controllers, until, field):
     await controllers('resourcequota')
-    hard = {'pods': '5', 'count/replicasets.apps': '5', 'replicationcontrollers': '5'}
+    counted, dongle = ('pods', 'count/replicasets.apps', 'replicationcontrollers'), 'example.com/dongle'
+    asked = {'cpu': '500m', 'memory': '252Mi', 'ephemeral-storage': '30Gi'}
+    hard = {'cpu': '1', 'memory': '500Mi', 'ephemeral-storage': '50Gi', f'requests.{dongle}': '3'}
+    hard |= dict.fromkeys(counted, '5')
     await admin.create(RESOURCEQUOTAS, {'metadata': {'name': 'web', 'namespace': 'default'}, 'spec': {'hard': hard}})
     await until(field(RESOURCEQUOTAS, 'status.used', dict.fromkeys(hard, '0')))
-    await admin.create(PODS, bare_pod('p'))
+
+    def asking(name: str, requests: dict[str, str]) -> dict:
+        resources = {'requests': requests, 'limits': {k: v for k, v in requests.items() if k == dongle}}
+        return bare_pod(name) | {'spec': {'containers': [{'name': 'c', 'image': 'x', 'resources': resources}]}}
+
+    await admin.create(PODS, asking('p', {**asked, dongle: '2'}))
+    small = {'cpu': '100m', 'memory': '100Mi'}
+    for requests in ({**small, 'cpu': '600m'}, {**small, dongle: '2'}):
+        with pytest.raises(Forbidden, match='exceeded quota'):
+            await admin.create(PODS, asking('q', requests))
     await admin.create(REPLICASETS, workload(replicas=0))
     await admin.create(REPLICATIONCONTROLLERS, controller(replicas=0))
-    await until(field(RESOURCEQUOTAS, 'status.used', dict.fromkeys(hard, '1')))
+    await until(field(RESOURCEQUOTAS, 'status.used', dict.fromkeys(counted, '1') | asked | {f'requests.{dongle}': '2'}))
     await admin.delete(PODS, 'p', 'default', grace_period_s=0)
     await admin.delete(REPLICASETS, 'web', 'default', propagation='Background')
     await admin.delete(REPLICATIONCONTROLLERS, 'web', 'default', propagation='Background')

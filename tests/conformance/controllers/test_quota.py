@@ -50,11 +50,14 @@ def shows(admin, until):
 async def test_a_new_quota_shows_its_bounds_and_nothing_used(admin, controllers, until):
     await controllers('resourcequota')
     hard = {'pods': '5', 'services': '10', 'requests.cpu': '1', 'requests.memory': '500Mi', 'count/secrets': '3'}
-    await admin.create(RESOURCEQUOTAS, quota('q', hard))
+    await admin.create(RESOURCEQUOTAS, quota('q', hard | {'resourcequotas': '1'}))
 
     async def calculated() -> bool:
         status = (await admin.get(RESOURCEQUOTAS, 'q', 'team')).get('status') or {}
-        return status == {'hard': hard, 'used': dict.fromkeys(hard, '0')}
+        return status == {
+            'hard': hard | {'resourcequotas': '1'},
+            'used': dict.fromkeys(hard, '0') | {'resourcequotas': '1'},
+        }
 
     await until(calculated)
 
@@ -78,7 +81,7 @@ async def test_what_is_created_is_counted_until_it_is_deleted(admin, controllers
 @conformance('ResourceQuota should create a ResourceQuota and capture the life of a service.')
 async def test_services_are_counted_by_their_type(admin, controllers, shows):
     await controllers('resourcequota')
-    hard = {'services': '2', 'services.nodeports': '1', 'services.loadbalancers': '1'}
+    hard = {'services': '10', 'services.nodeports': '1', 'services.loadbalancers': '1'}
     await admin.create(RESOURCEQUOTAS, quota('q', hard))
     await shows('q', services='0', services_nodeports='0', services_loadbalancers='0')
 
@@ -88,7 +91,7 @@ async def test_services_are_counted_by_their_type(admin, controllers, shows):
     await admin.create(SERVICES, service('inner', 'ClusterIP'))
     await admin.create(SERVICES, service('outer', 'NodePort'))
     await shows('q', services='2', services_nodeports='1', services_loadbalancers='0')
-    with pytest.raises(Forbidden, match='exceeded quota'):
+    with pytest.raises(Forbidden, match=r'exceeded quota: q, requested: services\.nodeports=1'):
         await admin.create(SERVICES, service('balanced', 'LoadBalancer'))
     for name in ('inner', 'outer'):
         await admin.delete(SERVICES, name, 'team')
@@ -110,7 +113,7 @@ async def test_a_quota_is_widened_and_given_up(admin, controllers, shows, exists
     await admin.create(CONFIGMAPS, named('two'))
 
 
-SOME = {'requests': {'cpu': '100m'}, 'limits': {'cpu': '200m'}}
+SOME = {'requests': {'cpu': '500m', 'memory': '200Mi'}, 'limits': {'cpu': '1', 'memory': '400Mi'}}
 
 
 @pytest.mark.parametrize(
@@ -120,19 +123,22 @@ SOME = {'requests': {'cpu': '100m'}, 'limits': {'cpu': '200m'}}
             'ResourceQuota should verify ResourceQuota with best effort scope.')),
         pytest.param('NotBestEffort', 'BestEffort', pod('p', SOME), marks=conformance(
             'ResourceQuota should verify ResourceQuota with best effort scope.')),
-        pytest.param('NotTerminating', 'Terminating', pod('p'), marks=conformance(
+        pytest.param('NotTerminating', 'Terminating', pod('p', SOME), marks=conformance(
             'ResourceQuota should verify ResourceQuota with terminating scopes.')),
-        pytest.param('Terminating', 'NotTerminating', pod('p', activeDeadlineSeconds=3600), marks=conformance(
+        pytest.param('Terminating', 'NotTerminating', pod('p', SOME, activeDeadlineSeconds=3600), marks=conformance(
             'ResourceQuota should verify ResourceQuota with terminating scopes.')),
     ],
 )  # fmt: skip
 async def test_a_scope_counts_its_own_pods_only(admin, controllers, shows, inside, outside, given):
     await controllers('resourcequota')
+    used = {'pods': '1'}
+    if 'Terminating' in inside:
+        used |= {f'{side}.{name}': amount for side, amounts in SOME.items() for name, amount in amounts.items()}
     for scope in (inside, outside):
-        await admin.create(RESOURCEQUOTAS, quota(scope.lower(), {'pods': '5'}, scope))
+        await admin.create(RESOURCEQUOTAS, quota(scope.lower(), used, scope))
         await shows(scope.lower(), pods='0')
     await admin.create(PODS, given)
-    await shows(inside.lower(), pods='1')
-    await shows(outside.lower(), pods='0')
+    await shows(inside.lower(), **used)
+    await shows(outside.lower(), **dict.fromkeys(used, '0'))
     await admin.delete(PODS, 'p', 'team', grace_period_s=0)
-    await shows(inside.lower(), pods='0')
+    await shows(inside.lower(), **dict.fromkeys(used, '0'))
