@@ -1,182 +1,195 @@
-"""Derive `kapi/schemas/builtin.json.gz` from the JSON schemas in the `kubernetes-validate` package.
+"""Derive `kapi/schemas/releases/RELEASE.json.gz` from a real Kubernetes of that release.
 
-Run `python -m scripts.schemas` after raising the served version; the result is committed. Kept is the structure alone:
-field names, types, required fields and merge rules of every kind that is served, and of what those kinds refer
-to. Format: see `kapi/schemas/builtin.py`.
+Run `python -m scripts.schemas /path/to/kube-apiserver KUBECONFIG`, where the kubeconfig names a running instance of
+that program; the result is committed. The server's OpenAPI gives the structure and the merge rules. The program's Go
+types give what OpenAPI lacks: pointers, omitted fields and protobuf numbers. Format: see `kapi/schemas/builtin.py`.
 """
 
 from __future__ import annotations
 
 import argparse
 import gzip
-import importlib.util
+import subprocess
 from pathlib import Path
 from typing import Any
 
 import orjson
 
-VERSION = '1.33'
-TARGET = Path('kapi/schemas/builtin.json.gz')
-SOURCE = 'kubernetes-json-schema/v{version}.0-local/_definitions.json'
-SERVED = {
-    '': ('v1',), 'apps': ('v1',), 'batch': ('v1',), 'autoscaling': ('v1', 'v2'), 'policy': ('v1',),
-    'networking.k8s.io': ('v1',), 'discovery.k8s.io': ('v1',), 'coordination.k8s.io': ('v1',),
-    'events.k8s.io': ('v1',), 'scheduling.k8s.io': ('v1',), 'storage.k8s.io': ('v1',),
-    'rbac.authorization.k8s.io': ('v1',), 'authentication.k8s.io': ('v1',), 'authorization.k8s.io': ('v1',),
-    'certificates.k8s.io': ('v1',), 'apiextensions.k8s.io': ('v1',), 'admissionregistration.k8s.io': ('v1',),
-    'apiregistration.k8s.io': ('v1',), 'flowcontrol.apiserver.k8s.io': ('v1',), 'node.k8s.io': ('v1',),
+from scripts.gotypes import Program
+
+Json = dict[str, Any]
+Row = tuple[str, int, str, str, str]
+
+TARGET = Path(__file__).parents[1] / 'kapi/schemas/releases'
+META = 'io.k8s.apimachinery.pkg.apis.meta.v1'
+EXTENSIONS = 'io.k8s.apiextensions-apiserver.pkg.apis.apiextensions.v1'
+SPECIAL = {
+    f'{META}.Time': 'T', f'{META}.MicroTime': 'M', f'{META}.Duration': 'D', f'{META}.FieldsV1': 'R',
+    'io.k8s.apimachinery.pkg.api.resource.Quantity': 'Q', 'io.k8s.apimachinery.pkg.util.intstr.IntOrString': 'I',
+    'io.k8s.apimachinery.pkg.runtime.RawExtension': 'R', f'{EXTENSIONS}.JSON': 'R',
+    f'{EXTENSIONS}.JSONSchemaPropsOrArray': 'A', f'{EXTENSIONS}.JSONSchemaPropsOrBool': 'B',
+    f'{EXTENSIONS}.JSONSchemaPropsOrStringArray': 'S',
 }  # fmt: skip
+"""Types that write their own JSON."""
+STRING_LISTS = ('.ExtraValue', '.Verbs')
+"""Slices that protobuf wraps in a message."""
+SCALARS = {'bool': 'b', 'string': 's', 'int32': 'v', 'int64': 'v', 'float64': 'd'}
+UNPUBLISHED = (f'{META}.PartialObjectMetadata',)
+"""Messages that the OpenAPI does not name."""
+
 METRICS = 'io.k8s.metrics.pkg.apis.metrics.v1beta1'
-ADMISSION = 'io.k8s.api.admissionregistration.v1'
-NAMED = {'k': ['name'], 'l': 'map', 'm': 'name', 'p': 'merge'}
-META = {'apiVersion': 's', 'kind': 's', 'metadata': '@io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta'}
-MORE = {
-    f'{METRICS}.ContainerMetrics': {'f': {'name': 's', 'usage': {'o': 'q'}}, 'r': ['name', 'usage']},
-    f'{METRICS}.NodeMetrics': {
-        'f': {**META, 'timestamp': 't', 'usage': {'o': 'q'}, 'window': 's'}, 'r': ['timestamp', 'usage', 'window'],
-    },
-    f'{METRICS}.PodMetrics': {
-        'f': {**META, 'containers': {'a': f'@{METRICS}.ContainerMetrics'}, 'timestamp': 't', 'window': 's'},
-        'r': ['containers', 'timestamp', 'window'],
-    },
-    f'{ADMISSION}.MutatingAdmissionPolicy': {'f': {**META, 'spec': f'@{ADMISSION}.MutatingAdmissionPolicySpec'}},
-    f'{ADMISSION}.MutatingAdmissionPolicySpec': {'f': {
-        'failurePolicy': 's', 'matchConditions': NAMED | {'a': f'@{ADMISSION}.MatchCondition'},
-        'matchConstraints': f'@{ADMISSION}.MatchResources', 'mutations': {'a': f'@{ADMISSION}.Mutation'},
-        'paramKind': f'@{ADMISSION}.ParamKind', 'reinvocationPolicy': 's',
-        'variables': NAMED | {'a': f'@{ADMISSION}.Variable'},
-    }},
-    f'{ADMISSION}.Mutation': {'f': {
-        'applyConfiguration': f'@{ADMISSION}.ApplyConfiguration', 'jsonPatch': f'@{ADMISSION}.JSONPatch',
-        'patchType': 's',
-    }, 'r': ['patchType']},
-    f'{ADMISSION}.ApplyConfiguration': {'f': {'expression': 's'}},
-    f'{ADMISSION}.JSONPatch': {'f': {'expression': 's'}},
-    f'{ADMISSION}.MutatingAdmissionPolicyBinding': {
-        'f': {**META, 'spec': f'@{ADMISSION}.MutatingAdmissionPolicyBindingSpec'},
-    },
-    f'{ADMISSION}.MutatingAdmissionPolicyBindingSpec': {'f': {
-        'matchResources': f'@{ADMISSION}.MatchResources', 'paramRef': f'@{ADMISSION}.ParamRef', 'policyName': 's',
-    }},
+_METADATA: Row = ('metadata', 1, f'@{META}.ObjectMeta', 'o', 'v1.ObjectMeta')
+_SAMPLE: list[Row] = [_METADATA, ('timestamp', 2, 'T', '', 'v1.Time'), ('window', 3, 'D', '', 'v1.Duration')]
+METRICS_STRUCTS: dict[str, list[Row]] = {
+    f'{METRICS}.ContainerMetrics': [('name', 1, 's', '', 'string'), ('usage', 2, 'Q', 'm', 'v1.ResourceList')],
+    f'{METRICS}.NodeMetrics': [*_SAMPLE, ('usage', 4, 'Q', 'm', 'v1.ResourceList')],
+    f'{METRICS}.PodMetrics': [
+        *_SAMPLE, ('containers', 4, f'@{METRICS}.ContainerMetrics', 'r', '[]v1beta1.ContainerMetrics'),
+    ],
 }  # fmt: skip
-"""Definitions of APIs that upstream serves from another repository (k8s.io/metrics), or that are younger (1.36)."""
+"""Upstream serves these from another program."""
+ADMISSION = 'io.k8s.api.admissionregistration.v1'
+PROMOTED = ('MutatingAdmissionPolicy', 'MutatingAdmissionPolicyBinding')
+"""Kinds that we serve in v1 while the release has them in v1alpha1."""
+BY_NAME = {
+    'x-kubernetes-list-type': 'map', 'x-kubernetes-list-map-keys': ['name'],
+    'x-kubernetes-patch-merge-key': 'name', 'x-kubernetes-patch-strategy': 'merge',
+}  # fmt: skip
 MORE_KINDS = {
     **{f'metrics.k8s.io/v1beta1/{kind}': f'{METRICS}.{kind}' for kind in ('NodeMetrics', 'PodMetrics')},
-    **{
-        f'admissionregistration.k8s.io/v1/{kind}': f'{ADMISSION}.{kind}'
-        for kind in ('MutatingAdmissionPolicy', 'MutatingAdmissionPolicyBinding')
-    },
-    'authentication.k8s.io/v1beta1/SelfSubjectReview': 'io.k8s.api.authentication.v1.SelfSubjectReview',
+    **{f'admissionregistration.k8s.io/v1/{kind}': f'{ADMISSION}.{kind}' for kind in PROMOTED},
 }
-"""Kinds that upstream's data for this version does not name."""
-SCALARS = {
-    'io.k8s.apimachinery.pkg.api.resource.Quantity': 'q',
-    'io.k8s.apimachinery.pkg.util.intstr.IntOrString': 'is',
-    'io.k8s.apimachinery.pkg.apis.meta.v1.Time': 't',
-    'io.k8s.apimachinery.pkg.apis.meta.v1.MicroTime': 'mt',
-}
-FORMATS = {('integer', 'int32'): 'i', ('integer', 'int64'): 'l', ('string', 'byte'): 'y', ('string', 'date-time'): 't'}
-TYPES = {'string': 's', 'boolean': 'b', 'number': 'n', 'integer': 'l'}
-REF = '#/$defs/'
+ALIASES = {'authentication.k8s.io/v1beta1/SelfSubjectReview': 'io.k8s.api.authentication.v1.SelfSubjectReview'}
+GVK = 'x-kubernetes-group-version-kind'
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument('--version', default=VERSION)
-    parser.add_argument('--target', type=Path, default=TARGET)
+    parser.add_argument('apiserver', type=Path, help='the program; kubectl is expected beside it')
+    parser.add_argument('kubeconfig')
     options = parser.parse_args()
-    package = importlib.util.find_spec('kubernetes_validate')  # only its data is wanted, so it is not imported
-    if package is None or package.origin is None:
-        parser.error('the package kubernetes-validate is needed: pip install -e .[schemas]')
-    source = Path(package.origin).parent / SOURCE.format(version=options.version)
-    definitions = orjson.loads(source.read_bytes())['$defs']
-    kinds = served_kinds(definitions)
-    compact = {name: definition(definitions, name) for name in sorted(closure(definitions, set(kinds.values())))}
-    data = {'version': options.version, 'kinds': {**kinds, **MORE_KINDS}, 'definitions': {**compact, **MORE}}
-    packed = gzip.compress(orjson.dumps(data, option=orjson.OPT_SORT_KEYS), 9, mtime=0)
-    options.target.write_bytes(packed)
-    print(f'{options.target}: {len(kinds)} kinds, {len(compact)} definitions, {len(packed)} bytes')
+
+    def get(path: str) -> Any:
+        command = [options.apiserver.with_name('kubectl'), '--kubeconfig', options.kubeconfig, 'get', '--raw', path]
+        return orjson.loads(subprocess.run(command, check=True, stdout=subprocess.PIPE).stdout)
+
+    schemas: Json = {}
+    for path in sorted(get('/openapi/v3')['paths']):
+        found = get(f'/openapi/v3/{path}').get('components', {}).get('schemas', {})
+        schemas |= {name: bare(schema) for name, schema in found.items() if name.startswith('io.k8s.')}
+    version = get('/version')
+    data = release(schemas, Program(options.apiserver))
+    target = TARGET / f'{version["major"]}.{version["minor"]}.json.gz'
+    target.write_bytes(gzip.compress(orjson.dumps(data, option=orjson.OPT_SORT_KEYS), 9, mtime=0))
+    print(f'{target}: {len(data["kinds"])} kinds, {len(data["structs"])} structs')
 
 
-def served_kinds(definitions: dict[str, Any]) -> dict[str, str]:
+def bare(schema: Json) -> Json:
+    """Without descriptions, which are upstream's words."""
+    kept = {key: value for key, value in schema.items() if key != 'description'}
+    if 'properties' in kept:
+        kept['properties'] = {key: bare(value) for key, value in kept['properties'].items()}
+    return kept
+
+
+def release(schemas: Json, program: Program) -> Json:
+    kinds = served_kinds(schemas)
+    types = {definition_name(name): at for name, at in program.structs().items()}
+    structs = collect(program, [types[name] for name in (*kinds.values(), *UNPUBLISHED)])
+    young = collect(program, [types[f'{ADMISSION}alpha1.{kind}'] for kind in PROMOTED])
+    more = orjson.loads(orjson.dumps(young).replace(b'v1alpha1', b'v1')) | METRICS_STRUCTS
+    for name in more.keys() - structs.keys():
+        structs[name], schemas[name] = more[name], schema_of(more[name])
+    for key, name in MORE_KINDS.items():
+        add_kind(schemas, name, dict(zip(('group', 'version', 'kind'), key.split('/'), strict=True)))
+    return {'kinds': kinds | MORE_KINDS | ALIASES, 'schemas': schemas, 'structs': structs}
+
+
+def served_kinds(schemas: Json) -> dict[str, str]:
     """`group/version/Kind` → definition. Lists are left out: each is its item's kind with `List` added."""
-    found: dict[str, str] = {}
-    for name, schema in definitions.items():
-        for gvk in schema.get('x-kubernetes-group-version-kind') or ():
-            group, version, kind = gvk['group'], gvk['version'], gvk['kind']
-            alias = kind in {'DeleteOptions', 'WatchEvent', 'Status', 'APIGroup'} and group != ''
-            if version in SERVED.get(group, ()) and not kind.endswith('List') and not alias:
-                found[f'{group}/{version}/{kind}'] = name
-    return dict(sorted(found.items()))
+    return {
+        f'{gvk["group"]}/{gvk["version"]}/{gvk["kind"]}': name
+        for name, schema in schemas.items()
+        for gvk in schema.get(GVK, ())
+        if not gvk['kind'].endswith('List') and not (name.startswith(META) and gvk['group'])
+    }
 
 
-def closure(definitions: dict[str, Any], roots: set[str]) -> set[str]:
-    todo, done = list(roots), set()
+def definition_name(go_name: str) -> str:
+    """`k8s.io/api/core/v1.Pod` → `io.k8s.api.core.v1.Pod`."""
+    return go_name.replace('k8s.io/', 'io.k8s.', 1).replace('/', '.')
+
+
+def collect(program: Program, todo: list[int]) -> dict[str, list[Row]]:
+    """The fields of these structs, and of all that they refer to."""
+    found: dict[str, list[Row]] = {}
     while todo:
-        name = todo.pop()
-        if name not in done:
-            done.add(name)
-            todo += references(definitions[name])
-    return {name for name in done if name not in SCALARS and isinstance(node(definitions, {'$ref': REF + name}), str)
-            and node(definitions, {'$ref': REF + name}).startswith('@')}  # fmt: skip
-
-
-def references(schema: Any) -> list[str]:
-    if isinstance(schema, list):
-        return [name for item in schema for name in references(item)]
-    if not isinstance(schema, dict):
-        return []
-    found = [schema['$ref'].removeprefix(REF)] if isinstance(schema.get('$ref'), str) else []
-    return found + [name for value in schema.values() for name in references(value)]
-
-
-def definition(definitions: dict[str, Any], name: str) -> dict[str, Any]:
-    schema = definitions[name]
-    fields = {key: node(definitions, value) for key, value in schema['properties'].items()}
-    found: dict[str, Any] = {'f': fields}
-    if schema.get('required'):
-        found['r'] = sorted(schema['required'])
-    if schema.get('x-kubernetes-map-type') == 'atomic':
-        found['x'] = 1
+        at = todo.pop()
+        name = definition_name(program.full_name(at))
+        if name not in found:
+            found[name] = [
+                row(program, field.type, field.tags, todo) for field in program.fields(at) if 'protobuf' in field.tags
+            ]
     return found
 
 
-def node(definitions: dict[str, Any], schema: dict[str, Any]) -> Any:
-    """One field: a letter for a scalar, `@definition`, or an object with the merge rules."""
-    merge: dict[str, Any] = {}
-    if 'x-kubernetes-list-type' in schema and schema['x-kubernetes-list-type'] != 'atomic':
-        merge['l'] = schema['x-kubernetes-list-type']
-    if 'x-kubernetes-list-map-keys' in schema:
-        merge['k'] = schema['x-kubernetes-list-map-keys']
-    if 'x-kubernetes-patch-merge-key' in schema:
-        merge['m'] = schema['x-kubernetes-patch-merge-key']
-    if 'x-kubernetes-patch-strategy' in schema:
-        merge['p'] = schema['x-kubernetes-patch-strategy']
-    if (mapping := schema.get('x-kubernetes-map-type')) is not None:
-        merge['x'] = int(mapping == 'atomic')
-    shape = _shape(definitions, schema)
-    if not merge:
-        return shape
-    return {**(shape if isinstance(shape, dict) else {'t': shape}), **merge}
+def row(program: Program, at: int, tags: dict[str, str], todo: list[int]) -> Row:
+    name, *options = tags.get('json', '').split(',')
+    flags = 'o' * ('omitempty' in options) + 'z' * ('omitzero' in options)
+    if program.kind(at) == 'pointer':
+        flags, at = flags + 'p', program.element(at)
+    text, kind = program.text(at), program.kind(at)
+    if kind in {'slice', 'map'} and not shape(program, at, todo):
+        flags, at = flags + ('r' if kind == 'slice' else 'm'), program.element(at)
+    found = shape(program, at, todo)
+    if not found:
+        raise ValueError(f'the type {text} of the field {name} is not handled')
+    return name, int(tags['protobuf'].split(',')[1]), found, flags, text
 
 
-def _shape(definitions: dict[str, Any], schema: dict[str, Any]) -> Any:
-    if '$ref' in schema:
-        name = schema['$ref'].removeprefix(REF)
-        target = definitions[name]
-        if name in SCALARS:
-            return SCALARS[name]
-        return f'@{name}' if 'properties' in target else _shape(definitions, target)
-    kind = schema.get('type')
-    if isinstance(kind, list):
-        kind = kind[0]
-    if kind == 'array':
-        return {'a': node(definitions, schema['items'])}
-    if kind == 'object' and isinstance(schema.get('additionalProperties'), dict):
-        return {'o': node(definitions, schema['additionalProperties'])}
-    if kind in TYPES:
-        return FORMATS.get((kind, schema.get('format')), TYPES[kind])
-    return '*'
+def shape(program: Program, at: int, todo: list[int]) -> str:
+    """Of a single value; empty for a list or map. A struct is added to `todo`."""
+    kind, name = program.kind(at), definition_name(program.full_name(at))
+    if name in SPECIAL:
+        return SPECIAL[name]
+    if kind == 'struct':
+        todo.append(at)
+        return f'@{name}'
+    if kind == 'slice':
+        return 'L' if name.endswith(STRING_LISTS) else 'y' if program.kind(program.element(at)) == 'uint8' else ''
+    return SCALARS.get(kind, '')
+
+
+def reference(name: str) -> Json:
+    return {'$ref': f'#/components/schemas/{name}'}
+
+
+def schema_of(rows: list[Row]) -> Json:
+    """The OpenAPI of a struct that the server does not publish."""
+    named = {letter: name for name, letter in SPECIAL.items()}
+    properties: Json = {}
+    for name, _, letter, flags, _ in rows:
+        one = {'type': 'string'} if letter in {'s', 'D'} else reference(named.get(letter, letter[1:]))
+        if 'r' in flags:
+            merge = BY_NAME if name in {'matchConditions', 'variables'} else {'x-kubernetes-list-type': 'atomic'}
+            one = {'type': 'array', 'items': one, **merge}
+        properties[name] = {'type': 'object', 'additionalProperties': one} if 'm' in flags else one
+    required = [name for name, _, _, flags, _ in rows if 'o' not in flags]
+    return {'type': 'object', 'properties': properties, **({'required': required} if required else {})}
+
+
+def add_kind(schemas: Json, name: str, gvk: dict[str, str]) -> None:
+    """Make a struct a kind, and give it a list."""
+    type_meta = dict.fromkeys(('apiVersion', 'kind'), {'type': 'string'})  # noqa: RUF024 — only written out
+    schemas[name]['properties'] |= type_meta
+    schemas[name][GVK] = [gvk]
+    items = {'type': 'array', 'items': reference(name)}
+    schemas[f'{name}List'] = {
+        'type': 'object',
+        'required': ['items'],
+        'properties': {**type_meta, 'items': items, 'metadata': reference(f'{META}.ListMeta')},
+        GVK: [gvk | {'kind': f'{gvk["kind"]}List'}],
+    }
 
 
 if __name__ == '__main__':

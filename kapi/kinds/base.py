@@ -102,9 +102,9 @@ def ensure_spec(obj: Obj) -> Obj:
 
 
 def put_defaults(target: Obj, **values: Any) -> None:
-    """Set each absent field. Values must be scalars or fresh containers."""
+    """Set each absent or null field. Values must be scalars or fresh containers."""
     for key, value in values.items():
-        if key not in target:
+        if target.get(key) is None:
             target[key] = value
 
 

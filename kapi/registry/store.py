@@ -1,7 +1,7 @@
 """The generic registry: create, update and delete as every kind does them. Where a 409 comes from.
 
 The order of a write, for every kind: place and stamp metadata → default → mutating admission → default again →
-the kind's `prepare` → metadata rules → the kind's `validate` → validating admission → addresses → the store.
+the kind's `prepare` → normal form → metadata rules → its `validate` → validating admission → addresses → the store.
 The second defaulting runs only if a plugin may have made it necessary.
 Updates run that inside the store's optimistic loop, so all of it is repeatable.
 Source: apiserver pkg/registry/generic/registry/store.go, pkg/registry/rest/{create,update,delete}.go.
@@ -22,6 +22,7 @@ from kapi.registry import deletion, metadata
 from kapi.registry.catalog import key_prefix
 from kapi.registry.encoding import encoded, unless_same
 from kapi.registry.kind import Kind
+from kapi.registry.normal import normalise
 from kapi.registry.options import DeleteOptions
 from kapi.registry.ownership import Ownership
 from kapi.registry.strategy import Invalid
@@ -142,6 +143,7 @@ class Registry:
         strategy.prepare(obj, None)
         if kind.has_status and strategy.first_status is not None and 'status' not in obj:
             obj['status'] = clone(dict(strategy.first_status))
+        normalise(kind, obj)
         if strategy.generation:
             obj['metadata']['generation'] = 1
         strategy.observe(obj)

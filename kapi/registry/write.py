@@ -14,6 +14,7 @@ import orjson
 from kapi.authn.user import User
 from kapi.registry import metadata
 from kapi.registry.kind import Kind
+from kapi.registry.normal import normalise
 from kapi.registry.options import WriteOptions
 from kapi.registry.strategy import Invalid
 from kapi.storage.codec import clone
@@ -36,6 +37,7 @@ class Rules:
 
     def check(self, kind: Kind, new: Obj, old: Obj) -> Iterable[Invalid]:
         """Fill in the fields that the server owns, then validate. Runs after mutating admission."""
+        normalise(kind, new)
         return ()
 
 
@@ -47,6 +49,7 @@ class _Whole(Rules):
 
     def check(self, kind: Kind, new: Obj, old: Obj) -> Iterable[Invalid]:
         kind.strategy.prepare(new, old)
+        normalise(kind, new)
         if kind.strategy.generation:
             metadata.bump_generation(new, old, kind.strategy.generation_metadata)
         kind.strategy.observe(new)
@@ -65,6 +68,7 @@ class _Status(Rules):
 
     def check(self, kind: Kind, new: Obj, old: Obj) -> Iterable[Invalid]:
         kind.strategy.prepare_status(new, old)
+        normalise(kind, new, 'status')
         return kind.strategy.validate_status(new, old)
 
 
@@ -87,6 +91,7 @@ class Part(Rules):
         return shaped
 
     def check(self, kind: Kind, new: Obj, old: Obj) -> Iterable[Invalid]:
+        normalise(kind, new)
         if self.counts_generation:
             metadata.bump_generation(new, old)
         return self.validate(new, old) if self.validate is not None else ()

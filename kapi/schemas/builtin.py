@@ -1,76 +1,125 @@
-"""Schemas of the built-in kinds, read from the generated `builtin.json.gz` and unfolded one kind at a time.
+"""Schemas of the built-in kinds, read from the generated `releases/RELEASE.json.gz` and unfolded one kind at a time.
 
-Data: `kinds` maps `group/version/Kind` to a definition, `definitions` maps a name to `f` (fields), `r` (required), `x`
-(atomic). A field is a letter (`s` string, `i` int32, `l` int64, `n` number, `b` boolean, `q` quantity, `is` int or
-string, `t` time, `mt` micro time, `y` base64 bytes, `*` anything), `@definition`, or an object: `a` array of, `o` map
-of, `t` either of the former, with the merge rules `l` list type, `k` keys, `m` merge key, `p` patch strategy, `x`
-atomic (0: not, although its definition is).
+Data: `kinds` maps `group/version/Kind` to a definition's name, and `schemas` maps a name to its OpenAPI v3 schema.
+`structs` maps a name to the fields of its Go type, each as [JSON name, protobuf number, shape, flags, Go type]. A field
+without a JSON name is inlined.
+
+Shapes: `v` integer, `b` bool, `s` string, `y` bytes, `d` float, `T` Time, `M` MicroTime, `D` Duration, `Q` Quantity,
+`I` IntOrString, `R` raw JSON, `L` list of strings, `A`, `B` and `S` JSONSchemaPropsOr{Array,Bool,StringArray}, and
+`@struct`. Flags: `r` repeated, `m` map, `p` pointer, `o` omitempty, `z` omitzero.
 """
 
 from __future__ import annotations
 
 import gzip
-from functools import cache
+from collections.abc import Iterator
+from dataclasses import replace
+from functools import cache, cached_property
 from importlib import resources
 from typing import Any
 
 import orjson
 
 from kapi.schemas.schema import Schema
+from kcore import KUBERNETES
 from kcore.meta.gvk import Resource
-from kcore.meta.schema import ANY, Node, NodeType
+from kcore.meta.schema import TEXT, Node, NodeType
 
-_LETTERS: dict[str, NodeType] = {
-    's': 'string', 'i': 'int32', 'l': 'int64', 'n': 'number', 'b': 'boolean', 'q': 'quantity', 'is': 'int-or-string',
-    't': 'time', 'mt': 'micro-time', 'y': 'bytes',
+RELEASE = '.'.join(KUBERNETES.split('.')[:2])
+JSON_SCHEMA = 'io.k8s.apiextensions-apiserver.pkg.apis.apiextensions.v1.JSONSchemaProps'
+_TYPES: dict[str, NodeType] = {
+    's': 'string', 'd': 'number', 'b': 'boolean', 'Q': 'quantity', 'I': 'int-or-string', 'T': 'time',
+    'M': 'micro-time', 'y': 'bytes', 'D': 'string',
 }  # fmt: skip
-_SCALARS = {letter: Node(kind) for letter, kind in _LETTERS.items()}
+
+Json = dict[str, Any]
+Message = dict[int, tuple[str, str, str]]
+"""Protobuf field number → (JSON name, shape, flags)."""
 
 
 class Definitions:
-    """All definitions of one version; nodes are made on first use and shared."""
+    """All definitions of one release; nodes are made on first use and shared."""
 
-    def __init__(self, data: dict[str, Any]) -> None:
-        self.version: str = data['version']
+    def __init__(self, data: Json) -> None:
         self.kinds: dict[str, str] = data['kinds']
-        self._raw: dict[str, Any] = data['definitions']
+        self.schemas: dict[str, Json] = data['schemas']
+        self._structs: dict[str, list[list[Any]]] = data['structs']
         self._nodes: dict[str, Node] = {}
+
+    @cached_property
+    def messages(self) -> dict[str, Message]:
+        """The structs as protobuf messages. Of the flags, only `r`, `m` and `p` are left."""
+        return {
+            name: {number: (key, shape, flags.lstrip('oz')) for key, number, shape, flags, _ in rows}
+            for name, rows in self._structs.items()
+        }
 
     def node(self, name: str) -> Node:
         """Raises KeyError for an unknown definition."""
         found = self._nodes.get(name)
         if found is None:
-            raw = self._raw[name]
-            found = self._nodes[name] = Node('object', name, required=tuple(raw.get('r', ())), atomic='x' in raw)
-            found.fields = {key: self._field(value) for key, value in raw['f'].items()}  # after, because of cycles
+            schema, rows = self.schemas[name], list(self._rows(name))
+            found = self._nodes[name] = Node(
+                'object',
+                name,
+                required=tuple(schema.get('required', ())),
+                atomic=schema.get('x-kubernetes-map-type') == 'atomic',
+                pointers=frozenset(key for key, _, _, flags, _ in rows if 'p' in flags),
+                omitted=frozenset(key for key, _, shape, flags, _ in rows if _is_omitted(shape, flags)),
+            )
+            properties = schema.get('properties', {})
+            for key, _, shape, flags, go_type in rows:  # after the node is known, because of cycles
+                found.fields[key] = self._field(properties[key], shape, flags, go_type)
+            if type_meta := properties.keys() - found.fields.keys():
+                found.fields.update(dict.fromkeys(sorted(type_meta), TEXT))
+                found.omitted |= type_meta
         return found
 
-    def _field(self, raw: Any) -> Node:
-        if isinstance(raw, str):
-            return self._named(raw)
-        if 'a' in raw:
-            node = Node('array', items=self._field(raw['a']))
-        elif 'o' in raw:
-            node = Node('map', items=self._field(raw['o']))
-        else:
-            target = self._named(raw['t'])
-            node = Node(target.type, target.name, target.fields, target.items, target.required, atomic=target.atomic)
-        node.list_type = raw.get('l', 'atomic')
-        node.keys = tuple(raw.get('k', ()))
-        node.merge_key = raw.get('m', '')
-        node.strategies = tuple(raw['p'].split(',')) if 'p' in raw else ()
-        node.atomic = bool(raw.get('x', node.atomic))
-        return node
+    def _rows(self, name: str) -> Iterator[list[Any]]:
+        for row in self._structs[name]:
+            yield from [row] if row[0] else self._rows(row[2][1:])
 
-    def _named(self, raw: str) -> Node:
-        if raw == '*':
-            return ANY
-        return self.node(raw[1:]) if raw.startswith('@') else _SCALARS[raw]
+    def _field(self, schema: Json, shape: str, flags: str, go_type: str) -> Node:
+        if 'r' in flags:
+            items = self._one(schema['items'], shape, go_type.partition(']')[2])
+            node = Node('array', items=items, go_type=go_type)
+        elif 'm' in flags:
+            items = self._one(schema['additionalProperties'], shape, go_type.partition(']')[2])
+            node = Node('map', items=items, go_type=go_type)
+        else:
+            node = self._one(schema, shape, go_type)
+        rules: Json = {}
+        if (list_type := schema.get('x-kubernetes-list-type', 'atomic')) != 'atomic':
+            rules |= {'list_type': list_type, 'keys': tuple(schema.get('x-kubernetes-list-map-keys', ()))}
+        if merge_key := schema.get('x-kubernetes-patch-merge-key'):
+            rules['merge_key'] = merge_key
+        if strategies := schema.get('x-kubernetes-patch-strategy'):
+            rules['strategies'] = tuple(strategies.split(','))
+        if map_type := schema.get('x-kubernetes-map-type'):
+            rules['atomic'] = map_type == 'atomic'
+        return replace(node, **rules) if rules else node
+
+    def _one(self, schema: Json, shape: str, go_type: str) -> Node:
+        """A single value, or an element."""
+        if shape[0] == '@':
+            return self.node(shape[1:])
+        if shape == 'L':
+            return Node('array', items=TEXT, go_type=go_type)
+        if shape in 'RABS':
+            either = None if shape == 'R' else self.node(JSON_SCHEMA)
+            return Node('any', preserve_unknown=True, either=either, go_type=go_type)
+        kind = schema['format'] if shape == 'v' else _TYPES[shape]
+        return Node(kind, enum=tuple(schema.get('enum', ())), default=schema.get('default'), go_type=go_type)
+
+
+def _is_omitted(shape: str, flags: str) -> bool:
+    """`omitempty` has no effect on a struct, and a time or a quantity is one."""
+    return 'z' in flags or ('o' in flags and (flags != 'o' or shape in 'vbsydL'))
 
 
 @cache
-def definitions() -> Definitions:
-    data = (resources.files('kapi.schemas') / 'builtin.json.gz').read_bytes()
+def definitions(release: str = RELEASE) -> Definitions:
+    data = (resources.files('kapi.schemas') / 'releases' / f'{release}.json.gz').read_bytes()
     return Definitions(orjson.loads(gzip.decompress(data)))
 
 

@@ -69,14 +69,19 @@ def _with_duplicates(body: bytes) -> Obj | None:
     return obj if repeated else None
 
 
-def conform(obj: Obj, schema: Schema, validation: Validation = 'Warn', strict_error: str = '') -> tuple[Obj, list[str]]:
-    """The object fit for the registry, and warnings for its sender.
+def conform(
+    obj: Obj, schema: Schema, validation: Validation = 'Warn', strict_error: str = '', *, partial: bool = False
+) -> tuple[Obj, list[str]]:
+    """The object in its normal form, and warnings for its sender.
 
-    `strict_error` is what a strict parser found wrong before. `obj` may be changed in place.
+    `strict_error` is what a strict parser found wrong before. `obj` may be changed in place. A `partial` object, which
+    is an apply configuration, keeps its zeros and gains no fields.
     Raises DecodeError on a wrong type, StrictError on unknown or duplicate fields.
     """
     try:
-        if not strict_error and schema.sift(obj):
+        if not strict_error and schema.sift(_plain(obj) if partial and type(obj) is dict else obj):
+            if partial:
+                schema.drop_nulls(obj)
             return obj, []
         found = schema.inspect(obj)
         if found.type_error:
@@ -84,13 +89,21 @@ def conform(obj: Obj, schema: Schema, validation: Validation = 'Warn', strict_er
         strict = [strict_error, *found.strict] if strict_error else found.strict
         if strict and validation == 'Strict':
             raise StrictError(_cannot(schema, f'strict decoding error: {", ".join(strict)}'), strict)
-        plain: Obj = orjson.loads(orjson.dumps(obj)) if isinstance(obj, Pairs) else obj
-        if found.strict:
-            schema.prune(plain)
-        schema.drop_nulls(plain)
+        plain = _plain(obj)
+        schema.prune(plain)
+        if partial:
+            schema.drop_nulls(plain)
+        else:
+            schema.sift(plain)
     except RecursionError:
         raise DecodeError(_cannot(schema, 'json: exceeded max depth')) from None
     return plain, strict if validation == 'Warn' else []
+
+
+def _plain(obj: Obj) -> Obj:
+    """A copy without `Pairs`."""
+    copied: Obj = orjson.loads(orjson.dumps(obj))
+    return copied
 
 
 def _cannot(schema: Schema, why: str) -> str:

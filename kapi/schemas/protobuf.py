@@ -3,10 +3,8 @@
 Clients built on client-go ≥ 0.32 send these for built-in kinds and do not fall back when refused; answers may stay
 JSON. The envelope is `k8s\\0` and a `runtime.Unknown{1 typeMeta{1 apiVersion, 2 kind}, 2 raw, 3 encoding, 4 type}`.
 
-Table (`protobuf.json.gz`): message → field number → [JSON name, shape, flags]. An empty name is a field that JSON
-inlines. Shapes: `v` varint, `b` bool, `s` string, `y` bytes, `d`/`f` float, `T` Time, `M` MicroTime, `Q` Quantity, `I`
-IntOrString, `R` raw JSON, `L` list of strings, `@message`. Flags: `r` repeated, `m` map, `k` keep a zero. gogo writes
-every scalar that is no pointer, so a zero stands for "absent" unless the field is a pointer or required.
+The messages are those of `kapi.schemas.builtin`. Go writes every field that is no pointer, so a zero there stands
+for "absent".
 
 A field that is not in the table is skipped when it holds a zero, as a newer client's would; otherwise the body is
 refused, because accepting it would lose data.
@@ -15,30 +13,18 @@ refused, because accepting it would lose data.
 from __future__ import annotations
 
 import base64
-import gzip
 import struct
 from datetime import UTC, datetime, timedelta
-from functools import cache
-from importlib import resources
 from typing import Any
 
 import orjson
 
+from kapi.schemas.builtin import JSON_SCHEMA, definitions
 from kcore.meta.times import format_micro, format_time
 from kcore.protobuf import BYTES, VARINT, ProtobufError, fields, read_varint
 
 MAGIC = b'k8s\x00'
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
-
-Table = dict[str, dict[str, list[str]]]
-
-
-@cache
-def _table() -> tuple[dict[str, str], dict[str, dict[int, tuple[str, str, str]]]]:
-    raw = orjson.loads(gzip.decompress((resources.files('kapi.schemas') / 'protobuf.json.gz').read_bytes()))
-    kinds: dict[str, str] = raw['kinds']
-    table: Table = raw['messages']
-    return kinds, {m: {int(n): (e[0], e[1], e[2]) for n, e in known.items()} for m, known in table.items()}
 
 
 def decode(body: bytes) -> dict[str, Any]:
@@ -59,10 +45,9 @@ def decode(body: bytes) -> dict[str, Any]:
 
 def _message_name(api_version: str, kind: str) -> str:
     group, slash, version = api_version.rpartition('/')
-    kinds, _ = _table()
     # Typed clients label the options of a deletion with the version of what they delete.
     key = '/v1/DeleteOptions' if kind == 'DeleteOptions' else f'{group if slash else ""}/{version}/{kind}'
-    found = kinds.get(key)
+    found = definitions().kinds.get(key)
     if found is None:
         raise ProtobufError(f'no protobuf definition is known for {api_version} {kind}')
     return found
@@ -70,7 +55,7 @@ def _message_name(api_version: str, kind: str) -> str:
 
 def _message(name: str, data: bytes) -> dict[str, Any]:
     out: dict[str, Any] = {}
-    known = _table()[1][name]
+    known = definitions().messages[name]
     for number, wire, raw in fields(data):
         entry = known.get(number)
         if entry is None:
@@ -90,7 +75,7 @@ def _message(name: str, data: bytes) -> dict[str, Any]:
             value = _value(shape, wire, raw)
             if not json_name:
                 out.update(value)
-            elif value is not None and ('k' in flags or shape[0] == '@' or value not in (0, '', False)):
+            elif value is not None and (flags or shape[0] == '@' or value not in (0, '', False)):
                 out[json_name] = value
     return out
 
@@ -125,12 +110,25 @@ def _value(shape: str, wire: int, raw: Any) -> Any:
             return _text(raw)
         case 'y':
             return base64.b64encode(_as_bytes(raw)).decode()
-        case 'd' | 'f':
-            size, layout = (8, '<d') if shape == 'd' else (4, '<f')
-            if not isinstance(raw, bytes) or len(raw) != size:
+        case 'd':
+            if not isinstance(raw, bytes) or len(raw) != 8:
                 raise ProtobufError('a float is not encoded as one')
-            return struct.unpack(layout, raw)[0]
+            return struct.unpack('<d', raw)[0]
+        case 'A' | 'B' | 'S':
+            return _schema_or_other(shape, _as_bytes(raw))
     return _special(shape, _as_bytes(raw))
+
+
+def _schema_or_other(shape: str, data: bytes) -> Any:
+    """JSONSchemaPropsOrArray, JSONSchemaPropsOrBool and JSONSchemaPropsOrStringArray."""
+    parts, own = fields(data), 2 if shape == 'B' else 1
+    for number, _, raw in parts:
+        if number == own:
+            return _message(JSON_SCHEMA, _as_bytes(raw))
+    others = [raw for number, _, raw in parts if number == 3 - own]
+    if shape == 'B':
+        return any(others)
+    return [_text(raw) if shape == 'S' else _message(JSON_SCHEMA, _as_bytes(raw)) for raw in others]
 
 
 def _special(shape: str, data: bytes) -> Any:

@@ -1,7 +1,6 @@
-"""One kind's schema, ready to check objects: a sieve for the usual case, a walk for the exact message.
+"""One kind's schema, ready to check objects: one pass for the usual case, a walk for the exact message.
 
-Only what fails the sieve is walked again, to say what a Go server would say
-(source of texts: encoding/json `UnmarshalTypeError`, sigs.k8s.io/json strict errors) and to drop what is unknown.
+Only what fails the pass is walked again, to say what a Go server would say and to drop what is unknown.
 """
 
 from __future__ import annotations
@@ -10,13 +9,9 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import Any
 
-from kapi.schemas.sieve import INT_RANGES, is_base64, sieve_of
-from kcore.meta.quantity import QuantityError, parse
-from kcore.meta.schema import Node
-from kcore.meta.times import parse_time
-
-_GO_SCALARS = {'string': 'string', 'int32': 'int32', 'int64': 'int64', 'number': 'float64', 'boolean': 'bool'}
-
+from kapi.schemas import goerrors
+from kapi.schemas.normal import normalise, sieve_of
+from kcore.meta.schema import TEXT, Node
 
 STRICT_ERRORS_MAX = 100
 """So many unknown and duplicate fields are reported; upstream's decoder remembers no more, either."""
@@ -51,14 +46,14 @@ class Schema:
         self.kind = kind
 
     def sift(self, obj: Any) -> bool:
-        """True if `inspect` would find nothing and `drop_nulls` is done. Otherwise a part of the latter may be."""
-        return bool(sieve_of(self.root)(obj))
+        """Normalise in place. False if `inspect` would find something, or `prune` would remove something."""
+        return normalise(self.root, obj)
 
     def inspect(self, obj: Any) -> Findings:
         """Everything wrong with `obj`; changes nothing."""
         found = Findings()
         for error in _walk(self.root, obj, '', '', self.root):
-            if error.startswith(('unknown field', 'duplicate field')):
+            if _is_strict(error):
                 if len(found.strict) < STRICT_ERRORS_MAX:
                     found.strict.append(error)
             elif not found.type_error:
@@ -70,58 +65,11 @@ class Schema:
         _prune(self.root, obj)
 
     def drop_nulls(self, obj: Any) -> None:
-        """In place: a null field is an absent one; in lists and maps it is the type's zero value.
+        """For a part of an object, in place: a null field is an absent one; in lists and maps it is the type's zero.
 
-        So is an optional list or map that is empty, because a Go server leaves it out (`omitempty`).
+        So is an optional list or map that is empty.
         """
         _drop_nulls(self.root, obj)
-
-
-def _json_word(value: Any) -> str:
-    match value:
-        case bool():
-            return 'bool'
-        case str():
-            return 'string'
-        case int() | float():
-            return 'number'
-        case list():
-            return 'array'
-        case _:
-            return 'object'
-
-
-def go_type(node: Node) -> str:
-    """The Go type a client author would know: `int32`, `[]v1.Container`, `map[string]string`."""
-    match node.type:
-        case 'object':
-            return '.'.join(node.name.split('.')[-2:]) if node.name else 'struct'
-        case 'array':
-            return f'[]{go_type(node.items)}' if node.items else '[]interface {}'
-        case 'map':
-            return f'map[string]{go_type(node.items)}' if node.items else 'map[string]interface {}'
-        case 'quantity':
-            return 'resource.Quantity'
-        case 'bytes':
-            return '[]uint8'
-        case 'time':
-            return 'v1.Time'
-        case 'micro-time':
-            return 'v1.MicroTime'
-        case 'int-or-string':
-            return 'intstr.IntOrString'
-        case other:
-            return _GO_SCALARS.get(other, 'interface {}')
-
-
-def _mismatch(node: Node, value: Any, plain: str, owner: Node) -> str:
-    """`plain` is the path without list indices, as Go prints it."""
-    word = _json_word(value)
-    if word == 'number' and node.type in INT_RANGES:
-        word = f'number {value}'
-    holder = owner.name.rpartition('.')[2] or 'struct'
-    where = f'Go struct field {holder}.{plain} of type' if plain else 'Go value of type'
-    return f'json: cannot unmarshal {word} into {where} {go_type(node)}'
 
 
 def _walk(node: Node, value: Any, at: str, plain: str, owner: Node) -> Iterator[str]:
@@ -131,12 +79,12 @@ def _walk(node: Node, value: Any, at: str, plain: str, owner: Node) -> Iterator[
     match node.type:
         case 'object':
             if not isinstance(value, dict):
-                yield _mismatch(node, value, plain, owner)
+                yield goerrors.mismatch(node, value, plain, owner)
                 return
             yield from _walk_object(node, value, at, plain)
         case 'map':
             if not isinstance(value, dict):
-                yield _mismatch(node, value, plain, owner)
+                yield goerrors.mismatch(node, value, plain, owner)
                 return
             for key, item, repeated in _pairs(value):
                 if repeated:
@@ -145,15 +93,37 @@ def _walk(node: Node, value: Any, at: str, plain: str, owner: Node) -> Iterator[
                     yield from _walk(node.items, item, _join(at, key), plain, owner)
         case 'array':
             if not isinstance(value, list):
-                yield _mismatch(node, value, plain, owner)
+                yield goerrors.mismatch(node, value, plain, owner)
                 return
             if node.items is not None:
                 for i, item in enumerate(value):
                     yield from _walk(node.items, item, f'{at}[{i}]', plain, owner)
+        case 'any' if node.either is not None:
+            yield from (error for error in _walk_either(node, value, plain, owner) if not _is_strict(error))
         case 'any':
             yield from _walk_any(value, at)
         case _:
-            yield from _scalar(node, value, plain, owner)
+            try:
+                sieve_of(node)(value)
+            except ValueError:
+                yield goerrors.of_scalar(node, value, plain, owner)
+
+
+def _is_strict(error: str) -> bool:
+    return error.startswith(('unknown field', 'duplicate field'))
+
+
+def _walk_either(node: Node, value: Any, plain: str, owner: Node) -> Iterator[str]:
+    """Such a type decodes itself, and not strictly."""
+    assert node.either is not None
+    if isinstance(value, dict):
+        yield from _walk(node.either, value, '', plain, owner)
+    elif node.go_type.endswith('OrBool'):
+        if not isinstance(value, bool):
+            yield 'boolean or JSON schema expected'
+    elif isinstance(value, list):
+        for item in value:
+            yield from _walk(node.either if node.go_type.endswith('OrArray') else TEXT, item, '', plain, owner)
 
 
 def _walk_object(node: Node, value: dict[str, Any], at: str, plain: str) -> Iterator[str]:
@@ -200,56 +170,11 @@ def _join(at: str, key: str) -> str:
     return f'{at}.{key}' if at else key
 
 
-def _scalar(node: Node, value: Any, plain: str, owner: Node) -> Iterator[str]:
-    match node.type:
-        case 'string':
-            fits = isinstance(value, str)
-        case 'boolean':
-            fits = isinstance(value, bool)
-        case 'int32' | 'int64':
-            low, high = INT_RANGES[node.type]
-            fits = isinstance(value, int) and not isinstance(value, bool) and low <= value <= high
-        case 'number':
-            fits = isinstance(value, int | float) and not isinstance(value, bool)
-        case 'int-or-string':
-            fits = isinstance(value, int | str) and not isinstance(value, bool)
-        case 'quantity':
-            yield from _quantity(node, value, plain, owner)
-            return
-        case 'time' | 'micro-time':
-            yield from _time(node, value, plain, owner)
-            return
-        case _:
-            fits = isinstance(value, str)
-            if fits and not is_base64(value):
-                yield 'illegal base64 data at input byte 0'
-    if not fits:
-        yield _mismatch(node, value, plain, owner)
-
-
-def _quantity(node: Node, value: Any, plain: str, owner: Node) -> Iterator[str]:
-    if isinstance(value, bool) or not isinstance(value, str | int | float):
-        yield _mismatch(node, value, plain, owner)
-        return
-    try:
-        parse(value)
-    except QuantityError as error:
-        yield str(error)
-
-
-def _time(node: Node, value: Any, plain: str, owner: Node) -> Iterator[str]:
-    if not isinstance(value, str):
-        yield _mismatch(node, value, plain, owner)
-        return
-    try:
-        parse_time(value)
-    except ValueError:
-        layout = '2006-01-02T15:04:05Z07:00' if node.type == 'time' else '2006-01-02T15:04:05.000000Z07:00'
-        yield f'parsing time "{value}" as "{layout}": cannot parse "{value}" as "2006"'
-
-
 def _prune(node: Node, value: Any) -> None:
-    if isinstance(value, dict):
+    if node.either is not None:
+        for item in value if isinstance(value, list) else [value]:
+            _prune(node.either, item)
+    elif isinstance(value, dict):
         if node.type == 'object' and not node.preserve_unknown:
             for key in [key for key in value if key not in node.fields]:
                 del value[key]

@@ -83,7 +83,7 @@ class Structural:
             plain: Obj = orjson.loads(orjson.dumps(obj)) if isinstance(obj, Pairs) else obj
             if isinstance(plain.get('metadata'), dict):
                 object_meta().prune(plain['metadata'])
-                object_meta().drop_nulls(plain['metadata'])
+                object_meta().sift(plain['metadata'])
             if strict:
                 self.prune(plain)
             drop_nulls(self.props, plain)

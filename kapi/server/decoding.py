@@ -64,7 +64,14 @@ def check_type(kind: Kind, obj: Obj) -> None:
 
 
 def conform(
-    ctx: Context, kind: Kind, obj: Obj, validation: Validation, *, patched: bool = False, strict_error: str = ''
+    ctx: Context,
+    kind: Kind,
+    obj: Obj,
+    validation: Validation,
+    *,
+    patched: bool = False,
+    partial: bool = False,
+    strict_error: str = '',
 ) -> Obj:
     """Types always; unknown and duplicate fields as `validation` says. The result has a `metadata` map.
 
@@ -73,7 +80,7 @@ def conform(
     Raises BadRequest; InvalidObject for unknown fields that came in by a patch, as upstream does.
     """
     fine, warnings = ctx.server.schemas.conform(
-        kind.resource, obj, validation, patched=patched, strict_error=strict_error
+        kind.resource, obj, validation, patched=patched, partial=partial, strict_error=strict_error
     )
     ctx.warnings.extend(warnings)
     if fine.get('metadata') is None:

@@ -66,9 +66,16 @@ class Schemas:
             raise BadRequest(f"{what}: couldn't get version/kind; {e} ({_summary(data)})") from e
 
     def conform(
-        self, resource: Resource, obj: Obj, validation: Validation, *, patched: bool = False, strict_error: str = ''
+        self,
+        resource: Resource,
+        obj: Obj,
+        validation: Validation,
+        *,
+        patched: bool = False,
+        partial: bool = False,
+        strict_error: str = '',
     ) -> tuple[Obj, list[str]]:
-        """The object without nulls and unknown fields, and warnings.
+        """The object in its normal form, without unknown fields, and warnings. `partial`: an apply configuration.
 
         Raises BadRequest: wrong type, or unknown fields under Strict; the latter InvalidObject when `patched`.
         """
@@ -79,7 +86,7 @@ class Schemas:
             if custom is not None:
                 return custom.conform(obj, validation, strict_error)
             assert schema is not None
-            return builtin.conform(obj, schema, validation, strict_error)
+            return builtin.conform(obj, schema, validation, strict_error, partial=partial)
         except builtin.StrictError as e:
             raise (InvalidObject.plain(str(e)) if patched else BadRequest(str(e))) from e
         except builtin.DecodeError as e:

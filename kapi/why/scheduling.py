@@ -51,7 +51,7 @@ async def unscheduled(reader: Reader, ref: Ref, pod: Obj) -> Finding:
     if node := status_of(pod).get('nominatedNodeName'):
         message = f'The pod waits for pods of lower priority to leave {node}.'
         return Finding(ref, 'Preempting', message, severity='waiting')
-    said = condition['message'].partition(' preemption:')[0]
+    said = condition.get('message', '').partition(' preemption:')[0]
     remarks = await reader.remarks(ref, 'verdicts', micros(parse_time(meta(pod)['creationTimestamp'])))
     per_node = re.search(r'available: \d', said)
     verdicts = Verdict.parse_all(remarks[0].value.decode()) if remarks and per_node else []

@@ -336,7 +336,7 @@ class Scheduler:
         known = get_condition(pod.obj, 'PodScheduled') or {}
         if (known.get('status'), known.get('message')) != ('False', failure.message):
             now = format_time(self._env.clock.wall())
-            since = known.get('lastTransitionTime', now) if known.get('status') == 'False' else now
+            since = (known.get('status') == 'False' and known.get('lastTransitionTime')) or now
             patch['conditions'] = [{
                 'type': 'PodScheduled', 'status': 'False', 'reason': 'Unschedulable', 'message': failure.message,
                 'lastProbeTime': None, 'lastTransitionTime': since,

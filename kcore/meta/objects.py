@@ -106,7 +106,8 @@ def condition_is(obj: AnyObj, kind: str, status: str = 'True') -> bool:
 
 def set_condition(obj: Obj, kind: str, status: str, now: datetime, *, reason: str = '', message: str = '') -> bool:
     """Set a condition in place; `lastTransitionTime` moves only when `status` changes. Returns whether it changed."""
-    conditions: list[dict[str, Any]] = obj.setdefault('status', {}).setdefault('conditions', [])
+    conditions: list[dict[str, Any]] = status_of(obj).get('conditions') or []
+    obj.setdefault('status', {})['conditions'] = conditions
     found = next((c for c in conditions if c.get('type') == kind), None)
     if found is None:
         found = {'type': kind}

@@ -7,7 +7,7 @@ generated data in `kapi.schemas`, a CustomResourceDefinition from its own struct
 from __future__ import annotations
 
 from dataclasses import dataclass, field
-from typing import Literal
+from typing import Any, Literal
 
 NodeType = Literal[
     'object', 'map', 'array', 'string', 'int32', 'int64', 'number', 'boolean',
@@ -43,6 +43,18 @@ class Node:
     """Holds a whole object: apiVersion, kind and metadata are kept and checked."""
     nullable: bool = False
     """A null is kept as a value (custom resources only)."""
+    enum: tuple[str, ...] = ()
+    """The values that OpenAPI lists for a built-in field."""
+    default: Any = None
+    """Of a scalar. Server-side apply takes it for a key that a list's element lacks."""
+    pointers: frozenset[str] = frozenset()
+    """Fields that are pointers in Go: their zero differs from their absence."""
+    omitted: frozenset[str] = frozenset()
+    """Fields that Go leaves out when they are nil or, unless they are pointers, empty. It always writes the others."""
+    go_type: str = ''
+    """As Go's errors name it; empty for a struct, whose `name` says it."""
+    either: Node | None = None
+    """An `any` that has this schema where it is an object, or a list of objects."""
 
     def child(self, key: str) -> Node | None:
         """Schema of the value under `key`, or None when nothing is known of it."""
@@ -52,3 +64,4 @@ class Node:
 
 ANY = Node('any', preserve_unknown=True)
 """Arbitrary JSON; also what a patch uses where no schema is known."""
+TEXT = Node('string')

@@ -50,6 +50,8 @@ def value_of(node: Node, rng: random.Random, depth: int = 0):
         return {k: value_of(node.items, rng, depth + 1) for k in keys}
     if node.type == 'array':
         return [value_of(node.items, rng, depth + 1) for _ in range(rng.randint(0, 2))]
+    if node.either:
+        return value_of(node.either, rng, depth + 1)
     return copy.deepcopy(rng.choice(_SCALARS[node.type]))
 
 
@@ -71,7 +73,7 @@ def full_of(node: Node, inside: tuple[str, ...] = ()) -> Any:
             return {'a': full_of(node.items, inside)} if node.items else {'a': 'b'}
         case 'array':
             return [full_of(node.items, inside)] if node.items else ['a']
-    return copy.deepcopy(_FULL[node.type])
+    return {'type': 'text'} if node.either else copy.deepcopy(_FULL[node.type])
 
 
 def _again(node: Node, inside: tuple[str, ...]) -> bool:

@@ -9,7 +9,8 @@ from typing import Any
 
 import orjson
 
-from kapi.schemas.protobuf import MAGIC, _message_name, _table
+from kapi.schemas.builtin import definitions
+from kapi.schemas.protobuf import MAGIC, _message_name
 from kcore.meta.objects import Obj
 
 
@@ -22,11 +23,11 @@ def encode(obj: Obj) -> bytes:
 
 def _message(name: str, obj: Obj) -> bytes:
     out = b''
-    for number, (json_name, shape, flags) in sorted(_table()[1][name].items()):
+    for number, (json_name, shape, flags) in sorted(definitions().messages[name].items()):
         if not json_name:  # its fields stand in the message around it
             inner = _message(shape[1:], {k: v for k, v in obj.items() if k in _names(shape[1:])})
             out += _bytes(number, inner) if inner else b''
-        elif json_name in obj:
+        elif obj.get(json_name) is not None:
             out += _field(number, shape, flags, obj[json_name])
     strange = set(obj) - _names(name) - {'apiVersion', 'kind'}
     assert not strange, f'{name} has no field {strange}'
@@ -36,7 +37,7 @@ def _message(name: str, obj: Obj) -> bytes:
 def _names(message: str) -> set[str]:
     """JSON fields of a message and of what it inlines."""
     found: set[str] = set()
-    for json_name, shape, _ in _table()[1][message].values():
+    for json_name, shape, _ in definitions().messages[message].values():
         found |= {json_name} if json_name else _names(shape[1:])
     return found
 

@@ -104,7 +104,7 @@ def check_storage_source(source: Field, volume_name: str, *, persistent: bool) -
             source['directory'].matches(formats.relative_path)
         case 'glusterfs':
             source['endpointsNamespace'].if_set(names.dns_label)
-        case 'azureFile' if 'secretNamespace' in source:
+        case 'azureFile' if source['secretNamespace'].given:
             source['secretNamespace'].require()
         case 'csi':
             check_driver_name(source['driver'])

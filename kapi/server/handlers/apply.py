@@ -30,7 +30,7 @@ async def apply(ctx: Context, kind: Kind) -> Reply:
         raise BadRequest(f'error strict decoding YAML: error converting YAML to JSON: {strict_error}')
     if strict_error and options.field_validation == 'Warn':
         ctx.warnings.append(strict_error)
-    config = to_stored(kind, conform(ctx, kind, config, 'Ignore'))
+    config = to_stored(kind, conform(ctx, kind, config, 'Ignore', partial=True))
     write = ctx.write(options)
     write.operation, write.replaces = 'Apply', True
     rules = stored_kind(kind)

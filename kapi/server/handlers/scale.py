@@ -80,7 +80,7 @@ async def _apply(ctx: Context, kind: Kind, scale: Scale) -> Reply:
     """The applied Scale's replicas become the manager's, as a field of the object. Raises Conflict."""
     options = apply_options(ctx)
     body, _ = await parsed(ctx, await read_body(ctx), YAML)
-    given = conform(ctx, SCALES, checked(ctx, SCALES, body), 'Ignore')
+    given = conform(ctx, SCALES, checked(ctx, SCALES, body), 'Ignore', partial=True)
     config: Obj = {'apiVersion': kind.resource.api_version, 'kind': kind.resource.kind,
                    'metadata': {'name': ctx.info.name}}  # fmt: skip
     if 'replicas' in spec_of(given):

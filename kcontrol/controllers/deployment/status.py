@@ -144,7 +144,7 @@ class _Conditions:
             'reason': reason, 'message': message,
         }  # fmt: skip
         if held is not None and held.get('status') == status:
-            fresh['lastTransitionTime'] = held.get('lastTransitionTime', self._now)
+            fresh['lastTransitionTime'] = held.get('lastTransitionTime') or self._now
         if held is None:
             self.items.append(fresh)
         else:

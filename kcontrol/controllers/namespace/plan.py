@@ -91,7 +91,7 @@ def plan_conditions(namespace: Obj, wrong: Mapping[str, tuple[str, str]], now: d
             continue
         since = format_time(now)
         if old is not None and old.get('status') == status:
-            since = old.get('lastTransitionTime', since)
+            since = old.get('lastTransitionTime') or since
         result.append(
             {'type': kind, 'status': status, 'lastTransitionTime': since, 'reason': reason, 'message': message}
         )

@@ -29,10 +29,10 @@ def check_one(kind, rng):
     obj = value_of(schema.root, rng)
     obj['metadata'] = {**obj.get('metadata', {}), 'name': 'x', 'namespace': 'n', 'uid': 'u'}
     assert schema.inspect(obj) == Findings()
-    schema.drop_nulls(obj)
     assert schema.sift(obj)
     other = value_of(schema.root, rng)
     other['metadata'] = dict(obj['metadata'])
+    assert schema.sift(other)
     strategy = kind.strategy
     for one in (obj, other):
         strategy.default(one)

@@ -9,6 +9,7 @@ from hypothesis import strategies as st
 
 from kapi.schemas.builtin import find
 from kapi.schemas.protobuf import MAGIC, ProtobufError, decode
+from tests.kapi.protobuf import encode
 
 CAPTURED = sorted((Path(__file__).parent / 'captured').glob('*.pb'))
 
@@ -32,7 +33,12 @@ def test_a_pointer_keeps_its_zero_and_a_plain_field_loses_it():
     assert spec['template']['spec']['containers'] == [
         {'name': 'nginx', 'image': 'nginx', 'ports': [{'containerPort': 80}], 'resources': {}}
     ]
-    assert captured('priorityclass')['value'] == 0
+    assert 'value' not in captured('priorityclass')
+
+
+def test_a_zero_in_an_int_or_string_is_kept():
+    budget = {'apiVersion': 'policy/v1', 'kind': 'PodDisruptionBudget', 'spec': {'maxUnavailable': 0}}
+    assert decode(encode(budget)) == budget
 
 
 def test_maps_keep_empty_values_and_bytes_become_base64():

@@ -49,7 +49,9 @@ BAREST: dict[str, Obj] = {
     'apis/node.k8s.io/v1/runtimeclasses': {'handler': 'h'},
     'apis/storage.k8s.io/v1/storageclasses': {'provisioner': 'a.b/c'},
     'apis/storage.k8s.io/v1/csidrivers': {'spec': {}},
-    'apis/storage.k8s.io/v1/csinodes': {'spec': {'drivers': []}},
+    'apis/storage.k8s.io/v1/csinodes': {
+        'spec': {'drivers': [{'name': 'a.b', 'nodeID': 'n'}]}
+    },  # null breaks the client
     'apis/storage.k8s.io/v1/volumeattachments': {
         'spec': {'attacher': 'x', 'nodeName': 'n', 'source': {'persistentVolumeName': 'v'}}
     },

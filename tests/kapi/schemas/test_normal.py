@@ -1,26 +1,48 @@
-"""The one-pass checks of built-in and custom objects agree with the general walks."""
+"""Objects take the form that a Go server writes, and the one-pass checks agree with the general walks."""
 
 from __future__ import annotations
 
 import random
-import re
 from collections.abc import Iterator
 from typing import Any
 
 import orjson
 import pytest
-from hypothesis import given
-from hypothesis import strategies as st
 
 from kapi.schemas import structural
-from kapi.schemas.builtin import schema_for
+from kapi.schemas.builtin import definitions, schema_for
+from kapi.schemas.normal import normalise
 from kapi.schemas.schema import Findings
-from kapi.schemas.sieve import is_base64
 from kapi.storage.codec import clone
 from kcore.meta import gvk
 from tests.kapi.objects import value_of
 
 ODD = (None, None, None, [], {}, [None], {'x': None}, {'x': 'y'}, '', 'x', 0, 1.0, True, 2**31, '2024-02-30T00:00:00Z')
+CORE, SCHEMA = 'api.core.v1', 'apiextensions-apiserver.pkg.apis.apiextensions.v1.JSONSchemaProps'
+UNSTAMPED = {'creationTimestamp': None}
+FORMS = {
+    'plain zeros go': (f'{CORE}.EnvVar', {'name': 'a', 'value': '', 'valueFrom': None}, {'name': 'a'}),
+    'pointers stay': (f'{CORE}.SecurityContext', same := {'runAsUser': 0, 'privileged': False}, same),
+    'empty collections go': (f'{CORE}.ResourceRequirements', {'limits': {}, 'claims': []}, {}),
+    'scalars appear': (f'{CORE}.ResourceFieldSelector', {}, {'resource': '', 'divisor': '0'}),
+    'structs appear': ('api.coordination.v1.Lease', {}, {'metadata': UNSTAMPED, 'spec': {}}),
+    'an empty list is null': ('api.rbac.v1.Role', {'rules': []}, {'metadata': UNSTAMPED, 'rules': None}),
+    'a null element is a zero': (f'{CORE}.HostAlias', {'hostnames': [None]}, {'ip': '', 'hostnames': ['']}),
+    'quantities': (f'{CORE}.VolumeResourceRequirements', {'limits': {'a': 20, 'b': '0.5', 'c': None}},
+                   {'limits': {'a': '20', 'b': '500m', 'c': '0'}}),
+    'times': (f'{CORE}.ContainerStateRunning', {'startedAt': '2026-01-01T01:00:00.5+01:00'},
+              {'startedAt': '2026-01-01T00:00:00Z'}),
+    'the zero time': (f'{CORE}.ContainerStateRunning', {'startedAt': '0001-01-01T00:00:00Z'}, {'startedAt': None}),
+    'bytes': (f'{CORE}.Secret', {'data': {'a': 'aGVs\r\nbG8=\n', 'b': 'YR=='}},
+              {'metadata': UNSTAMPED, 'data': {'a': 'aGVsbG8=', 'b': 'YQ=='}}),
+    'nested schemas': (SCHEMA, {'items': {'nullable': False, 'default': False}}, {'items': {'default': False}}),
+}  # fmt: skip
+
+
+@pytest.mark.parametrize(('name', 'given', 'normal'), FORMS.values(), ids=FORMS)
+def test_a_value_takes_the_form_that_go_writes(name, given, normal):
+    assert normalise(definitions().node(f'io.k8s.{name}'), made := clone(given))
+    assert orjson.dumps(made, option=orjson.OPT_SORT_KEYS) == orjson.dumps(normal, option=orjson.OPT_SORT_KEYS)
 
 
 def places(value: Any) -> Iterator[tuple[Any, Any]]:
@@ -37,24 +59,19 @@ def variants(obj: Any, rng: random.Random, count: int) -> Iterator[Any]:
 
 
 @pytest.mark.parametrize('resource', [gvk.PODS, gvk.NODES, gvk.SECRETS, gvk.LEASES, gvk.CRDS], ids=str)
-def test_the_sieve_passes_only_valid_objects_and_hides_no_error(resource):
+def test_the_sieve_passes_only_valid_objects_hides_no_error_and_changes_nothing_twice(resource):
     schema, rng, verdicts = schema_for(resource), random.Random(1), set()
     for _ in range(12):
         for obj in variants(value_of(schema.root, rng) | {'kind': 'K'}, rng, 15):
             found, sifted = schema.inspect(obj), clone(obj)
             verdicts.add(passed := schema.sift(sifted))
             assert schema.inspect(sifted) == found
+            assert passed == (found == Findings()) or resource is gvk.CRDS  # parts of a schema are not strict
             if passed:
-                schema.drop_nulls(obj)
-                assert (found, orjson.dumps(sifted)) == (Findings(), orjson.dumps(obj))
+                normal = orjson.dumps(sifted)
+                assert schema.sift(sifted)
+                assert orjson.dumps(sifted) == normal
     assert verdicts == {True, False}
-
-
-@given(
-    st.lists(st.sampled_from(['AAAA', 'A+==', 'A/9=', 'A===', '=AAA', 'A', 'AA-A', 'AAéA']), max_size=3).map(''.join)
-)
-def test_base64_is_groups_of_four_with_padding_only_at_the_end(text):
-    assert is_base64(text) == bool(re.fullmatch('([A+/9]{4})*([A+/9]{2}==|[A+/9]{3}=)?', text))
 
 
 def test_a_clean_custom_object_needs_no_pruning_and_no_defaults():

@@ -1,0 +1,209 @@
+"""The normal form of a built-in object: the JSON that a Go server writes after it has decoded the object.
+
+Zeros of `omitempty` fields go, unless the field is a pointer. Fields that Go always writes appear, as `null` where Go
+has a nil or a zero time. Quantities, times and bytes get their one spelling.
+
+One pass checks and normalises, with a function for each node of the schema that is made on first use. It gives up on
+an unknown field or a wrong type, without a reason: `Schema.inspect` words the error.
+"""
+
+from __future__ import annotations
+
+import base64
+import re
+from collections.abc import Callable
+from functools import cache, lru_cache
+from typing import Any
+
+from kcore.meta import quantity
+from kcore.meta.schema import ANY, TEXT, Node
+from kcore.meta.times import format_micro, format_time, parse_time
+
+Sieve = Callable[[Any], Any]
+"""From a value that is not null to its normal form; lists and objects change in place. Raises ValueError."""
+
+INT_RANGES = {'int32': (-(2**31), 2**31 - 1), 'int64': (-(2**63), 2**63 - 1)}
+_BASE64_LETTERS = b'ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/'
+_MICRO_TIME = re.compile(r'.{19}[.,]\d{6}\D.*')
+_ZERO_TIMES = frozenset({'0001-01-01T00:00:00Z', '0001-01-01T00:00:00.000000Z'})
+_EXACT_TYPES: dict[str, type] = {'string': str, 'boolean': bool}
+_ZEROS = {'string': '', 'int32': 0, 'int64': 0, 'number': 0, 'boolean': False, 'quantity': '0', 'int-or-string': 0}
+_REFUSED_IF_EMPTY = {'io.k8s.api.autoscaling.v2.HPAScalingRules': {'policies'}}
+"""Lists that get a default where they are nil, and a 422 where they are empty."""
+
+
+def normalise(node: Node, obj: Any) -> bool:
+    """In place. False if `obj` has an unknown field or a wrong type; a part of it may be normalised then."""
+    try:
+        sieve_of(node)(obj)
+    except ValueError:
+        return False
+    return True
+
+
+def zero(node: Node) -> Any:
+    """What Go writes for a value of this type that nothing was decoded into."""
+    return sieve_of(node)({}) if node.type == 'object' else _ZEROS.get(node.type)
+
+
+@cache
+def sieve_of(node: Node) -> Sieve:
+    """Only for built-in schemas, because the result is kept for ever."""
+    match node.type:
+        case 'object':
+            return _struct(node)
+        case 'array' | 'map':
+            return _collection(list if node.type == 'array' else dict, node.items or ANY)
+        case 'int32' | 'int64':
+            return _integer(*INT_RANGES[node.type])
+        case 'any' if node.either is not None:
+            return _schema_or_other(node.either, node.go_type)
+        case _:
+            return _SCALARS[node.type]
+
+
+def _struct(node: Node) -> Sieve:
+    fields, pointers = node.fields, node.pointers
+    exact = {key: _EXACT_TYPES.get(child.type) for key, child in fields.items()}
+    written = tuple(key for key in fields if key not in node.omitted)
+    nulls = {key for key in written if key in pointers or fields[key].type not in {'object', *_ZEROS}}
+    # An empty list or map is nil after its way through the store.
+    nil_if_empty = {key for key in nulls - pointers if fields[key].type in {'array', 'map', 'bytes'}}
+    dropped = ((node.omitted - pointers) | nil_if_empty) - _REFUSED_IF_EMPTY.get(node.name, set())
+    sieves: dict[str, Sieve] = {}
+
+    def sift(value: Any) -> Any:
+        if type(value) is not dict:
+            raise ValueError
+        absent: tuple[str, ...] = ()
+        for key, item in value.items():
+            if exact.get(key) is type(item) and item:
+                continue
+            if key not in sieves:
+                if key not in fields:
+                    raise ValueError
+                sieves[key] = sieve_of(fields[key])
+            made = item if item is None else sieves[key](item)
+            if not made and (made is None or key in dropped):
+                if key in nulls:
+                    value[key] = None
+                else:
+                    absent += (key,)
+            elif made is not item:
+                value[key] = made
+        for key in absent:
+            del value[key]
+        for key in written:
+            if key not in value:
+                value[key] = None if key in nulls else zero(fields[key])
+        return value
+
+    return sift
+
+
+def _collection(container: type[Any], items: Node) -> Sieve:
+    exact, sieve = _EXACT_TYPES.get(items.type), sieve_of(items)
+
+    def sift(value: Any) -> Any:
+        if type(value) is not container:
+            raise ValueError
+        for at, item in value.items() if container is dict else enumerate(value):
+            if type(item) is not exact:
+                value[at] = sieve(item) if item is not None else '' if items.type == 'bytes' else zero(items)
+        return value
+
+    return sift
+
+
+def _schema_or_other(schema: Node, go_type: str) -> Sieve:
+    """A field of a CustomResourceDefinition's schema that holds a schema or something else."""
+
+    def sift(value: Any) -> Any:
+        if type(value) is dict:
+            return sieve_of(schema)(value)
+        if go_type.endswith('OrBool'):
+            return _SCALARS['boolean'](value)
+        if type(value) is not list:
+            return None
+        return _collection(list, schema if go_type.endswith('OrArray') else TEXT)(value) or None
+
+    return sift
+
+
+def _exactly(wanted: type) -> Sieve:
+    def sift(value: Any) -> Any:
+        if type(value) is not wanted:
+            raise ValueError
+        return value
+
+    return sift
+
+
+def _integer(low: int, high: int) -> Sieve:
+    def sift(value: Any) -> int:
+        if type(value) is not int or not low <= value <= high:
+            raise ValueError
+        return value
+
+    return sift
+
+
+_int32 = _integer(*INT_RANGES['int32'])
+
+
+def _number(value: Any) -> float:
+    """A float64, which Go writes without a fraction where it has none."""
+    if type(value) not in (int, float):
+        raise ValueError
+    number = float(value)
+    return int(number) if number.is_integer() and abs(number) < 2**63 else number
+
+
+def _quantity(value: Any) -> str:
+    if type(value) not in (str, int, float):
+        raise ValueError
+    return quantity.canonical(value)
+
+
+def _time(value: Any) -> str | None:
+    if type(value) is not str:
+        raise ValueError
+    return _whole_seconds(value)
+
+
+@lru_cache(maxsize=1024)
+def _whole_seconds(text: str) -> str | None:
+    made = format_time(parse_time(text))
+    return None if made in _ZERO_TIMES else made
+
+
+def _micro_time(value: Any) -> str | None:
+    if type(value) is not str or not _MICRO_TIME.fullmatch(value):
+        raise ValueError
+    made = format_micro(parse_time(value))
+    return None if made in _ZERO_TIMES else made
+
+
+def _bytes(value: Any) -> str:
+    """Go skips line ends in base64, and the unused bits of its last letter."""
+    if type(value) is not str:
+        raise ValueError
+    text = value.replace('\n', '').replace('\r', '')
+    if len(text) % 4 or text.removesuffix('=').removesuffix('=').encode('ascii').translate(None, _BASE64_LETTERS):
+        raise ValueError
+    if text.endswith('=') and (end := base64.b64encode(base64.b64decode(text[-4:])).decode()) != text[-4:]:
+        return text[:-4] + end
+    return text
+
+
+_SCALARS: dict[str, Sieve] = {
+    'any': lambda value: value,
+    'boolean': _exactly(bool),
+    'bytes': _bytes,
+    'int-or-string': lambda value: value if type(value) is str else _int32(value),
+    'micro-time': _micro_time,
+    'number': _number,
+    'quantity': _quantity,
+    'string': _exactly(str),
+    'time': _time,
+}
