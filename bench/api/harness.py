@@ -100,7 +100,11 @@ def client_tls(directory: Path, name: str, *groups: str) -> ssl.SSLContext:
 
 @contextlib.contextmanager
 def serving(
-    storage: str, directory: Path, flags: Sequence[str] = MANY_IN_FLIGHT, module: str = 'kapi'
+    storage: str,
+    directory: Path,
+    flags: Sequence[str] = MANY_IN_FLIGHT,
+    module: str = 'kapi',
+    checkout: Path | None = None,
 ) -> Iterator[tuple[Server, float]]:
     """A server process, and the seconds from its start to its readiness."""
     tls = client_tls(directory, 'kubernetes-admin', 'system:masters')
@@ -109,7 +113,7 @@ def serving(
     argv = [sys.executable, '-m', module, '--listen', '127.0.0.1:0', '--storage', storage, '--tls-cert', str(cert)]
     argv += ['--tls-key', str(key), '--client-ca', str(authority.file), *flags]
     began = now()
-    with subprocess.Popen(argv, stderr=subprocess.PIPE, text=True) as process:
+    with subprocess.Popen(argv, cwd=checkout, stderr=subprocess.PIPE, text=True) as process:
         assert process.stderr is not None
         line = next((line for line in process.stderr if '"serving"' in line), '')
         took = now() - began

@@ -53,7 +53,7 @@ class Watching(asyncio.Protocol):
 
 
 @contextlib.asynccontextmanager
-async def _watching(server: Server, paths: Iterable[str]) -> AsyncIterator[list[Watching]]:
+async def watching(server: Server, paths: Iterable[str]) -> AsyncIterator[list[Watching]]:
     connect = partial(asyncio.get_running_loop().create_connection, host='127.0.0.1', port=server.port, ssl=server.tls)
     room = asyncio.Semaphore(16)
 
@@ -64,14 +64,14 @@ async def _watching(server: Server, paths: Iterable[str]) -> AsyncIterator[list[
     opened = await asyncio.gather(*map(open_one, paths))
     watches = [watch for _, watch in opened]
     try:
-        await _delivered(watches, 0)
+        await delivered(watches, 0)
         yield watches
     finally:
         for transport, _ in opened:
             transport.close()
 
 
-async def _delivered(watches: Sequence[Watching], events: int) -> None:
+async def delivered(watches: Sequence[Watching], events: int) -> None:
     async with asyncio.timeout(60):
         while not all(watch.seen >= events for watch in watches):
             await asyncio.sleep(0.002)
@@ -86,14 +86,14 @@ async def fanout(server: Server, seconds: float, watchers: int) -> Cases:
             sent.append(now())
             yield request('POST', CONFIGMAPS, orjson.dumps({'metadata': {'name': f'f-{i}'}, 'data': {'n': str(i)}}))
 
-    async with _watching(server, [f'{CONFIGMAPS}?watch=true'] * watchers) as watches:
+    async with watching(server, [f'{CONFIGMAPS}?watch=true'] * watchers) as watches:
         timed = watches[::TIMED_EVERY]
         for writers in WRITERS:
             for watch in timed:
                 watch.sent, watch.delays = sent, []
             cpu, before = server.cpu_s(), len(sent)
             await load(server, writers, writes(), seconds)
-            await _delivered(watches, len(sent))
+            await delivered(watches, len(sent))
             figures, events = Figures(), watchers * (len(sent) - before)
             delays = sorted(delay for watch in timed for delay in watch.delays)
             figures.add(
@@ -108,5 +108,5 @@ async def bystanders(server: Server, seconds: float, watchers: int) -> Cases:
     creates = (request('POST', PODS, placed_pod(i, 'elsewhere')) for i in itertools.count())
     for count in (1, watchers):
         paths = (f'/api/v1/pods?watch=true&fieldSelector=spec.nodeName%3Didle-{i}' for i in range(count))
-        async with _watching(server, paths):
+        async with watching(server, paths):
             yield f'create-beside-{count}-watchers', await load(server, 32, creates, seconds)
