@@ -13,7 +13,7 @@ from datetime import timedelta
 
 from kapi.authn.bearer import Identified
 from kapi.authn.tokens import BadToken, Bound, Claims, Tokens
-from kapi.authn.user import AUTHENTICATED, User
+from kapi.authn.user import AUTHENTICATED, CREDENTIAL_ID, User
 from kapi.storage.cache import Cache
 from kcore.env import Env
 from kcore.meta.objects import Obj
@@ -96,7 +96,7 @@ class ServiceAccountTokens:
     async def _user(self, claims: Claims) -> User:
         extra: dict[str, tuple[str, ...]] = {}
         if claims.id:
-            extra['authentication.kubernetes.io/credential-id'] = (f'JTI={claims.id}',)
+            extra[CREDENTIAL_ID] = (f'JTI={claims.id}',)
         for bound in claims.bound:
             if bound.kind in {'Pod', 'Node'}:
                 kind = bound.kind.lower()

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 MASTERS = 'system:masters'
 AUTHENTICATED = 'system:authenticated'
 UNAUTHENTICATED = 'system:unauthenticated'
+CREDENTIAL_ID = 'authentication.kubernetes.io/credential-id'
 
 
 @dataclass(frozen=True, slots=True)

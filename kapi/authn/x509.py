@@ -20,9 +20,10 @@ from weakref import WeakKeyDictionary
 from aiohttp import web
 from cryptography import x509
 from cryptography.exceptions import InvalidSignature
+from cryptography.hazmat.primitives import hashes
 from cryptography.x509.oid import NameOID
 
-from kapi.authn.user import AUTHENTICATED, User
+from kapi.authn.user import AUTHENTICATED, CREDENTIAL_ID, User
 from kapi.errors import Unauthorized
 from kapi.storage.cache import Cache
 from kcore.env import Env
@@ -90,7 +91,8 @@ class Peers:
         names = [str(a.value) for a in cert.subject.get_attributes_for_oid(NameOID.COMMON_NAME)]
         groups = [str(a.value) for a in cert.subject.get_attributes_for_oid(NameOID.ORGANIZATION_NAME)]
         name = names[-1] if names else ''
-        user = User(name, (*groups, AUTHENTICATED)) if name else None
+        extra = {CREDENTIAL_ID: (f'X509SHA256={cert.fingerprint(hashes.SHA256()).hex()}',)}
+        user = User(name, (*groups, AUTHENTICATED), extra=extra) if name else None
         proxy = any(_signed(cert, authority) for authority in self._proxy_authorities())
         return Peer(
             user, name, cert.not_valid_before_utc, cert.not_valid_after_utc, 'for others' if proxy else 'for itself'

@@ -52,6 +52,10 @@ class BuiltinStrategy(Strategy):
         for found in _run(new, old, (self.warn,)):
             yield f'{found.field}: {found.message}' if found.field else found.message
 
+    def found(self, new: Obj, old: Obj | None, *checks: Callable[[Field], None]) -> list[Invalid]:
+        """The errors of a create, or the new errors of an update."""
+        return _run(new, None, checks) if old is None else list(self.new_errors(new, old, *checks))
+
     def errors(self, new: Obj, old: Obj, *checks: Callable[[Field], None]) -> list[Invalid]:
         """The errors of an update. The stored object is copied and defaulted only when there seem to be some."""
         return _run(new, old, checks) and _run(new, self._defaulted(old), checks)

@@ -216,6 +216,11 @@ class Field:
         if self.value not in supported and self.require():
             self.unsupported(*supported)
 
+    def exactly(self, *supported: str) -> None:
+        """An enumeration whose empty value is reported as unsupported, not as missing."""
+        if self.value not in supported:
+            self.unsupported(*supported)
+
     def has_name(self, key: str, check: names.NameCheck) -> None:
         """`self[key].name(check)`. Like the other `has` methods, it makes a cursor only for an error."""
         if not self.value or not (text := self.value.get(key)) or check(text):

@@ -18,12 +18,6 @@ _REASON = re.compile('[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?')
 _PERCENT_DIGITS_MAX = 18
 
 
-def check_condition_types(status: Field) -> None:
-    unique(status['conditions'], 'type')
-    for condition in status['conditions']:
-        condition['type'].require()
-
-
 def check_reference(ref: Field) -> None:
     """A reference to an object by kind and name."""
     ref['apiGroup'].if_set()

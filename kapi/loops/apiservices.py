@@ -19,7 +19,7 @@ from kapi.aggregation.aggregator import PREFIX, Aggregator, Remote
 from kapi.backends import EndpointUnknown, Transport
 from kapi.crd.registrar import Registrar
 from kapi.errors import ApiError
-from kapi.kinds.apiregistration.apiservice import KIND
+from kapi.kinds.apiregistration.apiservice import ALWAYS_AVAILABLE, KIND
 from kapi.loops.triggers import Changes
 from kapi.registry.catalog import Catalog
 from kapi.registry.own import OwnWrites
@@ -118,8 +118,7 @@ class ApiServices:
             if labels.get(MANAGED) == 'true' and name not in wanted:
                 await self._own.delete(KIND, entry.obj)
             elif not spec_of(entry.obj).get('service') and not condition_is(entry.obj, 'Available'):
-                why = 'Local APIServices are always available'
-                await self._set(name, Health('True', 'Local', why))
+                await self._set(name, Health('True', 'Local', ALWAYS_AVAILABLE))
 
     # — remote groups —
 
@@ -135,10 +134,11 @@ class ApiServices:
         try:
             url = self._transport.url(backend, path)
         except EndpointUnknown as e:
-            reason = 'ServiceNotFound' if 'not found' in str(e) else 'MissingEndpoints'
-            if 'service port' in str(e):
-                reason = 'ServicePortError'
-            return Health('False', reason, str(e))
+            if 'not found' in str(e):
+                return Health(
+                    'False', 'ServiceNotFound', f'service/{backend.service} in "{backend.namespace}" is not present'
+                )
+            return Health('False', 'ServicePortError' if 'service port' in str(e) else 'MissingEndpoints', str(e))
         try:
             status, _ = await self._fetch(remote, path)
         except TimeoutError:

@@ -83,12 +83,14 @@ class ServiceAddresses:
         Source: pkg/registry/core/service/storage/alloc.go, initIPFamilies.
         """
         spec, own = new['spec'], f'IPv{self.network.version}'
+        addresses, named = spec.get('clusterIPs') or [], len(spec.get('ipFamilies') or ())
         families = spec.setdefault('ipFamilies', [own])
-        manual = spec.get('clusterIP') == 'None' and not spec.get('selector')  # its endpoints may be of any family
+        manual = _is_manual(spec)
         policy = spec.setdefault('ipFamilyPolicy', 'RequireDualStack' if manual else 'SingleStack')
-        if len(addresses := spec.get('clusterIPs') or []) > 1:
-            raise _refusal(new, 'spec.clusterIPs[1]', addresses[1], _SINGLE_STACK)
-        if (families, policy) == (before.get('ipFamilies'), before.get('ipFamilyPolicy')):
+        for i, address in enumerate(addresses):
+            if i >= named and address != 'None' and (family := 'IPv6' if ':' in address else 'IPv4') != own:
+                raise _refusal(new, f'spec.clusterIPs[{i}]', addresses, f'{family} is not configured on this cluster')
+        if (families, policy, manual) == (before.get('ipFamilies'), before.get('ipFamilyPolicy'), _is_manual(before)):
             return
         if policy == 'SingleStack' and families == before.get('ipFamilies'):
             spec['ipFamilies'] = families = families[:1]
@@ -96,14 +98,17 @@ class ServiceAddresses:
             why = "must be 'RequireDualStack' or 'PreferDualStack' when multiple IP families are specified"
             raise _refusal(new, 'spec.ipFamilyPolicy', policy, why)
         if manual:
+            if policy != 'SingleStack' and len(families) < len(before.get('ipFamilies') or ()):
+                why = "must be 'SingleStack' to release the secondary IP family"
+                raise _refusal(new, 'spec.ipFamilyPolicy', policy, why)
             if policy != 'SingleStack':
                 spec['ipFamilies'] = [*dict.fromkeys([*families, 'IPv4', 'IPv6'])]
             return
-        if policy == 'RequireDualStack':
-            raise _refusal(new, 'spec.ipFamilyPolicy', policy, _SINGLE_STACK)
-        for i, family in enumerate(families):
-            if family != own:
-                raise _refusal(new, f'spec.ipFamilies[{i}]', family, 'not configured on this cluster')
+        errors = [invalid('spec.ipFamilyPolicy', policy, _SINGLE_STACK)] if policy == 'RequireDualStack' else []
+        lacking = ((i, family) for i, family in enumerate(families) if family != own)
+        errors += (invalid(f'spec.ipFamilies[{i}]', family, 'not configured on this cluster') for i, family in lacking)
+        if errors:
+            raise InvalidObject('Service', '', name_of(new), errors)
 
     async def _node_ports(self, new: Obj, claimed: list[str], *, dry_run: bool) -> None:
         """TCP and UDP of one port share a node port, unless another port has it for that protocol."""
@@ -193,6 +198,11 @@ class ServiceAddresses:
                 await self._cache.delete(key)
             except KeyMissing:
                 continue
+
+
+def _is_manual(spec: Obj) -> bool:
+    """A headless Service without a selector may have endpoints of any family."""
+    return spec.get('clusterIP') == 'None' and not spec.get('selector')
 
 
 def _refusal(service: Obj, field: str, value: Any, why: str) -> InvalidObject:

@@ -246,6 +246,8 @@ class Registry:
             await self.admission.mutate(attributes)
             strategy.default(new)
         broken = list(metadata.validate_change(kind, new, old))
+        if write.subresource:
+            strategy.stamp_status(new, old, self.env.clock.wall)
         errors = write.rules.check(kind, new, old)
         broken += (
             await self._off_loop(errors) if not write.subresource and strategy.is_slow_to_validate(new) else errors

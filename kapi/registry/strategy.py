@@ -6,8 +6,9 @@ what needs the store (address allocation, quota) is admission's or the registry'
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
+from datetime import datetime
 from typing import Any, Literal
 
 from kcore.meta.objects import Obj
@@ -69,6 +70,9 @@ class Strategy:
 
     def prepare_status(self, new: Obj, old: Obj) -> None:
         """As `prepare`, for a write through /status; `spec` and most metadata are the old object's already."""
+
+    def stamp_status(self, new: Obj, old: Obj, now: Callable[[], datetime]) -> None:
+        """Set the times that the server keeps in the status, for a write through a subresource."""
 
     def observe(self, new: Obj) -> None:
         """Note in the status what the server itself has seen to, in place; the generation is the new one already."""

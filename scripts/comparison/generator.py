@@ -23,6 +23,11 @@ ROUND = 12
 """Updates of one stored object."""
 _SERVERS = frozenset({'resourceVersion', 'uid', 'selfLink', 'managedFields', 'generation', 'creationTimestamp'})
 """Metadata that clients seldom set."""
+_SETTLED = {
+    'CustomResourceDefinition': ('Established', {'True'}),
+    'APIService': ('Available', {'True', 'False'}),
+    'FlowSchema': ('Dangling', {'True', 'False'}),
+}
 _NAMED_BY_CONTENT = frozenset({'CustomResourceDefinition', 'APIService', 'IPAddress'})
 
 
@@ -201,12 +206,10 @@ def _round(subject: Subject, base: Obj, writes: list[tuple[Edit, tuple[str, str]
 
 def _settled(api: Session, obj: Obj) -> Obj:
     """The object once the API server's own loops have written its status."""
-    condition = {'CustomResourceDefinition': 'Established', 'APIService': 'Available'}.get(obj['kind'])
-    if not condition:
+    if obj['kind'] not in _SETTLED:
         return obj
-    api.until(
-        lambda: api.condition(obj, condition) == 'True' or (condition == 'Available' and api.condition(obj, condition))
-    )
+    name, states = _SETTLED[obj['kind']]
+    api.until(lambda: api.condition(obj, name) in states)
     with api.unobserved():
         return dict(api.get(obj).body)
 

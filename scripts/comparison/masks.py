@@ -13,6 +13,7 @@ from typing import Any
 
 _UID = re.compile(r'[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}')
 _TIME = re.compile(r'\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.\d+)?Z')
+_CREDENTIAL = re.compile('^(X509SHA256)=[0-9a-f]{64}$')
 _ADDRESS = re.compile(r'\b\d+\.\d+\.\d+\.\d+\b')
 _NODE_PORT = re.compile(r'(?<=\d:)3\d{4}(?=/)')
 _AGE = re.compile(r'\b(?:\d+m)?\d+s\b|^\d+m$')
@@ -45,7 +46,9 @@ class Mask:
             if key == 'cells':
                 value = _NODE_PORT.sub('<port>', _AGE.sub('<age>', value))
             return self.text(value)
-        if key in _PORTS and isinstance(value, int) and 30000 <= value <= 32767:
+        if (
+            key in _PORTS and isinstance(value, int) and 30000 <= value < 33000
+        ):  # upstream's dry runs count on from 32768
             return '<port>' if self._allocated(str(value)) else value
         return value
 
@@ -53,6 +56,7 @@ class Mask:
         if len(text) < 6:
             return text
         text = _UID.sub(lambda found: '<uid>' if found[0][14] == '4' else found[0], text)
+        text = _CREDENTIAL.sub(r'\1=<credential>', text)
         text = _TIME.sub(lambda found: '<time>' if _recent(found[0]) else found[0], text)
         text = _ADDRESS.sub(lambda found: '<address>' if self._service_address(found[0]) else found[0], text)
         return self._generated.sub(r'\1<random>', text)

@@ -93,7 +93,7 @@ def chain(needs: Needs, switches: Switches) -> Chain:
         OwnerReferences(authz, needs.find_kind),
         ClaimResize(cache),
         RuntimeClass(cache),
-        CertificateRequests(needs.env),
+        CertificateRequests(),
         CertificateApproval(authz),
         CertificateSigning(authz),
         CertificateSubjectRestriction(),

@@ -4,15 +4,15 @@ from __future__ import annotations
 
 from datetime import datetime
 
-from kapi.kinds.admissionregistration.webhooks import check_service_reference
 from kapi.kinds.base import PlainStrategy, put_defaults
 from kapi.kinds.field import Field
 from kapi.kinds.printing import AGE
-from kapi.kinds.rules import CONDITION_STATES
 from kapi.registry.kind import Col, Kind, Status
 from kcore.meta import names
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, get_condition, get_path
+
+ALWAYS_AVAILABLE = 'Local APIServices are always available'
 
 
 class APIServiceStrategy(PlainStrategy):
@@ -24,19 +24,29 @@ class APIServiceStrategy(PlainStrategy):
         if isinstance(service, dict):
             put_defaults(service, port=443)
 
+    def prepare(self, new: Obj, old: Obj | None) -> None:
+        if old is None and get_path(new, 'spec.service') is None:
+            available = {'type': 'Available', 'status': 'True', 'reason': 'Local', 'message': ALWAYS_AVAILABLE}
+            new['status'] = {
+                'conditions': [{**available, 'lastTransitionTime': new['metadata'].get('creationTimestamp')}]
+            }
+
     def check(self, obj: Field) -> None:
         spec, name = obj['spec'], obj['metadata']['name']
         group, version = spec['group'], spec['version']
-        if name.text != (wanted := f'{version.text}.{group.text}'):
+        if name and name.text != (wanted := f'{version.text}.{group.text}'):
             name.invalid(f'must be `spec.version+"."+spec.group`: "{wanted}"')
         if version.value != 'v1':
-            group.require('only v1 may have an empty group')
+            group.require('only v1 may have an empty group and it better be legacy kube')
         group.optional()
         version.matches(names.dns_1035_label)
         for key, most in (('groupPriorityMinimum', 20_000), ('versionPriority', 1000)):
             spec[key].holding(spec[key].number).between(1, most, f'must be positive and less than {most}')
         if 'service' in spec:
-            check_service_reference(spec['service'])
+            service = spec['service']
+            service.has('namespace')
+            service.has('name')
+            service['port'].between(1, 65535, f'port is not valid: {names.PORT_RANGE}')
             if spec['insecureSkipTLSVerify'] and spec['caBundle']:
                 spec['insecureSkipTLSVerify'].invalid('may not be true if caBundle is present')
         else:
@@ -45,7 +55,7 @@ class APIServiceStrategy(PlainStrategy):
 
     def check_status(self, status: Field) -> None:
         for condition in status['conditions']:
-            condition['status'].choice(*CONDITION_STATES)
+            condition['status'].exactly('True', 'False', 'Unknown')
 
 
 def _service(obj: Obj, _now: datetime) -> str:

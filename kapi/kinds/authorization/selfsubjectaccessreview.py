@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from kapi.kinds.authorization.rules import AccessReviewStrategy
 from kapi.registry.kind import Kind
 from kcore.meta.gvk import Resource
 
@@ -9,5 +10,6 @@ KIND = Kind(
     resource=Resource(
         'authorization.k8s.io', 'v1', 'selfsubjectaccessreviews', 'SelfSubjectAccessReview', namespaced=False
     ),
+    strategy=AccessReviewStrategy(own=True),
     verbs=('create',),
 )

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+from kapi.kinds.authorization.rules import AccessReviewStrategy
 from kapi.registry.kind import Kind
 from kcore.meta.gvk import Resource
 
 KIND = Kind(
     resource=Resource('authorization.k8s.io', 'v1', 'subjectaccessreviews', 'SubjectAccessReview', namespaced=False),
+    strategy=AccessReviewStrategy(),
     verbs=('create',),
 )

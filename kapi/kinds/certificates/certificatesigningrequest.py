@@ -3,20 +3,22 @@
 from __future__ import annotations
 
 import base64
+from collections.abc import Callable
 from datetime import datetime
 
 from cryptography import x509
 
+from kapi.admission.plugins.certificates import parsed_request
 from kapi.kinds import formats
-from kapi.kinds.base import PlainStrategy
+from kapi.kinds.base import PlainStrategy, fill_empty
 from kapi.kinds.field import Field, unique
 from kapi.kinds.printing import AGE, NONE, text
-from kapi.kinds.rules import check_condition_types
+from kapi.kinds.rules import CONDITION_STATES
 from kapi.registry.kind import Col, Kind, Status
 from kcore.meta import names
 from kcore.meta.gvk import Resource
-from kcore.meta.objects import Obj, get_path, spec_of
-from kcore.meta.times import human_duration
+from kcore.meta.objects import Obj, get_path, spec_of, status_of
+from kcore.meta.times import format_time, human_duration
 
 MIN_EXPIRATION_S = 600
 USAGES = frozenset(
@@ -28,10 +30,11 @@ USAGES = frozenset(
     )
 )  # fmt: skip
 SIGNER_BYTES_MAX = 571
+FINAL = frozenset({'Approved', 'Denied', 'Failed'})
 
 
 class CertificateSigningRequestStrategy(PlainStrategy):
-    """The spec never changes. Admission fills in the requester, and checks the signature and the decisions."""
+    """The spec never changes. Admission fills in the requester, and guards the decisions."""
 
     name_check = staticmethod(names.path_segment)
 
@@ -39,20 +42,28 @@ class CertificateSigningRequestStrategy(PlainStrategy):
         if old is not None:
             new['spec'] = spec_of(old)
 
+    def stamp_status(self, new: Obj, old: Obj, now: Callable[[], datetime]) -> None:
+        before = {(c.get('type'), c.get('status')): c for c in status_of(old).get('conditions') or ()}
+        for condition in status_of(new).get('conditions') or ():
+            since = before.get((condition.get('type'), condition.get('status')), {}).get('lastTransitionTime')
+            fill_empty(condition, lastUpdateTime=format_time(now()), lastTransitionTime=since or format_time(now()))
+
     def check_create(self, obj: Field) -> None:
         spec = obj['spec']
-        spec['request'].require()
+        if parsed_request(spec) is None:
+            spec['request'].holding('').invalid('PEM block type must be CERTIFICATE REQUEST, properly signed')
         spec['signerName'].name(_signer)
-        spec['signerName'].max_bytes(SIGNER_BYTES_MAX)
+        if spec['signerName'].text.count('/') == 1:
+            spec['signerName'].max_bytes(SIGNER_BYTES_MAX)
         spec['usages'].require()
         unique(spec['usages'])
         for usage in spec['usages']:
-            usage.one_of(*USAGES)
+            usage.one_of(*sorted(USAGES))
         why = f'may not specify a duration less than {MIN_EXPIRATION_S} seconds (10 minutes)'
         spec['expirationSeconds'].at_least(MIN_EXPIRATION_S, why)
 
     def check_status(self, status: Field) -> None:
-        check_condition_types(status)
+        _conditions(status['conditions'])
         certificate = status['certificate']
         if certificate.old and certificate.changed:
             certificate.forbidden('updates may not modify existing certificate content')
@@ -60,6 +71,22 @@ class CertificateSigningRequestStrategy(PlainStrategy):
             certificate.holding('<certificate data>').invalid(
                 'must contain at least one CERTIFICATE PEM block, and no other blocks'
             )
+
+
+def _conditions(conditions: Field) -> None:
+    """A final condition is true and is never taken back. Approved and Denied exclude each other."""
+    unique(condition['type'] for condition in conditions)
+    seen = set()
+    for condition in conditions:
+        kind = condition['type']
+        kind.require()
+        condition['status'].choice(*(('True',) if kind.value in FINAL else CONDITION_STATES))
+        seen.add(kind.value)
+        if kind.value in {'Approved', 'Denied'} and seen >= {'Approved', 'Denied'}:
+            kind.invalid('Approved and Denied conditions are mutually exclusive')
+    for stored in conditions.old or ():
+        if stored.get('type') in FINAL and stored['type'] not in seen:
+            conditions.forbidden(f'updates may not remove a condition of type "{stored["type"]}"')
 
 
 def _signer(name: str) -> names.Complaints:

@@ -22,17 +22,24 @@ class EventStrategy(PlainStrategy):
     name_check = staticmethod(names.path_segment)
 
     def check(self, obj: Field) -> None:
-        about, home = obj['involvedObject']['namespace'], namespace_of(obj.value)
-        if not obj['eventTime']:
-            if home != (about.text or 'default'):
-                about.invalid('does not match event.namespace')
-            return
-        if not about and home not in {'default', 'kube-system'}:
+        check_event(obj, 'reportingComponent')
+
+
+def check_event(obj: Field, controller: str) -> None:
+    """`controller` is the name of the field `reportingComponent` in the request's group."""
+    about, home = obj['involvedObject']['namespace'], namespace_of(obj.value)
+    if not obj['eventTime']:
+        if home != (about.text or 'default'):
             about.invalid('does not match event.namespace')
-        obj['reportingComponent'].name(names.label_key)
-        for key, limit in _BYTES_MAX.items():
-            if (key == 'message' or obj[key].require()) and len(obj[key].text.encode()) > limit:
-                obj[key].holding('').invalid(f'can have at most {limit} characters')
+        return
+    if not about and home not in {'default', 'kube-system'}:
+        about.invalid('does not match event.namespace')
+    reporter = obj['reportingComponent'].named(controller)
+    reporter.require()
+    reporter.matches(names.label_key)
+    for key, limit in _BYTES_MAX.items():
+        if (key == 'message' or obj[key].require()) and len(obj[key].text.encode()) > limit:
+            obj[key].holding('').invalid(f'can have at most {limit} characters')
 
 
 def _seen(first: bool) -> Col:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kapi.kinds.base import PlainStrategy
+from kapi.kinds.base import PlainStrategy, fill_empty
 from kapi.kinds.field import Field, unique
 from kapi.kinds.resources import container_resource_name, may_overcommit, normalize_resources, resource_name
 from kapi.registry.kind import Kind
@@ -36,6 +36,9 @@ class LimitRangeStrategy(PlainStrategy):
                 for name, amount in (limit.get(source) or {}).items():
                     limit.setdefault(target, {}).setdefault(name, amount)
 
+    def prepare(self, new: Obj, old: Obj | None) -> None:
+        fill_empty(new['metadata'], name=new['metadata'].get('uid'))
+
     def check(self, obj: Field) -> None:
         unique(obj['spec']['limits'], 'type')
         for limit in obj['spec']['limits']:
@@ -50,17 +53,18 @@ def _type(limit: Field) -> None:
     if kind.value == 'PersistentVolumeClaim':
         if 'storage' not in limit['min'] and 'storage' not in limit['max']:
             limit['limits'].required('either minimum or maximum storage value is required, but neither was provided')
-    elif not of_pods and '/' not in kind:
+    elif not of_pods and '/' not in kind and not names.label_key(kind.text):
         kind.invalid('must be a standard limit type or fully qualified')
     for amounts in limit.filled(*AMOUNTS):
         if kind.value == 'Pod' and amounts.key in {'default', 'defaultRequest'}:
             amounts.forbidden("may not be specified when `type` is 'Pod'")
+            continue
         for entry in amounts.entries():
             entry.holding(entry.key).matches(container_resource_name if of_pods else resource_name)
 
 
 def _amounts(limit: Field) -> None:
-    for lower, higher, blamed, message in _ORDERED:
+    for lower, higher, blamed, message in _ORDERED[: 1 if limit.get('type') == 'Pod' else None]:
         for low in limit[lower].entries():
             if (high := limit[higher][low.key]) and low.amount > high.amount:
                 limit[blamed].entry(low.key).invalid(message.format(low.value, high.value))
@@ -68,7 +72,7 @@ def _amounts(limit: Field) -> None:
         low, high = limit['min'][ratio.key], limit['max'][ratio.key]
         if ratio.amount < 1:
             ratio.invalid(f'ratio {ratio.value} is less than 1')
-        if low.amount and high and ratio.amount > high.amount / low.amount:
+        if low.amount and high.given and ratio.amount > high.amount / low.amount:
             ratio.invalid(f'ratio {ratio.value} is greater than max/min = {high.amount / low.amount:.6f}')
     for request in limit['defaultRequest'].entries():
         name, default = request.key, limit['default'][request.key]

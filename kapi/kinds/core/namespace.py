@@ -46,7 +46,7 @@ class NamespaceStrategy(PlainStrategy):
     def check_status(self, status: Field) -> None:
         phase, timestamp = ('Terminating', 'not empty') if deleting(status.parent.value) else ('Active', 'empty')
         if status.get('phase') != phase:
-            status['phase'].invalid(f"may only be '{phase}' if `deletionTimestamp` is {timestamp}")
+            status['phase'].named('Phase').invalid(f"may only be '{phase}' if `deletionTimestamp` is {timestamp}")
 
 
 KIND = Kind(

@@ -30,11 +30,22 @@ class NodeStrategy(PlainStrategy):
             spec['podCIDR'] = spec['podCIDRs'][0]
         normalize_resources(status.get('capacity'))
         normalize_resources(status.get('allocatable'))
-        if status.get('capacity') and not status.get('allocatable'):
+        if status.get('capacity') and status.get('allocatable') is None:
             status['allocatable'] = dict(status['capacity'])
 
+    def prepare(self, new: Obj, old: Obj | None) -> None:
+        """The fields of dynamic kubelet configuration, which was removed, stay only where they are stored."""
+        if spec_of(old or {}).get('configSource') is None:
+            spec_of(new).pop('configSource', None)
+        if old is None:
+            status_of(new).pop('config', None)
+
+    def prepare_status(self, new: Obj, old: Obj) -> None:
+        if status_of(old).get('config') is None:
+            status_of(new).pop('config', None)
+
     def check(self, obj: Field) -> None:
-        taints, ranges = obj['spec']['taints'], obj['spec']['podCIDRs']
+        taints, ranges = obj['spec']['taints'].at('metadata.taints'), obj['spec']['podCIDRs']
         for taint in taints:
             taint['key'].matches(names.label_key)
             taint['value'].matches(names.label_value)
@@ -46,7 +57,8 @@ class NodeStrategy(PlainStrategy):
         check_one_per_family(ranges, ranges.value or (), 'CIDR')
 
     def check_create(self, obj: Field) -> None:
-        self.check_status(obj['status'])
+        _amounts(obj['status'])
+        obj['status']['nodeInfo']['swap']['capacity'].at('metadata.nodeSwapStatus.capacity').at_least(1, POSITIVE)
 
     def check_update(self, obj: Field) -> None:
         spec = obj['spec']
@@ -57,11 +69,9 @@ class NodeStrategy(PlainStrategy):
             spec['externalID'].forbidden('may not be updated')
 
     def check_status(self, status: Field) -> None:
-        for entry in (*status['capacity'].entries(), *status['allocatable'].entries()):
-            check_amount(entry)
+        _amounts(status)
         for address in repeated(status['addresses'], 'type', 'address'):
             address.duplicate()
-        status['nodeInfo']['swap']['capacity'].at_least(1, POSITIVE)
 
     def warn(self, obj: Field) -> None:
         spec = obj['spec']
@@ -71,6 +81,12 @@ class NodeStrategy(PlainStrategy):
             spec['externalID'].warn('this field is deprecated, and is unused by Kubernetes')
         for cidr in spec['podCIDRs']:
             warn_cidr(cidr)
+
+
+def _amounts(status: Field) -> None:
+    for amounts in status.filled('capacity', 'allocatable'):
+        for name in amounts.value:
+            check_amount(amounts[name])
 
 
 def _status(node: Obj, _now: datetime) -> str:

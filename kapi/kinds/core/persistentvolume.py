@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import posixpath
+from collections.abc import Callable
 from datetime import datetime
 
 from kapi.kinds.base import PlainStrategy, ensure_spec, fill_empty, put_defaults
@@ -22,7 +23,8 @@ from kapi.kinds.resources import normalize_resources
 from kapi.kinds.rules import warn_keys
 from kapi.registry.kind import Col, Kind, Status
 from kcore.meta.gvk import Resource
-from kcore.meta.objects import Obj, deleting, get_path, name_of
+from kcore.meta.objects import Obj, annotations_of, deleting, get_path, name_of, status_of
+from kcore.meta.times import format_time
 
 _SHORT_MODES = {'ReadWriteOnce': 'RWO', 'ReadOnlyMany': 'ROX', 'ReadWriteMany': 'RWX', 'ReadWriteOncePod': 'RWOP'}
 _NOT_SOURCES = frozenset({'accessModes', 'capacity', 'claimRef', 'mountOptions', 'nodeAffinity', 'storageClassName',
@@ -32,6 +34,7 @@ CLASS_WARNING = {CLASS_ANNOTATION: 'deprecated since v1.8; use "storageClassName
 _OPTIONS_WARNING = {
     'volume.beta.kubernetes.io/mount-options': 'deprecated since v1.31; use "mountOptions" attribute instead'
 }
+_SINCE = 'lastPhaseTransitionTime'
 _STABLE_LABELS = {
     'beta.kubernetes.io/arch': 'kubernetes.io/arch',
     'beta.kubernetes.io/os': 'kubernetes.io/os',
@@ -51,11 +54,15 @@ class PersistentVolumeStrategy(PlainStrategy):
         normalize_resources(spec.get('capacity'))
         default_storage_source(spec)
 
+    def default_status(self, obj: Obj) -> None:
+        fill_empty(obj.setdefault('status', {}), phase='Pending')
+
     def check(self, obj: Field) -> None:
         spec = obj['spec']
         check_volume_spec(spec, name_of(obj.value))
         capacity, policy, affinity = spec['capacity'], spec['persistentVolumeReclaimPolicy'], spec['nodeAffinity']
-        if capacity.require() and capacity.value.keys() != {'storage'}:
+        capacity.require()
+        if list(capacity.value or ()) != ['storage']:
             capacity.unsupported('storage')
         for size in capacity.entries():
             if size.amount <= 0:
@@ -63,11 +70,8 @@ class PersistentVolumeStrategy(PlainStrategy):
         policy.one_of('Delete', 'Recycle', 'Retain')
         if policy.value == 'Recycle' and not posixpath.normpath(spec['hostPath']['path'].text).strip('/'):
             policy.forbidden("may not be 'recycle' for a hostPath mount of '/'")
-        if affinity.given:
-            if affinity['required'].require('must specify required node constraints'):
-                check_node_selector(affinity['required'])
-        elif 'local' in spec:
-            affinity.required('Local volume requires node affinity')
+        if affinity.given and affinity['required'].require('must specify required node constraints'):
+            check_node_selector(affinity['required'])
 
     def check_update(self, obj: Field) -> None:
         spec = obj['spec']
@@ -77,12 +81,12 @@ class PersistentVolumeStrategy(PlainStrategy):
         )
         if changed and not secret_added:
             spec['persistentvolumesource'].forbidden('spec.persistentvolumesource is immutable after creation')
-        spec.immutable('volumeMode')
+        check_volume_mode(spec)
         affinity = spec['nodeAffinity']
         keys = (e['key'] for term in affinity['required']['nodeSelectorTerms'] for e in term['matchExpressions'])
         renamed = {key.path for key in keys if _STABLE_LABELS.get(key.old) == key.value}
         if affinity.old and set(differences(affinity.old, affinity.value, affinity.path)) - renamed:
-            affinity.invalid(f'{IMMUTABLE}, except for updating from beta label to GA')
+            affinity.at('nodeAffinity').invalid(f'{IMMUTABLE}, except for updating from beta label to GA')
 
     def warn(self, obj: Field) -> None:
         spec = obj['spec']
@@ -95,12 +99,27 @@ class PersistentVolumeStrategy(PlainStrategy):
 
     def prepare(self, new: Obj, old: Obj | None) -> None:
         if old is None:
-            new['status'] = {'phase': 'Pending'}
+            new['status'] = {'phase': 'Pending', _SINCE: new['metadata'].get('creationTimestamp')}
+
+    def stamp_status(self, new: Obj, old: Obj, now: Callable[[], datetime]) -> None:
+        status, before = new.setdefault('status', {}), status_of(old)
+        if status.get(_SINCE) in {None, before.get(_SINCE)}:
+            if status.get('phase') != before.get('phase'):
+                status[_SINCE] = format_time(now())
+            elif _SINCE in before:
+                status[_SINCE] = before[_SINCE]
+
+
+def check_volume_mode(spec: Field) -> None:
+    if spec['volumeMode'].changed:
+        spec['volumeMode'].at('volumeMode').invalid(IMMUTABLE)
 
 
 def check_volume_spec(spec: Field, name: str) -> None:
     """What also holds for the inline volume of a VolumeAttachment."""
     check_storage_modes(spec)
+    if 'local' in spec and 'nodeAffinity' not in spec:
+        spec['nodeAffinity'].required('Local volume requires node affinity')
     if (source := only_source(spec, _NOT_SOURCES)) is not None:
         check_storage_source(source, name, persistent=True)
 
@@ -114,9 +133,13 @@ def phase_of(obj: Obj, _now: datetime) -> str:
     return 'Terminating' if deleting(obj) else str(get_path(obj, 'status.phase') or '')
 
 
+def class_of(obj: Obj, _now: datetime) -> str:
+    return str(annotations_of(obj).get(CLASS_ANNOTATION, get_path(obj, 'spec.storageClassName') or ''))
+
+
 def _claim(obj: Obj, _now: datetime) -> str:
     ref = get_path(obj, 'spec.claimRef')
-    return f'{ref.get("namespace", "")}/{ref.get("name", "")}' if ref else ''
+    return f'{ref.get("namespace", "")}/{ref.get("name", "")}' if ref is not None else ''
 
 
 def _modes(obj: Obj, _now: datetime) -> str:
@@ -137,7 +160,7 @@ KIND = Kind(
         Col('Reclaim Policy', text('spec.persistentVolumeReclaimPolicy'), description='What happens when released.'),
         Col('Status', phase_of, description='Phase of the volume.'),
         Col('Claim', _claim, description='Claim it is bound to.'),
-        Col('StorageClass', text('spec.storageClassName'), description='Class it belongs to.'),
+        Col('StorageClass', class_of, description='Class it belongs to.'),
         VOLUME_CLASS,
         Col('Reason', text('status.reason'), description='Why it is in this phase.'),
         AGE,

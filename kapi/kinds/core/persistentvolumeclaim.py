@@ -4,18 +4,26 @@ from __future__ import annotations
 
 from datetime import datetime
 
-from kapi.kinds.base import PlainStrategy, ensure_spec
+from kapi.kinds.base import PlainStrategy, ensure_spec, fill_empty
 from kapi.kinds.compare import differences, without
 from kapi.kinds.core.claim_spec import check_claim_spec, default_claim_spec, warn_claim_spec
-from kapi.kinds.core.persistentvolume import CLASS_ANNOTATION, CLASS_WARNING, VOLUME_CLASS, access_modes, phase_of
-from kapi.kinds.field import IMMUTABLE, Field
+from kapi.kinds.core.persistentvolume import (
+    CLASS_ANNOTATION,
+    CLASS_WARNING,
+    VOLUME_CLASS,
+    access_modes,
+    check_volume_mode,
+    class_of,
+    phase_of,
+)
+from kapi.kinds.field import IMMUTABLE, NOT_NEGATIVE, Field
 from kapi.kinds.printing import AGE, UNSET, text
-from kapi.kinds.resources import check_amount, is_extended, normalize_resources
+from kapi.kinds.resources import is_extended, normalize_resources
 from kapi.kinds.rules import warn_keys
 from kapi.registry.kind import Col, Kind, Status
 from kcore.meta import names
 from kcore.meta.gvk import Resource
-from kcore.meta.objects import Obj, get_path
+from kcore.meta.objects import Obj, get_path, spec_of
 
 _CLASSIC_SOURCES = (('', 'PersistentVolumeClaim'), ('snapshot.storage.k8s.io', 'VolumeSnapshot'))
 _RESIZE_STATES = (
@@ -32,8 +40,10 @@ class PersistentVolumeClaimStrategy(PlainStrategy):
 
     def default(self, obj: Obj) -> None:
         default_claim_spec(ensure_spec(obj))
-        _link_data_sources(obj['spec'])
         normalize_resources(get_path(obj, 'status.capacity'))
+
+    def prepare_status(self, new: Obj, old: Obj) -> None:
+        fill_empty(new.setdefault('status', {}), phase='Pending')
 
     def check(self, obj: Field) -> None:
         check_claim_spec(obj['spec'])
@@ -52,37 +62,58 @@ class PersistentVolumeClaimStrategy(PlainStrategy):
             exceptions = 'resources.requests and volumeAttributesClassName for bound claims'
             spec.forbidden(f'spec is immutable after creation except {exceptions}')
         if note.text != note.stored.text and (note.given or not class_added):
-            note.invalid(IMMUTABLE)
+            note.at(f'metadata.annotations.{CLASS_ANNOTATION}').invalid(IMMUTABLE)
+        check_volume_mode(spec)
         if size.amount < size.stored.amount and size.amount <= obj['status']['capacity']['storage'].amount:
             size.forbidden('field can not be less than status.capacity')
 
     def check_status(self, status: Field) -> None:
-        allocated, states = status['allocatedResources'].entries(), status['allocatedResourceStatuses'].entries()
-        for entry in (*status['capacity'].entries(), *allocated):
-            check_amount(entry)
-        for entry in (*allocated, *states):
-            if entry.key != 'storage' and (names.label_key(entry.key) or not is_extended(entry.key)):
-                entry.holding(entry.key).unsupported('storage')
-        for state in states:
-            state.choice(*_RESIZE_STATES)
+        for size in status['capacity'].entries():
+            _check_size(size)
+        allocated = status['allocatedResources']
+        for size in allocated.entries():
+            if _is_resizable(allocated.holding(size.key)):
+                _check_size(size)
+        states = status['allocatedResourceStatuses'].named('allocatedResourceStatus')
+        for name, state in (states.value or {}).items():
+            _is_resizable(states.holding(name))
+            if state not in _RESIZE_STATES:
+                states.holding(name).unsupported(*_RESIZE_STATES)
 
     def warn(self, obj: Field) -> None:
         warn_keys(obj['metadata']['annotations'], CLASS_WARNING)
         warn_claim_spec(obj['spec'])
 
     def prepare(self, new: Obj, old: Obj | None) -> None:
+        _link_data_sources(new['spec'], spec_of(old or {}))
         if old is None:
             new['status'] = {'phase': 'Pending'}
 
 
-def _link_data_sources(spec: Obj) -> None:
+def _check_size(size: Field) -> None:
+    if size.amount < 0:
+        size.invalid(NOT_NEGATIVE)
+
+
+def _is_resizable(name: Field) -> bool:
+    """An error if it is not."""
+    if names.label_key(name.text):
+        name.matches(names.label_key)
+    elif name.value != 'storage' and not is_extended(name.text):
+        name.unsupported('storage')
+    else:
+        return True
+    return False
+
+
+def _link_data_sources(spec: Obj, before: Obj) -> None:
     """`dataSource` and `dataSourceRef` mirror each other. Source: pkg/api/persistentvolumeclaim/util.go."""
     source, ref = spec.get('dataSource'), spec.get('dataSourceRef')
     if ref is not None:
         if not ref.get('namespace'):
             spec.setdefault('dataSource', without(ref, 'namespace'))
     elif source is not None:
-        if (source.get('apiGroup') or '', source.get('kind')) in _CLASSIC_SOURCES:
+        if (source.get('apiGroup') or '', source.get('kind')) in _CLASSIC_SOURCES or 'dataSourceRef' in before:
             spec['dataSourceRef'] = dict(source)
         else:
             del spec['dataSource']
@@ -106,7 +137,7 @@ KIND = Kind(
         Col('Volume', text('spec.volumeName'), description='Volume it is bound to.'),
         Col('Capacity', _capacity, description='How much it was given.'),
         Col('Access Modes', _modes, description='How it can be mounted.'),
-        Col('StorageClass', text('spec.storageClassName'), description='Class it asks for.'),
+        Col('StorageClass', class_of, description='Class it asks for.'),
         VOLUME_CLASS,
         AGE,
         Col('VolumeMode', text('spec.volumeMode', UNSET), priority=1, description='Filesystem or Block.'),

@@ -36,10 +36,12 @@ class ResourceQuotaStrategy(PlainStrategy):
         spec = obj['spec']
         scopes, requirements = spec['scopes'], spec['scopeSelector']['matchExpressions']
         _amounts(spec['hard'])
+        if set(scopes.value or ()) - SCOPES.keys():
+            scopes.invalid('unsupported scope')
         _scopes(scopes, set(scopes.value or ()), spec['hard'])
         _scopes(requirements, {requirement.get('scopeName') for requirement in requirements}, spec['hard'])
         for requirement in requirements:
-            _requirement(requirement)
+            _requirement(requirements.holding(requirement.value))  # upstream's paths have no index
 
     def check_update(self, obj: Field) -> None:
         scopes = obj['spec']['scopes']
@@ -63,8 +65,6 @@ def _amounts(amounts: Field, spared: Collection[str] = ()) -> None:
 
 
 def _scopes(field: Field, scopes: set[str], hard: Field) -> None:
-    if scopes - SCOPES.keys():
-        field.invalid('unsupported scope')
     limited = set(filter(is_quota_resource, hard.value or ()))
     if any(limited - SCOPES[scope] for scope in SCOPES.keys() & scopes):
         field.invalid('unsupported scope applied to resource')
@@ -74,7 +74,9 @@ def _scopes(field: Field, scopes: set[str], hard: Field) -> None:
 
 def _requirement(requirement: Field) -> None:
     operator, values = requirement['operator'], requirement['values']
-    if requirement.get('scopeName') in SCOPES.keys() - _VALUED and operator.value != 'Exists':
+    if requirement.get('scopeName') not in SCOPES:
+        requirement['scopeName'].invalid('unsupported scope')
+    elif requirement.get('scopeName') not in _VALUED and operator.value != 'Exists':
         listed = ', '.join(
             f'ResourceQuotaScope{s}' for s in ('Terminating', 'NotTerminating', 'BestEffort', 'NotBestEffort')
         )

@@ -43,7 +43,9 @@ class SecretStrategy(PlainStrategy):
         if kind == SERVICE_ACCOUNT_TOKEN:
             obj['metadata']['annotations'].entry(SERVICE_ACCOUNT_NAME).require()
         elif kind in _ONE_KEY:
-            if (config := data.entry(_ONE_KEY[kind])).require() and not _is_json_object(config.text):
+            if not (config := data.entry(_ONE_KEY[kind])).given:
+                config.required()
+            elif not _is_json_object(config.text):
                 config.holding('<secret contents redacted>').invalid('must be a JSON object')
         elif kind == 'kubernetes.io/ssh-auth':
             data.entry('ssh-privatekey').require()

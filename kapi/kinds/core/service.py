@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from datetime import datetime
 
 from kapi.kinds.base import PlainStrategy, ensure_spec, fill_empty, put_defaults
 from kapi.kinds.core.service_rules import (
+    check_cluster_ips,
     check_service,
     check_service_status,
     check_service_update,
@@ -19,6 +21,7 @@ from kapi.kinds.core.service_rules import (
 from kapi.kinds.field import Field
 from kapi.kinds.printing import AGE, NONE, balancer_addresses, labels_at, text
 from kapi.registry.kind import Col, Kind, Status
+from kapi.registry.strategy import Invalid
 from kcore.meta import gvk, names
 from kcore.meta.objects import Obj, get_path, spec_of
 
@@ -74,6 +77,9 @@ class ServiceStrategy(PlainStrategy):
         _drop_unused(spec, before)
         if old is None or not is_balancer(spec):
             new.setdefault('status', {})['loadBalancer'] = {}
+
+    def validate(self, new: Obj, old: Obj | None) -> Iterator[Invalid]:
+        return iter(self.found(new, old, check_cluster_ips) or super().validate(new, old))
 
     def check(self, obj: Field) -> None:
         check_service(obj)

@@ -52,7 +52,12 @@ def check_service(obj: Field) -> None:
     spec['type'].choice('ClusterIP', 'ExternalName', 'LoadBalancer', 'NodePort')
     check_labels(spec['selector'])
     if has_cluster_ip(spec.value):
-        _cluster_ips(spec)
+        if spec.get('clusterIP') != HEADLESS:
+            spec['ports'].require()
+        elif has_node_ports(spec.value):
+            spec['clusterIP'].named('clusterIPs[0]').invalid(
+                f"may not be set to 'None' for {spec.get('type')} services"
+            )
     else:
         for field in spec.filled('clusterIPs', 'ipFamilies', 'ipFamilyPolicy'):
             field.forbidden('may not be set for ExternalName services')
@@ -64,32 +69,34 @@ def check_service(obj: Field) -> None:
     _traffic(spec)
 
 
-def _cluster_ips(spec: Field) -> None:
+def check_cluster_ips(obj: Field) -> None:
+    """The rules that the allocator checks before all others."""
+    spec = obj['spec']
+    if not has_cluster_ip(spec.value):
+        return
     addresses, families = spec['clusterIPs'], spec['ipFamilies']
     spec['ipFamilyPolicy'].one_of('PreferDualStack', 'RequireDualStack', 'SingleStack')
     unique(families)
     for family in families:
         family.one_of('IPv4', 'IPv6')
-    if spec.get('clusterIP') != HEADLESS:
-        spec['ports'].require()
     if not addresses:
         return
-    first, *others = addresses
     if not spec['clusterIP']:
         addresses.invalid('must be empty when `clusterIP` is not specified')
-    elif first.value != spec.get('clusterIP'):
+    elif addresses.value[0] != spec.get('clusterIP'):
         addresses.invalid('first value must match `clusterIP`')
-    if first.value == HEADLESS:
-        if others:
-            addresses.invalid("'None' must be the first and only value")
-        if has_node_ports(spec.value):
-            first.invalid(f"may not be set to 'None' for {spec.get('type')} services")
+    headless = addresses.value[0] == HEADLESS
+    if headless and len(addresses) > 1:
+        addresses.invalid("'None' must be the first and only value")
+    for address in list(addresses)[headless:]:
+        address.matches(formats.ip)
+    if len(addresses) > 2:
+        addresses.invalid('may only hold up to 2 values')
+    if any(map(formats.ip, addresses.value)):
         return
     check_one_per_family(addresses, addresses.value)
-    for address in addresses:
-        address.matches(formats.ip)
     for address, family in zip(addresses, families, strict=False):
-        if formats.family(address.text) != family.value:
+        if family.value in {'IPv4', 'IPv6'} and formats.family(address.text) != family.value:
             address.invalid(f'expected an {family.value} value as indicated by `ipFamilies[{family.key}]`')
 
 
@@ -108,11 +115,12 @@ def _ports(spec: Field) -> None:
 
 
 def _balancer(spec: Field, note: Field) -> None:
-    ranges = spec['loadBalancerSourceRanges']
+    ranges = spec['loadBalancerSourceRanges'].named('LoadBalancerSourceRanges')
     if not is_balancer(spec.value):
         for field in (ranges or note, spec['allocateLoadBalancerNodePorts'], spec['loadBalancerClass']):
             field.forbid("may only be used when `type` is 'LoadBalancer'")
-    spec['loadBalancerClass'].if_set(names.label_key)
+    else:
+        spec['loadBalancerClass'].if_set(names.label_key)
     annotated = note.text.split(',') if note.text.strip() else ()
     for cidr in list(ranges) or map(note.holding, annotated):
         cidr.holding(cidr.text.strip()).matches(formats.cidr)
@@ -137,8 +145,9 @@ def check_service_update(spec: Field) -> None:
     def stays(test: Callable[[Obj], bool]) -> bool:
         return test(spec.old) and test(spec.value)
 
-    if stays(has_cluster_ip) and not stays(lambda s: s.get('clusterIP') == HEADLESS):
-        for field in spec.filled('clusterIPs', 'ipFamilies'):
+    if stays(has_cluster_ip):
+        fixed = ('clusterIPs', 'ipFamilies') if stays(lambda s: s.get('clusterIP') != HEADLESS) else ('clusterIPs',)
+        for field in spec.filled(*fixed):
             if (first := next(iter(field))).old and first.changed:
                 first.holding(field.value).invalid(_SET_ONCE)
     if stays(is_balancer) and spec['loadBalancerClass'].changed:
@@ -148,13 +157,15 @@ def check_service_update(spec: Field) -> None:
 
 
 def check_service_status(status: Field) -> None:
-    check_balancer_addresses(status)
     entries = status['loadBalancer']['ingress']
     if entries and not is_balancer(status.parent.get('spec')):
         entries.forbidden("may only be used when `spec.type` is 'LoadBalancer'")
+        return
+    check_balancer_addresses(status)
     for ingress in entries:
-        ingress['ipMode'].one_of('Proxy', 'VIP')
-        if not ingress['ip']:
+        if ingress['ip']:
+            ingress['ipMode'].one_of('Proxy', 'VIP')
+        else:
             ingress['ipMode'].forbid('may not be specified when `ip` is not set')
 
 

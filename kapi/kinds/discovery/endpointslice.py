@@ -8,7 +8,7 @@ from kapi.kinds import formats
 from kapi.kinds.base import BuiltinStrategy, put_defaults
 from kapi.kinds.field import Field, unique
 from kapi.kinds.printing import AGE, UNSET, text
-from kapi.kinds.rules import PROTOCOLS
+from kapi.kinds.rules import PROTOCOLS, warn_ip
 from kapi.registry.kind import Col, Kind
 from kcore.meta import names
 from kcore.meta.gvk import Resource
@@ -42,7 +42,7 @@ class EndpointSliceStrategy(BuiltinStrategy):
         unique(port['name'] for port in ports)
         for port in ports:
             port['name'].optional(names.dns_label)
-            port['protocol'].choice(*PROTOCOLS)
+            port['protocol'].one_of(*PROTOCOLS)
             port['appProtocol'].if_set(names.label_key)
 
     def check_update(self, obj: Field) -> None:
@@ -50,7 +50,9 @@ class EndpointSliceStrategy(BuiltinStrategy):
 
     def warn(self, obj: Field) -> None:
         if obj.old is None and obj.get('addressType') == 'FQDN':
-            obj['addressType'].warn('FQDN endpoints are deprecated')
+            obj['addressType'].at('spec.addressType').warn('FQDN endpoints are deprecated')
+        for address in (address for endpoint in obj['endpoints'] for address in endpoint['addresses']):
+            warn_ip(address)
 
 
 def _endpoint(endpoint: Field, kind: str) -> None:
@@ -58,18 +60,28 @@ def _endpoint(endpoint: Field, kind: str) -> None:
     addresses.require('must contain at least 1 address')
     addresses.max_items(ADDRESSES_MAX)
     for address in addresses:
-        address.matches(formats.domain if kind == 'FQDN' else formats.endpoint_ip)
-        if kind in {'IPv4', 'IPv6'} and formats.family(address.text) != kind:
-            address.invalid(f'must be an {kind} address')
-        elif kind == 'IPv6' and (parsed := formats.parse_ip(address.text)) and str(parsed) != address.text:
-            address.invalid(f'must be in canonical form ("{parsed}")')
+        if kind == 'FQDN':
+            address.name(formats.domain)
+        elif kind in {'IPv4', 'IPv6'}:
+            _ip(address, kind)
     endpoint['nodeName'].if_set()
     endpoint['hostname'].if_set(names.dns_label)
-    for hints in endpoint['hints'].present('forZones', 'forNodes'):
-        hints.max_items(HINTS_MAX)
-        unique(hints, 'name')
-        for hint in hints:
-            hint['name'].matches(names.label_value if hints.key == 'forZones' else names.dns_subdomain)
+    zones = endpoint['hints']['forZones']
+    zones.max_items(HINTS_MAX)
+    unique(zone['name'] for zone in zones)
+    for zone in zones:
+        zone['name'].matches(names.label_value)
+
+
+def _ip(address: Field, family: str) -> None:
+    if formats.ip(address.text):
+        address.matches(formats.ip)
+    elif family == 'IPv6' and (canonical := str(formats.parse_ip(address.text))) != address.text:
+        address.invalid(f'must be in canonical form ("{canonical}")')
+    else:
+        if formats.family(address.text) != family:
+            address.parent.holding(address.value).invalid(f'must be an {family} address')
+        address.matches(formats.endpoint_ip)
 
 
 def _some(found: list[str]) -> str:

@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from kapi.kinds.base import PlainStrategy
 from kapi.kinds.core import event
-from kapi.kinds.core.event import INVOLVED, source_text
-from kapi.kinds.field import Field
+from kapi.kinds.core.event import INVOLVED, check_event, source_text
+from kapi.kinds.field import IMMUTABLE, Field
 from kapi.registry.kind import Alias, Kind
 from kcore.meta import gvk
 from kcore.meta.gvk import Resource
@@ -27,25 +27,28 @@ _BACK = {stored: served for served, stored in _RENAMED.items()}
 
 
 class EventsV1Strategy(PlainStrategy):
-    """Rules that hold for writes through this group only. They see the object in its stored form."""
+    """The rules for writes through this group. They replace those of v1, and see the object in its stored form."""
 
     create_on_update = True
 
     def check(self, obj: Field) -> None:
+        check_event(obj, 'reportingController')
         for series in obj.present('series'):
-            series['count'].holding(series['count'].number).at_least(2, 'should be at least 2')
+            if series['count'].number < 2:
+                series['count'].holding('').invalid('should be at least 2')
             series['lastObservedTime'].require()
 
     def check_create(self, obj: Field) -> None:
         obj['eventTime'].require()
         if obj.get('type') not in {'Normal', 'Warning'}:
-            obj['type'].invalid(f'has invalid value: {obj["type"].text}')
+            obj['type'].holding('').invalid(f'has invalid value: {obj["type"].text}')
         for field in obj.filled('firstTimestamp', 'lastTimestamp', 'count', 'source'):
-            field.forbidden('needs to be unset')
+            field.holding('').invalid('needs to be unset')
 
     def check_update(self, obj: Field) -> None:
         fixed = (*_BACK, 'reason', 'type', 'eventTime', 'action', 'related', 'reportingInstance')
-        obj.immutable(*(key for key in fixed if obj[key] or obj[key].old))
+        for field in (obj[key] for key in fixed if (obj[key] or obj[key].old) and obj[key].changed):
+            field.named('reportingController' if field.key == 'reportingComponent' else field.key).invalid(IMMUTABLE)
 
 
 def _to_served(obj: Obj) -> Obj:

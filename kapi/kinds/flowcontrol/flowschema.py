@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from datetime import datetime
 
+from kapi.flow.defaults import MANDATORY, SCHEMAS
 from kapi.kinds.base import BuiltinStrategy, ensure_spec, fill_empty
-from kapi.kinds.field import Field
+from kapi.kinds.compare import without
+from kapi.kinds.field import Field, unique
 from kapi.kinds.printing import AGE, NONE, number, text
-from kapi.kinds.rules import check_condition_types, check_wildcard
+from kapi.kinds.rules import check_wildcard
 from kapi.registry.kind import Col, Kind, Status
 from kcore.meta import names
 from kcore.meta.gvk import Resource
@@ -18,32 +21,53 @@ EXEMPT = 'exempt'
 SUBJECTS = {'ServiceAccount': 'serviceAccount', 'User': 'user', 'Group': 'group'}
 PRECEDENCE = 1000
 PRECEDENCE_MAX = 10_000
-VERBS = ('*', 'create', 'delete', 'deletecollection', 'get', 'list', 'patch', 'proxy', 'update', 'watch')
+VERBS = ('create', 'delete', 'deletecollection', 'get', 'list', 'patch', 'proxy', 'update', 'watch')
+_LISTS = {
+    'verbs': ('verbs', 'verbs must contain at least one value'),
+    'apiGroups': ('api groups', 'resource rules must supply at least one api group'),
+    'resources': ('resources', 'resource rules must supply at least one resource'),
+    'nonResourceURLs': ('non-resource URLs', 'nonResourceURLs must contain at least one value'),
+}
 
 
 class FlowControlStrategy(BuiltinStrategy):
     status_keeps = ('*',)
+    defaults: Sequence[Obj] = ()
+
+    def check_mandatory(self, obj: Field, *free: str) -> None:
+        """The spec of a mandatory object is fixed, except for the fields `free`."""
+        if (name := name_of(obj.value)) in MANDATORY:
+            fixed = next(default['spec'] for default in self.defaults if name_of(default) == name)
+            if without(obj['spec'].value, *free) != without(fixed, *free):
+                exceptions = ''.join(f" except the 'spec.{key}' field" for key in free)
+                obj['spec'].invalid(f"spec of '{name}'{exceptions} must equal the fixed value")
 
     def check_status(self, status: Field) -> None:
-        check_condition_types(status)
+        unique(condition['type'] for condition in status['conditions'])
+        for condition in status['conditions']:
+            condition['type'].require('must not be empty')
 
 
 class FlowSchemaStrategy(FlowControlStrategy):
+    defaults = SCHEMAS
+
     def default(self, obj: Obj) -> None:
         fill_empty(ensure_spec(obj), matchingPrecedence=PRECEDENCE)
 
     def check(self, obj: Field) -> None:
         spec = obj['spec']
         precedence, level = spec['matchingPrecedence'], spec['priorityLevelConfiguration']['name']
-        precedence.between(1, PRECEDENCE_MAX)
+        precedence.at_least(1, 'must be a positive value')
+        precedence.at_most(PRECEDENCE_MAX, f'must not be greater than {PRECEDENCE_MAX}')
         if precedence.value == 1 and name_of(obj.value) != EXEMPT:
             precedence.invalid("only the schema named 'exempt' may have matchingPrecedence 1")
         level.require('must reference a priority level')
         level.optional()
         for method in spec.present('distinguisherMethod'):
-            method['type'].choice('ByNamespace', 'ByUser')
+            method['type'].exactly('ByNamespace', 'ByUser')
         for rule in spec['rules']:
             _rule(rule)
+        self.check_mandatory(obj)
 
 
 def _rule(rule: Field) -> None:
@@ -62,30 +86,34 @@ def _rule(rule: Field) -> None:
             namespace.matches(names.dns_label)
     for one in rule['nonResourceRules']:
         _lists(one, 'verbs', 'nonResourceURLs')
-        for url in one['nonResourceURLs']:
+        for url in () if '*' in one['nonResourceURLs'] else one['nonResourceURLs']:
             url.matches(_url_pattern)
 
 
 def _lists(rule: Field, *keys: str) -> None:
     for key in keys:
-        rule[key].require(f'{key} must contain at least one value')
-        check_wildcard(rule[key], key)
-    for verb in rule['verbs']:
-        verb.one_of(*VERBS)
+        plural, missing = _LISTS[key]
+        rule[key].require(missing)
+        check_wildcard(rule[key], plural)
+    if '*' not in (verbs := rule['verbs']) and set(verbs.value or ()).difference(VERBS):
+        verbs.unsupported(*VERBS)
 
 
 def _url_pattern(path: str) -> names.Complaints:
     problems = {
+        'must not be empty': not path,
         'must start with slash': not path.startswith('/'),
         'must not contain white-space': ' ' in path,
         'must not contain double slash': '//' in path,
         'wildcard can only do suffix matching': '*' in path.removesuffix('/*'),
     }
-    return tuple(complaint for complaint, found in problems.items() if found and path != '*')
+    return tuple(complaint for complaint, found in problems.items() if found)[:1]
 
 
 def _subject(subject: Field) -> None:
-    subject['kind'].choice(*SUBJECTS)
+    if subject.get('kind') not in SUBJECTS:
+        subject['kind'].unsupported(*sorted(SUBJECTS))
+        return
     for kind, key in SUBJECTS.items():
         if kind != subject.get('kind'):
             subject[key].forbid(f"{key} is forbidden when subject kind is not '{kind}'")
@@ -93,8 +121,9 @@ def _subject(subject: Field) -> None:
             subject[key]['name'].require()
         else:
             subject[key].required(f"{key} is required when subject kind is '{kind}'")
-    for account in subject.present('serviceAccount'):
-        account['namespace'].name(names.dns_label)
+    if subject.get('kind') == 'ServiceAccount' and (account := subject['serviceAccount']).given:
+        account['namespace'].require('must specify namespace for service account')
+        account['namespace'].optional(names.dns_label)
         if account.get('name') != '*':
             account['name'].optional()
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 from datetime import datetime
 
+from kapi.flow.defaults import LEVELS
 from kapi.kinds.base import ensure_spec, fill_empty, put_defaults
 from kapi.kinds.field import Field
 from kapi.kinds.flowcontrol.flowschema import EXEMPT, GROUP, FlowControlStrategy
@@ -21,6 +22,8 @@ HASH_BITS = 60
 
 
 class PriorityLevelConfigurationStrategy(FlowControlStrategy):
+    defaults = LEVELS
+
     def default(self, obj: Obj) -> None:
         spec = ensure_spec(obj)
         limited = spec.get('limited')
@@ -29,15 +32,16 @@ class PriorityLevelConfigurationStrategy(FlowControlStrategy):
             queuing = (limited.get('limitResponse') or {}).get('queuing')
             if isinstance(queuing, dict):
                 fill_empty(queuing, queues=QUEUES, handSize=HAND_SIZE, queueLengthLimit=QUEUE_LENGTH)
-        if spec.get('type') == 'Exempt':
-            put_defaults(spec.setdefault('exempt', {}), nominalConcurrencyShares=0, lendablePercent=0)
+        if isinstance(spec.get('exempt'), dict):
+            put_defaults(spec['exempt'], nominalConcurrencyShares=0, lendablePercent=0)
 
     def check(self, obj: Field) -> None:
         spec, kind = obj['spec'], obj['spec']['type']
-        kind.choice('Exempt', 'Limited')
+        kind.exactly('Exempt', 'Limited')
+        self.check_mandatory(obj, *(['exempt'] if name_of(obj.value) == EXEMPT else []))
         if (name_of(obj.value) == EXEMPT) != (kind.value == 'Exempt'):
             kind.invalid("type must be 'Exempt' if and only if name is 'exempt'")
-        for level in spec.present('limited', 'exempt'):
+        for level in spec.present(kind.text.lower()) if kind.value in {'Exempt', 'Limited'} else ():
             level['nominalConcurrencyShares'].at_least(0, 'must be a non-negative integer')
             level['lendablePercent'].between(0, 100)
             level['borrowingLimitPercent'].at_least(0, 'if specified, must be a non-negative integer')
@@ -51,7 +55,7 @@ class PriorityLevelConfigurationStrategy(FlowControlStrategy):
 
 def _response(response: Field) -> None:
     kind, queuing = response['type'], response['queuing']
-    kind.choice('Queue', 'Reject')
+    kind.exactly('Queue', 'Reject')
     if kind.value == 'Reject':
         queuing.forbid('must be nil if limited.limitResponse.type is not Limited')
     elif kind.value == 'Queue' and queuing.require('must not be empty if limited.limitResponse.type is Limited'):
@@ -59,7 +63,7 @@ def _response(response: Field) -> None:
             queuing[key].positive('must be positive')
         queuing['queues'].at_most(QUEUES_MAX, f'must not be greater than {QUEUES_MAX}')
         queues, hand = queuing['queues'].number, queuing['handSize']
-        hand.at_most(queues, f'should not be greater than queues ({queues})')
+        hand.at_most(max(queues, 0), f'should not be greater than queues ({queues})')
         if 0 < hand.number <= queues and math.ceil(math.log2(queues) * hand.number) > HASH_BITS:
             bits = f'required entropy bits of deckSize {queues} and handSize {hand.number}'
             hand.invalid(f'{bits} should not be greater than {HASH_BITS}')

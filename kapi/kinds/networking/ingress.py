@@ -43,7 +43,7 @@ class IngressStrategy(BuiltinStrategy):
     def check_create(self, obj: Field) -> None:
         note, name = obj['metadata']['annotations'].entry(_CLASS_ANNOTATION), obj['spec']['ingressClassName']
         if note.given and name.given and note.value != name.value:
-            note.invalid('must match `ingressClassName` when both are specified')
+            note.at(f'annotations.{_CLASS_ANNOTATION}').invalid('must match `ingressClassName` when both are specified')
 
     def check_status(self, status: Field) -> None:
         check_balancer_addresses(status)
@@ -55,8 +55,10 @@ class IngressStrategy(BuiltinStrategy):
 
 def _path(path: Field) -> None:
     kind, route = path['pathType'], path['path']
-    if kind.require('pathType must be specified'):
-        kind.one_of(*PATH_TYPES)
+    if not kind.given:
+        kind.required('pathType must be specified')
+        return
+    kind.one_of(*PATH_TYPES)
     if kind.value in {'Exact', 'Prefix'}:
         route.matches(formats.absolute_path)
         for part in ('//', '/./', '/../', '%2f', '%2F'):
@@ -64,7 +66,7 @@ def _path(path: Field) -> None:
                 route.invalid(f"must not contain '{part}'")
         for end in filter(route.text.endswith, ('/..', '/.')):
             route.invalid(f"cannot end with '{end}'")
-    else:
+    elif kind.value in PATH_TYPES:
         route.optional(formats.absolute_path)
     _backend(path['backend'])
 
@@ -72,7 +74,7 @@ def _path(path: Field) -> None:
 def _backend(backend: Field) -> None:
     service, resource = backend['service'], backend['resource']
     if service.given == resource.given:
-        backend.invalid(
+        backend.holding('').invalid(
             'cannot set both resource and service backends'
             if service.given
             else 'resource or service backend is required'
@@ -85,7 +87,7 @@ def _backend(backend: Field) -> None:
         if not ports:
             backend.required('port name or number is required')
         elif len(ports) > 1:
-            backend.invalid('cannot set both port name & port number')
+            backend.holding('').invalid('cannot set both port name & port number')
         else:
             ports[0].port()
 

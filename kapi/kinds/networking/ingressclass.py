@@ -28,11 +28,13 @@ class IngressClassStrategy(BuiltinStrategy):
         for parameters in spec.present('parameters'):
             check_reference(parameters)
             scope, namespace = parameters['scope'], parameters['namespace']
-            scope.choice('Cluster', 'Namespace')
+            scope.one_of('Cluster', 'Namespace')
             if scope.value == 'Cluster':
                 namespace.forbid("`parameters.scope` is set to 'Cluster'")
-            elif scope.value == 'Namespace' and namespace.require("`parameters.scope` is set to 'Namespace'"):
-                namespace.matches(names.dns_label)
+            elif scope.value == 'Namespace':
+                namespace.if_set(names.dns_label)
+                if not namespace.given:
+                    namespace.required("`parameters.scope` is set to 'Namespace'")
 
     def check_update(self, obj: Field) -> None:
         obj['spec'].immutable('controller')

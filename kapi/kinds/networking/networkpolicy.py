@@ -6,7 +6,7 @@ from kapi.kinds import formats
 from kapi.kinds.base import BuiltinStrategy, ensure_spec, put_defaults
 from kapi.kinds.field import Field
 from kapi.kinds.printing import AGE, selector_at
-from kapi.kinds.rules import PROTOCOLS, check_selector, warn_cidr
+from kapi.kinds.rules import check_selector, warn_cidr
 from kapi.registry.kind import Col, Kind
 from kcore.meta.gvk import NETWORKPOLICIES
 from kcore.meta.objects import Obj
@@ -32,8 +32,9 @@ class NetworkPolicyStrategy(BuiltinStrategy):
         check_selector(spec['podSelector'])
         if len(spec['policyTypes']) > 2:
             spec['policyTypes'].invalid('may not specify more than two policyTypes')
-        for kind in spec['policyTypes']:
-            kind.one_of('Egress', 'Ingress')
+        else:
+            for kind in spec['policyTypes']:
+                kind.one_of('Ingress', 'Egress')
         for rule in spec.each('ingress', 'egress'):
             for port in rule['ports']:
                 _port(port)
@@ -58,12 +59,14 @@ def _selectors(spec: Obj) -> int:
 
 
 def _port(port: Field) -> None:
-    port['protocol'].one_of(*PROTOCOLS)
-    for field in port.present('port', 'endPort'):
-        field.port()
+    port['protocol'].one_of('TCP', 'UDP', 'SCTP')
     start, end = port['port'], port['endPort']
+    if start.given:
+        start.port()
     if isinstance(start.value, int):
-        end.at_least(start.value, 'must be greater than or equal to `port`')
+        if end.given and end.value < start.value:
+            end.holding(start.value).invalid('must be greater than or equal to `port`')
+        end.between(1, 65535)
     elif end.given:
         end.invalid(f'may not be specified when `port` is {"non-numeric" if start.given else "not specified"}')
 
@@ -74,11 +77,12 @@ def _peer(peer: Field) -> None:
         check_selector(selector)
     for block in peer.present('ipBlock'):
         if len(peer) > 1:
-            block.forbidden('may not specify both ipBlock and another peer')
+            peer.forbidden('may not specify both ipBlock and another peer')
         block['cidr'].name(formats.cidr)
-        for excepted in block['except']:
+        whole = formats.parse_cidr(block['cidr'].text)
+        for excepted in block['except'] if whole else ():
             excepted.matches(formats.cidr)
-            whole, part = formats.parse_cidr(block['cidr'].text), formats.parse_cidr(excepted.text)
+            part = formats.parse_cidr(excepted.text)
             if whole and part and (part.network_address not in whole or part.prefixlen <= whole.prefixlen):
                 excepted.invalid('must be a strict subset of `cidr`')
 

@@ -8,8 +8,8 @@ from kapi.kinds.field import Field, repeated
 from kapi.kinds.podspec.placement import check_tolerations
 from kapi.kinds.podspec.warnings import DEPRECATED_NODE_LABELS
 from kapi.kinds.printing import AGE, text
-from kapi.kinds.resources import check_overhead, normalize_resources
-from kapi.kinds.rules import check_labels, warn_keys
+from kapi.kinds.resources import check_resources, normalize_resources
+from kapi.kinds.rules import check_labels
 from kapi.registry.kind import Col, Kind
 from kcore.meta import names
 from kcore.meta.gvk import Resource
@@ -24,11 +24,11 @@ class RuntimeClassStrategy(PlainStrategy):
         normalize_resources(get_path(obj, 'overhead.podFixed'))
 
     def check(self, obj: Field) -> None:
-        obj['handler'].name(names.dns_label)
-        check_overhead(obj['overhead']['podFixed'])
+        obj['handler'].matches(names.dns_label)
+        check_resources(obj['overhead'].holding({'limits': obj['overhead'].get('podFixed')}))
         check_labels(obj['scheduling']['nodeSelector'])
         tolerations = obj['scheduling']['tolerations']
-        check_tolerations(tolerations)
+        check_tolerations(tolerations.at('scheduling.tolerations.tolerations'))
         for toleration in repeated(tolerations, *TOLERATION_KEYS):
             toleration.duplicate()
 
@@ -36,7 +36,9 @@ class RuntimeClassStrategy(PlainStrategy):
         obj.immutable('handler')
 
     def warn(self, obj: Field) -> None:
-        warn_keys(obj['scheduling']['nodeSelector'], DEPRECATED_NODE_LABELS)
+        selector = obj['scheduling']['nodeSelector']
+        for key in filter(DEPRECATED_NODE_LABELS.__contains__, selector.value or ()):
+            selector.warn(DEPRECATED_NODE_LABELS[key])
 
 
 KIND = Kind(

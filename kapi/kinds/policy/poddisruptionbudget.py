@@ -8,16 +8,15 @@ from kapi.kinds.base import BuiltinStrategy
 from kapi.kinds.field import Field
 from kapi.kinds.printing import AGE, number, text
 from kapi.kinds.rules import check_conditions, check_int_or_percent, check_selector
-from kapi.kinds.workloads import check_counts
 from kapi.registry.kind import Col, Kind, Status
 from kcore.meta import names
 from kcore.meta.gvk import Resource
 
+_COUNTS = ('currentHealthy', 'desiredHealthy', 'disruptionsAllowed', 'expectedPods')
+
 
 class PodDisruptionBudgetStrategy(BuiltinStrategy):
-    first_status = MappingProxyType(
-        dict.fromkeys(('currentHealthy', 'desiredHealthy', 'disruptionsAllowed', 'expectedPods'), 0)
-    )
+    first_status = MappingProxyType(dict.fromkeys(_COUNTS, 0))
     unconditional_update = False
     name_check = staticmethod(names.path_segment)
 
@@ -32,7 +31,7 @@ class PodDisruptionBudgetStrategy(BuiltinStrategy):
         spec['unhealthyPodEvictionPolicy'].one_of('AlwaysAllow', 'IfHealthyBudget')
 
     def check_status(self, status: Field) -> None:
-        check_counts(status)
+        status.not_negative(*_COUNTS)
         check_conditions(status['conditions'])
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from datetime import datetime
 
 from kapi.kinds.base import PlainStrategy
-from kapi.kinds.field import Field
+from kapi.kinds.field import Field, Root
 from kapi.kinds.printing import AGE, Cell
 from kapi.kinds.rules import check_selector
 from kapi.registry.kind import Col
@@ -30,6 +30,8 @@ class RoleStrategy(PlainStrategy):
             selectors.require('at least one clusterRoleSelector required if aggregationRule is non-nil')
             for selector in selectors:
                 check_selector(selector)
+                if not _parses(selector):
+                    selector.invalid('invalid label selector.')
 
     def _rule(self, rule: Field) -> None:
         rule['verbs'].require('verbs must contain at least one value')
@@ -61,7 +63,7 @@ class RoleBindingStrategy(PlainStrategy):
     def check(self, obj: Field) -> None:
         ref = obj['roleRef']
         ref['apiGroup'].one_of(GROUP)
-        ref['kind'].holding(ref['kind'].text).one_of('ClusterRole', *(() if self._cluster else ('Role',)))
+        ref['kind'].exactly(*(() if self._cluster else ('Role',)), 'ClusterRole')
         ref['name'].name(names.path_segment)
         for subject in obj['subjects']:
             subject['name'].require()
@@ -73,11 +75,17 @@ class RoleBindingStrategy(PlainStrategy):
             elif subject.get('kind') in {'User', 'Group'}:
                 subject['apiGroup'].one_of(GROUP)
             else:
-                subject['kind'].unsupported('Group', 'ServiceAccount', 'User')
+                subject['kind'].unsupported('ServiceAccount', 'User', 'Group')
 
     def check_update(self, obj: Field) -> None:
         if obj['roleRef'].changed:
             obj['roleRef'].invalid('cannot change roleRef')
+
+
+def _parses(selector: Field) -> bool:
+    alone = Root(selector.value)
+    check_selector(alone)
+    return not alone.errors
 
 
 def _subjects(kind: str) -> Cell:

@@ -33,7 +33,7 @@ class PriorityClassStrategy(PlainStrategy):
                 name.forbidden(_RESERVED)
         elif value.number > HIGHEST_USER_PRIORITY:
             value.forbidden(f'maximum allowed value of a user defined priority is {HIGHEST_USER_PRIORITY}')
-        obj['preemptionPolicy'].choice('Never', 'PreemptLowerPriority')
+        obj['preemptionPolicy'].choice('PreemptLowerPriority', 'Never')
 
     def check_update(self, obj: Field) -> None:
         obj.immutable('preemptionPolicy')

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from datetime import datetime
 
-from kapi.kinds.base import PlainStrategy, ensure_spec, put_defaults
-from kapi.kinds.field import Field, unique
+from kapi.kinds.base import PlainStrategy, ensure_spec, fill_empty, put_defaults
+from kapi.kinds.field import IMMUTABLE, Field, unique
 from kapi.kinds.printing import AGE, NONE, UNSET, flag
 from kapi.kinds.rules import check_token_lifetime
 from kapi.registry.kind import Col, Kind
@@ -24,10 +24,10 @@ class CSIDriverStrategy(PlainStrategy):
             podInfoOnMount=False,
             storageCapacity=False,
             fsGroupPolicy='ReadWriteOnceWithFSType',
-            volumeLifecycleModes=['Persistent'],
             requiresRepublish=False,
             seLinuxMount=False,
         )
+        fill_empty(obj['spec'], volumeLifecycleModes=['Persistent'])
 
     def prepare(self, new: Obj, old: Obj | None) -> None:
         if old is not None and new['spec'] != old.get('spec'):  # upstream counts from 0 here
@@ -36,18 +36,22 @@ class CSIDriverStrategy(PlainStrategy):
     def check(self, obj: Field) -> None:
         spec = obj['spec']
         spec['fsGroupPolicy'].one_of('File', 'None', 'ReadWriteOnceWithFSType')
-        for mode in spec['volumeLifecycleModes']:
-            mode.one_of('Ephemeral', 'Persistent')
+        for mode in (modes := spec['volumeLifecycleModes']):
+            modes.holding(mode.value).one_of('Persistent', 'Ephemeral')
         unique(request['audience'] for request in spec['tokenRequests'])
         for request in spec['tokenRequests']:
             check_token_lifetime(request['expirationSeconds'])
 
     def check_update(self, obj: Field) -> None:
-        obj['spec'].immutable('attachRequired', 'volumeLifecycleModes')
+        spec = obj['spec']
+        spec.immutable('volumeLifecycleModes')
+        if spec['attachRequired'].changed:
+            spec['attachRequired'].named('attachedRequired').invalid(IMMUTABLE)
 
 
 def _tokens(obj: Obj, _now: datetime) -> str:
-    return ','.join(t.get('audience') or '' for t in get_path(obj, 'spec.tokenRequests') or ()) or UNSET
+    requests = get_path(obj, 'spec.tokenRequests')
+    return ','.join(request.get('audience') or '' for request in requests) if requests else UNSET
 
 
 def _modes(obj: Obj, _now: datetime) -> str:

@@ -16,22 +16,25 @@ class CSINodeStrategy(PlainStrategy):
     returns_deleted_object = True
 
     def check(self, obj: Field) -> None:
-        unique(obj['spec']['drivers'], 'name')
+        unique(driver['name'] for driver in obj['spec']['drivers'])
         for driver in obj['spec']['drivers']:
             check_driver_name(driver['name'])
             driver['nodeID'].require()
-            driver['nodeID'].max_bytes(256)
+            if len(driver['nodeID'].text.encode()) > 256:
+                driver['nodeID'].invalid('must be 256 characters or less')
             driver['allocatable'].not_negative('count')
-            unique(driver['topologyKeys'])
-            for key in driver['topologyKeys']:
-                key.name(names.label_key)
+            keys = [driver.holding(key) for key in driver.get('topologyKeys') or ()]
+            unique(keys)
+            for key in keys:
+                key.require()
+                key.matches(names.label_key)
 
     def check_update(self, obj: Field) -> None:
         drivers = obj['spec']['drivers']
         before = {driver.get('name'): driver for driver in drivers.old or ()}
         for driver in drivers:
             if before.get(driver.get('name'), driver.value) != driver.value:
-                driver.invalid(IMMUTABLE)
+                drivers.holding(driver.value).invalid(IMMUTABLE)
 
 
 KIND = Kind(

@@ -6,8 +6,9 @@ from kapi.kinds.base import PlainStrategy
 from kapi.kinds.field import Field
 from kapi.kinds.podspec.warnings import DEPRECATED_NODE_LABELS, warn_node_terms
 from kapi.kinds.resources import check_amount
-from kapi.kinds.rules import check_selector, warn_keys
+from kapi.kinds.rules import check_selector
 from kapi.registry.kind import Kind
+from kcore.meta import names
 from kcore.meta.gvk import Resource
 
 
@@ -16,7 +17,7 @@ class CSIStorageCapacityStrategy(PlainStrategy):
 
     def check(self, obj: Field) -> None:
         check_selector(obj['nodeTopology'])
-        obj['storageClassName'].name()
+        obj['storageClassName'].matches(names.dns_subdomain)
         check_amount(obj['capacity'])
 
     def check_update(self, obj: Field) -> None:
@@ -24,7 +25,9 @@ class CSIStorageCapacityStrategy(PlainStrategy):
 
     def warn(self, obj: Field) -> None:
         warn_node_terms([obj['nodeTopology']])
-        warn_keys(obj['nodeTopology']['matchLabels'], DEPRECATED_NODE_LABELS)
+        labels = obj['nodeTopology']['matchLabels']
+        for key in filter(DEPRECATED_NODE_LABELS.__contains__, labels.value or ()):
+            labels[key].warn(DEPRECATED_NODE_LABELS[key])
 
 
 KIND = Kind(

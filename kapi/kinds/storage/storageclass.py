@@ -7,7 +7,7 @@ from datetime import datetime
 from kapi.kinds import formats
 from kapi.kinds.base import PlainStrategy, put_defaults
 from kapi.kinds.field import Field, repeated, unique
-from kapi.kinds.podspec.warnings import warn_node_terms
+from kapi.kinds.podspec.warnings import DEPRECATED_NODE_LABELS
 from kapi.kinds.printing import AGE, flag, text
 from kapi.registry.kind import Col, Kind
 from kcore.meta import names
@@ -26,14 +26,16 @@ class StorageClassStrategy(PlainStrategy):
     def check(self, obj: Field) -> None:
         obj['provisioner'].name(formats.annotation_key)
         parameters = obj['parameters']
-        parameters.max_items(512)
+        if len(parameters) > 512:
+            parameters.too_long(512)
         parameters.max_bytes(256 * 1024)
         if '' in parameters:
             parameters.holding('').invalid('field can not be empty.')
         for policy in obj.filled('reclaimPolicy'):
             policy.one_of('Delete', 'Retain')
-        obj['volumeBindingMode'].choice('Immediate', 'WaitForFirstConsumer')
-        for term in repeated(map(_topology_term, obj['allowedTopologies'])):
+        obj['volumeBindingMode'].one_of('Immediate', 'WaitForFirstConsumer')
+        terms = [_topology_term(term) for term in obj['allowedTopologies']]
+        for term in (*repeated(terms), *(term for term in terms if not term.value)):  # upstream refuses an empty one so
             term.holding('').duplicate()
 
     def check_update(self, obj: Field) -> None:
@@ -43,18 +45,20 @@ class StorageClassStrategy(PlainStrategy):
                 obj[key].forbidden(f'updates to {key} are forbidden.')
 
     def warn(self, obj: Field) -> None:
-        warn_node_terms(obj['allowedTopologies'])
+        for key in (one['key'] for term in obj['allowedTopologies'] for one in term['matchLabelExpressions']):
+            if key.value in DEPRECATED_NODE_LABELS:
+                key.warn(DEPRECATED_NODE_LABELS[key.value])
 
 
 def _topology_term(term: Field) -> Field:
     """Check a term. Returns it in a form that can be compared regardless of order."""
     requirements = term['matchLabelExpressions']
-    unique(requirements, 'key')
+    unique(requirement['key'] for requirement in requirements)
     for requirement in requirements:
         requirement['key'].matches(names.label_key)
         requirement['values'].require()
         unique(requirement['values'])
-    return requirements.holding(frozenset((r.get('key'), value.text) for r in requirements for value in r['values']))
+    return requirements.holding(frozenset((r.get('key'), frozenset(r.get('values') or ())) for r in requirements))
 
 
 def _name(obj: Obj, _now: datetime) -> str:

@@ -5,12 +5,15 @@ from __future__ import annotations
 from types import MappingProxyType
 
 from kapi.kinds.base import PlainStrategy
+from kapi.kinds.compare import without
 from kapi.kinds.core.persistentvolume import check_volume_spec
-from kapi.kinds.core.storage_sources import check_driver_name
+from kapi.kinds.core.storage_sources import check_driver_name, default_storage_source
 from kapi.kinds.field import Field
 from kapi.kinds.printing import AGE, flag, text
 from kapi.registry.kind import Col, Kind, Status
+from kcore.meta import names
 from kcore.meta.gvk import Resource
+from kcore.meta.objects import Obj, get_path
 
 _ONE_SOURCE = 'must specify exactly one of inlineVolumeSpec and persistentVolumeName'
 _INLINE = 'in the context of inline volumes'
@@ -22,16 +25,25 @@ class VolumeAttachmentStrategy(PlainStrategy):
     returns_deleted_object = True
     status_keeps = ('*',)
 
+    def default(self, obj: Obj) -> None:
+        if (inline := get_path(obj, 'spec.source.inlineVolumeSpec')) is not None:
+            default_storage_source(inline)
+
     def check(self, obj: Field) -> None:
         spec, source = obj['spec'], obj['spec']['source']
-        check_driver_name(spec['attacher'])
-        spec['nodeName'].name()
+        spec['attacher'].require()
+        spec['nodeName'].matches(names.dns_subdomain)
         source.require(_ONE_SOURCE)
-        source['persistentVolumeName'].if_set()
         if len(source) > 1:
             source.forbidden(_ONE_SOURCE)
         elif 'inlineVolumeSpec' in source:
             _inline(source['inlineVolumeSpec'])
+        elif source:
+            source['persistentVolumeName'].require('must specify non empty persistentVolumeName')
+
+    def check_create(self, obj: Field) -> None:
+        check_driver_name(obj['spec']['attacher'])
+        obj['spec']['source']['persistentVolumeName'].if_set()
 
     def check_update(self, obj: Field) -> None:
         obj.immutable('spec')
@@ -43,12 +55,13 @@ class VolumeAttachmentStrategy(PlainStrategy):
 
 
 def _inline(spec: Field) -> None:
-    check_volume_spec(spec, '')
-    spec['csi'].require(f'has to be specified {_INLINE}')
-    for field in spec.filled('claimRef', 'capacity', 'nodeAffinity', 'storageClassName'):
+    check_volume_spec(spec.holding(without(spec.value, 'storageClassName', 'volumeMode')), '')
+    if 'csi' not in spec:
+        spec['csi'].required(f'has to be specified {_INLINE}')
+    for field in (*spec.present('claimRef', 'nodeAffinity'), *spec.filled('capacity', 'storageClassName')):
         field.forbidden(f'may not be specified {_INLINE}')
     for key, only in (('persistentVolumeReclaimPolicy', 'Retain'), ('volumeMode', 'Filesystem')):
-        if spec[key] and spec.get(key) != only:
+        if spec[key].given and spec.get(key) != only:
             spec[key].forbidden(f'may only be {only} {_INLINE}')
 
 

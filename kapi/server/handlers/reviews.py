@@ -11,6 +11,8 @@ from kapi.authn.user import User
 from kapi.authz.rbac import Rule
 from kapi.authz.union import Attributes
 from kapi.errors import BadRequest, InvalidObject, NotAcceptable
+from kapi.kinds.authorization.rules import ignored_selectors
+from kapi.registry import metadata
 from kapi.registry.kind import Kind
 from kapi.registry.options import write_options
 from kapi.server.context import Context, Reply
@@ -21,11 +23,8 @@ from kcore.meta.times import format_time
 
 
 def attributes_of(spec: Obj, user: User) -> Attributes:
-    """The question of a review. Raises InvalidObject unless it names exactly one of resource and path."""
+    """The question of a valid review."""
     resource, path = spec.get('resourceAttributes'), spec.get('nonResourceAttributes')
-    if (resource is None) == (path is None):
-        why = 'Invalid value: exactly one of nonResourceAttributes or resourceAttributes must be specified'
-        raise InvalidObject.single('SubjectAccessReview', 'authorization.k8s.io', 'spec', why, 'FieldValueInvalid')
     if path is not None:
         return Attributes(user, path.get('verb') or '', path=path.get('path') or '')
     assert resource is not None
@@ -45,6 +44,8 @@ async def _answer(ctx: Context, review: Obj, user: User) -> Reply:
         status['denied'] = True
     if decision.reason:
         status['reason'] = decision.reason
+    if errors := '; '.join(ignored_selectors(spec_of(review).get('resourceAttributes') or {})):
+        status['evaluationError'] = errors
     review['status'] = status
     return Reply(orjson.dumps(review), 201)
 
@@ -54,14 +55,7 @@ async def self_access(ctx: Context, review: Obj) -> Reply:
 
 
 async def access(ctx: Context, review: Obj) -> Reply:
-    """Also the local form, whose namespace must be the URL's."""
     spec = spec_of(review)
-    local = ctx.info.plural == 'localsubjectaccessreviews'
-    if local and (spec.get('resourceAttributes') or {}).get('namespace') != ctx.info.namespace:
-        raise BadRequest(f'spec.resourceAttributes.namespace must match namespace: {ctx.info.namespace}')
-    if not spec.get('user') and not spec.get('groups'):
-        why = 'Invalid value: at least one of user or group must be specified'
-        raise InvalidObject.single('SubjectAccessReview', 'authorization.k8s.io', 'spec.user', why, 'FieldValueInvalid')
     extra = {str(k): tuple(map(str, v)) for k, v in (spec.get('extra') or {}).items()}
     user = User(spec.get('user') or '', tuple(spec.get('groups') or ()), spec.get('uid') or '', extra)
     return await _answer(ctx, review, user)
@@ -107,11 +101,9 @@ async def token(ctx: Context, review: Obj) -> Reply:
         error = 'invalid bearer token'
     except BadToken as e:
         found, error = None, f'[invalid bearer token, {e}]'
-    review['status'] = {'user': {}, 'error': error}
+    review['status'] = {'user': {}, **review.get('status', {}), 'error': error}
     if found is not None:
         review['status'] = {'authenticated': True, 'user': found.user.info(), 'audiences': list(found.audiences)}
-    # The token itself is not sent back.
-    review['spec'] = {k: v for k, v in spec.items() if k != 'token'}
     return Reply(orjson.dumps(review), 201)
 
 
@@ -131,4 +123,7 @@ async def review(ctx: Context, kind: Kind) -> Reply:
         raise NotAcceptable(f'only the following media types are accepted: {ACCEPTED}')
     options = write_options(ctx.info.query, 'CreateOptions', ctx.user_agent)
     body = await read_object(ctx, kind, options)
+    metadata.place(kind, body, ctx.info.namespace)
+    if errors := list(kind.strategy.validate(body, None)):
+        raise InvalidObject('', kind.resource.group, '', errors)
     return await REVIEWS[kind.resource.group, kind.resource.plural](ctx, body)

@@ -142,7 +142,7 @@ async def test_a_missing_service_is_named_in_the_condition(aggregated: Any) -> N
     found = await available(aggregated, 'False')
     assert (found['reason'], found['message']) == (
         'ServiceNotFound',
-        'service "nobody" not found in namespace "default"',
+        'service/nobody in "default" is not present',
     )
 
 

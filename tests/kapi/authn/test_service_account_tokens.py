@@ -111,7 +111,7 @@ async def test_a_token_for_others_opens_nothing_here_but_reviews_well(world: Any
     answer = await review(api, token, 'vault', 'elsewhere')
     assert answer['status']['authenticated'] is True
     assert answer['status']['audiences'] == ['vault']
-    assert 'token' not in answer['spec']
+    assert answer['spec']['token'] == token
     assert (await review(api, token, 'elsewhere'))['status'].get('authenticated') is None
 
 

@@ -38,7 +38,8 @@ async def test_suggested_objects_are_ours_until_an_administrator_says_otherwise(
     await shares(api, 'workload-low', 1, 'true')
     await shares(api, 'workload-high', 2, 'false')
     await shares(api, 'system', 3, None)  # changed by somebody, and nobody says whose it is
-    await shares(api, 'catch-all', 4, 'false')  # mandatory
+    mandatory = await api.patch(f'{LEVELS}/catch-all', {'spec': {'limited': {'nominalConcurrencyShares': 4}}})
+    assert "spec of 'catch-all' must equal the fixed value" in mandatory.json['message']
     await api.delete(f'{SCHEMAS}/service-accounts')
     await bootstrap.ensure_flows(world.server.own)
     found = await by_name(api, LEVELS)

@@ -77,7 +77,7 @@ def without(whole: dict[str, Any], field: str) -> dict[str, Any]:
     (rule({'kind': 'ServiceAccount', 'serviceAccount': {'namespace': '', 'name': 'x'}}),
      'subjects[0].serviceAccount.namespace', 'Required value'),
     (rule(BOB, resourceRules=[{**PODS, 'verbs': ['*', 'get']}]), 'resourceRules[0].verbs', "if '*' is present"),
-    (rule(BOB, resourceRules=[{**PODS, 'resources': []}]), 'resourceRules[0].resources', 'at least one value'),
+    (rule(BOB, resourceRules=[{**PODS, 'resources': []}]), 'resourceRules[0].resources', 'at least one resource'),
     (rule(BOB, resourceRules=[without(PODS, 'namespaces')]), 'resourceRules[0].namespaces', 'at least one namespace'),
     (rule(BOB, nonResourceRules=[{**PATHS, 'nonResourceURLs': []}]), 'nonResourceRules[0].nonResourceURLs', 'at least'),
 ])  # fmt: skip

@@ -113,7 +113,7 @@ def test_a_service_shows_and_keeps_its_address():
     strategy.prepare(new, service)
     assert new['spec']['clusterIP'] == '127.96.0.5'
     assert new['spec']['ports'][0]['nodePort'] == 30080
-    new['spec']['clusterIPs'] = ['127.96.0.6']
+    new['spec'] |= {'clusterIP': '127.96.0.6', 'clusterIPs': ['127.96.0.6']}
     assert ('spec.clusterIPs[0]', 'Invalid value: ["127.96.0.6"]: may not change once set') in broken(
         'services', new, service
     )

@@ -77,6 +77,8 @@ async def test_reviews_answer_what_the_authorizers_say(world: Any, api: Any) -> 
     bob = await world.user('bob', 'dev')
     for version in ('v1', 'v1beta1'):  # kubectl 1.27 knows the older one only
         who = (await bob.post(f'/apis/authentication.k8s.io/{version}/selfsubjectreviews', {})).json
+        (credential,) = who['status']['userInfo'].pop('extra')['authentication.kubernetes.io/credential-id']
+        assert credential.startswith('X509SHA256=')
         assert who['status']['userInfo'] == {'username': 'bob', 'groups': ['dev', 'system:authenticated']}
         assert who['apiVersion'] == f'authentication.k8s.io/{version}'
     table = {'Accept': 'application/json;as=Table;v=v1;g=meta.k8s.io'}

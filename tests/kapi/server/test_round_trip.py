@@ -23,6 +23,8 @@ WITHOUT_PROTOBUF = {'apiservices', 'mutatingadmissionpolicies', 'mutatingadmissi
 UNKEPT = {
     '.stringData': 'becomes data',
     '.data.a': 'stringData wins',
+    '.spec.configSource': 'the feature is removed',
+    '.status.config': 'the feature is removed',
     '.endpoints[0].deprecatedTopology': 'cannot be written in v1',
     '.spec.volumeClaimTemplates[0].apiVersion': 'set by the server',
     '.spec.volumeClaimTemplates[0].kind': 'set by the server',

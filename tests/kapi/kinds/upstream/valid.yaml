@@ -39,7 +39,11 @@ roles: {}
 clusterroles: {}
 rolebindings: &binding {roleRef: {kind: ClusterRole, name: r}}
 clusterrolebindings: *binding
-certificatesigningrequests: {spec: {request: YQ==, signerName: a.io/b, usages: [any]}}
+certificatesigningrequests:
+  spec:
+    signerName: a.io/b
+    usages: [any]
+    request: LS0tLS1CRUdJTiBDRVJUSUZJQ0FURSBSRVFVRVNULS0tLS0KTUlISk1IRUNBUUF3RHpFTk1Bc0dBMVVFQXd3RWRIZHBiakJaTUJNR0J5cUdTTTQ5QWdFR0NDcUdTTTQ5QXdFSApBMElBQkRJMDk3cHM1Z2hienlleFhkVkxESkJjM1NISk8vdTVMcU9pTWY0eU4xcDZ4VFZBajlVNnJGTTFTSWpZCmFtV2k5b081NW1ZS1ZTTkVrbTYwamY3L1FVeWdBREFLQmdncWhrak9QUVFEQWdOSUFEQkZBaUJmbnhma3JrWVoKK2NtanNBMlJOQXJGVVlLeHJya01yYWdsSkEydkVGeW1UUUloQU1MazVhcjZ1WW9vWmJSa1NNK1RvbHVGRW8xdwpCYyt3WnZyUExuWW02Y21yCi0tLS0tRU5EIENFUlRJRklDQVRFIFJFUVVFU1QtLS0tLQo=
 apiservices: {metadata: {name: v1.a.io}, spec: {group: a.io, version: v1, groupPriorityMinimum: 1, versionPriority: 1}}
 validatingwebhookconfigurations: &hooks
   webhooks:
