@@ -9,6 +9,7 @@ from typing import Any
 import orjson
 
 from kapi.kinds.field import Field, Root
+from kapi.kinds.gates import drop_gated
 from kapi.registry.strategy import Invalid, Strategy
 from kcore.meta import names
 from kcore.meta.objects import Obj
@@ -24,6 +25,9 @@ class BuiltinStrategy(Strategy):
 
     first_status: Mapping[str, Any] | None = MappingProxyType({})
     name_check: names.NameCheck = staticmethod(names.dns_subdomain)
+
+    def adapt(self, new: Obj, old: Obj | None) -> list[str]:
+        return drop_gated(new, old)
 
     def check(self, obj: Field) -> None:
         """Rules for every version of the object."""

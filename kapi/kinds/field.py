@@ -92,7 +92,7 @@ class Field:
         """The same path with another value, to check a part of a text or the key of an entry."""
         return type(self)(value, self.parent, self.key)
 
-    def named(self, key: str) -> Field:
+    def named(self, key: str | int) -> Field:
         """The same value under another key, where upstream's errors misname a field."""
         return Field(self.value, self.parent, key)
 
@@ -148,11 +148,20 @@ class Field:
     def report(self, error: Invalid) -> None:
         self.parent.report(error)
 
+    @property
+    def reported(self) -> int:
+        """The number of errors in the whole object so far."""
+        return self.parent.reported
+
     def required(self, detail: str = '') -> None:
         self.report(broken.required(self.path, detail))
 
     def invalid(self, detail: str) -> None:
         self.report(broken.invalid(self.path, '' if self.value is None else self.value, detail))
+
+    def wrong(self, detail: str) -> None:
+        """Invalid, without showing the value."""
+        self.report(Invalid(self.path, f'Invalid value: {detail}'))
 
     def forbidden(self, detail: str) -> None:
         self.report(broken.forbidden(self.path, detail))
@@ -307,6 +316,10 @@ class Root(Field):
 
     def report(self, error: Invalid) -> None:
         self.errors.append(error)
+
+    @property
+    def reported(self) -> int:
+        return len(self.errors)
 
 
 def repeated(fields: Iterable[Field], *keys: str) -> Iterator[Field]:

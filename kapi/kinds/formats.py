@@ -17,6 +17,7 @@ Network = ipaddress.IPv4Network | ipaddress.IPv6Network
 _LINK_LOCAL_MULTICAST = (ipaddress.ip_network('224.0.0.0/24'), ipaddress.ip_network('ff02::/16'))
 _SEARCH_LABEL = re.compile('_?[a-z0-9]([-_a-z0-9]*[a-z0-9])?')
 _IPV4 = re.compile(r'\.'.join(['(?:25[0-5]|2[0-4][0-9]|1[0-9][0-9]|[1-9]?[0-9])'] * 4))
+_LEADING_ZEROS = re.compile(r'(?<![^.:])0+(?=[0-9])')
 _ADDRESS_CHARS_MAX = 45
 _cached_address = lru_cache(maxsize=4096)(ipaddress.ip_address)
 
@@ -63,6 +64,16 @@ def ip(text: str) -> Complaints:
         if _IPV4.fullmatch(text) or parse_ip(text)
         else ('must be a valid IP address, (e.g. 10.9.8.7 or 2001:db8::ffff)',)
     )
+
+
+def without_leading_zeros(text: str) -> str:
+    """Upstream reads `010.0.0.1` as decimal. Other programs read it as octal, or refuse it."""
+    return _LEADING_ZEROS.sub('', text) if '.' in text else text
+
+
+def legacy_ip(text: str) -> Complaints:
+    """For the fields that are older than the ban on leading zeros."""
+    return ip(without_leading_zeros(text))
 
 
 def cidr(text: str) -> Complaints:

@@ -77,7 +77,7 @@ def check_amount(entry: Field) -> None:
 
 
 def check_container_amounts(holder: Field, entries: Sequence[Field]) -> None:
-    """Requests, limits or overhead."""
+    """Requests and limits."""
     huge = False
     for entry in entries:
         check_amount(entry)
@@ -100,7 +100,8 @@ def _whole_pages(entry: Field) -> bool:
 
 
 def check_overhead(overhead: Field) -> None:
-    check_container_amounts(overhead, overhead.entries())
+    """Upstream checks it as the limits of a container, and names it so."""
+    check_resources(overhead.holding({'limits': overhead.value}))
 
 
 def _is_ordinary(limits: Obj, requests: Obj) -> bool:

@@ -16,6 +16,7 @@ PROTOCOLS = ('SCTP', 'TCP', 'UDP')
 CONDITION_STATES = ('False', 'True', 'Unknown')
 _REASON = re.compile('[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?')
 _PERCENT_DIGITS_MAX = 18
+_INTEGER = re.compile('[-+]?[0-9]{1,18}')
 
 
 def check_reference(ref: Field) -> None:
@@ -65,7 +66,9 @@ def check_int_or_percent(field: Field, *, capped: bool = True) -> int:
         field.at_least(0)
         return field.number
     field.matches(formats.percent)
-    number = 0 if formats.percent(field.text) else int(field.text[:-1][:_PERCENT_DIGITS_MAX])
+    if formats.percent(field.text):
+        return int(field.text) if _INTEGER.fullmatch(field.text) else 0
+    number = int(field.text[:-1][:_PERCENT_DIGITS_MAX])
     if capped and number > 100:
         field.invalid('must not be greater than 100%')
     return number
@@ -120,10 +123,11 @@ def check_one_per_family(field: Field, values: Sequence[str], what: str = 'IP') 
 
 
 def warn_ip(field: Field) -> None:
-    address = formats.parse_ip(field.text) if ':' in field.text else None
-    if mapped := getattr(address, 'ipv4_mapped', None):
+    plain = formats.without_leading_zeros(field.text)
+    address = formats.parse_ip(plain) if ':' in plain or plain != field.text else None
+    if better := getattr(address, 'ipv4_mapped', None) or (plain != field.text and address):
         future = 'will be considered invalid in a future Kubernetes release'
-        field.warn(f'non-standard IP address "{field.text}" {future}: use "{mapped}"')
+        field.warn(f'non-standard IP address "{field.text}" {future}: use "{better}"')
     elif address and str(address) != field.text:
         field.warn(f'IPv6 address "{field.text}" should be in RFC 5952 canonical format ("{address}")')
 

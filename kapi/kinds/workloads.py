@@ -6,28 +6,35 @@ from collections.abc import Mapping
 
 from kapi.kinds.base import BuiltinStrategy
 from kapi.kinds.field import Field
+from kapi.kinds.podspec.spec import check_template
 from kapi.kinds.podspec.warnings import warn_name, warn_pod
 from kapi.kinds.rules import check_selector
 from kcore.meta.selectors import SelectorError, from_label_selector
 
+MISMATCH = '`selector` does not match template `labels`'
+
 
 class WorkloadStrategy(BuiltinStrategy):
+    parts_of_replicas: tuple[str, ...] = ('fullyLabeledReplicas', 'readyReplicas', 'availableReplicas')
+    """The counts of the status that may not exceed its `replicas`."""
+
     def check_update(self, obj: Field) -> None:
         obj['spec'].immutable('selector')
 
     def check_status(self, status: Field) -> None:
         check_counts(status)
-        for count in status.present(
-            'updatedReplicas', 'currentReplicas', 'readyReplicas', 'availableReplicas', 'fullyLabeledReplicas'
-        ):
-            count.at_most(status['replicas'].number, 'cannot be greater than status.replicas')
-        status['availableReplicas'].at_most(status['readyReplicas'].number, 'cannot be greater than readyReplicas')
-        if (collisions := status['collisionCount']).number < collisions.stored.number:
-            collisions.invalid('cannot be decremented')
+        for key in self.parts_of_replicas:
+            if (count := status.get(key) or 0) > (status.get('replicas') or 0):
+                status[key].holding(count).invalid('cannot be greater than status.replicas')
+        if (available := status.get('availableReplicas') or 0) > (status.get('readyReplicas') or 0):
+            status['availableReplicas'].holding(available).invalid('cannot be greater than readyReplicas')
+        collisions = status['collisionCount']
+        if collisions.old is not None and (not collisions.given or collisions.value < collisions.old):
+            collisions.holding(collisions.number).invalid('cannot be decremented')
 
     def warn(self, obj: Field) -> None:
         warn_name(obj)
-        if obj['spec'].changed:
+        if obj['spec'].changed or any(obj['metadata'][key].changed for key in self.generation_metadata):
             warn_pod(obj['spec']['template'])
 
 
@@ -36,24 +43,35 @@ def check_counts(status: Field) -> None:
     status.not_negative(*(key for key, value in (status.value or {}).items() if isinstance(value, int)))
 
 
-def check_workload(spec: Field, kind: str) -> None:
-    """The counts, the selector, and the parts of the template that would let pods end."""
+def check_replica_set_spec(spec: Field) -> None:
+    """What Deployments share with ReplicaSets. The template of an invalid selector is not looked at."""
     spec.not_negative('replicas', 'minReadySeconds')
-    selector, pod = spec['selector'], spec['template']['spec']
-    if selector.given and not selector:
-        selector.invalid(f'empty selector is invalid for {"deployment" if kind == "ReplicaSet" else kind.lower()}')
-    check_selects_template(spec)
+    if check_workload_selector(spec, 'deployment'):
+        check_template(spec['template'])
+        check_keeps_running(spec['template']['spec'], 'ReplicaSet')
+    else:
+        spec['selector'].invalid('invalid label selector')
+
+
+def check_workload_selector(spec: Field, kind: str) -> bool:
+    """Returns whether the selector is well-formed. An absent one is, and selects nothing."""
+    selector, labels = spec['selector'], spec['template']['metadata']['labels']
+    if not selector.given and kind != 'daemonset':
+        selector.required()
+    elif selector.given and not selector and kind != 'job':
+        selector.invalid(f'empty selector is invalid for {kind}')
+    before = spec.reported
+    check_selector(selector)
+    if spec.reported > before:
+        return False
+    if not selector.given or misses(selector, labels.value or {}):
+        labels.invalid(MISMATCH)
+    return True
+
+
+def check_keeps_running(pod: Field, kind: str) -> None:
     pod['restartPolicy'].one_of('Always')
     pod['activeDeadlineSeconds'].forbid(f'activeDeadlineSeconds in {kind} is not Supported')
-
-
-def check_selects_template(spec: Field) -> None:
-    selector, labels = spec['selector'], spec['template']['metadata']['labels']
-    if not selector.given:
-        selector.required()
-    check_selector(selector)
-    if misses(selector, labels.value or {}):
-        labels.invalid('`selector` does not match template `labels`')
 
 
 def misses(selector: Field, labels: Mapping[str, str]) -> bool:

@@ -32,7 +32,7 @@ def complaints(field: str, value: Any, found: Iterable[str]) -> list[Invalid]:
 
 
 def not_supported(field: str, value: Any, supported: Iterable[str]) -> Invalid:
-    known = ', '.join(f'"{s}"' for s in sorted(supported))
+    known = ', '.join(f'"{s}"' for s in supported)
     return Invalid(field, f'Unsupported value: {shown(value)}: supported values: {known}', 'FieldValueNotSupported')
 
 

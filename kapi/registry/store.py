@@ -140,6 +140,7 @@ class Registry:
         await self.admission.mutate(attributes)
         if attributes.needs_defaults:
             strategy.default(obj)
+        write.warnings += strategy.adapt(obj, None)
         strategy.prepare(obj, None)
         if kind.has_status and strategy.first_status is not None and 'status' not in obj:
             obj['status'] = clone(dict(strategy.first_status))
@@ -149,8 +150,8 @@ class Registry:
         strategy.observe(obj)
         errors = chain(metadata.validate_new(kind, obj), strategy.validate(obj, None), write.view_errors(obj, None))
         _refuse(kind, obj, await self._off_loop(errors) if strategy.is_slow_to_validate(obj) else list(errors))
-        await self.admission.validate(attributes)
         write.warnings.extend(strategy.warnings(obj, None))
+        await self.admission.validate(attributes)
         self.ownership.record(kind, obj, None, write)
         name = obj['metadata']['name']
         key = self.key(kind, namespace, name)
@@ -245,6 +246,7 @@ class Registry:
             new = attributes.obj = clone(new)  # it may share parts with `old`
             await self.admission.mutate(attributes)
             strategy.default(new)
+        write.warnings += strategy.adapt(new, old)
         broken = list(metadata.validate_change(kind, new, old))
         if write.subresource:
             strategy.stamp_status(new, old, self.env.clock.wall)

@@ -65,6 +65,10 @@ class Strategy:
         """As `default`, for a write that takes the spec from the stored object."""
         self.default(obj)
 
+    def adapt(self, new: Obj, old: Obj | None) -> list[str]:
+        """Fit any write to the served release, in place, before `prepare`. Returns warnings."""
+        return []
+
     def prepare(self, new: Obj, old: Obj | None) -> None:
         """Reset what a client may not set, in place; `old` is None on create. `status` is handled by the registry."""
 

@@ -151,6 +151,7 @@ def field_value(pod: Obj, path: str, facts: Downward) -> str:
         'status.podIP': facts.pod_ip,
         'status.podIPs': facts.pod_ip,
     }
+    simple['spec.host'] = simple['spec.nodeName']
     if path not in simple:
         raise ContainerConfigError(f'unsupported fieldPath: {path}')
     return str(simple[path] or '')

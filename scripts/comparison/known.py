@@ -18,6 +18,7 @@ class Known:
 
 
 KNOWN = (
+    Known('Valid pod-level `resources`', here=r'drops this field|\.spec\.resources\b|^spec\.resources\b|\.tolerance\b'),
     Known('Endpoints and EndpointSlices may have loopback addresses', there=r'^422 [^|]*in the loopback range[^|]*$'),
     Known('List items carry apiVersion and kind', there=r'^items\[\d+\]\.(apiVersion|kind): <absent>'),
 )

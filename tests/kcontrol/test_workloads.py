@@ -73,7 +73,7 @@ async def test_a_daemon_runs_on_every_fit_node_and_rolls_over(admin, agent, cont
 
 
 async def test_a_stateful_set_keeps_order_names_and_claims(admin, agent, controllers, until, pods):
-    await controllers('statefulset', 'gc')
+    await controllers('statefulset', 'gc', 'pvcprotection')
     claim = {'metadata': {'name': 'data'}, 'spec': {
         'accessModes': ['ReadWriteOnce'], 'resources': {'requests': {'storage': '1Gi'}}}}  # fmt: skip
     policy = {'whenDeleted': 'Delete', 'whenScaled': 'Delete'}

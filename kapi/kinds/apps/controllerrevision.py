@@ -15,6 +15,8 @@ from kcore.meta.objects import Obj, controller_of
 class ControllerRevisionStrategy(PlainStrategy):
     def check(self, obj: Field) -> None:
         obj.not_negative('revision')
+
+    def check_create(self, obj: Field) -> None:
         if not isinstance((data := obj['data']).value, dict):
             data.required('data must be a valid JSON object' if data.given else 'data is mandatory')
 

@@ -13,7 +13,7 @@ from kapi.kinds.podspec.spec import check_template
 from kapi.kinds.podspec.warnings import warn_pod
 from kapi.kinds.printing import AGE, CONTAINERS, IMAGES, SELECTOR, labels_at, number
 from kapi.kinds.rules import check_int_or_percent
-from kapi.kinds.workloads import WorkloadStrategy, check_workload
+from kapi.kinds.workloads import WorkloadStrategy, check_keeps_running, check_workload_selector
 from kapi.registry.kind import Col, Kind, Status
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, annotations_of
@@ -34,7 +34,7 @@ class DaemonSetStrategy(WorkloadStrategy):
         fill_empty(update, type='RollingUpdate')
         if update['type'] == 'RollingUpdate':
             put_defaults(update.setdefault('rollingUpdate', {}), maxUnavailable=1, maxSurge=0)
-        default_template(spec.get('template'))
+        default_template(spec.setdefault('template', {}))
 
     def prepare(self, new: Obj, old: Obj | None) -> None:
         """An annotation counts the versions of the template; the controller labels pods with it."""
@@ -46,17 +46,19 @@ class DaemonSetStrategy(WorkloadStrategy):
 
     def check(self, obj: Field) -> None:
         spec = obj['spec']
-        check_workload(spec, 'DaemonSet')
+        check_workload_selector(spec, 'daemonset')
         check_template(spec['template'])
-        spec.not_negative('revisionHistoryLimit')
+        check_keeps_running(spec['template']['spec'], 'DaemonSet')
+        spec.not_negative('minReadySeconds', 'revisionHistoryLimit')
         kind, rolling = spec['updateStrategy']['type'], spec['updateStrategy']['rollingUpdate']
-        kind.choice('OnDelete', 'RollingUpdate')
         if kind.value == 'RollingUpdate':
             amounts = [check_int_or_percent(rolling[key]) for key in ('maxUnavailable', 'maxSurge')]
             if all(amounts):
                 rolling['maxSurge'].invalid('may not be set when maxUnavailable is non-zero')
             elif not any(amounts):
                 rolling['maxUnavailable'].required('cannot be 0 when maxSurge is 0')
+        elif kind.value != 'OnDelete':
+            kind.parent.unsupported('RollingUpdate', 'OnDelete')
 
     def warn(self, obj: Field) -> None:
         if obj['spec']['template'].changed:

@@ -7,10 +7,9 @@ from datetime import datetime
 from kapi.kinds.base import ensure_spec, put_defaults
 from kapi.kinds.field import Field
 from kapi.kinds.podspec.defaults import default_template
-from kapi.kinds.podspec.spec import check_template
 from kapi.kinds.printing import AGE, CONTAINERS, IMAGES, SELECTOR, number
 from kapi.kinds.rules import check_int_or_percent
-from kapi.kinds.workloads import WorkloadStrategy, check_workload
+from kapi.kinds.workloads import WorkloadStrategy, check_replica_set_spec
 from kapi.registry.kind import Col, Kind, Scale, Status
 from kcore.meta import gvk
 from kcore.meta.objects import Obj, get_path
@@ -23,6 +22,7 @@ SURGE = '25%'
 class DeploymentStrategy(WorkloadStrategy):
     status_keeps = ('labels',)
     generation_metadata = ('annotations',)
+    parts_of_replicas = ('updatedReplicas', 'readyReplicas', 'availableReplicas')
 
     def default(self, obj: Obj) -> None:
         spec = ensure_spec(obj)
@@ -37,24 +37,24 @@ class DeploymentStrategy(WorkloadStrategy):
             strategy['type'] = 'RollingUpdate'
         if strategy['type'] == 'RollingUpdate':
             put_defaults(strategy.setdefault('rollingUpdate', {}), maxUnavailable=SURGE, maxSurge=SURGE)
-        default_template(spec.get('template'))
+        default_template(spec.setdefault('template', {}))
 
     def check(self, obj: Field) -> None:
         spec = obj['spec']
-        check_workload(spec, 'ReplicaSet')
-        check_template(spec['template'])
-        spec.not_negative('revisionHistoryLimit')
+        check_replica_set_spec(spec)
+        spec.not_negative('revisionHistoryLimit', 'progressDeadlineSeconds')
         spec['progressDeadlineSeconds'].at_least(
             spec['minReadySeconds'].number + 1, 'must be greater than minReadySeconds'
         )
         kind, rolling = spec['strategy']['type'], spec['strategy']['rollingUpdate']
-        kind.choice('Recreate', 'RollingUpdate')
         if kind.value == 'Recreate':
             rolling.forbid("may not be specified when strategy `type` is 'Recreate'")
         elif kind.value == 'RollingUpdate':
             unavailable = rolling['maxUnavailable']
             if check_int_or_percent(unavailable) == check_int_or_percent(rolling['maxSurge'], capped=False) == 0:
                 unavailable.invalid('may not be 0 when `maxSurge` is 0')
+        else:
+            kind.parent.unsupported('Recreate', 'RollingUpdate')
 
 
 def _ready(obj: Obj, _now: datetime) -> str:

@@ -7,9 +7,8 @@ from types import MappingProxyType
 from kapi.kinds.base import ensure_spec, put_defaults
 from kapi.kinds.field import Field
 from kapi.kinds.podspec.defaults import default_template
-from kapi.kinds.podspec.spec import check_template
 from kapi.kinds.printing import AGE, CONTAINERS, IMAGES, SELECTOR, number
-from kapi.kinds.workloads import WorkloadStrategy, check_workload
+from kapi.kinds.workloads import WorkloadStrategy, check_replica_set_spec
 from kapi.registry.kind import Col, Kind, Scale, Status
 from kcore.meta import gvk
 from kcore.meta.objects import Obj
@@ -21,11 +20,10 @@ class ReplicaSetStrategy(WorkloadStrategy):
     def default(self, obj: Obj) -> None:
         spec = ensure_spec(obj)
         put_defaults(spec, replicas=1)
-        default_template(spec.get('template'))
+        default_template(spec.setdefault('template', {}))
 
     def check(self, obj: Field) -> None:
-        check_workload(obj['spec'], 'ReplicaSet')
-        check_template(obj['spec']['template'])
+        check_replica_set_spec(obj['spec'])
 
 
 KIND = Kind(

@@ -13,7 +13,7 @@ from kapi.kinds.podspec.defaults import default_template
 from kapi.kinds.podspec.spec import check_template_metadata
 from kapi.kinds.printing import AGE, CONTAINERS, IMAGES
 from kapi.kinds.rules import check_int_or_percent
-from kapi.kinds.workloads import WorkloadStrategy, check_workload
+from kapi.kinds.workloads import WorkloadStrategy, check_keeps_running, check_workload_selector
 from kapi.registry.kind import Col, Kind, Scale, Status
 from kcore.meta import names
 from kcore.meta.gvk import Resource
@@ -33,6 +33,7 @@ class StatefulSetStrategy(WorkloadStrategy):
 
     first_status = MappingProxyType({'replicas': 0, 'availableReplicas': 0})
     name_check = staticmethod(names.dns_label)
+    parts_of_replicas = ('readyReplicas', 'currentReplicas', 'updatedReplicas', 'availableReplicas')
 
     def default(self, obj: Obj) -> None:
         spec = ensure_spec(obj)
@@ -40,7 +41,8 @@ class StatefulSetStrategy(WorkloadStrategy):
         fill_empty(spec, podManagementPolicy='OrderedReady')
         update = spec.setdefault('updateStrategy', {})
         if not update.get('type'):
-            fill_empty(update, type='RollingUpdate', rollingUpdate={})
+            update['type'] = 'RollingUpdate'
+            update.setdefault('rollingUpdate', {})
         if update['type'] == 'RollingUpdate' and 'rollingUpdate' in update:
             put_defaults(update['rollingUpdate'], partition=0)
         fill_empty(
@@ -54,20 +56,21 @@ class StatefulSetStrategy(WorkloadStrategy):
 
     def check(self, obj: Field) -> None:
         spec = obj['spec']
-        check_workload(spec, 'StatefulSet')
-        check_template_metadata(spec['template'])
-        spec['podManagementPolicy'].choice('OrderedReady', 'Parallel')
-        spec['ordinals'].not_negative('start')
-        spec['serviceName'].optional(names.dns_label)
+        if spec.get('podManagementPolicy') not in {'OrderedReady', 'Parallel'}:
+            spec['podManagementPolicy'].invalid("must be 'OrderedReady' or 'Parallel'")
+        _update_strategy(spec['updateStrategy'])
         for policy in spec['persistentVolumeClaimRetentionPolicy'].present('whenDeleted', 'whenScaled'):
-            policy.one_of('Delete', 'Retain')
-        kind, rolling = spec['updateStrategy']['type'], spec['updateStrategy']['rollingUpdate']
-        kind.choice('OnDelete', 'RollingUpdate')
-        if kind.value == 'OnDelete' and rolling.given:
-            rolling.invalid("only allowed for updateStrategy 'RollingUpdate'")
-        rolling.not_negative('partition')
-        if 'maxUnavailable' in rolling and not check_int_or_percent(rolling['maxUnavailable']):
-            rolling['maxUnavailable'].invalid('cannot be 0')
+            policy.one_of('Retain', 'Delete')
+        spec.not_negative('replicas', 'minReadySeconds')
+        spec['ordinals'].not_negative('start')
+        if check_workload_selector(spec, 'statefulset'):
+            check_template_metadata(spec['template'])
+        else:
+            spec['selector'].invalid('')
+        check_keeps_running(spec['template']['spec'], 'StatefulSet')
+
+    def check_create(self, obj: Field) -> None:
+        obj['spec']['serviceName'].optional(names.dns_label)
 
     def check_update(self, obj: Field) -> None:
         spec = obj['spec']
@@ -77,9 +80,21 @@ class StatefulSetStrategy(WorkloadStrategy):
     def warn(self, obj: Field) -> None:
         super().warn(obj)
         for claim in obj['spec']['volumeClaimTemplates']:
-            warn_claim_spec(claim['spec'])
+            warn_claim_spec(claim.holding(claim.get('spec')) if obj.old is None else claim['spec'].named('Spec'))
         if (limit := obj['spec']['revisionHistoryLimit']).number < 0:
             limit.warn('a negative value retains all historical revisions; a value >= 0 is recommended')
+
+
+def _update_strategy(strategy: Field) -> None:
+    rolling = strategy['rollingUpdate']
+    if strategy.get('type') == 'RollingUpdate':
+        rolling.not_negative('partition')
+        if 'maxUnavailable' in rolling and not check_int_or_percent(rolling['maxUnavailable']):
+            rolling['maxUnavailable'].invalid('cannot be 0')
+    elif strategy.get('type') != 'OnDelete':
+        strategy.invalid("must be 'RollingUpdate' or 'OnDelete'")
+    elif rolling.given:
+        rolling.invalid("only allowed for updateStrategy 'RollingUpdate'")
 
 
 def _ready(obj: Obj, _now: datetime) -> str:

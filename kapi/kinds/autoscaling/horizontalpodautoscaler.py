@@ -7,8 +7,9 @@ from types import MappingProxyType
 
 from kapi.kinds.base import PlainStrategy, ensure_spec, put_defaults
 from kapi.kinds.field import Field
+from kapi.kinds.gates import is_open
 from kapi.kinds.printing import AGE, NONE, UNKNOWN, UNSET, number, text
-from kapi.kinds.resources import check_amount, container_resource_name
+from kapi.kinds.resources import container_resource_name
 from kapi.kinds.rules import check_reference
 from kapi.registry.kind import Col, Kind, Status
 from kcore.meta import names
@@ -18,11 +19,11 @@ from kcore.meta.objects import Obj, get_path
 DEFAULT_CPU_PERCENT = 80
 SHOWN_MAX = 2
 _SOURCES = {
-    'Resource': 'resource',
-    'ContainerResource': 'containerResource',
-    'Pods': 'pods',
     'Object': 'object',
     'External': 'external',
+    'Pods': 'pods',
+    'Resource': 'resource',
+    'ContainerResource': 'containerResource',
 }
 _SCALE_UP = ({'type': 'Pods', 'value': 4, 'periodSeconds': 15}, {'type': 'Percent', 'value': 100, 'periodSeconds': 15})
 _SCALE_DOWN = ({'type': 'Percent', 'value': 100, 'periodSeconds': 15},)
@@ -45,12 +46,16 @@ class HorizontalPodAutoscalerStrategy(PlainStrategy):
 
     def check(self, obj: Field) -> None:
         spec = obj['spec']
-        spec['minReplicas'].at_least(1)
+        spec['minReplicas'].at_least(0 if is_open('HPAScaleToZero') else 1)
         spec['maxReplicas'].positive('must be greater than 0')
-        spec['maxReplicas'].at_least(spec['minReplicas'].number, 'must be greater than or equal to `minReplicas`')
+        most = spec['maxReplicas'].holding(spec['maxReplicas'].number)
+        most.at_least(spec['minReplicas'].number, 'must be greater than or equal to `minReplicas`')
         check_reference(spec['scaleTargetRef'])
         for metric in spec['metrics']:
             _check_metric(metric)
+        if spec.get('minReplicas') == 0 and not any(m.get('type') in {'Object', 'External'} for m in spec['metrics']):
+            why = 'must specify at least one Object or External metric to support scaling to zero replicas'
+            spec['metrics'].forbidden(why)
         for rules in spec['behavior'].present('scaleUp', 'scaleDown'):
             _check_scaling(rules)
 
@@ -59,28 +64,35 @@ class HorizontalPodAutoscalerStrategy(PlainStrategy):
 
 
 def _check_metric(metric: Field) -> None:
-    metric['type'].choice(*_SOURCES)
-    if metric.get('type') not in _SOURCES:
-        return
-    source = metric[_SOURCES[metric.get('type')]]
-    for other in metric.present(*_SOURCES.values()):
-        if other.key != source.key:
-            other.forbidden('must populate the given metric source only')
-    if not source.require('must populate information for the given metric source'):
-        return
-    if source.key == 'resource':
-        source['name'].require('must specify a resource name')
-    elif source.key == 'containerResource':
-        source['name'].name(container_resource_name)
-        source['container'].name(names.dns_label)
-    else:
-        source['metric']['name'].name(names.path_segment)
+    kind, sources = metric['type'], metric.present(*_SOURCES.values())
+    kind.require('must specify a metric source type')
+    if sources:
+        _check_source(sources[0])
+    expected = _SOURCES.get(kind.text)
+    if expected is None:
+        kind.unsupported(*sorted(_SOURCES))
+    elif expected not in metric:
+        metric[expected].required('must populate information for the given metric source')
+    for source in sources if len(sources) > 1 else ():
+        if source.key != expected:
+            source.forbidden('must populate the given metric source only')
+
+
+def _check_source(source: Field) -> None:
     if source.key == 'object':
         check_reference(source['describedObject'])
+    if source.key not in {'resource', 'containerResource'}:
+        if (name := source['metric']['name']).require('must specify a metric name'):
+            name.matches(names.path_segment)
+    elif source['name'].require('must specify a resource name') and source.key == 'containerResource':
+        source['name'].matches(container_resource_name)
+    if source.key == 'containerResource' and source['container'].require('must specify a container'):
+        source['container'].matches(names.dns_label)
     _check_target(source['target'], source.key)
 
 
 def _check_target(target: Field, source: str) -> None:
+    target['type'].require('must specify a metric target type')
     if target.get('type') not in {'Utilization', 'Value', 'AverageValue'}:
         target['type'].invalid('must be either Utilization, Value, or AverageValue')
     for value in target.present('value', 'averageValue'):
@@ -92,7 +104,8 @@ def _check_target(target: Field, source: str) -> None:
         average.require('must specify a positive target averageValue')
     elif source in {'object', 'external'}:
         if 'value' not in target:
-            average.require('must set either a target value or averageValue')
+            either = 'or averageValue' if source == 'object' else 'for metric or a per-pod target'
+            average.require(f'must set either a target value {either}')
         elif source == 'external' and average.given:
             target['value'].forbidden('may not set both a target value for metric and a per-pod target')
     elif utilization.given:
@@ -105,9 +118,9 @@ def _check_scaling(rules: Field) -> None:
     rules['stabilizationWindowSeconds'].at_least(0, 'must be greater than or equal to zero')
     rules['stabilizationWindowSeconds'].at_most(3600)
     rules['selectPolicy'].one_of('Disabled', 'Max', 'Min')
-    check_amount(rules['tolerance'])
+    rules['policies'].require('must specify at least one Policy')
     for policy in rules['policies']:
-        policy['type'].choice('Percent', 'Pods')
+        policy['type'].exactly('Percent', 'Pods')
         policy['value'].positive()
         policy['periodSeconds'].positive()
         policy['periodSeconds'].at_most(1800)

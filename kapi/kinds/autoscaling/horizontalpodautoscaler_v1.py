@@ -7,17 +7,14 @@ from __future__ import annotations
 
 from typing import Any
 
-import orjson
-
-from kapi.errors import BadRequest
 from kapi.kinds.autoscaling import horizontalpodautoscaler as v2
+from kapi.kinds.autoscaling.annotations import take_annotations, write_annotations
+from kapi.kinds.compare import without
 from kapi.kinds.printing import AGE, UNSET, number, text
 from kapi.registry.kind import Alias, Col, Kind, Status
 from kcore.meta.gvk import Resource
-from kcore.meta.objects import Obj, get_path, spec_of, status_of
+from kcore.meta.objects import Obj, annotations_of, get_path, spec_of, status_of
 
-_ANNOTATION = 'autoscaling.alpha.kubernetes.io/'
-_METRICS, _CURRENT, _BEHAVIOR = f'{_ANNOTATION}metrics', f'{_ANNOTATION}current-metrics', f'{_ANNOTATION}behavior'
 _TARGET, _SEEN = 'targetCPUUtilizationPercentage', 'currentCPUUtilizationPercentage'
 
 
@@ -29,66 +26,37 @@ def _cpu(metric: Obj, side: str) -> Any:
 
 
 def _to_served(obj: Obj) -> Obj:
-    spec, status = dict(spec_of(obj)), dict(status_of(obj))
-    metrics, current = spec.pop('metrics', None) or [], status.pop('currentMetrics', None) or []
-    status.pop('conditions', None)
-    notes = dict(obj['metadata'].get('annotations') or {})
-    percents = [m for m in metrics if _cpu(m, 'target') is not None]
-    if percents:
-        spec[_TARGET] = _cpu(percents[0], 'target')
-    if others := [m for m in metrics if m not in percents[:1]]:
-        notes[_METRICS] = orjson.dumps(others).decode()
-    if current:
-        notes[_CURRENT] = orjson.dumps(current).decode()
-    seen = next((p for m in current if (p := _cpu(m, 'current')) is not None), None)
-    if seen is not None:
-        status[_SEEN] = seen
-    if behavior := spec.pop('behavior', None):
-        notes[_BEHAVIOR] = orjson.dumps(behavior).decode()
+    spec, status = without(spec_of(obj), 'metrics', 'behavior'), without(status_of(obj), 'currentMetrics', 'conditions')
+    metrics, current = spec_of(obj).get('metrics') or [], status_of(obj).get('currentMetrics') or []
+    if percents := [p for metric in metrics if (p := _cpu(metric, 'target')) is not None]:
+        spec[_TARGET] = percents[0]
+    if percents := [p for metric in current if (p := _cpu(metric, 'current')) is not None]:
+        status[_SEEN] = percents[-1]
+    others = [metric for metric in metrics if _cpu(metric, 'target') is None]
+    notes = annotations_of(obj) | write_annotations(others, spec_of(obj).get('behavior'), status_of(obj))
     metadata = {**obj['metadata'], 'annotations': notes} if notes else obj['metadata']
     status = {'currentReplicas': 0, 'desiredReplicas': 0, **status}  # clients' models require both
     return {**obj, 'apiVersion': 'autoscaling/v1', 'metadata': metadata, 'spec': spec, 'status': status}
 
 
-def _read(notes: Obj, key: str, form: type) -> Any:
-    """Raises BadRequest when the annotation is not what we wrote there."""
-    found = notes.pop(key, None)
-    if found is None:
-        return None
-    try:
-        value = orjson.loads(found)
-    except orjson.JSONDecodeError as e:
-        raise BadRequest(f'metadata.annotations[{key}]: {e}') from e
-    if not isinstance(value, form):
-        raise BadRequest(f'metadata.annotations[{key}]: must be a JSON {"array" if form is list else "object"}')
-    return value
-
-
 def _to_stored(obj: Obj) -> Obj:
-    spec, status = dict(spec_of(obj)), dict(status_of(obj))
-    metadata = dict(obj['metadata'])
-    notes = dict(metadata.get('annotations') or {})
-    percent, seen = spec.pop(_TARGET, None), status.pop(_SEEN, None)
-    metrics: list[Obj] = []
-    if percent is not None:
+    spec, status, notes = dict(spec_of(obj)), dict(status_of(obj)), dict(annotations_of(obj))
+    carried = take_annotations(notes, v2.KIND.resource)
+    metrics, current = carried.get('spec.metrics') or [], carried.get('status.currentMetrics')
+    if (percent := spec.pop(_TARGET, None)) is not None:
         target = {'type': 'Utilization', 'averageUtilization': percent}
         metrics.append({'type': 'Resource', 'resource': {'name': 'cpu', 'target': target}})
-    metrics += _read(notes, _METRICS, list) or []
-    current = _read(notes, _CURRENT, list)
-    if current is None and seen is not None:
+    if (seen := status.pop(_SEEN, None)) is not None and current is None:
         current = [{'type': 'Resource', 'resource': {'name': 'cpu', 'current': {'averageUtilization': seen}}}]
-    if (behavior := _read(notes, _BEHAVIOR, dict)) is not None:
-        spec['behavior'] = behavior
-    if metrics:
-        spec['metrics'] = metrics
-    if current:
-        status['currentMetrics'] = current
-    metadata.pop('annotations', None)
-    if notes:
-        metadata['annotations'] = notes
-    stored = {**obj, 'apiVersion': 'autoscaling/v2', 'metadata': metadata, 'spec': spec}
-    stored.pop('status', None)
-    return {**stored, 'status': status} if status else stored
+    spec |= _filled(metrics=metrics, behavior=carried.get('spec.behavior'))
+    status |= _filled(currentMetrics=current, conditions=carried.get('status.conditions'))
+    metadata = without(obj['metadata'], 'annotations') | _filled(annotations=notes)
+    stored = without(obj, 'status') | {'apiVersion': 'autoscaling/v2', 'metadata': metadata, 'spec': spec}
+    return stored | _filled(status=status)
+
+
+def _filled(**values: Any) -> Obj:
+    return {key: value for key, value in values.items() if value}
 
 
 KIND = Kind(

@@ -25,12 +25,10 @@ class CronJobStrategy(BuiltinStrategy):
         spec = ensure_spec(obj)
         fill_empty(spec, concurrencyPolicy='Allow')
         put_defaults(spec, suspend=False, successfulJobsHistoryLimit=3, failedJobsHistoryLimit=1)
-        default_template(get_path(spec, 'jobTemplate.spec.template'))
+        default_template(ensure_spec(spec.setdefault('jobTemplate', {})).setdefault('template', {}))
 
     def check(self, obj: Field) -> None:
         spec, job = obj['spec'], obj['spec']['jobTemplate']['spec']
-        if len(name := obj['metadata']['name']) > NAME_MAX:
-            name.invalid(names.too_long(NAME_MAX))
         if spec['schedule'].require():
             _schedule(spec['schedule'])
         spec['timeZone'].if_set(_time_zone)
@@ -42,12 +40,19 @@ class CronJobStrategy(BuiltinStrategy):
         if job['manualSelector']:
             job['manualSelector'].unsupported('nil', 'false')
 
+    def check_create(self, obj: Field) -> None:
+        if len(name := obj['metadata']['name']) > NAME_MAX:
+            name.invalid(names.too_long(NAME_MAX))
+
     def warn(self, obj: Field) -> None:
         warn_name(obj)
         if obj['spec'].changed:
             warn_job_spec(obj['spec']['jobTemplate']['spec'])
         if 'TZ' in obj['spec']['schedule']:
-            obj.warn('cannot use TZ or CRON_TZ in spec.schedule, use timeZone instead')
+            obj.warn(
+                'cannot use TZ or CRON_TZ in spec.spec.schedule, use timeZone instead, see '
+                'https://kubernetes.io/docs/concepts/workloads/controllers/cron-jobs/ for more details'
+            )
 
 
 def _schedule(schedule: Field) -> None:

@@ -13,7 +13,7 @@ from kapi.kinds.field import INT32_MAX, Field
 from kapi.kinds.podspec.defaults import default_template
 from kapi.kinds.podspec.warnings import warn_name
 from kapi.kinds.printing import AGE, CONTAINERS, IMAGES, SELECTOR
-from kapi.kinds.workloads import check_selects_template, misses
+from kapi.kinds.workloads import check_workload_selector, misses
 from kapi.registry.kind import Col, Kind, Status
 from kcore.meta import names
 from kcore.meta.gvk import Resource
@@ -51,23 +51,26 @@ class JobStrategy(BuiltinStrategy):
             for pattern in rule.get('onPodConditions') or ():
                 fill_empty(pattern, status='True')
         default_template(spec.setdefault('template', {}))
+        if labels := labels_of(spec['template']):
+            fill_empty(obj['metadata'], labels=labels)  # one map, as upstream: both get the generated labels
 
     def prepare(self, new: Obj, old: Obj | None) -> None:
         spec = new['spec']
         if old is None and not spec['manualSelector']:
             put_defaults(spec['template'].setdefault('metadata', {}).setdefault('labels', {}), **_generated_labels(new))
-            spec.setdefault('selector', {}).setdefault('matchLabels', {}).setdefault(UID_LABEL, uid_of(new))
-        if labels := labels_of(spec['template']):
+            fill_empty(spec, selector={})
+            spec['selector'].setdefault('matchLabels', {}).setdefault(UID_LABEL, uid_of(new))
+        if (labels := labels_of(spec['template'])) and not names.labels(labels):  # errors name only the template
             fill_empty(new['metadata'], labels=dict(labels))
 
     def check(self, obj: Field) -> None:
         spec = obj['spec']
         check_job_spec(spec)
-        check_selects_template(spec)
-        if not spec['manualSelector']:
+        check_workload_selector(spec, 'job')
+        if not spec['manualSelector'] and spec['selector'].given:
             _generated_selector(spec, _generated_labels(obj.value))
         last_host = f'{name_of(obj.value)}-{spec["completions"].number - 1}'
-        if spec.get('completionMode') == 'Indexed' and spec['completions'] and names.dns_label(last_host):
+        if spec.get('completionMode') == 'Indexed' and spec['completions'].number > 0 and names.dns_label(last_host):
             obj['metadata']['name'].invalid(f'will not able to create pod with invalid DNS label: {last_host}')
 
     def check_update(self, obj: Field) -> None:
@@ -81,7 +84,7 @@ class JobStrategy(BuiltinStrategy):
             spec.immutable('template')
         if spec.get('completionMode') != 'Indexed':
             spec.immutable('completions')
-        elif completions.changed and completions.value != spec.get('parallelism'):
+        elif completions.given and completions.changed and completions.value != spec.get('parallelism'):
             completions.invalid('can only be modified in tandem with spec.parallelism')
 
     def check_status(self, status: Field) -> None:
@@ -98,9 +101,12 @@ def _generated_labels(job: Obj) -> dict[str, str]:
 
 
 def _generated_selector(spec: Field, generated: dict[str, str]) -> None:
+    labels = spec['template']['metadata']['labels']
     for key, value in generated.items():
-        if (label := spec['template']['metadata']['labels'].entry(key)).value != value:
-            label.invalid(f"must be '{value}'")
+        if not (label := labels.entry(key)).given:
+            label.required(f"must be '{value}'")
+        elif label.value != value:
+            label.holding(labels.value).invalid(f"must be '{value}'")
     if misses(spec['selector'], generated):
         spec['selector'].invalid('`selector` not auto-generated')
 

@@ -10,51 +10,56 @@ from kapi.kinds.field import Field, unique
 from kapi.kinds.podspec.spec import check_template
 from kapi.kinds.podspec.warnings import warn_pod
 from kapi.kinds.rules import CONDITION_STATES
+from kapi.registry.broken import shown
 from kcore.meta import names
 
 _MANY_INDEXES = 100_000
 _WITH_MANY_INDEXES_MAX = 10_000
 _RULES_MAX = 20
-_INTERVAL = re.compile('([0-9]{1,10})(?:-([0-9]{1,10}))?')
+_INDEX = re.compile(r'\+?[0-9]{1,18}')
 
 
 def check_job_spec(spec: Field) -> None:
     spec.not_negative('parallelism', 'completions', 'backoffLimit', 'backoffLimitPerIndex', 'maxFailedIndexes')
     spec.not_negative('activeDeadlineSeconds', 'ttlSecondsAfterFinished')
-    spec['managedBy'].if_set(formats.domain_prefixed_path)
-    spec['managedBy'].max_bytes(63)
-    spec['completionMode'].one_of('Indexed', 'NonIndexed')
-    if spec.get('completionMode') == 'Indexed':
-        _indexed(spec)
+    if (failed := spec['maxFailedIndexes']).given and 'backoffLimitPerIndex' not in spec:
+        spec['backoffLimitPerIndex'].required('when maxFailedIndexes is specified')
+    if (manager := spec['managedBy']).given:
+        manager.name(formats.domain_prefixed_path)
+        manager.max_bytes(63)
+    (mode := spec['completionMode']).one_of('NonIndexed', 'Indexed')
+    if mode.value == 'Indexed':
+        _indexed(spec, failed)
     else:
-        for field in spec.present('backoffLimitPerIndex', 'maxFailedIndexes', 'successPolicy'):
+        per_index = ('backoffLimitPerIndex', 'maxFailedIndexes') if mode.value in {None, 'NonIndexed'} else ()
+        for field in spec.present(*per_index, 'successPolicy'):
             field.invalid('requires indexed completion mode')
+    if 'podFailurePolicy' in spec:
+        _failure_rules(spec)
+        spec['podReplacementPolicy'].one_of('Failed')
+    else:
+        spec['podReplacementPolicy'].one_of('Failed', 'TerminatingOrFailed')
     check_template(spec['template'])
     restart = spec['template']['spec']['restartPolicy']
     if restart.value == 'Always':
         restart.required('valid values: "OnFailure", "Never"')
-    if 'podFailurePolicy' not in spec:
-        spec['podReplacementPolicy'].one_of('Failed', 'TerminatingOrFailed')
-        return
-    spec['podReplacementPolicy'].one_of('Failed')
-    if restart.value == 'OnFailure':
+    elif restart.value == 'OnFailure' and 'podFailurePolicy' in spec:
         restart.invalid('only "Never" is supported when podFailurePolicy is specified')
-    _failure_rules(spec)
+    else:
+        restart.one_of('OnFailure', 'Never')
 
 
-def _indexed(spec: Field) -> None:
-    completions, failed = spec['completions'], spec['maxFailedIndexes']
-    if not completions.given:
-        completions.required('when completion mode is Indexed')
-        return
+def _indexed(spec: Field, failed: Field) -> None:
+    completions = spec['completions']
     spec['parallelism'].at_most(
         _MANY_INDEXES, f'must be less than or equal to {_MANY_INDEXES} when completion mode is Indexed'
     )
+    failed.at_most(_MANY_INDEXES)
+    if not completions.given:
+        completions.required('when completion mode is Indexed')
+        return
     failed.at_most(completions.number, 'must be less than or equal to completions')
-    if 'backoffLimitPerIndex' not in spec:
-        if failed.given:
-            spec['backoffLimitPerIndex'].required('when maxFailedIndexes is specified')
-    elif completions.number > _MANY_INDEXES:
+    if 'backoffLimitPerIndex' in spec and completions.number > _MANY_INDEXES:
         if not failed.given:
             failed.required(f'must be specified when completions is above {_MANY_INDEXES}')
         when = f'when completions are above {_MANY_INDEXES} and used with backoff limit per index'
@@ -70,32 +75,54 @@ def _success_rules(rules: Field, completions: int) -> None:
     for rule in rules:
         rule.require('at least one of succeededCount or succeededIndexes must be specified')
         rule.not_negative('succeededCount')
-        most, what = completions, 'specified completions'
+        bounds = {'specified completions': completions}
         if (indexes := rule['succeededIndexes']).given:
             indexes.max_bytes(64 * 1024)
-            most, what = (
-                sum(map(len, check_indexes(indexes, completions))),
-                'indexes in the specified succeededIndexes field',
+            bounds['indexes in the specified succeededIndexes field'] = sum(
+                map(len, check_indexes(indexes, completions))
             )
-        rule['succeededCount'].at_most(most, f'must be less than or equal to {most} (the number of {what})')
+        for what, most in bounds.items():
+            rule['succeededCount'].at_most(most, f'must be less than or equal to {most} (the number of {what})')
 
 
 def check_indexes(field: Field, completions: int) -> list[range]:
-    """The intervals of a text such as `0-2,5`, up to its first error."""
+    """The intervals of a text such as `0-2,5`; none if it has an error."""
     intervals: list[range] = []
-    for part in field.text.split(',') if field else ():
-        if not (found := _INTERVAL.fullmatch(part)):
-            problem = 'cannot convert string to integer for index'
-        elif (last := int(found[2] or found[1])) >= completions:
-            problem = 'too large index'
-        elif (first := int(found[1])) < (intervals[-1].stop if intervals else 0) or (found[2] and first >= last):
-            problem = 'non-increasing order'
-        else:
-            intervals.append(range(first, last + 1))
-            continue
-        field.invalid(f'error parsing {field.key}: {problem}: "{part}"')
-        break
+    try:
+        for part in field.text.split(',') if field else ():
+            interval = _interval(part, completions)
+            if intervals:
+                _increasing(intervals[-1][-1], interval.start)
+            intervals.append(interval)
+    except ValueError as error:
+        field.invalid(f'error parsing {field.key}: {error}')
+        return []
     return intervals
+
+
+def _interval(text: str, completions: int) -> range:
+    ends = text.split('-')
+    if len(ends) > 2:
+        rule = "an index interval can have at most two parts separated by '-'"
+        raise ValueError(f'the fragment "{text}" violates the requirement that {rule}')
+    for end in ends:
+        if not _INDEX.fullmatch(end):
+            raise ValueError(f'cannot convert string to integer for index: "{end}"')
+        if int(end) >= completions:
+            raise ValueError(f'too large index: "{end}"')
+    if len(ends) == 2:
+        _increasing(*map(int, ends))
+    return range(int(ends[0]), int(ends[-1]) + 1)
+
+
+def _increasing(previous: int, current: int) -> None:
+    if previous >= current:
+        raise ValueError(f'non-increasing order, previous: {previous}, current: {current}')
+
+
+def _choice(field: Field, *supported: str) -> None:
+    if field.require(f'valid values: [{" ".join(map(shown, supported))}]'):
+        field.one_of(*supported)
 
 
 def _failure_rules(spec: Field) -> None:
@@ -104,23 +131,23 @@ def _failure_rules(spec: Field) -> None:
     containers = {c.get('name') for c in spec['template']['spec'].each('containers', 'initContainers')}
     for rule in rules:
         action, codes, patterns = rule['action'], rule['onExitCodes'], rule['onPodConditions']
-        action.choice('Count', 'FailIndex', 'FailJob', 'Ignore')
+        _choice(action, 'Count', 'FailIndex', 'FailJob', 'Ignore')
         if action.value == 'FailIndex' and 'backoffLimitPerIndex' not in spec:
             action.invalid('requires the backoffLimitPerIndex to be set')
         if codes.given:
             _exit_codes(codes, containers)
             if patterns:
-                rule.invalid('specifying both OnExitCodes and OnPodConditions is not supported')
+                rule.wrong('specifying both OnExitCodes and OnPodConditions is not supported')
         elif not patterns:
-            rule.invalid('specifying one of OnExitCodes and OnPodConditions is required')
+            rule.wrong('specifying one of OnExitCodes and OnPodConditions is required')
         patterns.max_items(_RULES_MAX)
         for pattern in patterns:
             pattern['type'].matches(names.label_key)
-            pattern['status'].choice(*CONDITION_STATES)
+            _choice(pattern['status'], *CONDITION_STATES)
 
 
 def _exit_codes(codes: Field, containers: Collection[str]) -> None:
-    codes['operator'].choice('In', 'NotIn')
+    _choice(codes['operator'], 'In', 'NotIn')
     name, values = codes['containerName'], codes['values']
     if name.given and name.value not in containers:
         name.invalid('must be one of the container or initContainer names in the pod template')
@@ -138,5 +165,8 @@ def _exit_codes(codes: Field, containers: Collection[str]) -> None:
 def warn_job_spec(spec: Field) -> None:
     large = spec['completions'].number > _MANY_INDEXES and spec['parallelism'].number > _WITH_MANY_INDEXES_MAX
     if large and spec.get('completionMode') == 'Indexed':
-        spec.warn('with over 10^5 completions and a parallelism over 10^4, completedIndexes may outgrow the status')
+        spec.warn(
+            'In Indexed Jobs with a number of completions higher than 10^5 and a parallelism higher than 10^4, '
+            'Kubernetes might not be able to track completedIndexes when a big number of indexes fail'
+        )
     warn_pod(spec['template'])

@@ -24,7 +24,7 @@ def check_job_status(status: Field) -> None:
     _times(status, complete='Complete' in now, may_restart=bool(spec['suspend']) or 'Suspended' in before - now)
     if now & {'Complete', 'Failed'}:
         for count in status.filled('active', 'terminating'):
-            count.invalid(f'{count.key}>0 is invalid for finished job')
+            count.at_most(0, f'{count.key}>0 is invalid for finished job')
         if (uncounted := status['uncountedTerminatedPods']).filled('succeeded', 'failed'):
             uncounted.invalid('uncountedTerminatedPods needs to be empty for finished job')
         if not (spec['suspend'] and spec.get('completions') == 0):
@@ -32,16 +32,15 @@ def check_job_status(status: Field) -> None:
 
 
 def _conditions(conditions: Field, now: set[str], before: set[str]) -> None:
-    conditions = conditions.holding('')
     for success, failure in itertools.product(_SUCCESS, _FAILURE):
         if {success, failure} <= now:
-            conditions.invalid(f'cannot set {success}=True and {failure}=true conditions')
-    for final, early in (_SUCCESS, _FAILURE):
+            conditions.wrong(f'cannot set {success}=True and {failure}=true conditions')
+    for final, early in (_FAILURE, _SUCCESS):
         if final in now and early not in now:
-            conditions.invalid(f'cannot set {final}=True condition without the {early}=true condition')
-    for kind in (*_SUCCESS, *_FAILURE):
+            conditions.wrong(f'cannot set {final}=True condition without the {early}=true condition')
+    for kind in (*_FAILURE, *_SUCCESS):
         if kind in before - now:
-            conditions.invalid(f'cannot disable the terminal {kind}=True condition')
+            conditions.wrong(f'cannot disable the {"" if kind == _SUCCESS[1] else "terminal "}{kind}=True condition')
 
 
 def _counts(status: Field, spec: Field) -> None:
@@ -50,21 +49,24 @@ def _counts(status: Field, spec: Field) -> None:
     elastic = spec.get('completionMode') == 'Indexed' and spec.get('completions') == spec.get('parallelism')
     for key in ('failed',) if elastic else ('failed', 'succeeded'):
         if status[key].number < status[key].stored.number:
-            status[key].invalid(f'cannot decrease the {key} counter')
+            status[key].holding(status[key].number).invalid(f'cannot decrease the {key} counter')
     uids = status['uncountedTerminatedPods'].each('succeeded', 'failed')
-    unique(uids)
+    unique([uid for uid in uids if uid])
     for uid in uids:
-        uid.require('must not be empty')
+        if not uid:
+            uid.invalid('must not be empty')
 
 
 def _indexes(status: Field, spec: Field) -> None:
     completed, failed = status['completedIndexes'], status['failedIndexes']
-    if failed.given and 'backoffLimitPerIndex' not in spec:
+    per_index = 'backoffLimitPerIndex' in spec
+    if failed.given and not per_index:
         failed.invalid('cannot set non-null failedIndexes when backoffLimitPerIndex is null')
-    elif completed and spec.get('completionMode') != 'Indexed':
+    if completed and spec.get('completionMode') != 'Indexed':
         completed.invalid('cannot set non-empty completedIndexes when non-indexed completion mode')
-    else:
-        intervals = [i for field in (completed, failed) for i in check_indexes(field, spec['completions'].number)]
+    if 'completions' in spec:
+        fields = (completed, failed) if per_index else (completed,)
+        intervals = [i for field in fields for i in check_indexes(field, spec['completions'].number)]
         for lower, higher in itertools.pairwise(sorted(intervals, key=lambda interval: interval.start)):
             if higher.start < lower.stop:
                 failed.invalid(f'failedIndexes and completedIndexes overlap at index: {higher.start}')

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from kapi.kinds.base import put_defaults
-from kapi.kinds.compare import differences, without
+from kapi.kinds.compare import without
 from kapi.kinds.field import POSITIVE, Field
 from kapi.kinds.resources import normalize_resources, warn_fractional_bytes
 from kapi.kinds.rules import check_selector
+from kcore.meta import names
 from kcore.meta.objects import Obj
 
 
@@ -21,8 +22,8 @@ def check_storage_modes(spec: Field) -> None:
     modes = spec['accessModes']
     modes.require('at least 1 access mode is required')
     for mode in modes:
-        modes.holding(mode.value).one_of('ReadOnlyMany', 'ReadWriteMany', 'ReadWriteOnce', 'ReadWriteOncePod')
-    if 'ReadWriteOncePod' in modes and len(set(modes.value)) > 1:
+        modes.holding(mode.value).exactly('ReadOnlyMany', 'ReadWriteMany', 'ReadWriteOnce', 'ReadWriteOncePod')
+    if 'ReadWriteOncePod' in modes and not {'ReadOnlyMany', 'ReadWriteMany', 'ReadWriteOnce'}.isdisjoint(modes.value):
         modes.forbidden('may not use ReadWriteOncePod with other access modes')
     spec['storageClassName'].optional()
     spec['volumeMode'].one_of('Block', 'Filesystem')
@@ -38,12 +39,16 @@ def check_claim_spec(spec: Field) -> None:
     for source in sources:
         source['name'].require()
         source['apiGroup'].optional()
-        if source['kind'].require() and not source['apiGroup'] and source.get('kind') != 'PersistentVolumeClaim':
+        source['kind'].require()
+        source['namespace'].optional(names.dns_label)
+        if not source['apiGroup'] and source.get('kind') != 'PersistentVolumeClaim':
             source.holding(source.get('kind')).invalid(
                 "must be 'PersistentVolumeClaim' when referencing the default apiGroup"
             )
-    if len(sources) == 2 and differences(sources[0].value, without(sources[1].value, 'namespace')):
-        sources[0].invalid('must match dataSourceRef')
+    if len(sources) == 2 and sources[1]['namespace']:
+        spec.holding(sources[0].path).invalid('may not be specified when dataSourceRef.namespace is specified')
+    elif len(sources) == 2 and sources[0].value != without(sources[1].value, 'namespace'):
+        spec.holding(sources[0].path).invalid('must match dataSourceRef')
 
 
 def warn_claim_spec(spec: Field) -> None:

@@ -10,6 +10,7 @@ from kapi.kinds.base import PlainStrategy, ensure_spec, fill_empty, put_defaults
 from kapi.kinds.compare import differences, without
 from kapi.kinds.core.claim_spec import check_storage_modes
 from kapi.kinds.core.storage_sources import (
+    PERSISTENT_SOURCES,
     check_storage_source,
     default_storage_source,
     only_source,
@@ -120,7 +121,7 @@ def check_volume_spec(spec: Field, name: str) -> None:
     check_storage_modes(spec)
     if 'local' in spec and 'nodeAffinity' not in spec:
         spec['nodeAffinity'].required('Local volume requires node affinity')
-    if (source := only_source(spec, _NOT_SOURCES)) is not None:
+    if (source := only_source(spec, PERSISTENT_SOURCES)) is not None:
         check_storage_source(source, name, persistent=True)
 
 

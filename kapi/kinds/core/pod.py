@@ -14,7 +14,7 @@ from kapi.kinds.podspec.annotated import (
     check_annotation_update,
     check_pod_annotations,
     check_profiles_agree,
-    copy_apparmor_annotations,
+    match_apparmor,
 )
 from kapi.kinds.podspec.defaults import CONTAINER_LISTS, GRACE_PERIOD_S, default_pod
 from kapi.kinds.podspec.placement import merge_label_keys
@@ -25,11 +25,12 @@ from kapi.kinds.printing import boolean
 from kapi.registry.kind import Kind, Status
 from kapi.registry.strategy import Invalid
 from kcore.meta import gvk, simulation
-from kcore.meta.objects import Obj, is_pod_finished, spec_of, status_of
+from kcore.meta.objects import Obj, annotations_of, is_pod_finished, spec_of, status_of
 
 _GATED = {
     'type': 'PodScheduled',
     'status': 'False',
+    'lastProbeTime': None,
     'reason': 'SchedulingGated',
     'message': 'Scheduling is blocked due to non-empty scheduling gates',
 }
@@ -45,14 +46,18 @@ class PodStrategy(BuiltinStrategy):
     def default_status(self, obj: Obj) -> None:
         """Only the spec has defaults."""
 
+    def adapt(self, new: Obj, old: Obj | None) -> list[str]:
+        return [*super().adapt(new, old), *(match_apparmor(new) if old is None else ())]
+
     def prepare(self, new: Obj, old: Obj | None) -> None:
         if old is None:
             new['status'] = {'phase': 'Pending', 'qosClass': qos_class(new)}
             if new['spec'].get('schedulingGates'):
-                new['status']['conditions'] = [dict(_GATED)]
+                new['status']['conditions'] = [
+                    _GATED | {'lastTransitionTime': new['metadata'].get('creationTimestamp')}
+                ]
             if 'affinity' in new['spec']:
                 merge_label_keys(new)
-            copy_apparmor_annotations(new)
 
     def prepare_status(self, new: Obj, old: Obj) -> None:
         status = new.setdefault('status', {})
@@ -65,7 +70,7 @@ class PodStrategy(BuiltinStrategy):
             status['podIP'] = addresses[0]
 
     def check(self, obj: Field) -> None:
-        check_pod_annotations(obj)
+        _annotations(obj)
         spec = obj['spec']
         check_pod_spec(spec)
         check_volumes_of_pod(obj)
@@ -75,7 +80,8 @@ class PodStrategy(BuiltinStrategy):
 
     def check_create(self, obj: Field) -> None:
         spec = obj['spec']
-        spec['ephemeralContainers'].forbid('cannot be set on create')
+        if spec.get('ephemeralContainers'):
+            spec['ephemeralContainers'].forbidden('cannot be set on create')
         if spec.get('nodeName') and spec.get('schedulingGates'):
             spec['nodeName'].forbidden('cannot be set until all schedulingGates have been cleared')
         check_profiles_agree(obj)
@@ -85,12 +91,14 @@ class PodStrategy(BuiltinStrategy):
         check_spec_update(obj['spec'])
 
     def check_status(self, status: Field) -> None:
-        check_annotation_update(status.parent)
+        check_annotation_update(pod := status.parent)
+        if annotations_of(pod.value) != annotations_of(pod.old):
+            _annotations(pod)
         check_pod_status(status)
 
     def validate(self, new: Obj, old: Obj | None) -> Iterator[Invalid]:
         if old is not None and new.get('spec') == old.get('spec'):  # most updates change only the metadata
-            return self.new_errors(new, old, check_pod_annotations, check_annotation_update)
+            return self.new_errors(new, old, _annotations, check_annotation_update)
         return super().validate(new, old)
 
     def warn(self, obj: Field) -> None:
@@ -108,6 +116,11 @@ class PodStrategy(BuiltinStrategy):
         if not spec.get('nodeName') or is_pod_finished(obj):
             return 0
         return 1 if wanted < 0 else wanted
+
+
+def _annotations(pod: Field) -> None:
+    if annotations_of(pod.value):
+        check_pod_annotations(pod['metadata']['annotations'], pod['spec'])
 
 
 STRATEGY = PodStrategy()

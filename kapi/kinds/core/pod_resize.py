@@ -26,6 +26,9 @@ def check_resize(pod: Field) -> None:
         was_class = pod['status']['qosClass'].old or qos_class(pod.old)
         if qos_class(pod.value) != was_class:
             spec.holding(was_class).invalid('Pod QOS Class may not change as a result of resizing')
+        running = [status for status in pod['status']['containerStatuses'] if 'running' in status['state']]
+        if running and 'resources' not in running[0]:
+            spec.forbidden('Pod running on node without support for resize')
         for container in spec.each(*FIELDS):
             _container(container, spec)
 
@@ -55,7 +58,8 @@ def _container(container: Field, spec: Field) -> None:
         change = 'decreased' if memory.old else 'added'
         memory.forbidden(f'memory limits cannot be {change} unless resizePolicy is RestartContainer')
     if _rest(container.value) != _rest(container.old):
-        spec.forbidden('only cpu and memory resources are mutable')
+        whose = ' for sidecar containers' if container.parent.key == 'initContainers' else ''
+        spec.forbidden(f'only cpu and memory resources{whose} are mutable')
 
 
 def _rest(c: Obj) -> tuple[object, ...]:

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from kapi.kinds import formats
 from kapi.kinds.compare import differences, without
 from kapi.kinds.core.pod_qos import qos_class
-from kapi.kinds.field import IMMUTABLE, Field
+from kapi.kinds.field import IMMUTABLE, INT32_MAX, Field
 from kapi.kinds.podspec.annotated import MIRROR
 from kapi.kinds.podspec.placement import REQUIRED
 from kapi.kinds.rules import check_one_per_family
@@ -19,6 +19,7 @@ _UPDATABLE = (
     '`spec.activeDeadlineSeconds`,`spec.tolerations` (only additions to existing tolerations),'
     '`spec.terminationGracePeriodSeconds` (allow it to be set to 1 if it was previously negative)'
 )
+_NOT_NEGATIVE = 'must be a non-negative integer'
 TOLERATION_KEYS = ('key', 'operator', 'value', 'effect')
 
 
@@ -32,7 +33,7 @@ def check_spec_update(spec: Field) -> None:
     if deadline.old is not None:
         deadline.at_most(deadline.old, 'must be less than or equal to previous value')
         if not deadline.given:
-            deadline.invalid('must not update from a positive integer to nil value')
+            deadline.holding('null').invalid('must not update from a positive integer to nil value')
     if _identities(tolerations.stored) - _identities(tolerations):
         tolerations.forbidden('existing toleration can not be modified except its tolerationSeconds')
     gates = {gate.get('name') for gate in spec['schedulingGates'].stored}
@@ -95,23 +96,36 @@ def check_pod_status(status: Field) -> None:
     for key, value in (status.value or {}).items():
         if key in _STATUS_CHECKS and value != before.get(key):
             _STATUS_CHECKS[key](status[key])
+    if status.get('hostIP') != before.get('hostIP') and status.get('hostIPs') == before.get('hostIPs'):
+        _addresses(status['hostIPs'])
 
 
 def _conditions(conditions: Field) -> None:
     for condition in conditions:
         if names.label_key(condition.get('type') or ''):
-            condition['type'].matches(names.label_key)
+            condition['type'].named('Type').matches(names.label_key)
         if 'observedGeneration' in condition.value:
-            condition['observedGeneration'].at_least(0)
+            condition['observedGeneration'].at_least(0, _NOT_NEGATIVE)
 
 
 def _addresses(addresses: Field) -> None:
     for address in addresses:
-        address['ip'].matches(formats.ip)
-        if (addresses.key, address.key) == ('hostIPs', 0) and address.get('ip') != addresses.parent.get('hostIP'):
+        address.holding(address.get('ip')).matches(formats.ip)
+        if (addresses.key, address.key) == ('hostIPs', 0) and address['ip'].text != addresses.parent['hostIP'].text:
             address['ip'].invalid('must be equal to `hostIP`')
     if len(addresses) > 1:
         check_one_per_family(addresses, [address['ip'].text for address in addresses])
+
+
+def _containers(statuses: Field) -> None:
+    _transitions(statuses)
+    if not [status for status in statuses.value if 'user' in status]:
+        return
+    for user in (status['user']['linux'] for status in statuses):
+        if statuses.parent.parent['spec']['os'].get('name') == 'windows':
+            user.forbid('cannot be set for a windows pod')
+        for number in (*user.present('uid', 'gid'), *user.each('supplementalGroups')):
+            number.between(0, INT32_MAX)
 
 
 def _transitions(statuses: Field) -> None:
@@ -129,19 +143,18 @@ def _transitions(statuses: Field) -> None:
 
 
 def _qos_class(name: Field) -> None:
-    if name.value != qos_class(name.parent.parent.value):
+    if name.old or name.value != qos_class(name.parent.parent.value):
         name.invalid(IMMUTABLE)
 
 
 _STATUS_CHECKS: dict[str, Callable[[Field], None]] = {
     'conditions': _conditions,
-    'containerStatuses': _transitions,
-    'ephemeralContainerStatuses': _transitions,
+    'containerStatuses': _containers,
+    'ephemeralContainerStatuses': _containers,
     'hostIPs': _addresses,
-    'initContainerStatuses': _transitions,
+    'initContainerStatuses': _containers,
     'nominatedNodeName': Field.optional,
-    'observedGeneration': lambda number: number.at_least(0),
-    'podIP': lambda address: address.optional(formats.ip),
+    'observedGeneration': lambda number: number.at_least(0, _NOT_NEGATIVE),
     'podIPs': _addresses,
     'qosClass': _qos_class,
 }

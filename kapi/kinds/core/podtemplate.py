@@ -17,7 +17,7 @@ class PodTemplateStrategy(BuiltinStrategy):
     returns_deleted_object = True
 
     def default(self, obj: Obj) -> None:
-        default_template(obj.get('template'))
+        default_template(obj.setdefault('template', {}))
 
     def check(self, obj: Field) -> None:
         check_template(obj['template'])

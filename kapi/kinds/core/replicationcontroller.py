@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from types import MappingProxyType
 
-from kapi.kinds.base import ensure_spec, put_defaults
+from kapi.kinds.base import ensure_spec, fill_empty, put_defaults
 from kapi.kinds.field import Field
 from kapi.kinds.podspec.defaults import default_template
 from kapi.kinds.podspec.spec import check_template
 from kapi.kinds.printing import AGE, CONTAINERS, IMAGES, labels_at, number
-from kapi.kinds.workloads import WorkloadStrategy, check_workload
+from kapi.kinds.workloads import MISMATCH, WorkloadStrategy, check_keeps_running
 from kapi.registry.kind import Col, Kind, Scale, Status
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, get_path
@@ -25,15 +25,20 @@ class ReplicationControllerStrategy(WorkloadStrategy):
         default_template(spec.get('template'))
         labels = get_path(spec, 'template.metadata.labels')
         if labels:
-            put_defaults(spec, selector=dict(labels))
-            put_defaults(obj['metadata'], labels=dict(labels))
+            fill_empty(spec, selector=dict(labels))
+            fill_empty(obj['metadata'], labels=dict(labels))
 
     def check(self, obj: Field) -> None:
         spec = obj['spec']
-        selector = {'matchLabels': spec.get('selector')} if spec['selector'] else None
-        check_workload(spec.holding(spec.value | {'selector': selector}), 'ReplicationController')
-        if spec['template'].require():
-            check_template(spec['template'])
+        spec.not_negative('replicas', 'minReadySeconds')
+        spec['selector'].require()
+        if not (template := spec['template']).given:
+            template.required()
+            return
+        if (spec.get('selector') or {}).items() - (template['metadata'].get('labels') or {}).items():
+            template['metadata']['labels'].invalid(MISMATCH)
+        check_template(template)
+        check_keeps_running(template['spec'], 'ReplicationController')
 
     def check_update(self, obj: Field) -> None:
         """The selector may change."""

@@ -3,16 +3,25 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Iterator
+
+import orjson
 
 from kapi.kinds import formats
 from kapi.kinds.field import INT32_MAX, Field
 from kapi.kinds.podspec.defaults import CONTAINER_LISTS, containers_of
-from kcore.meta.objects import Obj, annotations_of, get_path
+from kapi.kinds.podspec.placement import check_tolerations
+from kapi.schemas import schema_for
+from kapi.schemas.decode import DecodeError, conform
+from kcore.meta.gvk import PODS
+from kcore.meta.objects import Obj, annotations_of, get_path, spec_of
 
 MIRROR = 'kubernetes.io/config.mirror'
 APPARMOR = 'container.apparmor.security.beta.kubernetes.io/'
 SECCOMP_POD = 'seccomp.security.alpha.kubernetes.io/pod'
 SECCOMP_CONTAINER = 'container.seccomp.security.alpha.kubernetes.io/'
+APPARMOR_DEPRECATED = 'deprecated since v1.30; use the "appArmorProfile" field instead'
+_TOLERATIONS = 'scheduler.alpha.kubernetes.io/tolerations'
 _DELETION_COST = 'controller.kubernetes.io/pod-deletion-cost'
 _INTEGER = re.compile('0|(-0*|(?!0))[0-9]{1,10}')
 _PROFILE_TYPES = {'runtime/default': 'RuntimeDefault', 'docker/default': 'RuntimeDefault', 'unconfined': 'Unconfined'}
@@ -25,26 +34,42 @@ def profile_of(annotation: str) -> Obj:
     return {'type': _PROFILE_TYPES[annotation]} if annotation in _PROFILE_TYPES else {}
 
 
-def check_pod_annotations(pod: Field) -> None:
-    if not annotations_of(pod.value or {}):
-        return
-    notes, spec = pod['metadata']['annotations'], pod['spec']
+def _annotation_of(profile: Obj) -> str:
+    if profile.get('type') == 'Localhost':
+        return f'localhost/{profile["localhostProfile"]}' if 'localhostProfile' in profile else ''
+    return {'RuntimeDefault': 'runtime/default', 'Unconfined': 'unconfined'}.get(profile.get('type', ''), '')
+
+
+def check_pod_annotations(notes: Field, spec: Field) -> None:
     containers = {container.get('name') for container in containers_of(spec.value or {})}
     for note in notes.entries():
         if note.key == MIRROR and not spec['nodeName']:
             note.invalid('must set spec.nodeName if mirror pod annotation is set')
+        elif note.key == _TOLERATIONS and note:
+            _tolerations(notes)
         elif note.key == _DELETION_COST:
             if not _INTEGER.fullmatch(note.text) or not -INT32_MAX - 1 <= float(note.text) <= INT32_MAX:
                 note.invalid('must be a 32bit integer')
         elif note.key == SECCOMP_POD or note.key.startswith(SECCOMP_CONTAINER):
             if not (profile := profile_of(note.text)):
-                note.invalid('must be a valid seccomp profile')
-            note.holding(profile.get('localhostProfile')).optional(formats.relative_path)
+                notes[note.key].invalid('must be a valid seccomp profile')
+            notes[note.key].holding(profile.get('localhostProfile')).optional(formats.relative_path)
         elif note.key.startswith(APPARMOR):
             if (name := note.key.removeprefix(APPARMOR)) not in containers:
                 note.holding(name).invalid('container not found')
             if note and (note.text == 'docker/default' or not profile_of(note.text)):
                 note.invalid(f'invalid AppArmor profile name: "{note.text}"')
+
+
+def _tolerations(notes: Field) -> None:
+    """No component reads this annotation any more, but it is still validated."""
+    try:
+        spec = {'tolerations': orjson.loads(notes.get(_TOLERATIONS))}
+        pod, _ = conform({'spec': spec}, schema_for(PODS), 'Ignore')
+    except (orjson.JSONDecodeError, DecodeError) as error:
+        notes.holding(_TOLERATIONS).invalid(str(error))
+    else:
+        check_tolerations(notes[_TOLERATIONS].holding(spec_of(pod).get('tolerations')))
 
 
 def check_profiles_agree(pod: Field) -> None:
@@ -59,15 +84,19 @@ def check_profiles_agree(pod: Field) -> None:
     for container in spec.each(*CONTAINER_LISTS):
         name, own = container['name'].text, container['securityContext']
         _agree('seccomp', notes[SECCOMP_CONTAINER + name], own['seccompProfile'])
-        _agree('apparmor', notes[APPARMOR + name], own['appArmorProfile'] or shared['appArmorProfile'])
+        if spec['os'].get('name') != 'windows':
+            profile = own['appArmorProfile'].holding(
+                (own if 'appArmorProfile' in own else shared).get('appArmorProfile')
+            )
+            _agree('apparmor', notes[APPARMOR + name], profile)
 
 
 def _agree(what: str, note: Field, profile: Field) -> None:
-    if note.given and profile:
+    if note.given and (kind := profile.get('type')) in {'Localhost', 'RuntimeDefault', 'Unconfined'}:
         named = profile_of(note.text)
-        if named.get('type') != profile.get('type'):
+        if named.get('type') != kind:
             profile['type'].forbidden(f'{what} type in annotation and field must match')
-        elif named != profile.value:
+        elif kind == 'Localhost' and named != profile.value:
             profile['localhostProfile'].forbidden(f'{what} profile in annotation and field must match')
 
 
@@ -81,12 +110,19 @@ def check_annotation_update(pod: Field) -> None:
             note.forbidden(f'may not {"add" if note.old is None else "remove or update"} {what}')
 
 
-def copy_apparmor_annotations(pod: Obj) -> None:
-    """Fill in the fields of a new pod from its annotations. Source: pkg/registry/core/pod/strategy.go."""
-    if not (notes := annotations_of(pod)) or get_path(pod, 'spec.os.name') == 'windows':
-        return
-    shared = get_path(pod, 'spec.securityContext.appArmorProfile')
-    for container in containers_of(pod['spec']):
-        profile = profile_of(notes.get(APPARMOR + container.get('name', ''), ''))
-        if profile and profile != shared:
-            container.setdefault('securityContext', {}).setdefault('appArmorProfile', profile)
+def match_apparmor(pod: Obj) -> Iterator[str]:
+    """Fill in a new pod's annotations from its fields, and the reverse. Yields warnings about the annotations.
+
+    Source: pkg/registry/core/pod/strategy.go.
+    """
+    notes, spec = annotations_of(pod), pod['spec']
+    shared = get_path(spec, 'securityContext.appArmorProfile')
+    for container in containers_of(spec) if get_path(spec, 'os.name') != 'windows' else ():
+        key, own = APPARMOR + container.get('name', ''), container.get('securityContext', {}).get('appArmorProfile')
+        if key not in notes:
+            if (own or shared) and (text := _annotation_of(shared if own is None else own)):
+                pod['metadata'].setdefault('annotations', {})[key] = text
+        elif own is None and (profile := profile_of(notes[key])) != shared:
+            if profile and notes[key] not in {'docker/default', 'localhost/'}:
+                container.setdefault('securityContext', {})['appArmorProfile'] = profile
+            yield f'metadata.annotations[{key}]: {APPARMOR_DEPRECATED}'

@@ -18,9 +18,8 @@ PULL_POLICIES = ('Always', 'IfNotPresent', 'Never')
 _NOT_EPHEMERAL = 'cannot be set for an Ephemeral Container'
 
 
-def check_containers(spec: Field) -> None:
+def check_containers(spec: Field, volumes: Mapping[str, Obj]) -> None:
     spec.has('containers')
-    volumes = {volume.get('name'): volume for volume in spec.get('volumes') or ()}
     main, init, ephemeral = spec.each('containers'), spec.each('initContainers'), spec.each('ephemeralContainers')
     for container in (*main, *init, *ephemeral):
         _container(container, volumes)
@@ -31,7 +30,7 @@ def check_containers(spec: Field) -> None:
             policy.forbidden('may not be set for non-init containers')
         _probes_and_hooks(container, spec)
     for container in init:
-        _host_ports([container])
+        _host_ports([container.named(0)])  # upstream reports each as the first
         container['restartPolicy'].one_of('Always')
         if container.get('restartPolicy') == 'Always':
             _probes_and_hooks(container, spec)
@@ -46,7 +45,7 @@ def _container(container: Field, volumes: Mapping[str, Obj]) -> None:
     container.has_name('name', names.dns_label)
     container.has('image')
     container.has_choice('imagePullPolicy', PULL_POLICIES)
-    container.has_choice('terminationMessagePolicy', ('FallbackToLogsOnError', 'File'))
+    container.has_choice('terminationMessagePolicy', ('File', 'FallbackToLogsOnError'))
     given = container.value
     for key, check in _CHECKS.items():
         if given.get(key):
@@ -59,7 +58,8 @@ def _container(container: Field, volumes: Mapping[str, Obj]) -> None:
 
 def _ephemeral(containers: Sequence[Field], targets: Collection[str]) -> None:
     for container in containers:
-        for field in container.filled('ports', 'resources', 'lifecycle', 'resizePolicy', 'restartPolicy', *PROBES):
+        pointers = container.present('lifecycle', 'restartPolicy', *PROBES)
+        for field in (*container.filled('ports', 'resources', 'resizePolicy'), *pointers):
             field.forbidden(_NOT_EPHEMERAL)
         for mount in container['volumeMounts']:
             for field in mount.filled('subPath', 'subPathExpr'):
@@ -69,7 +69,8 @@ def _ephemeral(containers: Sequence[Field], targets: Collection[str]) -> None:
 
 
 def _ports(ports: Field) -> None:
-    unique(ports, 'name')
+    if len(ports.value) > 1:
+        unique([port for port in ports if not names.port_name(port.get('name') or '')], 'name')
     for port in ports:
         port.has('containerPort')
         for field in port.filled('name', 'containerPort', 'hostPort'):
@@ -90,7 +91,8 @@ def _mounts(container: Field, volumes: Mapping[str, Obj]) -> None:
     for path in repeated([mount['mountPath'] for mount in mounts]) if len(mounts) > 1 else ():
         path.invalid('must be unique')
     for mount in mounts:
-        if mount.get('name') not in volumes and mount['name'].require():
+        if mount.get('name') not in volumes:
+            mount['name'].require()
             mount['name'].not_found()
         mount.has('mountPath')
         if mount.present('subPath', 'subPathExpr', 'mountPropagation', 'recursiveReadOnly'):
@@ -98,10 +100,11 @@ def _mounts(container: Field, volumes: Mapping[str, Obj]) -> None:
 
 
 def _mount_options(mount: Field, container: Field) -> None:
-    for i, path in enumerate(mount.filled('subPath', 'subPathExpr')):
+    if mount['subPath'] and mount['subPathExpr']:
+        mount['subPathExpr'].invalid('subPathExpr and subPath are mutually exclusive')
+    mount = mount.parent.holding(mount.value)  # the other errors lack the index
+    for path in mount.filled('subPath', 'subPathExpr'):
         path.matches(formats.relative_path)
-        if i:
-            path.invalid('subPathExpr and subPath are mutually exclusive')
     propagation, recursive = mount['mountPropagation'], mount['recursiveReadOnly']
     propagation.one_of('Bidirectional', 'HostToContainer', 'None')
     if propagation.value == 'Bidirectional' and not container['securityContext']['privileged']:
@@ -115,29 +118,37 @@ def _mount_options(mount: Field, container: Field) -> None:
 
 
 def _devices(container: Field, volumes: Mapping[str, Obj]) -> None:
-    devices = container['volumeDevices']
-    for key, mount_key, how in (('name', 'name', 'in'), ('devicePath', 'mountPath', 'as a path in')):
-        mounted = {mount.get(mount_key) for mount in container['volumeMounts']}
-        for device in devices:
-            if device[key].require() and device.get(key) in mounted:
-                device[key].invalid(f'must not already exist {how} volumeMounts')
+    devices, mounts = container['volumeDevices'], container['volumeMounts']
+    _disjoint(mounts, 'mountPath', devices, 'devicePath')
+    _disjoint(devices, 'devicePath', mounts, 'mountPath')
+    for key in ('name', 'devicePath'):
         for device in repeated(devices, key):
             device[key].invalid('must be unique')
     for device in devices:
         name, path = device['name'], device['devicePath']
+        name.require()
         if name.value not in volumes:
             name.not_found()
         elif volumes[name.value].keys().isdisjoint({'persistentVolumeClaim', 'ephemeral'}):
             name.invalid('can only use volume source type of PersistentVolumeClaim or Ephemeral for block mode')
-        if formats.no_backsteps(path.text):
+        if path.require() and formats.no_backsteps(path.text):
             path.invalid("can not contain backsteps ('..')")
 
 
+def _disjoint(items: Field, path_key: str, others: Field, other_path_key: str) -> None:
+    """Mounts and devices share neither a volume nor a path."""
+    for key, other_key, how in (('name', 'name', 'in'), (path_key, other_path_key, 'as a path in')):
+        taken = {other[other_key].text for other in others}
+        for item in items:
+            if item[key].text in taken:
+                item[key].invalid(f'must not already exist {how} {others.key}')
+
+
 def _resize_policy(policies: Field) -> None:
-    unique(policies, 'resourceName')
+    unique([policy.holding(policy['resourceName'].text) for policy in policies])
     for policy in policies:
-        policy['resourceName'].choice('cpu', 'memory')
-        restart = policy['restartPolicy']
+        policies.holding(policy.get('resourceName')).choice('cpu', 'memory')
+        restart = policies.holding(policy.get('restartPolicy'))
         restart.choice('NotRequired', 'RestartContainer')
         if restart.value != 'NotRequired' and pod_spec_of(policies.parent).get('restartPolicy') == 'Never':
             restart.invalid("must be 'NotRequired' when `restartPolicy` is 'Never'")
@@ -159,7 +170,8 @@ def _probes_and_hooks(container: Field, spec: Field) -> None:
         _handler(hook)
         limit = spec['terminationGracePeriodSeconds'].number
         why = f'must be non-negative and less than terminationGracePeriodSeconds ({limit})'
-        hook['sleep'].holding(hook['sleep'].get('seconds')).between(0, limit, why)
+        if len(hook) == 1 and 'sleep' in hook:
+            hook['sleep'].holding(hook['sleep']['seconds'].number).between(0, limit, why)
 
 
 def _handler(handler: Field) -> None:
@@ -175,9 +187,9 @@ def _handler(handler: Field) -> None:
     elif action.key != 'sleep':
         action['port'].port()
     if action.key == 'httpGet':
-        action['scheme'].choice('HTTP', 'HTTPS')
+        action['scheme'].one_of('HTTP', 'HTTPS')
         for header in action.each('httpHeaders'):
-            header['name'].matches(formats.header_name)
+            header.parent.holding(header.get('name')).matches(formats.header_name)
 
 
 _CHECKS: dict[str, Callable[[Field], None]] = {

@@ -6,13 +6,15 @@ that may have been defaulted (a port's protocol).
 
 from __future__ import annotations
 
+import re
 from typing import Any
 
 from kapi.kinds.base import ensure_spec, fill_empty, put_defaults
 from kapi.kinds.core.claim_spec import default_claim_spec
 from kapi.kinds.core.storage_sources import default_storage_source
 from kapi.kinds.resources import normalize_resources
-from kcore.meta.objects import Obj
+from kcore.meta.objects import Obj, annotations_of
+from kcore.meta.programs import is_machine_program
 from kcore.meta.quantity import QuantityError, canonical
 
 GRACE_PERIOD_S = 30
@@ -21,6 +23,15 @@ FILE_MODE = 0o644
 TOKEN_EXPIRATION_S = 3600
 CONTAINER_LISTS = ('initContainers', 'containers', 'ephemeralContainers')
 PROBES = ('livenessProbe', 'readinessProbe', 'startupProbe')
+_INIT_ANNOTATIONS = tuple(
+    f'pod.{stage}.kubernetes.io/init-container{end}' for stage in ('alpha', 'beta') for end in ('s', '-statuses')
+)
+_HOST_LABEL, _PATH_PART = '[a-zA-Z0-9]+(?:-+[a-zA-Z0-9]+)*', '[a-z0-9]+(?:(?:[._]|__|-+)[a-z0-9]+)*'
+_IMAGE = re.compile(
+    rf'(?:(?:{_HOST_LABEL}(?:\.{_HOST_LABEL})*|\[[a-fA-F0-9:]+])(?::[0-9]+)?/)?{_PATH_PART}(?:/{_PATH_PART})*'
+    r'(?::[a-zA-Z0-9_][-.a-zA-Z0-9_]{0,127})?(?:@(?:sha256:[0-9a-f]{64}|sha384:[0-9a-f]{96}|sha512:[0-9a-f]{128}))?'
+)
+_IMAGE_NAME_MAX = 255
 
 
 def containers_of(spec: Obj) -> list[Obj]:
@@ -33,12 +44,12 @@ def containers_of(spec: Obj) -> list[Obj]:
 
 def default_pod(pod: Obj) -> None:
     """Defaults of a Pod object; a superset of those of a template."""
-    spec = ensure_spec(pod)
-    default_pod_spec(spec)
+    default_template(pod)
+    spec = pod['spec']
     spec.setdefault('enableServiceLinks', True)
     if spec['terminationGracePeriodSeconds'] < 0:
         spec['terminationGracePeriodSeconds'] = 1
-    for container in containers_of(spec):
+    for container in (*(spec.get('initContainers') or ()), *(spec.get('containers') or ())):
         _requests_from_limits(container)
         if spec.get('hostNetwork'):
             for port in container.get('ports') or ():
@@ -49,12 +60,14 @@ def default_template(template: Obj | None) -> None:
     """Defaults of a PodTemplateSpec."""
     if template is not None:
         default_pod_spec(ensure_spec(template))
+        if notes := annotations_of(template):
+            for key in _INIT_ANNOTATIONS:
+                notes.pop(key, None)
 
 
 def default_pod_spec(spec: Obj) -> None:
     fill_empty(spec, dnsPolicy='ClusterFirst', restartPolicy='Always', schedulerName=SCHEDULER)
     put_defaults(spec, terminationGracePeriodSeconds=GRACE_PERIOD_S, securityContext={})
-    spec.pop('resourceClaims', None)  # dynamic resource allocation is off, as by default upstream
     _service_account(spec)
     for container in containers_of(spec):
         default_container(container)
@@ -86,16 +99,18 @@ def default_container(container: Obj) -> None:
         if source := env.get('valueFrom'):
             _field_ref(source.get('fieldRef'))
     resources = container.setdefault('resources', {})
-    resources.pop('claims', None)
     normalize_resources(resources.get('limits'))
     normalize_resources(resources.get('requests'))
 
 
 def pull_policy(image: str) -> str:
-    """Always for the tag `latest`, which an image without tag and digest has too; else IfNotPresent."""
+    """Always for the tag `latest`, which an image without tag and digest has too. A malformed image has no tag."""
     name, _, digest = image.partition('@')
     _, colon, tag = name.rpartition('/')[2].partition(':')
-    return 'Always' if tag == 'latest' or not (colon or digest) else 'IfNotPresent'
+    if tag != 'latest' and (colon or digest):
+        return 'IfNotPresent'
+    well_formed = len(name.removesuffix(':latest')) <= _IMAGE_NAME_MAX and _IMAGE.fullmatch(image)
+    return 'Always' if (well_formed or is_machine_program(image)) else 'IfNotPresent'
 
 
 def _probe(probe: Obj) -> None:

@@ -23,7 +23,7 @@ _ENV_FIELDS = (
     'status.podIPs',
 )
 _KNOWN_FIELDS = frozenset({*_ENV_FIELDS, *_MAPS, 'spec.restartPolicy', 'spec.schedulerName', 'status.phase'})
-_RESOURCES = tuple(f'{side}.{name}' for side in ('limits', 'requests') for name in CONTAINER_RESOURCES)
+_RESOURCES = sorted(f'{side}.{name}' for side in ('limits', 'requests') for name in CONTAINER_RESOURCES)
 _BYTE_DIVISORS = ('1', '1k', '1M', '1G', '1T', '1P', '1E', '1Ki', '1Mi', '1Gi', '1Ti', '1Pi', '1Ei')
 _ONLY_ONE = 'may not have more than one field specified at a time'
 
@@ -40,7 +40,7 @@ def check_env_from(sources: Field) -> None:
         source['prefix'].optional(names.env_name)
         refs = source.present('configMapRef', 'secretRef')
         if len(refs) != 1:
-            source.holding('').invalid(_ONLY_ONE if refs else 'must specify one of: `configMapRef` or `secretRef`')
+            sources.holding('').invalid(_ONLY_ONE if refs else 'must specify one of: `configMapRef` or `secretRef`')
         for ref in refs:
             ref['name'].name(names.generate_name(names.dns_subdomain))
 
@@ -59,7 +59,7 @@ def _value_from(source: Field) -> None:
         if ref.key == 'fieldRef':
             check_field_ref(ref, _ENV_FIELDS)
         elif ref.key == 'resourceFieldRef':
-            check_resource_ref(ref)
+            check_resource_ref(ref, in_volume=False)
         else:
             ref['name'].matches(names.dns_subdomain)
             ref['key'].name(names.config_key)
@@ -68,25 +68,34 @@ def _value_from(source: Field) -> None:
 def check_field_ref(ref: Field, supported: Sequence[str]) -> None:
     """A field of the pod, or one label or annotation as `metadata.labels['key']`."""
     path = ref['fieldPath']
+    if not path.require():
+        return
     if ref.get('apiVersion') != 'v1':
-        ref['apiVersion'].invalid(f'error converting fieldPath: unsupported pod version: {ref.get("apiVersion")}')
-    if path.value in supported or not path.require():
+        path.invalid(f'error converting fieldPath: unsupported pod version: {ref.get("apiVersion")}')
+        return
+    if path.value == 'spec.host':
+        path = path.holding('spec.nodeName')
+    if path.value in supported:
         return
     base, _, key = path.text.partition("['")
     if key.endswith("']") and base in _MAPS:
         ref.holding(key[:-2]).matches(_MAPS[base])
     elif path.value in _KNOWN_FIELDS:
-        path.unsupported(*supported)
+        path.unsupported(*sorted(supported))
     else:
         why = 'does not support subscript' if key.endswith("']") else 'not supported'
         path.invalid(f'error converting fieldPath: field label {why}: {path.text}')
 
 
-def check_resource_ref(ref: Field) -> None:
+def check_resource_ref(ref: Field, *, in_volume: bool) -> None:
     resource, divisor = ref['resource'], ref['divisor']
-    if not resource.text.startswith(('limits.hugepages-', 'requests.hugepages-')):
+    huge = resource.text.startswith(('limits.hugepages-', 'requests.hugepages-'))
+    if (not in_volume or ref['containerName'].require()) and not huge:
         resource.choice(*_RESOURCES)
-    name = resource.text.partition('.')[2]
+    if not divisor.amount or not (huge or resource.value in _RESOURCES):
+        return
+    name = 'hugepages' if huge else resource.text.partition('.')[2].replace('ephemeral-', 'local ephemeral ')
     allowed, separator = (('1m', '1'), ' and ') if name == 'cpu' else (_BYTE_DIVISORS, ', ')
-    if divisor.amount and canonical(divisor.value) not in allowed:
-        divisor.invalid(f"only divisor's values {separator.join(allowed)} are supported with the {name} resource")
+    if canonical(divisor.value) not in allowed:
+        why = f"only divisor's values {separator.join(allowed)} are supported with the {name} resource"
+        divisor.holding(resource.value).invalid(why)

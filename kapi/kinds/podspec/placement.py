@@ -10,10 +10,11 @@ from kapi.kinds.rules import check_requirement, check_selector
 from kcore.meta import names
 from kcore.meta.objects import Obj, labels_of
 
-EFFECTS = ('NoExecute', 'NoSchedule', 'PreferNoSchedule')
+EFFECTS = ('NoSchedule', 'PreferNoSchedule', 'NoExecute')
 REQUIRED = 'requiredDuringSchedulingIgnoredDuringExecution'
 PREFERRED = 'preferredDuringSchedulingIgnoredDuringExecution'
 _IN_SELECTOR = 'exists in both matchLabelKeys and labelSelector'
+_NO_SELECTOR = 'must not be specified when labelSelector is not set'
 
 
 def check_tolerations(tolerations: Field) -> None:
@@ -22,16 +23,16 @@ def check_tolerations(tolerations: Field) -> None:
         key, operator, value = given.get('key'), given.get('operator'), given.get('value')
         if key:
             toleration.has_name('key', names.label_key)
+        elif operator != 'Exists':
+            why = 'operator must be Exists when `key` is empty, which means "match all values and all keys"'
+            toleration['operator'].invalid(why)
         if operator == 'Exists':
             if value:
                 toleration['operator'].holding(value).invalid("value must be empty when `operator` is 'Exists'")
         elif operator and operator != 'Equal':
             toleration['operator'].unsupported('Equal', 'Exists')
-        elif not key:
-            why = 'operator must be Exists when `key` is empty, which means "match all values and all keys"'
-            toleration['operator'].invalid(why)
-        else:
-            toleration['operator'].holding(value).matches(names.label_value)
+        elif complaints := names.label_value(value or ''):
+            toleration['operator'].holding(value).invalid(';'.join(complaints))
         if given.get('effect') != 'NoExecute':
             if 'tolerationSeconds' in given:
                 toleration['effect'].invalid("effect must be 'NoExecute' when `tolerationSeconds` is set")
@@ -76,35 +77,35 @@ def _node_term(term: Field) -> None:
             values.required("must be only one value when `operator` is 'In' or 'NotIn' for node field selector")
         if requirement.get('key') != 'metadata.name':
             requirement['key'].invalid('not a valid field selector key')
-        for value in values:
-            value.matches(names.dns_subdomain)
+        else:
+            for value in values:
+                value.matches(names.dns_subdomain)
 
 
 def _pod_term(term: Field) -> None:
-    _selector_and_keys(term, uses_max=1)  # `merge_label_keys` has added one use
-    check_selector(term['namespaceSelector'])
-    for namespace in term['namespaces']:
-        namespace.matches(names.dns_label)
-    mismatched = set(term.get('mismatchLabelKeys') or ())
-    for key in term['matchLabelKeys']:
-        if key.value in mismatched:
-            key.invalid('exists in both matchLabelKeys and mismatchLabelKeys')
-    term['topologyKey'].optional(names.label_key)
-
-
-def _selector_and_keys(term: Field, *, uses_max: int) -> None:
-    """`uses_max`: how often the selector may name a key of `matchLabelKeys`."""
     selector = term['labelSelector']
     check_selector(selector)
-    term['topologyKey'].require('can not be empty')
+    check_selector(term['namespaceSelector'])
+    for namespace in term['namespaces']:
+        term['namespace'].holding(namespace.value).matches(names.dns_label)
     for keys in term.filled('matchLabelKeys', 'mismatchLabelKeys'):
         if not selector.given:
-            keys.forbidden('must not be specified when labelSelector is not set')
-        uses = Counter([*(selector.get('matchLabels') or ()), *(e.get('key') for e in selector['matchExpressions'])])
-        for key in keys:
+            keys.forbidden(_NO_SELECTOR)
+        for key in keys if selector.given else ():
             key.matches(names.label_key)
-            if keys.key == 'matchLabelKeys' and uses[key.value] > uses_max:
-                key.invalid(_IN_SELECTOR)
+    mismatched, uses = set(term.get('mismatchLabelKeys') or ()), _uses(selector)
+    for key in term['matchLabelKeys']:
+        if uses[key.value] > 1:  # `merge_label_keys` has added one use
+            Field(key.value, term, key.key).invalid(_IN_SELECTOR)
+        if key.value in mismatched:
+            key.invalid('exists in both matchLabelKeys and mismatchLabelKeys')
+    term['topologyKey'].require('can not be empty')
+    term['topologyKey'].matches(names.label_key)
+
+
+def _uses(selector: Field) -> Counter[str]:
+    """How often a selector names each key."""
+    return Counter([*(selector.get('matchLabels') or ()), *(e.get('key') for e in selector['matchExpressions'])])
 
 
 def merge_label_keys(pod: Obj) -> None:
@@ -122,14 +123,22 @@ def check_spread(constraints: Field) -> None:
     for constraint in constraints:
         constraint['maxSkew'].positive()
         action = constraint['whenUnsatisfiable']
-        action.holding(action.text).one_of('DoNotSchedule', 'ScheduleAnyway')
+        action.exactly('DoNotSchedule', 'ScheduleAnyway')
         for domains in constraint.present('minDomains'):
             domains.positive()
             if action.value != 'DoNotSchedule':
                 domains.invalid(f'can only use minDomains if whenUnsatisfiable=DoNotSchedule, not {action.text}')
         for policy in constraint.present('nodeAffinityPolicy', 'nodeTaintsPolicy'):
             policy.one_of('Honor', 'Ignore')
-        _selector_and_keys(constraint, uses_max=0)
+        check_selector(constraint['labelSelector'])
+        constraint['topologyKey'].require('can not be empty')
+        keys, uses = constraint['matchLabelKeys'], _uses(constraint['labelSelector'])
+        if keys and 'labelSelector' not in constraint:
+            keys.forbidden(_NO_SELECTOR)
+        for key in keys:
+            key.matches(names.label_key)
+            if uses[key.value]:
+                key.invalid(_IN_SELECTOR)
     for constraint in repeated(reversed(list(constraints)), 'topologyKey', 'whenUnsatisfiable'):
         pair = f'{{{constraint["topologyKey"].text}, {constraint["whenUnsatisfiable"].text}}}'
         constraint['{topologyKey, whenUnsatisfiable}'].holding(pair).duplicate()

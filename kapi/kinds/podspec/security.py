@@ -6,6 +6,7 @@ import re
 
 from kapi.kinds import formats
 from kapi.kinds.field import INT32_MAX, Field, unique
+from kapi.kinds.gates import is_open
 from kapi.kinds.podspec.defaults import CONTAINER_LISTS, containers_of
 
 _SYSCTL = re.compile(r'([a-z0-9]([-_a-z0-9]*[a-z0-9])?[\./])*[a-z0-9]([-_a-z0-9]*[a-z0-9])?')
@@ -49,12 +50,15 @@ def check_pod_security(spec: Field) -> None:
         _sysctls(context['sysctls'], spec)
         context['fsGroupChangePolicy'].one_of('Always', 'OnRootMismatch')
         context['supplementalGroupsPolicy'].one_of('Merge', 'Strict')
-        context['seLinuxChangePolicy'].one_of('Recursive')
+        context['seLinuxChangePolicy'].one_of(*(('MountOption',) if is_open('SELinuxMount') else ()), 'Recursive')
     if spec.get('shareProcessNamespace') and spec.get('hostPID'):
-        spec['shareProcessNamespace'].invalid('ShareProcessNamespace and HostPID cannot both be enabled')
+        shared = spec['securityContext']['shareProcessNamespace'].holding(True)
+        shared.invalid('ShareProcessNamespace and HostPID cannot both be enabled')
     if spec.get('hostUsers') is False:
         for field in spec.filled('hostNetwork', 'hostPID', 'hostIPC'):
-            field.forbidden('when `pod.Spec.HostUsers` is false')
+            field.named(field.key.replace('hostPID', 'HostPID').replace('hostIPC', 'HostIPC')).forbidden(
+                'when `pod.Spec.HostUsers` is false'
+            )
     for holder in (spec.value, *containers_of(spec.value)):
         if 'windowsOptions' in holder.get('securityContext', ()):
             _host_process(spec)
@@ -69,10 +73,13 @@ def _shared(context: Field) -> None:
     for options in context.present('windowsOptions'):
         options['gmsaCredentialSpecName'].if_set()
         credentials, user = options['gmsaCredentialSpec'], options['runAsUserName']
-        credentials.max_bytes(64 * 1024)
+        if len(credentials) > 64 * 1024:
+            credentials.invalid('gmsaCredentialSpec size must be under 64 KiB')
         if credentials.given and not credentials:
             credentials.invalid('gmsaCredentialSpec cannot be an empty string')
-        if user.given and not _WINDOWS_USER.fullmatch(user.text):
+        if user.given and not user:
+            user.invalid('runAsUserName cannot be an empty string')
+        elif user and not _WINDOWS_USER.fullmatch(user.text):
             user.invalid('runAsUserName must be USER or DOMAIN\\USER, with a valid user of at most 104 characters')
 
 
@@ -82,7 +89,7 @@ def _profile(profile: Field) -> None:
     if kind.require(f'type is required when {profile.key} is set'):
         kind.one_of('Localhost', 'RuntimeDefault', 'Unconfined')
     if kind.value != 'Localhost':
-        if name.given:
+        if name.given and (what == 'seccomp' or kind.value in {'RuntimeDefault', 'Unconfined'}):
             name.invalid(f'can only be set when {what} type is Localhost')
     elif what == 'seccomp' and name.given:
         name.matches(formats.relative_path)
@@ -92,11 +99,15 @@ def _profile(profile: Field) -> None:
             name.invalid('must not be padded with whitespace')
 
 
+def _is_sysctl(name: str) -> bool:
+    return len(name) <= _SYSCTL_CHARS_MAX and bool(_SYSCTL.fullmatch(name))
+
+
 def _sysctls(sysctls: Field, spec: Field) -> None:
-    unique(sysctls, 'name')
+    unique([sysctl for sysctl in sysctls if _is_sysctl(sysctl['name'].text)], 'name')
     for sysctl in sysctls:
         name = sysctl['name']
-        if name.require() and (len(name) > _SYSCTL_CHARS_MAX or not _SYSCTL.fullmatch(name.text)):
+        if name.require() and not _is_sysctl(name.text):
             name.invalid(f'must have at most {_SYSCTL_CHARS_MAX} characters and match regex ^{_SYSCTL.pattern}$')
         for shared in spec.filled(*_NAMESPACED_SYSCTLS):
             if _NAMESPACED_SYSCTLS[shared.key].fullmatch(name.text):
@@ -123,7 +134,8 @@ def _host_process(spec: Field) -> None:
 
 def check_os(system: Field) -> None:
     spec = system.parent
-    system['name'].choice('linux', 'windows')
+    if system['name'].require('cannot be empty'):
+        system.holding(system.get('name')).one_of('linux', 'windows')
     contexts = [holder['securityContext'] for holder in (spec, *spec.each(*CONTAINER_LISTS))]
     if system.get('name') == 'linux':
         for context in contexts:

@@ -24,18 +24,20 @@ def check_template(template: Field) -> None:
     check_template_metadata(template)
     check_profiles_agree(template)
     check_pod_spec(template['spec'])
-    template['spec']['ephemeralContainers'].forbid('ephemeral containers not allowed in pod template')
+    for containers in template['spec'].filled('ephemeralContainers'):
+        containers.forbidden('ephemeral containers not allowed in pod template')
 
 
 def check_template_metadata(template: Field) -> None:
     """Upstream's paths leave out `metadata` here."""
     check_labels(template['labels'].holding(template['metadata'].get('labels')))
-    check_annotations(template['annotations'].holding(template['metadata'].get('annotations')))
-    check_pod_annotations(template)
+    if notes := template['annotations'].holding(template['metadata'].get('annotations')):
+        check_annotations(notes)
+        check_pod_annotations(notes, template['spec'])
 
 
 def check_pod_spec(spec: Field) -> None:
-    check_containers(spec)
+    check_containers(spec, check_volumes(spec['volumes']))
     if not spec:
         return
     check_sizes(spec)
@@ -46,7 +48,7 @@ def check_pod_spec(spec: Field) -> None:
 
 
 def _dns_policy(policy: Field) -> None:
-    policy.choice('ClusterFirst', 'ClusterFirstWithHostNet', 'Default', 'None')
+    policy.choice('ClusterFirstWithHostNet', 'ClusterFirst', 'Default', 'None')
     if policy.value != 'None':
         return
     if (config := policy.parent['dnsConfig']).given:
@@ -57,6 +59,8 @@ def _dns_policy(policy: Field) -> None:
 
 def _dns_config(config: Field) -> None:
     servers, searches = config['nameservers'], config['searches']
+    if not servers and config.parent.get('dnsPolicy') == 'None':
+        return
     if len(servers) > 3:
         servers.invalid('must not have more than 3 nameservers')
     if len(searches) > 32:
@@ -64,7 +68,7 @@ def _dns_config(config: Field) -> None:
     if len(' '.join(searches.value or ())) > 2048:
         searches.invalid('must not have more than 2048 characters (including spaces) in the search list')
     for server in servers:
-        server.matches(formats.ip)
+        server.matches(formats.legacy_ip)
     for search in searches:
         search.matches(formats.search_domain)
     for option in config['options']:
@@ -81,7 +85,7 @@ def _host_network(shared: Field) -> None:
 
 def _host_aliases(aliases: Field) -> None:
     for alias in aliases:
-        alias['ip'].matches(formats.ip)
+        alias['ip'].matches(formats.legacy_ip)
         for host in alias['hostnames']:
             host.matches(names.dns_subdomain)
 
@@ -110,17 +114,16 @@ _CHECKS: dict[str, Callable[[Field], None]] = {
     'nodeSelector': check_labels,
     'os': check_os,
     'overhead': check_overhead,
-    'preemptionPolicy': lambda policy: policy.choice('Never', 'PreemptLowerPriority'),
+    'preemptionPolicy': lambda policy: policy.choice('PreemptLowerPriority', 'Never'),
     'priorityClassName': Field.optional,
     'readinessGates': _readiness_gates,
     'resources': check_resources,
-    'restartPolicy': lambda policy: policy.choice('Always', 'Never', 'OnFailure'),
+    'restartPolicy': lambda policy: policy.choice('Always', 'OnFailure', 'Never'),
     'runtimeClassName': Field.if_set,
     'schedulingGates': _scheduling_gates,
     'serviceAccountName': Field.optional,
     'subdomain': lambda name: name.optional(names.dns_label),
     'tolerations': check_tolerations,
     'topologySpreadConstraints': check_spread,
-    'volumes': check_volumes,
 }
 """By field, so that a pod pays only for the fields that it has."""

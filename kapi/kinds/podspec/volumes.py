@@ -5,21 +5,28 @@ from __future__ import annotations
 from kapi.kinds import formats
 from kapi.kinds.compare import without
 from kapi.kinds.core.claim_spec import check_claim_spec
-from kapi.kinds.core.storage_sources import check_storage_source, only_source
-from kapi.kinds.field import Field, repeated, unique
+from kapi.kinds.core.storage_sources import POD_SOURCES, check_storage_source, only_source
+from kapi.kinds.field import Field
 from kapi.kinds.podspec.defaults import FILE_MODE
 from kapi.kinds.podspec.environment import FILE_FIELDS, check_field_ref, check_resource_ref
 from kapi.kinds.rules import check_annotations, check_labels, check_token_lifetime
 from kcore.meta import names
-from kcore.meta.objects import name_of
+from kcore.meta.objects import Obj, name_of
 
 
-def check_volumes(volumes: Field) -> None:
-    unique(volumes, 'name')
+def check_volumes(volumes: Field) -> dict[str, Obj]:
+    """Returns the valid ones by name. A mount of any other one is an error, too."""
+    valid: dict[str, Obj] = {}
     for volume in volumes:
-        volume.has_name('name', names.dns_label)
-        if (source := only_source(volume, ('name',))) is not None:
+        before = volumes.reported
+        if (source := only_source(volume, POD_SOURCES)) is not None:
             _source(source)
+        volume.has_name('name', names.dns_label)
+        if volume.get('name') in valid:
+            volume['name'].duplicate()
+        if volumes.reported == before:
+            valid[volume.get('name')] = volume.value
+    return valid
 
 
 def _source(source: Field) -> None:
@@ -36,8 +43,6 @@ def _source(source: Field) -> None:
             source['claimName'].require()
         case 'ephemeral':
             _claim_template(source['volumeClaimTemplate'])
-        case 'image':  # upstream drops the field, since its feature gate is off
-            source.parent.required('must specify a volume type')
         case _:
             check_storage_source(source, source.parent['name'].text, persistent=False)
 
@@ -47,20 +52,17 @@ def _mode(holder: Field, key: str) -> None:
         holder[key].between(0, 0o777, 'must be a number between 0 and 0777 (octal), both inclusive')
 
 
-def _files(source: Field, name_key: str) -> list[Field]:
-    """Check a source that maps keys or pod fields to files. Returns their paths."""
-    downward, paths = source.key == 'downwardAPI', []
-    if not downward:
+def _files(source: Field, name_key: str) -> None:
+    """A source that maps keys or pod fields to files. Errors in a pod field's item do not name the item."""
+    if source.key != 'downwardAPI':
         source.has(name_key)
     for item in source['items']:
-        paths.append(item['path'])
-        paths[-1].name(formats.volume_path)
-        _mode(item, 'mode')
-        if downward:
-            _downward_file(item)
+        if source.key == 'downwardAPI':
+            _downward_file(file := source.holding(item.value))
         else:
-            item.has('key')
-    return paths
+            (file := item).has('key')
+        file.has_name('path', formats.volume_path)
+        _mode(file, 'mode')
 
 
 def _downward_file(item: Field) -> None:
@@ -69,31 +71,33 @@ def _downward_file(item: Field) -> None:
         if 'resourceFieldRef' in item.value:
             item.holding('resource').invalid('fieldRef and resourceFieldRef can not be specified simultaneously')
     elif 'resourceFieldRef' in item.value:
-        item['resourceFieldRef']['containerName'].require()
-        check_resource_ref(item['resourceFieldRef'])
+        check_resource_ref(item['resourceFieldRef'], in_volume=True)
     else:
         item.required('one of fieldRef and resourceFieldRef is required')
 
 
 def _projected(projected: Field) -> None:
     _mode(projected, 'defaultMode')
-    paths = []
+    paths = set()
     for projection in projected['sources']:
+        for key, value in projection.value.items():
+            if key == 'serviceAccountToken':
+                check_token_lifetime(projection[key]['expirationSeconds'])
+                projected.holding(value).has_name('path', formats.volume_path)
+            elif key != 'clusterTrustBundle':
+                _files(projection[key], 'name')
+                for item in value.get('items') or ():
+                    if (path := item.get('path')) and path in paths:
+                        projected.holding(value.get('name', path)).invalid('conflicting duplicate paths')
+                    paths.add(path)
         if len(projection.value) > 1:
             projection.forbidden('may not specify more than 1 volume type per source')
-        for key in projection.value:
-            source = projection[key]
-            if key == 'serviceAccountToken':
-                source.has_name('path', formats.volume_path)
-                check_token_lifetime(source['expirationSeconds'])
-            elif key != 'clusterTrustBundle':
-                paths += _files(source, 'name')
-    for path in repeated(paths):
-        path.invalid('conflicting duplicate paths')
 
 
 def _claim_template(template: Field) -> None:
-    if template.require():
+    if not template.given:
+        template.required()
+    else:
         metadata = template['metadata']
         check_labels(metadata['labels'])
         check_annotations(metadata['annotations'])

@@ -2,19 +2,18 @@
 
 from __future__ import annotations
 
-import itertools
-from collections.abc import Hashable, Iterable, Sequence
+from collections.abc import Hashable, Iterable, Iterator, Sequence
 
 from kapi.kinds.core.claim_spec import warn_claim_spec
 from kapi.kinds.core.storage_sources import warn_storage_source
 from kapi.kinds.field import Field, Root, repeated
-from kapi.kinds.podspec.annotated import APPARMOR, SECCOMP_CONTAINER, SECCOMP_POD, profile_of
+from kapi.kinds.podspec.annotated import APPARMOR, APPARMOR_DEPRECATED, SECCOMP_CONTAINER, SECCOMP_POD
 from kapi.kinds.podspec.defaults import CONTAINER_LISTS
 from kapi.kinds.podspec.placement import PREFERRED, REQUIRED, pod_affinity_terms
 from kapi.kinds.resources import warn_fractional_bytes
 from kapi.kinds.rules import warn_ip, warn_keys
 from kcore.meta import names
-from kcore.meta.objects import annotations_of
+from kcore.meta.objects import Obj, annotations_of
 
 DEPRECATED_NODE_LABELS = {
     'beta.kubernetes.io/arch': 'deprecated since v1.14; use "kubernetes.io/arch" instead',
@@ -33,6 +32,8 @@ _ANNOTATIONS = {
     'security.alpha.kubernetes.io/unsafe-sysctls': _REPLACED.format(11, 'sysctls'),
 }
 _FILE_SOURCES = {'configMap': 'ConfigMap', 'secret': 'Secret', 'downwardAPI': 'DownwardAPI', 'projected': 'Projected'}
+_COMPARED_MAX, _WARNINGS_MAX = 16, 1_000
+"""Clashes are reported in pairs, so these bounds keep the work linear."""
 
 
 def warn_name(obj: Field, use: str = 'Pod names and hostnames') -> None:
@@ -62,7 +63,8 @@ def warn_pod(pod: Field) -> None:
     if annotations_of(pod.value or {}):
         _annotations(pod, containers)
     for volume in spec['volumes']:
-        _volume(volume)
+        if pod.reported < _WARNINGS_MAX:
+            _volume(volume)
     if spec.present('hostAliases', 'imagePullSecrets', 'dnsConfig', 'overhead'):
         _lists(spec)
     for container in containers:
@@ -98,12 +100,10 @@ def _annotations(pod: Field, containers: Sequence[Field]) -> None:
     for key, context in seccomp.items():
         if key in notes and 'seccompProfile' not in context:
             notes.entry(key).warn(_REPLACED.format(27, 'seccompProfile'))
-    for container in containers:
-        note = notes.entry(APPARMOR + container['name'].text)
-        # The field of a Pod's container may have been copied from the annotation.
-        own = not isinstance(pod, Root) and 'appArmorProfile' in container['securityContext']
-        if note.given and not own and shared.get('appArmorProfile') != profile_of(note.text):
-            note.warn('deprecated since v1.30; use the "appArmorProfile" field instead')
+    for container in containers if not isinstance(pod, Root) and 'appArmorProfile' not in shared else ():
+        note = notes.entry(APPARMOR + container['name'].text)  # `match_apparmor` warns of a Pod's
+        if note.given and 'appArmorProfile' not in container['securityContext']:
+            note.warn(APPARMOR_DEPRECATED)
 
 
 def _lists(spec: Field) -> None:
@@ -124,35 +124,66 @@ def _volume(volume: Field) -> None:
     if 'ephemeral' in volume.value:
         warn_claim_spec(volume['ephemeral']['volumeClaimTemplate']['spec'])
     for source in volume.present(*_FILE_SOURCES):
-        title, projections = f'volume "{volume.get("name")}" ({_FILE_SOURCES[source.key]})', source.get('sources') or ()
-        if not all(projections):
-            source.warn(f'{title} has no sources provided')
-        parts = [part for projection in projections for part in projection.values()] or [source.value]
-        paths = [f['path'].rstrip('/') + '/' for part in parts for f in part.get('items', (part,)) if f.get('path')]
-        paths.sort()
-        for outer, inner in itertools.pairwise(paths):
-            if inner.startswith(outer):
-                source.warn(f'{title}: overlapping paths: "{inner[:-1]}" with "{outer[:-1]}"')
+        title, parts = f'volume "{volume.get("name")}" ({_describe(source.key, source.value)})', source.get('sources')
+        if source.key != 'projected':
+            files = [(item.get('path', ''), '') for item in source.get('items') or ()]
+        else:
+            files = [
+                (item.get('path', ''), f' ({_describe(key, value)})')
+                for part in parts or ()
+                for key, value in part.items()
+                for item in value.get('items') or (value,)
+            ]
+        if not all(parts or ()):
+            volume.at('').warn(f'{title} has no sources provided')
+        for overlap in _overlaps(files):
+            volume.at('').warn(f'{title}: overlapping paths: {overlap}')
+
+
+def _describe(key: str, source: Obj) -> str:
+    kind = _FILE_SOURCES.get(key) or key[0].upper() + key[1:]
+    return f'{kind} "{source.get("secretName") or source.get("name")}"' if key in {'configMap', 'secret'} else kind
+
+
+def _overlaps(files: list[tuple[str, str]]) -> Iterator[str]:
+    """Each file with the earlier ones that it contains or is in. `files`: paths, and where each comes from."""
+    files = [(f'{bare}/', origin) for path, origin in files if (bare := path.rstrip('/'))]
+    outer, involved = '\0', set()
+    for path, _ in sorted(files):
+        if path.startswith(outer):
+            involved |= {outer, path}
+        else:
+            outer = path
+    files = [file for file in files if file[0] in involved][:_COMPARED_MAX]
+    for i, (path, origin) in enumerate(files):
+        for other, other_origin in files[:i]:
+            if path.startswith(other) or other.startswith(path):
+                yield f'"{path[:-1]}"{origin} with "{other[:-1]}"{other_origin}'
 
 
 def _ports(ports: Sequence[Field]) -> None:
-    """Each port is compared with the first one of its number, and with the first one of its name."""
-    first: dict[Hashable, Field] = {}
+    """Each port is compared with the earlier ones of its number, and with the first one of its name."""
+    by_number: dict[Hashable, list[Field]] = {}
+    by_name: dict[str, Field] = {}
     for port in ports:
+        number, protocol, name = port.get('containerPort'), port.get('protocol'), port.get('name') or ''
         if port.get('hostIP') and not port.get('hostPort'):
-            port.warn('hostIP set without hostPort')
-        other = first.setdefault((port.get('containerPort'), port.get('protocol')), port)
-        if other is not port and (clash := _clash(port, other)):
-            port.warn(f'{clash} port definition with {other.path}')
-        if (name := port.get('name')) and (other := first.setdefault(name, port)) is not port:
+            shown = f'Name:{name} HostPort:0 ContainerPort:{number} Protocol:{protocol} HostIP:{port.get("hostIP")}'
+            port.warn(f'hostIP set without hostPort: {{{shown}}}')
+        earlier = by_number.setdefault((number, protocol), [])
+        for other in earlier[:_COMPARED_MAX] if earlier and port.reported < _WARNINGS_MAX else ():
+            if clash := _clash(port.value, other.value):
+                port.warn(f'{clash} port definition with {other.path}')
+        earlier.append(port)
+        if name and (other := by_name.setdefault(name, port)) is not port:
             effect = f'services and probes that select ports by name will use {other.path}'
             port.warn(f'duplicate port name "{name}" with {other.path}, {effect}')
 
 
-def _clash(one: Field, other: Field) -> str:
-    numbers, addresses = {one['hostPort'].number, other['hostPort'].number}, {one['hostIP'].text, other['hostIP'].text}
+def _clash(one: Obj, other: Obj) -> str:
+    numbers, addresses = {one.get('hostPort'), other.get('hostPort')}, {one.get('hostIP'), other.get('hostIP')}
     if len(numbers) == len(addresses) == 1:
         return 'duplicate'
-    if 0 in numbers:
+    if None in numbers:
         return 'overlapping'
-    return 'dangerously ambiguous' if len(numbers) == 1 and '' in addresses else ''
+    return 'dangerously ambiguous' if len(numbers) == 1 and None in addresses else ''

@@ -187,6 +187,7 @@ def test_quality_of_service_follows_requests_and_limits():
 def test_what_asks_for_devices_is_dropped_as_upstream_does_while_its_gate_is_off():
     asks = {'name': 'c', 'image': 'i', 'resources': {'claims': [{'name': 'gpu'}], 'limits': {'cpu': '1'}}}
     made = pod(asks, resourceClaims=[{'name': 'gpu', 'resourceClaimTemplateName': 't'}])
+    STRATEGY.adapt(made | {'kind': 'Pod'}, None)
     assert 'resourceClaims' not in made['spec']
     assert made['spec']['containers'][0]['resources'] == {'limits': {'cpu': '1'}, 'requests': {'cpu': '1'}}
 
@@ -210,7 +211,7 @@ def test_a_new_pod_is_pending():
         ({'containers': [{'name': 'a', 'image': 'x'}] * 2}, ('spec.containers[1].name', 'Duplicate value: "a"')),
         (
             {'restartPolicy': 'Foo'},
-            ('spec.restartPolicy', 'Unsupported value: "Foo": supported values: "Always", "Never", "OnFailure"'),
+            ('spec.restartPolicy', 'Unsupported value: "Foo": supported values: "Always", "OnFailure", "Never"'),
         ),
         (
             {'containers': [{'name': 'a', 'image': 'x', 'ports': [{'containerPort': 70000}]}]},
@@ -235,7 +236,7 @@ def test_a_new_pod_is_pending():
                 ],
             },
             (
-                'spec.containers[0].volumeMounts[0].recursiveReadOnly',
+                'spec.containers[0].volumeMounts.recursiveReadOnly',
                 'Forbidden: may only be specified when readOnly is true',
             ),
         ),

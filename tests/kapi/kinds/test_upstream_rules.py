@@ -42,21 +42,28 @@ class Row:
         return conform(obj, schema_for(STORED[self.plural].resource), 'Strict')[0]
 
     def written(self):
-        """The new object, the old one, and the errors."""
+        """The new object, the old one, the errors, and the warnings that precede validation."""
         metadata = {'name': 'x', 'namespace': 'n', 'uid': 'u'}
-        new, old = self.patched({'metadata': metadata, **VALID[self.plural]}, self.patches[0]), None
+        new, old = (
+            self.patched(
+                {'kind': STORED[self.plural].resource.kind, 'metadata': metadata, **VALID[self.plural]}, self.patches[0]
+            ),
+            None,
+        )
         status = new.get('status')
         self.strategy.default(new)
+        warnings = self.strategy.adapt(new, None)
         self.strategy.prepare(new, None)
         if len(self.patches) == 2:
             old = new | {'status': status} if status else new
             new = self.patched(old, self.patches[1])
             self.strategy.default(new)
+            warnings = self.strategy.adapt(new, old)
             if (self.path or self.patches[1]).startswith('status'):
                 self.strategy.prepare_status(new, old)
-                return new, old, list(self.strategy.validate_status(new, old))
+                return new, old, list(self.strategy.validate_status(new, old)), warnings
             self.strategy.prepare(new, old)
-        return new, old, list(self.strategy.validate(new, old))
+        return new, old, list(self.strategy.validate(new, old)), warnings
 
 
 def merge(target, patch):
@@ -85,11 +92,11 @@ ROWS = dict(read_rows())
 @pytest.mark.parametrize('line', ROWS)
 def test_a_write_has_upstreams_outcome(line):
     row = ROWS[line]
-    new, old, errors = row.written()
+    new, old, errors, early = row.written()
     word, _, rest = row.outcome.partition(' ')
     if word in {'ok', 'has', 'warns'}:
         assert errors == []
-        warnings, texts = list(row.strategy.warnings(new, old)), rest.split('; ') if word == 'warns' else []
+        warnings, texts = [*early, *row.strategy.warnings(new, old)], rest.split('; ') if word == 'warns' else []
         assert len(warnings) == len(texts), warnings
         assert all(any(text in warning for warning in warnings) for text in texts), warnings
         assert word != 'has' or row.patched(new, rest[1:-1]) == new
@@ -105,7 +112,7 @@ def test_every_kind_has_a_table():
 
 def test_an_object_stored_before_a_rule_existed_still_takes_labels_finalizers_and_status():
     for line, row in ROWS.items():
-        stored, _, _ = row.written()
+        stored, *_ = row.written()
         new = copy.deepcopy(stored)
         new['metadata'] |= {'labels': {'new': 'label'}, 'finalizers': ['example.com/hold']}
         assert not list(row.strategy.validate_status(new, stored)), line

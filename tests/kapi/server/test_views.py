@@ -82,12 +82,26 @@ async def test_what_v1_cannot_say_of_an_autoscaler_survives_a_write_through_it(a
     assert 'annotations' not in kept['metadata']
 
 
-async def test_a_broken_annotation_of_an_autoscaler_is_told_by_name(api):
+async def test_the_annotations_of_a_v1_autoscaler_have_upstreams_form_and_a_broken_one_is_ignored(api):
     spec = {'scaleTargetRef': {'kind': 'Deployment', 'name': 'd'}, 'maxReplicas': 3}
-    notes = {'autoscaling.alpha.kubernetes.io/metrics': '{'}
-    reply = await api.post(V1, {'metadata': {'name': 'b', 'annotations': notes}, 'spec': spec})
-    assert reply.status == 400
-    assert 'autoscaling.alpha.kubernetes.io/metrics' in reply.json['message']
+    prefix = 'autoscaling.alpha.kubernetes.io/'
+    pods = '[{"type":"Pods","pods":{"metricName":"m","targetAverageValue":"2"}}]'
+    notes = {f'{prefix}metrics': pods, f'{prefix}behavior': '{"ScaleUp": 1}', f'{prefix}conditions': '{'}
+    made = await api.post(V1, {'metadata': {'name': 'b', 'annotations': notes}, 'spec': spec})
+    assert made.json['metadata']['annotations'] == {f'{prefix}metrics': pods}
+    stored = await api.patch(f'{V2}/b', {'spec': {'behavior': {'scaleDown': {'selectPolicy': 'Min'}}}})
+    target = {'type': 'AverageValue', 'averageValue': '2'}
+    assert stored.json['spec']['metrics'] == [{'type': 'Pods', 'pods': {'metric': {'name': 'm'}, 'target': target}}]
+    seen = (await api.get(f'{V1}/b')).json
+    assert '"SelectPolicy":"Min","Policies":[{"Type":"Percent",' in seen['metadata']['annotations'][f'{prefix}behavior']
+    await api.put(f'{V1}/b', seen)
+    assert (await api.get(f'{V2}/b')).json['spec'] == stored.json['spec']
+
+
+async def test_an_empty_list_of_scaling_policies_gets_no_default(api):
+    spec = {'scaleTargetRef': {'kind': 'K', 'name': 'd'}, 'maxReplicas': 3, 'behavior': {'scaleUp': {'policies': []}}}
+    refused = await api.post(V2, {'metadata': {'name': 'b'}, 'spec': spec})
+    assert (refused.status, 'must specify at least one Policy' in refused.text) == (422, True)
 
 
 async def test_a_table_that_declares_its_own_name_column_shows_it_once(api):
