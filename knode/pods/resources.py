@@ -45,6 +45,13 @@ def limit(c: Obj, name: str) -> int:
     return amount(name, value) if value is not None else 0
 
 
+def memory_limit(spec: Obj) -> int:
+    """Of a pod; 0 unless each of its containers has one."""
+    if not all(limit(c, 'memory') for c in (*spec['containers'], *(spec.get('initContainers') or ()))):
+        return 0
+    return pod_total(spec, 'limits', in_integers, lambda c: {'memory': limit(c, 'memory')})['memory']
+
+
 def qos_class(spec: Obj) -> str:
     """Guaranteed: every container limits cpu and memory and asks for no less; BestEffort: none asks for anything.
 

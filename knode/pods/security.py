@@ -30,6 +30,8 @@ DEFAULT = frozenset({
     'CHOWN', 'DAC_OVERRIDE', 'FSETID', 'FOWNER', 'MKNOD', 'NET_RAW', 'SETGID', 'SETUID', 'SETFCAP', 'SETPCAP',
     'NET_BIND_SERVICE', 'SYS_CHROOT', 'KILL', 'AUDIT_WRITE',
 })  # fmt: skip
+_DISPENSABLE = DEFAULT | {'SYS_PTRACE'}
+"""A container that asks for nothing also runs without the default ones, and `kubectl debug` without SYS_PTRACE."""
 _KNOWN = frozenset({*NAMES, 'ALL'})
 
 
@@ -48,7 +50,7 @@ def bounding(security: Obj, can: Capabilities) -> tuple[int, ...] | None:
     if not can.change_user:
         if security.get('privileged'):
             raise RunError('privileged: this node agent has no privilege to give')
-        if lacking := ', '.join(sorted(add - {'SYS_PTRACE'})):  # `kubectl debug` asks for it, and works without
+        if lacking := ', '.join(sorted(add - _DISPENSABLE)):
             raise RunError(f'capabilities {lacking} cannot be added: this node agent is not privileged')
         return None  # an unprivileged process has none that could be dropped
     if security.get('privileged'):

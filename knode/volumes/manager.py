@@ -21,6 +21,7 @@ from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj
 from knode.errors import ClaimError, NodeError, ShimError, VolumeError, os_text
 from knode.pods.host import Host
+from knode.pods.model import containers_of
 from knode.pods.state import PodState
 from knode.volumes import held
 from knode.volumes.tokens import Tokens
@@ -55,17 +56,18 @@ class Volumes:
 
     async def set_up(self, pod: Obj) -> None:
         """Idempotent. Raises VolumeError with the FailedMount event's text."""
+        mounted, devices = (_used(pod, field) for field in ('volumeMounts', 'volumeDevices'))
         async with self._writing:
             for volume in pod['spec'].get('volumes') or ():
+                name = volume['name']
                 try:
                     await self._set_up(pod, volume)
-                except ClaimError as e:
-                    name = volume['name']
-                    which = f'unmounted volumes=[{name}], unattached volumes=[], failed to process volumes=[{name}]'
-                    raise VolumeError(f'Unable to attach or mount volumes: {which}: {e}') from e
+                    if name in devices and not self._state.driver.capabilities.simulated:
+                        raise ClaimError(f'volume {name} has volumeMode Filesystem, but is specified in volumeDevices')
                 except (NodeError, ClientError, OSError) as e:
-                    why = os_text(e) if isinstance(e, OSError) else str(e)
-                    raise VolumeError(f'MountVolume.SetUp failed for volume "{volume["name"]}" : {why}') from e
+                    if name in mounted or name in devices:
+                        raise VolumeError(_failure(name, e)) from e
+                    log.info('unused volume not set up', volume=name, err=str(e))  # a kubelet does not even try
             self._made = True
             self._follow()
 
@@ -174,3 +176,14 @@ class Volumes:
             if path.is_symlink():
                 path.unlink()
         self._host.memory.remove(self._paths.uid)
+
+
+def _used(pod: Obj, field: str) -> set[str]:
+    return {entry['name'] for c, _ in containers_of(pod['spec']) for entry in c.get(field) or ()}
+
+
+def _failure(name: str, error: Exception) -> str:
+    if isinstance(error, ClaimError):
+        which = f'unmounted volumes=[{name}], unattached volumes=[], failed to process volumes=[{name}]'
+        return f'Unable to attach or mount volumes: {which}: {error}'
+    return f'MountVolume.SetUp failed for volume "{name}" : {os_text(error) if isinstance(error, OSError) else error}'

@@ -13,6 +13,10 @@ from kctl.testing.rig import VirtualNode
 from knode.pods.model import Verdict
 
 CRITICAL = {'priority': 2_000_000_000, 'priorityClassName': 'system-cluster-critical'}
+CLAIMING = {
+    'containers': [{'name': 'c', 'image': 'busybox', 'volumeMounts': [{'name': 'v', 'mountPath': '/v'}]}],
+    'volumes': [{'name': 'v', 'persistentVolumeClaim': {'claimName': 'mine'}}],
+}
 
 
 @pytest.fixture
@@ -190,7 +194,7 @@ def test_a_claim_is_the_directory_behind_its_volume(node, tmp_path):
     }  # fmt: skip
 
     async def script():
-        node.create('p', volumes=[{'name': 'v', 'persistentVolumeClaim': {'claimName': 'mine'}}])
+        node.create('p', **CLAIMING)
         node.create('own', volumes=[{'name': 'scratch', 'ephemeral': {'volumeClaimTemplate': {}}}])
         await asyncio.sleep(5)
         roots = {s.key: s.paths.volumes for s in node.workers.states()}
@@ -225,7 +229,7 @@ def test_a_claim_that_cannot_be_used_says_why(node, *, objects, words):
     node.objects = {keys[k]: o for k, o in objects.items()}
 
     async def script():
-        node.create('p', volumes=[{'name': 'v', 'persistentVolumeClaim': {'claimName': 'mine'}}])
+        node.create('p', **CLAIMING)
         await asyncio.sleep(1)
 
     node.run(script)

@@ -45,8 +45,9 @@ def test_an_agent_without_privilege_refuses_to_pretend(wishes, words):
         security.bounding(wishes, USER)
 
 
-def test_the_default_profile_of_kubectl_debug_runs_without_privilege():
-    assert security.bounding({'capabilities': {'add': ['SYS_PTRACE']}}, USER) is None
+@pytest.mark.parametrize('name', ['SYS_PTRACE', 'NET_BIND_SERVICE'])
+def test_what_kubectl_debug_adds_and_what_containers_have_by_default_needs_no_privilege(name):
+    assert security.bounding({'capabilities': {'drop': ['ALL'], 'add': [name]}}, USER) is None
 
 
 def test_an_agent_without_privilege_has_nothing_to_drop():

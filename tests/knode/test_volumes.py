@@ -27,6 +27,7 @@ from knode.volumes import payload
 from knode.volumes.manager import Volumes
 from knode.volumes.memory import LINK, Memory, discard
 from knode.volumes.payload import File
+from knode.volumes.types.empty_dir import in_memory
 from knode.volumes.types.table import TYPES
 
 
@@ -107,11 +108,48 @@ def volumes(env, tmp_path, make_state):
     return made
 
 
+def mounted(pod):
+    mounts = [{'name': v['name'], 'mountPath': f'/{v["name"]}'} for v in pod['spec']['volumes']]
+    pod['spec']['containers'][0]['volumeMounts'] = mounts
+    return pod
+
+
 @pytest.mark.parametrize(('medium', 'mode'), [('', 0o2777), ('Memory', 0o3777)])
 async def test_an_empty_directory_is_sticky_if_it_is_in_memory(volumes, make_pod, medium, mode):
     listed = [{'name': 'v', 'emptyDir': {'medium': medium}}]
     await volumes.set_up(make_pod(volumes=listed, securityContext={'fsGroup': os.getegid()}))
     assert volumes.path('v').stat().st_mode & 0o7777 == mode
+
+
+@pytest.mark.parametrize(
+    ('source', 'words'),
+    [
+        ({'nfs': {'server': 'x', 'path': '/'}}, 'volume type nfs is not supported'),
+        ({'configMap': {'name': 'missing'}}, 'not found'),
+        ({'emptyDir': {'medium': 'memory'}}, 'unknown storage medium "memory"'),
+    ],
+)
+async def test_a_broken_volume_holds_up_a_pod_only_if_a_container_uses_it(volumes, make_pod, source, words):
+    pod = make_pod(volumes=[{'name': 'v', **source}])
+    await volumes.set_up(pod)
+    with pytest.raises(VolumeError, match=words):
+        await volumes.set_up(mounted(pod))
+
+
+async def test_a_file_system_is_not_given_as_a_device(volumes, make_pod):
+    container = {'name': 'c', 'image': 'x', 'volumeDevices': [{'name': 'v', 'devicePath': '/dev/v'}]}
+    with pytest.raises(VolumeError, match='volumeDevices'):
+        await volumes.set_up(make_pod(containers=[container], volumes=[{'name': 'v', 'emptyDir': {}}]))
+
+
+@pytest.mark.parametrize(
+    ('limits', 'size', 'expected'),
+    [(['1Mi', '2Mi'], '0', 3), (['1Mi', '2Mi'], '2Mi', 2), (['1Mi', '2Mi'], '4Mi', 3), (['1Mi', '0'], '0', 0)],
+)
+def test_a_volume_in_memory_is_no_larger_than_the_limit_of_its_pod(make_pod, make_state, *, limits, size, expected):
+    containers = [{'name': f'c{n}', 'resources': {'limits': {'memory': most}}} for n, most in enumerate(limits)]
+    pod = make_pod(containers=containers, volumes=[{'name': 'v', 'emptyDir': {'medium': 'Memory', 'sizeLimit': size}}])
+    assert [*in_memory(make_state(pod, can=Capabilities(isolates_fs=True))).values()] == [expected << 20]
 
 
 async def test_a_missing_object_keeps_the_old_files_and_holds_up_no_other_volume(volumes, make_pod):
@@ -208,7 +246,7 @@ async def test_the_volume_type_of_the_manual_works(volumes, make_pod, monkeypatc
     await volumes.set_up(make_pod(volumes=[{'name': 'v', 'flexVolume': source}]))
     assert content(volumes.path('v')) == {'greeting': 'hello'}
     with pytest.raises(VolumeError, match='unknown driver other'):
-        await volumes.set_up(make_pod(volumes=[{'name': 'w', 'flexVolume': {'driver': 'other'}}]))
+        await volumes.set_up(mounted(make_pod(volumes=[{'name': 'w', 'flexVolume': {'driver': 'other'}}])))
 
 
 async def test_what_cannot_change_is_not_followed_nor_what_nobody_reads_any_more(volumes, make_pod):
@@ -239,7 +277,7 @@ async def test_a_volume_that_cannot_be_made_is_named(volumes, make_pod):
     with pytest.raises(
         VolumeError, match=r'MountVolume\.SetUp failed for volume "v" : unsupported fieldPath: spec\.none'
     ):
-        await volumes.set_up(pod)
+        await volumes.set_up(mounted(pod))
 
 
 @pytest.mark.needs('root')
@@ -409,6 +447,6 @@ async def test_a_pod_cannot_multiply_one_key_beyond_the_limit(volumes, make_pod,
     source = {'name': 'big', 'items': [{'key': 'k', 'path': str(n)} for n in range(6)]}
     pod = make_pod(volumes=[{'name': name, 'configMap': source} for name in 'ab'])
     with pytest.raises(VolumeError, match=r'volume "b" : .* exceed 1 MiB'):
-        await volumes.set_up(pod)
+        await volumes.set_up(mounted(pod))
     assert not volumes.path('b').exists()
     assert await volumes.refresh(make_pod(volumes=pod['spec']['volumes'][:1]))
