@@ -86,6 +86,9 @@ class ApiConfig(Config):
     encryption_key_file: Path | None = Field(
         None, description='Keys that encrypt Secrets at rest; default: no encryption.'
     )
+    keep_stored_templates: bool = Field(
+        False, description='Serve the pod templates that 0.2.0 stored unchanged; needed while its API servers run.'
+    )
     audit_policy_file: Path | None = Field(None, description='Audit policy (YAML).')
     audit_log_path: Path | None = Field(None, description='File for audit events, one JSON object per line.')
     audit_log_maxsize: int = Field(100, ge=1, description='MiB after which the audit log is renamed to <name>.1.')

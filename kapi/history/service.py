@@ -14,6 +14,7 @@ from kapi.history.archive import FAILURES, Archive
 from kapi.history.notes import REQUEST, Notes
 from kapi.history.recorder import Recorder
 from kapi.history.records import REMARK, SECOND, Gap, Record, Type
+from kapi.storage.base import Storage
 from kapi.storage.cache import Cache
 from kapi.storage.encryption import PREFIXES as SEALED
 from kapi.storage.encryption import EncryptedStorage, Sealed, temporary_sealer
@@ -32,13 +33,12 @@ FLUSH_WAIT_S = 10.0
 
 
 class History:
-    def __init__(self, config: ApiConfig, env: Env, cache: Cache) -> None:
+    def __init__(self, config: ApiConfig, env: Env, cache: Cache, storage: Storage) -> None:
         self._cache = cache
         self.enabled = config.history_retention_s > 0
         mib = config.history_max_mib if config.history_dir else min(config.history_max_mib, MEMORY_MIB_MAX)
         retention = config.history_retention_s * SECOND
         self.archive = Archive(env, config.history_dir, bytes_max=mib * 2**20, retention=retention)
-        storage = cache.storage
         self._sealer = storage if isinstance(storage, EncryptedStorage) else temporary_sealer()
         notes = Notes(storage, '' if config.storage.startswith('memory:') else env.new_uid())
         self.recorder = Recorder(cache, env.clock, self.archive, notes, self._sealer.seal)

@@ -41,6 +41,7 @@ from kapi.loops.legacytokens import note_use
 from kapi.loops.repair import AddressRepair
 from kapi.registry.addresses import ServiceAddresses
 from kapi.registry.catalog import Catalog
+from kapi.registry.earlier import EarlierObjects
 from kapi.registry.own import OwnWrites
 from kapi.registry.store import Registry
 from kapi.server.connection import Answer
@@ -69,8 +70,9 @@ class ApiServer(Services):
         self.config = config
         self.env = env
         self.metrics = Metrics()
-        self.cache = Cache(storage, env, config.watch_history_mib << 20)
-        self.history = History(config, env, self.cache)
+        current = EarlierObjects(storage, (*kinds.KINDS, *kinds.GOVERNING), keep_templates=config.keep_stored_templates)
+        self.cache = Cache(current, env, config.watch_history_mib << 20)
+        self.history = History(config, env, self.cache, storage)
         self.catalog = Catalog((*kinds.KINDS, *kinds.GOVERNING, *kinds.VIRTUAL))
         self.schemas = Schemas()
         self.rbac = Rbac(self.cache)

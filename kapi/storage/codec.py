@@ -1,8 +1,9 @@
 """Objects as bytes, encoded once: the store's value plus one splice is what every reader and watcher gets.
 
 The store cannot know an object's resourceVersion before it is written, so the stored JSON has none. `encode` puts
-`apiVersion`, `kind` and `metadata` first; `stamp` then inserts the version right after `"metadata":{`, whose first
-occurrence is the object's own because the two values before it are names checked elsewhere.
+`kind`, `apiVersion` and `metadata` first; `stamp` then inserts the version right after `"metadata":{`, whose first
+occurrence is the object's own because the two values before it are names checked elsewhere. By that order,
+`kapi.registry.earlier` tells a value of this release from an earlier one.
 """
 
 from __future__ import annotations
@@ -23,7 +24,7 @@ def encode(obj: Obj) -> bytes:
     metadata.pop('selfLink', None)
     if None in metadata.values():
         metadata = {k: v for k, v in metadata.items() if v is not None}
-    ordered = {'apiVersion': obj['apiVersion'], 'kind': obj['kind'], 'metadata': None, **obj}
+    ordered = {'kind': obj['kind'], 'apiVersion': obj['apiVersion'], 'metadata': None, **obj}
     ordered['metadata'] = metadata
     return orjson.dumps(ordered)
 

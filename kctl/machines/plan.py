@@ -130,6 +130,9 @@ class ServerPlan(_MachinePlan):
         members, query = ','.join(map(join, self.members().values())), super().store_url().partition('?')[2]
         return f'kstore://{members}?{query}&discover=true&cluster={self._roster.cluster}'
 
+    def _api_flags(self, n: int) -> dict[str, str]:
+        return super()._api_flags(n) | {'keep-stored-templates': ''}
+
     def _manager_flags(self, n: int) -> dict[str, str]:
         return super()._manager_flags(n) | {'identity': self._layout.machine}
 

@@ -6,6 +6,8 @@ from pathlib import Path
 
 import pytest
 
+from kapi.schemas import schema_for
+from kcore.meta.gvk import PODS
 from knode.pods.checkpoint import Checkpoint
 from knode.pods.model import View
 from knode.pods.plan import decide
@@ -26,7 +28,10 @@ def records():
     return [Record.from_json(r) for r in latest((FILES / 'shim.json').read_bytes())['containers']]
 
 
-def test_nothing_of_it_is_started_or_stopped(checkpoint, records):
+@pytest.mark.parametrize('normalised', [False, True])
+def test_nothing_of_it_is_started_or_stopped(checkpoint, records, normalised):
+    if normalised:  # as the API server now serves it
+        assert schema_for(PODS).sift(checkpoint.pod)
     handle = checkpoint.handle
     by_name = {name: [r for r in records if r.name == name] for name in ('web', 'crash')}
     now = max(r.started_ns for r in records) / 1e9 + 1

@@ -10,7 +10,7 @@ import hashlib
 import json
 from collections.abc import Iterable, Sequence
 
-from kcore.meta.objects import Obj, annotations_of, spec_of
+from kcore.meta.objects import Obj, annotations_of, labels_of, spec_of, status_of
 
 HASH_LABEL = 'pod-template-hash'
 REVISION = 'deployment.kubernetes.io/revision'
@@ -34,6 +34,23 @@ def template_hash(template: Obj, collisions: int) -> str:
 def same_template(rs: Obj, template: Obj) -> bool:
     """Equal but for the hash label."""
     return _unhashed(spec_of(rs).get('template') or {}) == _unhashed(template)
+
+
+def is_current(rs: Obj, deployment: Obj) -> bool:
+    """Whether the set has the Deployment's template.
+
+    A template that 0.2.0 stored may be served as it is, while a set made from it is normalised. Then the hash decides.
+    """
+    template, collisions = deployment['spec']['template'], int(status_of(deployment).get('collisionCount') or 0)
+    return same_template(rs, template) or (
+        _is_normal(spec_of(rs).get('template') or {})
+        and not _is_normal(template)
+        and labels_of(rs).get(HASH_LABEL) == template_hash(template, collisions)
+    )
+
+
+def _is_normal(template: Obj) -> bool:
+    return 'creationTimestamp' in (template.get('metadata') or ())
 
 
 def _unhashed(template: Obj) -> Obj:

@@ -59,8 +59,7 @@ class View:
     @property
     def new(self) -> Obj | None:
         """The set with the present template; the oldest, should there be several."""
-        template = self.deployment['spec']['template']
-        return next((rs for rs in history.by_age(self.sets) if history.same_template(rs, template)), None)
+        return next((rs for rs in history.by_age(self.sets) if history.is_current(rs, self.deployment)), None)
 
     @property
     def old(self) -> list[Obj]:

@@ -86,7 +86,7 @@ async def _create(c: Ctx, d: Obj, rs: Obj) -> bool:
         held = await c.client.get(REPLICASETS, name_of(rs), namespace_of(rs))
         ref = controller_of(held)
         ours = ref is not None and ref.get('uid') == d['metadata']['uid']
-        if ours and history.same_template(held, d['spec']['template']):
+        if ours and history.is_current(held, d):
             return True  # our own earlier write, which the cache does not show yet
         collisions = int(status_of(d).get('collisionCount') or 0) + 1
         await c.patch_status(DEPLOYMENTS, d, {**status_of(d), 'collisionCount': collisions})

@@ -1,0 +1,160 @@
+"""Objects that release 0.2.0 or an earlier one stored. They hold the client's JSON, and are read in the normal form.
+
+Such a value begins with `apiVersion`; `kapi.storage.codec` now writes `kind` first. The next write stores the normal
+form, except that a workload's pod template keeps its stored bytes until it really changes.
+
+That exception is for an upgrade of several machines, where API servers of both releases answer the same controller.
+It would start a rollout if it saw a Deployment in one form and its ReplicaSet in the other. So with `keep_templates`,
+readers also get such a template as it is stored; only a write sees its normal form.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import AsyncGenerator, AsyncIterator, Iterable
+from contextlib import aclosing
+from dataclasses import replace
+from typing import Any, cast
+
+import orjson
+
+from kapi.registry.kind import Kind
+from kapi.schemas.builtin import find
+from kapi.schemas.normal import INT_RANGES
+from kapi.storage.base import Batch, Change, Check, Event, Page, Storage, Versioned
+from kapi.storage.codec import encode
+from kcore.meta.objects import Obj, get_path
+from kcore.meta.schema import Node
+from kcore.meta.times import format_micro, parse_time
+
+_EARLIER = re.compile(rb'\{"apiVersion":"([^"]+)","kind":"(\w+)"')
+_WORKLOADS = frozenset({b'ControllerRevision', b'DaemonSet', b'Deployment', b'ReplicaSet', b'StatefulSet'})
+
+
+class EarlierObjects:
+    """A `Storage` above which every built-in object has the normal form and today's defaults."""
+
+    def __init__(self, inner: Storage, kinds: Iterable[Kind], *, keep_templates: bool = False) -> None:
+        self._inner = inner
+        self._keep_templates = keep_templates
+        self._kinds = {(k.resource.api_version.encode(), k.resource.kind.encode()): k for k in kinds}
+        self._workloads: set[str] = set()
+        """Keys whose stored template may have the earlier form."""
+
+    async def start(self) -> None:
+        await self._inner.start()
+
+    async def close(self) -> None:
+        await self._inner.close()
+
+    async def current_revision(self) -> int:
+        return await self._inner.current_revision()
+
+    def nudge(self) -> None:
+        self._inner.nudge()
+
+    async def get(self, key: str) -> Versioned:
+        return self._seen(await self._inner.get(key))
+
+    async def list(self, prefix: str, *, rv: int = 0, limit: int = 0, after: str = '') -> Page:
+        page = await self._inner.list(prefix, rv=rv, limit=limit, after=after)
+        return replace(page, items=[self._seen(item) for item in page.items])
+
+    async def create(self, key: str, value: bytes, *, ttl_s: int = 0) -> Versioned:
+        return await self._inner.create(key, value, ttl_s=ttl_s)
+
+    async def update(self, key: str, change: Change, *, ttl_s: int = 0, origin: Versioned | None = None) -> Versioned:
+        async def stored(current: Versioned) -> bytes:
+            normal = self._normal(key, current.value, keep_template=False)
+            if normal is current.value:
+                return await change(current)
+            value = await change(replace(current, value=normal))
+            if value == normal:
+                return current.value
+            return _keeping_template(value, normal, current.value) if key in self._workloads else value
+
+        origin = None if key in self._workloads else origin  # it lacks the stored bytes
+        return self._seen(await self._inner.update(key, stored, ttl_s=ttl_s, origin=origin))
+
+    async def delete(self, key: str, *, check: Check | None = None, origin: Versioned | None = None) -> Versioned:
+        seen_check = check and (lambda current: check(self._seen(current)))
+        return self._seen(await self._inner.delete(key, check=seen_check, origin=origin))
+
+    async def watch(self, prefix: str, *, from_rv: int) -> AsyncIterator[Batch]:
+        async with aclosing(cast('AsyncGenerator[Batch, None]', self._inner.watch(prefix, from_rv=from_rv))) as batches:
+            async for batch in batches:
+                yield Batch(batch.rv, [self._seen_event(event) for event in batch.events])
+
+    def _seen_event(self, event: Event) -> Event:
+        prev = event.prev and self._normal(event.key, event.prev, self._keep_templates)
+        self._workloads.discard(event.key)
+        value = self._normal(event.key, event.value, self._keep_templates)
+        return event if value is event.value and prev is event.prev else replace(event, value=value, prev=prev)
+
+    def _seen(self, found: Versioned) -> Versioned:
+        value = self._normal(found.key, found.value, self._keep_templates)
+        return found if value is found.value else replace(found, value=value)
+
+    def _normal(self, key: str, value: bytes, keep_template: bool) -> bytes:
+        named = _EARLIER.match(value)
+        if named is None or (named[1], named[2]) not in self._kinds:
+            return value
+        if named[2] in _WORKLOADS:
+            self._workloads.add(key)
+        obj = orjson.loads(value)
+        _normalise(self._kinds[named[1], named[2]], obj)
+        if named[2] == b'ControllerRevision':
+            if not self._keep_templates:
+                self._normal_revision(obj)
+        elif keep_template and named[2] in _WORKLOADS:
+            obj['spec']['template'] = orjson.loads(value)['spec']['template']
+        return encode(obj)
+
+    def _normal_revision(self, revision: Obj) -> None:
+        """Our earlier controllers, and no others, wrote `$patch` as the last key of the template."""
+        template = get_path(revision, 'data.spec.template')
+        if isinstance(template, dict) and list(template)[-1:] == ['$patch']:
+            directive = template.pop('$patch')
+            _normalise(self._kinds[b'v1', b'PodTemplate'], {'metadata': {}, 'template': template})
+            template['$patch'] = directive
+            revision['data'] = orjson.loads(orjson.dumps(revision['data'], option=orjson.OPT_SORT_KEYS))
+
+
+def _normalise(kind: Kind, obj: Obj) -> None:
+    schema = find(kind.resource.group, kind.resource.version, kind.resource.kind)
+    if schema is None:
+        return
+    if not schema.sift(obj):
+        schema.prune(obj)
+        if not schema.sift(_mended(schema.root, obj)):
+            return
+    kind.strategy.default(obj)
+    schema.sift(obj)
+
+
+def _mended(node: Node | None, value: Any) -> Any:
+    """With the nearest valid value in place of one that only the earlier releases accepted."""
+    if node is None or value is None:
+        return value
+    if isinstance(value, dict):
+        value.update({key: _mended(node.child(key), item) for key, item in value.items()})
+    elif isinstance(value, list):
+        value[:] = [_mended(node.items, item) for item in value]
+    elif node.type in {'time', 'micro-time'}:
+        return format_micro(parse_time(value))
+    elif node.type == 'int-or-string' and isinstance(value, int):
+        low, high = INT_RANGES['int32']
+        return max(low, min(value, high))
+    return value
+
+
+def _keeping_template(value: bytes, normal: bytes, stored: bytes) -> bytes:
+    """`value` in the earlier form and with the template of `stored`, unless it has another than `normal`."""
+    new, old = orjson.loads(value), orjson.loads(stored)
+    if new['kind'] == 'ControllerRevision':  # its data cannot change
+        new['data'] = old.get('data')
+    elif new['spec']['template'] in (orjson.loads(normal)['spec']['template'], old['spec']['template']):
+        new['spec']['template'] = old['spec']['template']
+    else:
+        return value
+    return orjson.dumps({'apiVersion': new['apiVersion']} | new)

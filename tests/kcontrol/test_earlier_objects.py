@@ -1,0 +1,89 @@
+"""Objects that release 7e61afc stored, from manifests full of explicit zeros: nothing rolls out and no pod restarts."""
+
+from __future__ import annotations
+
+import gzip
+from pathlib import Path
+
+import orjson
+import pytest
+import yaml
+
+from kcore.meta.gvk import DEPLOYMENTS
+from kctl.testing import Cluster
+
+FILES = Path(__file__).parent.parent / 'golden' / 'objects-7e61afc'
+STORED = orjson.loads(gzip.decompress((FILES / 'stored.json.gz').read_bytes()))
+MANIFESTS = [m for m in yaml.safe_load((FILES / 'manifests.yaml').read_text()) if m['kind'] != 'Lease']
+KINDS = ('Pod', 'Deployment', 'ReplicaSet', 'StatefulSet', 'DaemonSet', 'ControllerRevision', 'Job')
+WORKLOADS = ('deployment/web', 'statefulset/db', 'daemonset/agent')
+
+
+async def upgrade(cluster: Cluster) -> None:
+    cluster.manager.crash()
+    cache = cluster._parts.api.server.cache
+    for key, value in STORED.items():
+        if cache.peek(key) is None:
+            await cache.create(key, value.encode())
+    cluster.manager.restart()
+    await cluster.clock.advance('1m')
+
+
+def running(objects) -> dict[str, tuple]:
+    """What a rollout or a restart would change."""
+    return {
+        f'{obj["kind"]}/{obj["metadata"]["name"]}': (
+            obj['metadata']['uid'],
+            obj['metadata'].get('generation'),
+            [status['restartCount'] for status in obj.get('status', {}).get('containerStatuses', ())],
+        )
+        for obj in objects
+        if obj['kind'] in KINDS
+    }
+
+
+async def now_running(cluster: Cluster) -> dict[str, tuple]:
+    return running([obj for kind in KINDS for obj in await cluster.list(kind)])
+
+
+@pytest.mark.kubeling
+@pytest.mark.parametrize('keep', [False, True], ids=['one machine', 'several machines'])
+async def test_an_upgrade_and_unchanged_writes_change_nothing_that_runs(keep):
+    async with Cluster(nodes=1, settings={'api': {'keep_stored_templates': keep}}) as cluster:
+        await upgrade(cluster)
+        before = await now_running(cluster)
+        stored = running(map(orjson.loads, STORED.values()))
+        # This simulated node never ran the stored pods, so it has started their containers once.
+        assert {name: facts[:2] for name, facts in before.items()} == {name: f[:2] for name, f in stored.items()}
+        assert 'hostNetwork' not in (await cluster.get('pod/alone'))['spec']
+        assert (await cluster.get('lease/coarse'))['spec'] == {'renewTime': '2026-01-01T00:00:00.000000Z'}
+        for target in WORKLOADS:
+            assert ('hostNetwork' in (await cluster.get(target))['spec']['template']['spec']) is keep
+
+        await cluster.apply(*MANIFESTS)
+        for target in (*WORKLOADS, 'pod/alone', 'job/once', 'lease/coarse'):
+            await cluster.patch(target, {'metadata': {'labels': {'seen': 'yes'}}})
+        await cluster.client.update(DEPLOYMENTS, await cluster.get('deployment/web'))
+        await cluster.clock.advance('1m')
+        assert await now_running(cluster) == before
+
+        for owned in await cluster.list('replicasets'):
+            await cluster.delete(f'replicaset/{owned["metadata"]["name"]}')
+        await cluster.clock.advance('1m')
+        assert len(await cluster.list('replicasets')) == 1
+
+        for target in WORKLOADS:  # the zero of a pointer is a real change
+            await cluster.patch(target, {'spec': {'template': {'spec': {'automountServiceAccountToken': None}}}})
+        await cluster.clock.advance('2m')
+        pods = await cluster.list('pods', selector='app')
+        assert ['automountServiceAccountToken' in pod['spec'] for pod in pods] == [False] * 3
+
+
+@pytest.mark.kubeling
+async def test_an_earlier_api_server_still_finds_the_template_that_it_stored():
+    async with Cluster(nodes=1) as cluster:
+        await upgrade(cluster)
+        await cluster.patch('deployment/web', {'spec': {'replicas': 2}})
+        key = '/registry/apps/deployments/default/web'
+        stored = await cluster._parts.api.server.cache.storage._inner.get(key)
+        assert orjson.loads(stored.value)['spec']['template'] == orjson.loads(STORED[key])['spec']['template']
