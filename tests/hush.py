@@ -27,7 +27,7 @@ HOMES = re.compile(
 """Files, by their path below the run's directory, that rightly hold secrets."""
 TOKEN = rb'eyJ[A-Za-z0-9_-]{20,}\.eyJ[A-Za-z0-9_-]{20,}\.[A-Za-z0-9_-]{40,}'
 PRIVATE = rb'-----BEGIN (?:[A-Z]+ )?PRIVATE KEY-----\n[A-Za-z0-9+/]{40}'
-STORED = rb'"kind":"Secret","metadata":\{'
+STORED = rb'"kind":"Secret",(?:"apiVersion":"v1",)?"metadata":\{'
 """A whole Secret, as the store or an audit log would hold it."""
 
 

@@ -8,13 +8,15 @@ from pathlib import Path
 
 import pytest
 
+from kapi.storage.codec import encode
 from tests.hush import MARK, hushed, leaks
 
 TESTS = Path(__file__).parent
 MAKES = re.compile(r"'stringData'|make\(SECRETS|stringData=|'secret', 'generic'")
 JWT = 'eyJhbGciOiJFUzI1NiIsImtpZCI6IjEifQ.eyJpc3MiOiJodHRwczovL2t1YmVybmV0ZXMuZGVmYXVsdCJ9.' + 'x' * 60
 PEM = '-----BEGIN PRIVATE KEY-----\n' + 'M' * 64
-SHOWN = [MARK, f'x{MARK}', MARK.encode().hex(), JWT, PEM, '{"kind":"Secret","metadata":{}}']
+STORED = encode({'apiVersion': 'v1', 'kind': 'Secret', 'metadata': {'name': 's'}}).decode()
+SHOWN = [MARK, f'x{MARK}', MARK.encode().hex(), JWT, PEM, '{"kind":"Secret","metadata":{}}', STORED]
 SHOWN += [base64.b64encode(b' ' * n + hushed('more').encode()).decode() for n in range(4)]
 
 
