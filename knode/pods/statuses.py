@@ -231,12 +231,14 @@ def _has_status(pod: Obj, status: Mapping[str, Any]) -> bool:
 
 
 def _holds(found: Any, wanted: Any) -> bool:
+    if found is None:
+        return not wanted  # the API leaves out what is empty
     if isinstance(wanted, Mapping):
         return isinstance(found, Mapping) and all(_holds(found.get(k), v) for k, v in wanted.items())
     if not isinstance(wanted, list):
         return bool(found == wanted)
     if not isinstance(found, list):
-        return not wanted and found is None
+        return False
     if wanted and isinstance(wanted[0], Mapping) and 'type' in wanted[0]:  # conditions
         by_type = {c['type']: c for c in found}
         return all(_holds(by_type.get(c['type']), c) for c in wanted)

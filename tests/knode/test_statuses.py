@@ -94,6 +94,14 @@ async def test_a_status_that_somebody_else_has_changed_is_put_right(found, again
     assert await written(found) == ([STATUS] if again else [])
 
 
+async def test_an_empty_field_that_the_api_leaves_out_is_no_change():
+    statuses = Statuses(Api(), Env.real(seed=1))  # type: ignore[arg-type]
+    waiting = {'name': 'c', 'ready': False}
+    sent = {'containerStatuses': [{**waiting, 'containerID': '', 'volumeMounts': []}]}
+    statuses.resume(pod(1, containerStatuses=[waiting]), sent)
+    assert not statuses._pending
+
+
 async def test_a_condition_that_holds_no_more_is_taken_away_once_it_is_seen():
     pending = {'type': 'PodResizePending', 'status': 'True'}
     [patch] = await written(pod(10, **shown(conditions=[READY, pending])))
