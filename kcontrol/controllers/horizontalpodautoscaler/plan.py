@@ -14,6 +14,8 @@ from kcontrol.controllers.horizontalpodautoscaler.replicas import Proposal
 from kcore.meta.objects import Obj, set_condition, status_of
 from kcore.meta.times import format_time
 
+NO_SELECTOR, AMBIGUOUS = 'SelectorRequired', 'AmbiguousSelector'
+
 
 @dataclass(frozen=True, slots=True)
 class Answer:
@@ -65,6 +67,13 @@ def plan(hpa: Obj, current: int, answers: Sequence[Answer], past: Past, now: dat
     bad = [a for a in answers if a.proposal is None]
     best = max(good, key=lambda a: a.proposal.replicas if a.proposal else 0, default=None)
     asked = best.proposal.replicas if best is not None and best.proposal is not None else 0
+    shown = int(status_of(hpa).get('desiredReplicas') or 0)
+    if bad and (fault := bad[0]).reason in (NO_SELECTOR, AMBIGUOUS):
+        missing = ('False', 'InvalidSelector', "the HPA target's scale is missing a selector")
+        _say(
+            holder, 'ScalingActive', missing if fault.reason == NO_SELECTOR else ('False', AMBIGUOUS, fault.error), now
+        )
+        return _result(hpa, holder, current, shown, (), rescale=False, error=fault.error)
     if not good or (bad and asked < current):
         first = bad[0] if bad else Answer('', None, None, 'no metrics', 'InvalidMetricSourceType')
         _say(
@@ -76,7 +85,6 @@ def plan(hpa: Obj, current: int, answers: Sequence[Answer], past: Past, now: dat
         text = (
             f'invalid metrics ({len(bad)} invalid out of {len(answers)}), first error is: {first.context}{first.error}'
         )
-        shown = int(status_of(hpa).get('desiredReplicas') or 0)
         return _result(hpa, holder, current, shown, answers, rescale=False, error=text)
     assert best is not None
     found = f'the HPA was able to successfully calculate a replica count from {best.name}'
@@ -108,10 +116,8 @@ def _result(
     status: Obj = {
         'currentReplicas': current, 'desiredReplicas': desired, 'conditions': holder['status']['conditions'],
     }  # fmt: skip
-    if metrics and any(a.current for a in answers):
+    if metrics:
         status['currentMetrics'] = metrics
-    elif old.get('currentMetrics'):
-        status['currentMetrics'] = old['currentMetrics']
     if old.get('lastScaleTime'):
         status['lastScaleTime'] = old['lastScaleTime']
     return Plan(desired, desired != current if rescale is None else rescale, status, why, error)

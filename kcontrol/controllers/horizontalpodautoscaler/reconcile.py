@@ -6,15 +6,24 @@ from kclient.errors import ApiError
 from kcontrol.controller import Ctx, Result, Watching, controller, no_keys
 from kcontrol.controllers.horizontalpodautoscaler.limits import Past
 from kcontrol.controllers.horizontalpodautoscaler.metrics import Target, answer
-from kcontrol.controllers.horizontalpodautoscaler.plan import Plan, after_refusal, after_rescale, no_scale, plan
+from kcontrol.controllers.horizontalpodautoscaler.plan import (
+    AMBIGUOUS,
+    NO_SELECTOR,
+    Answer,
+    Plan,
+    after_refusal,
+    after_rescale,
+    no_scale,
+    plan,
+)
 from kcontrol.controllers.horizontalpodautoscaler.replicas import TOLERANCE, Tolerances
 from kcontrol.figures import HPA_PASS_S, HPA_PASSES
 from kcontrol.kinds import HORIZONTALPODAUTOSCALERS
 from kcontrol.selecting import selected
 from kcore.meta import quantity
 from kcore.meta.gvk import PODS, Resource
-from kcore.meta.objects import Obj, key_of, namespace_of, spec_of, status_of
-from kcore.meta.selectors import parse_label_selector
+from kcore.meta.objects import Obj, key_of, labels_of, name_of, namespace_of, spec_of, status_of
+from kcore.meta.selectors import LabelSelector, parse_label_selector
 
 SETTLE_S = 90.0
 """By then the nodes report a changed usage."""
@@ -33,21 +42,29 @@ DEFAULT_METRIC: Obj = {
 async def reconcile(c: Ctx, key: str) -> Result | None:
     hpa = c.get(HORIZONTALPODAUTOSCALERS, key)
     pasts: dict[str, Past] = c.state.setdefault('past', {})
-    if hpa is None:
-        pasts.pop(key, None)
-        return None
     due: dict[str, float] = c.state.setdefault('due', {})
-    now = c.env.clock.monotonic()
-    if now < due.get(key, now):  # our own status write: the metrics are not newer than a moment ago
+    if hpa is None:
+        for memory in c.state.get('selectors', {}), pasts, due:
+            memory.pop(key, None)
+        return None
+    now, past = c.env.clock.monotonic(), pasts.setdefault(key, Past())
+    if now < due.setdefault(key, now):  # our own status write: the metrics are not newer than a moment ago
         return Result(due[key] - now)
-    if key in pasts and now > due[key] + PERIOD_S:
-        pasts[key].renew(c.now())
+    if now > due[key] + PERIOD_S:
+        past.renew(c.now())
+    due[key] = now  # a pass that fails is tried again after the back-off
+    result = await _look(c, hpa, past, now)
     due[key] = now + PERIOD_S
+    return result
+
+
+async def _look(c: Ctx, hpa: Obj, past: Past, now: float) -> Result:
     found, ref = await c.discovery(), hpa['spec']['scaleTargetRef']
-    resource = found.find(str(ref.get('apiVersion') or 'v1'), str(ref['kind']))
+    version = str(ref.get('apiVersion') or 'v1')
+    resource = found.find(version, str(ref['kind']))
     try:
         if resource is None:
-            raise LookupError(f'no matches for kind {ref["kind"]!r} in {ref.get("apiVersion")!r}')
+            raise LookupError(f'no matches for kind "{ref["kind"]}" in group "{version.rpartition("/")[0]}"')
         scale = await c.client.get(resource, str(ref['name']), namespace_of(hpa), subresource='scale')
     except (ApiError, LookupError) as e:
         c.event(hpa, 'Warning', 'FailedGetScale', str(e))
@@ -56,10 +73,14 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
         return Result(PERIOD_S)
     target = _target(c, hpa, scale)
     metrics = hpa['spec'].get('metrics') or [DEFAULT_METRIC]
-    answers = [await answer(c.client, m, target, _tolerances(hpa), found) for m in metrics]
+    low, high = hpa['spec'].get('minReplicas', 1), hpa['spec']['maxReplicas']
+    answers: list[Answer] = []
+    if low <= target.replicas <= high:
+        answers = _selector_faults(c, hpa, target) or [
+            await answer(c.client, metric, target, _tolerances(hpa), found) for metric in metrics
+        ]
     for failed in (a for a in answers if a.error):
         c.event(hpa, 'Warning', failed.reason, failed.error)
-    past = pasts.setdefault(key, Past())
     step = plan(hpa, target.replicas, answers, past, c.now())
     if step.error:
         c.event(hpa, 'Warning', 'FailedComputeMetricsReplicas', step.error)
@@ -70,10 +91,23 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
     action = 'none' if not step.rescale else 'scale_up' if step.replicas > target.replicas else 'scale_down'
     _count(c, now, action, 'internal' if step.error else 'none')
     from_pods = all(m.get('type') in {'Resource', 'ContainerResource'} for m in metrics)
-    steady = from_pods and past.is_steady(
-        target.replicas, hpa['spec'].get('minReplicas', 1), hpa['spec']['maxReplicas']
-    )
+    steady = from_pods and past.is_steady(target.replicas, low, high)
     return Result(PERIOD_S, settle_s=SETTLE_S if steady else None)
+
+
+def _selector_faults(c: Ctx, hpa: Obj, target: Target) -> list[Answer]:
+    """No metric is asked for if the target has no selector, or if another autoscaler has selected one of its pods."""
+    if not target.selector:
+        return [Answer('', None, None, 'selector is required', NO_SELECTOR)]
+    selectors: dict[str, LabelSelector] = c.state.setdefault('selectors', {})
+    selectors[key_of(hpa)] = parse_label_selector(target.selector)
+    rivals = [
+        f'{{{name_of(other)} {target.namespace}}}'
+        for other in sorted(c.in_namespace(HORIZONTALPODAUTOSCALERS, target.namespace), key=name_of)
+        if (known := selectors.get(key_of(other))) and any(known.matches(labels_of(pod)) for pod in target.pods)
+    ]
+    text = f'pods by selector {target.selector} are controlled by multiple HPAs: [{" ".join(rivals)}]'
+    return [Answer('', None, None, text, AMBIGUOUS)] if len(rivals) > 1 else []
 
 
 def _count(c: Ctx, began: float, action: str, error: str) -> None:
@@ -100,10 +134,11 @@ async def _rescale(c: Ctx, hpa: Obj, resource: Resource, scale: Obj, decided: tu
     before = int(spec_of(scale).get('replicas') or 0)
     text = f'New size: {step.replicas}; reason: {step.why}'
     try:
-        wanted = {**scale, 'spec': {**spec_of(scale), 'replicas': step.replicas}}
+        # Not bound to the version that was read: the target's controller writes its status all the time.
+        meta = {k: v for k, v in scale['metadata'].items() if k != 'resourceVersion'}
+        wanted = {**scale, 'metadata': meta, 'spec': {**spec_of(scale), 'replicas': step.replicas}}
         await c.client.update(resource, wanted, subresource='scale')
     except ApiError as e:
-        c.state['due'].pop(key_of(hpa), None)  # tried again after the back-off, not at the next look
         c.event(hpa, 'Warning', 'FailedRescale', f'{text}; error: {e}')
         await c.patch_status(
             HORIZONTALPODAUTOSCALERS, hpa, after_refusal(hpa, step, str(e), c.now()), conditional=False
