@@ -23,7 +23,7 @@ from kclient.errors import AlreadyExists, ApiError, ClientError, Forbidden, NotF
 from kcore.env import Env
 from kcore.meta.gvk import EVENTS
 from kcore.meta.objects import Obj, uid_of
-from kcore.meta.times import format_time
+from kcore.meta.times import format_micro, format_time
 from kcore.tasks import start
 
 log = structlog.get_logger('kclient.events')
@@ -62,6 +62,9 @@ class Fact:
     reason: str
     message: str
     at: datetime
+    action: str = ''
+    """With one, the Event has the form of events.k8s.io: `eventTime` and `series`, but no `source` and no `count`."""
+    related: Obj | None = None
 
 
 @dataclass(slots=True)
@@ -154,6 +157,8 @@ class Correlator:
         return True
 
     def _message(self, fact: Fact, now: float) -> str:
+        if fact.action:  # never combined, and the server limits its bytes
+            return fact.message.encode()[:MESSAGE_MAX].decode(errors='ignore')
         text = fact.message[:MESSAGE_MAX]
         key = (*self._object_key(fact), fact.type, fact.reason)
         last, messages = self._similar.get(key) or (now, frozenset())
@@ -164,8 +169,7 @@ class Correlator:
         return text if told else f'{COMBINED}: {text}'[:MESSAGE_MAX]
 
     def _event(self, fact: Fact, message: str, known: _Known) -> Obj:
-        source = {'component': self._component} | ({'host': self._host} if self._host else {})
-        return {
+        event = {
             'apiVersion': 'v1',
             'kind': 'Event',
             'metadata': {'name': known.name, 'namespace': fact.involved.get('namespace') or 'default'},
@@ -173,9 +177,15 @@ class Correlator:
             'type': fact.type,
             'reason': fact.reason,
             'message': message,
-            'source': source,
             'reportingComponent': self._component,
             'reportingInstance': self._host,
+        }
+        if fact.action:
+            series = {'count': known.count, 'lastObservedTime': format_micro(fact.at)} if known.count > 1 else None
+            more = {'action': fact.action, 'eventTime': format_micro(known.first), 'related': fact.related}
+            return event | {k: v for k, v in (*more.items(), ('series', series)) if v}
+        return event | {
+            'source': {'component': self._component} | ({'host': self._host} if self._host else {}),
             'firstTimestamp': format_time(known.first),
             'lastTimestamp': format_time(fact.at),
             'count': known.count,
@@ -231,13 +241,20 @@ class EventRecorder:
         self.dropped = 0
         """Events lost to the limits."""
 
-    def event(self, obj: Obj, type_: EventType, reason: str, message: str, *, field_path: str = '') -> None:
-        """Record; `obj` needs apiVersion, kind and metadata. Never blocks, never raises."""
+    def event(
+        self, obj: Obj, type_: EventType, reason: str, message: str,
+        *, field_path: str = '', action: str = '', related: Obj | None = None,
+    ) -> None:  # fmt: skip
+        """Record; `obj` needs apiVersion, kind and metadata. Never blocks, never raises.
+
+        action: for an Event in the form of events.k8s.io, which needs a recorder with a `host`.
+        """
         if len(self._queue) >= self._queue_max:
             self.dropped += 1
             return
         involved = reference(obj) | ({'fieldPath': field_path} if field_path else {})
-        self._queue.append(Fact(involved, type_, reason, message, self._env.clock.wall()))
+        now = self._env.clock.wall()
+        self._queue.append(Fact(involved, type_, reason, message, now, action, related and reference(related)))
         self._wake.set()
 
     def forget_deleted(self, old: Obj | None, new: Obj | None) -> None:
@@ -322,5 +339,5 @@ class EventRecorder:
         if count == 1:
             await self._client.create(EVENTS, event)
             return
-        change = {k: event[k] for k in ('count', 'lastTimestamp', 'message')}
+        change = {k: event[k] for k in (('series',) if 'series' in event else ('count', 'lastTimestamp', 'message'))}
         await self._client.patch(EVENTS, name, change, event['metadata']['namespace'])

@@ -120,7 +120,9 @@ class Manager:
         guarded = client.guarded(elector.check).lane('scheduler', WRITERS)
 
         async def lead() -> None:
-            await run_scheduler(guarded, self._env, policy=self._policy, metrics=self.metrics)
+            await run_scheduler(
+                guarded, self._env, policy=self._policy, metrics=self.metrics, host=self._config.identity
+            )
 
         await elector.run(self._counted(SCHEDULER_LEASE, lead))
 

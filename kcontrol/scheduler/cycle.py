@@ -74,6 +74,8 @@ WRITERS = 64
 """Bindings and reports under way at once. The store commits concurrent writes together."""
 EVENTS_WAITING_MAX = 20_000
 """In a burst, events fall behind the bindings. Beyond this many they are dropped."""
+INSTANCE_MAX = 128
+"""Characters of an Event's `reportingInstance`."""
 WRITES_WAITING_MAX = 256
 """Decisions not yet written; at the limit deciding pauses until the API has caught up."""
 QUIET_S = 1.0
@@ -93,10 +95,10 @@ _QUEUES = {
 
 
 async def run_scheduler(
-    client: Client, env: Env, *, policy: Policy = DEFAULT_POLICY, metrics: Metrics | None = None
+    client: Client, env: Env, *, policy: Policy = DEFAULT_POLICY, metrics: Metrics | None = None, host: str = 'kubeling'
 ) -> NoReturn:
     """Schedule the pods whose `spec.schedulerName` names a profile, until cancelled. Only one at a time should act."""
-    await Scheduler(client, env, policy, metrics).run()
+    await Scheduler(client, env, policy, metrics, host).run()
 
 
 class BindingsFirst(Pace):
@@ -114,14 +116,16 @@ class BindingsFirst(Pace):
 
 
 class Scheduler:
-    def __init__(self, client: Client, env: Env, policy: Policy, metrics: Metrics | None = None) -> None:
+    def __init__(self, client: Client, env: Env, policy: Policy, metrics: Metrics | None, host: str) -> None:
         self._client, self._env = client, env
         self._metrics = metrics if metrics is not None else Metrics()
         self._work = asyncio.Event()
         self.core = Core(policy, env.rng, env.clock.monotonic, self._work.set)
         self._pace = BindingsFirst()
         self._recorders = {
-            name: EventRecorder(client, env, name, pace=self._pace, queue_max=EVENTS_WAITING_MAX)
+            name: EventRecorder(
+                client, env, name, f'{name}-{host}'[:INSTANCE_MAX], pace=self._pace, queue_max=EVENTS_WAITING_MAX
+            )
             for name in policy.profiles
         }
         self._writes: asyncio.Queue[Decision] = asyncio.Queue(WRITES_WAITING_MAX)
@@ -252,14 +256,17 @@ class Scheduler:
                 return
         except ApiError as e:
             self.core.unbound(pod)
-            self._recorders[pod.scheduler].event(pod.obj, 'Warning', 'FailedScheduling', f'binding rejected: {e}')
+            self._failed(pod, f'running Bind plugin "DefaultBinder": {e}')
             return
         self.core.bound(pod)
         self._pace.bound_at = self._env.clock.monotonic()
         log.debug('pod bound', object=pod.key, node=pod.node)
         self._recorders[pod.scheduler].event(
-            pod.obj, 'Normal', 'Scheduled', f'Successfully assigned {pod.key} to {pod.node}'
+            pod.obj, 'Normal', 'Scheduled', f'Successfully assigned {pod.key} to {pod.node}', action='Binding'
         )
+
+    def _failed(self, pod: PodInfo, message: str) -> None:
+        self._recorders[pod.scheduler].event(pod.obj, 'Warning', 'FailedScheduling', message, action='Scheduling')
 
     async def _bind_volumes(self, decision: BindVolumes) -> None:
         """Bound to the versions that were decided about; the rest is the work of their binder and of provisioners."""
@@ -313,7 +320,7 @@ class Scheduler:
                 await self._evict(victim, pod, failure.nominated)
         for other in failure.outranked:
             await self._patch_status(other, {'nominatedNodeName': None})
-        self._recorders[pod.scheduler].event(pod.obj, 'Warning', 'FailedScheduling', failure.message)
+        self._failed(pod, failure.message)
         if (patch := self._status_patch(failure)) or verdicts:  # an empty patch delivers the verdicts alone
             with caused_by(Cause(controller='scheduler', verdicts=verdicts)):
                 await self._patch_status(pod, patch)
@@ -364,6 +371,5 @@ class Scheduler:
             self.core.retry(pod)
             return
         log.info('pod preempted', object=victim.key, node=node, by=pod.key)
-        self._recorders[pod.scheduler].event(
-            victim.obj, 'Normal', 'Preempted', f'Preempted by pod {pod.uid} on node {node}'
-        )
+        text, recorder = f'Preempted by pod {pod.uid} on node {node}', self._recorders[pod.scheduler]
+        recorder.event(victim.obj, 'Normal', 'Preempted', text, action='Preempting', related=pod.obj)

@@ -34,7 +34,7 @@ from kcore.meta.objects import Obj, annotations_of, controller_of, deleting, get
 from kcore.meta.selectors import from_label_selector
 
 NO_PROVISIONER = 'kubernetes.io/no-provisioner'
-NODE_CONFLICT = 'node(s) had volume node affinity conflict'
+NODE_CONFLICT = "node(s) didn't match PersistentVolume's node affinity"
 BIND_CONFLICT = "node(s) didn't find available persistent volumes to bind"
 NO_SPACE = 'node(s) did not have enough free storage'
 NO_VOLUME = 'node(s) unavailable due to one or more pvc(s) bound to non-existent pv(s)'

@@ -58,7 +58,7 @@ def test_events_have_upstreams_components_reasons_and_words():
         await plane.admin.patch(STATEFULSETS, 'db', {'spec': {'replicas': 1}}, 'default')
         await asyncio.sleep(200)
         said = [
-            (e['source']['component'], e['involvedObject']['kind'], e['reason'], e['message'])
+            (e['reportingComponent'], e['involvedObject']['kind'], e['reason'], e['message'])
             for e in (await plane.admin.list(EVENTS)).items
         ]
         missing = [one for one in EXPECTED if not any(s[:3] == one[:3] and s[3].startswith(one[3]) for s in said)]

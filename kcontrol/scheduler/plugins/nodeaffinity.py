@@ -18,6 +18,7 @@ from kcontrol.scheduler.terms import (
 )
 
 REJECTED = Rejection(("node(s) didn't match Pod's node affinity/selector",), helpless=True)
+UNNAMED = Rejection(("node(s) didn't satisfy plugin(s) [NodeAffinity]",), helpless=True)
 ENFORCED = Rejection(("node(s) didn't match scheduler-enforced node affinity",), helpless=True)
 
 
@@ -30,7 +31,7 @@ def plugin(added: NodeRules = ANY_NODE) -> Plugin:
             return None
         table = cache.table
         rejected = {ENFORCED: table.all ^ admitted(added, table), REJECTED: table.all ^ admitted(rules, table)}
-        return Filter(rejected, foremost={REJECTED: table.all ^ _named(rules, table)})
+        return Filter(rejected, foremost={UNNAMED: table.all ^ _named(rules, table)})
 
     def prefer(pod: PodInfo, cache: Cache, nodes: NodeSet) -> Scores | None:
         sums = {0: nodes}

@@ -28,16 +28,17 @@ def plugin(score: LoadScorer | None = None, ignored: frozenset[str] = frozenset(
         groups = {_FITS: table.all}
         for name, amount in requests.items():
             if short := table.free.below(name, amount, table.all):
-                too_small = table.allocatable.below(name, amount, short)
-                groups = refine(groups, {_lack(name, True): too_small, _lack(name, False): short}, _both)
+                groups = refine(groups, {_lack(name): short}, _both)
         groups.pop(_FITS, None)
         return Filter(groups, partial(_shortage, requests))
 
     def has_room(pod: PodInfo, node: NodeInfo, cache: Cache) -> bool:
         """Now, or after a preemption."""
-        if (short := _shortage(wanted(pod), node)) is None:
+        requests = wanted(pod)
+        if _shortage(requests, node) is None:
             return True
-        return not short.helpless and bool(cache.table.with_pods_below(pod.priority) >> node.slot & 1)
+        large_enough = all(amount <= node.allocatable.get(name, 0) for name, amount in requests.items())
+        return large_enough and bool(cache.table.with_pods_below(pod.priority) >> node.slot & 1)
 
     def left_room(pod: PodInfo, other: PodInfo, cache: Cache) -> bool:
         return other.node in cache.nodes and has_room(pod, cache.nodes[other.node], cache)
@@ -53,17 +54,16 @@ def plugin(score: LoadScorer | None = None, ignored: frozenset[str] = frozenset(
 def _shortage(requests: Amounts, node: NodeInfo) -> Rejection | None:
     found = None
     for name, amount in requests.items():
-        total = node.allocatable.get(name, 0)
-        if amount > total - node.used.get(name, 0):
-            lack = _lack(name, amount > total)
+        if amount > node.allocatable.get(name, 0) - node.used.get(name, 0):
+            lack = _lack(name)
             found = _both(found, lack) if found else lack
     return found
 
 
 @lru_cache(64)
-def _lack(resource: str, even_if_empty: bool) -> Rejection:
-    return Rejection(('Too many pods' if resource == PODS else f'Insufficient {resource}',), even_if_empty)
+def _lack(resource: str) -> Rejection:
+    return Rejection(('Too many pods' if resource == PODS else f'Insufficient {resource}',))
 
 
 def _both(one: Rejection, other: Rejection) -> Rejection:
-    return Rejection(one.reasons + other.reasons, one.helpless or other.helpless)
+    return Rejection(one.reasons + other.reasons)

@@ -20,7 +20,8 @@ def test_the_message_counts_the_reasons_over_all_nodes(bench, node, pod):
     failure = bench.failure(pod('p', cpu='2', priority=0))
     assert failure.message == (
         '0/3 nodes are available: 1 Insufficient cpu, 2 node(s) had untolerated taint {node-role: cp}. '
-        'preemption: 0/3 nodes are available: 3 Preemption is not helpful for scheduling.'
+        'preemption: 0/3 nodes are available: 1 No preemption victims found for incoming pod, '
+        '2 Preemption is not helpful for scheduling.'
     )
 
 

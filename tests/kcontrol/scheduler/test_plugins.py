@@ -92,7 +92,7 @@ def test_match_fields_name_the_node_and_the_others_are_refused(node, pod, bench)
     assert bench.run() == {'p': 'b'}
     nowhere = _required({'matchFields': [{**field, 'values': ['gone']}]})
     message = bench.failure(pod('q', affinity=nowhere)).message
-    assert message.startswith(f'0/3 nodes are available: 3 {AFFINITY}.')
+    assert message.startswith("0/3 nodes are available: 3 node(s) didn't satisfy plugin(s) [NodeAffinity].")
 
 
 def test_the_node_selector_needs_every_label(node, pod, verdict):

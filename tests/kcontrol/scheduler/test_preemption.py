@@ -46,13 +46,13 @@ def test_pods_of_equal_or_higher_priority_stay(bench, node, pod):
     )
 
 
-def test_preemption_is_not_tried_where_it_cannot_help(bench, node, pod):
+def test_preemption_says_why_it_helps_on_no_node(bench, node, pod):
     bench.nodes(node('tainted', taints=[{'key': 'k', 'effect': 'NoSchedule'}]), node('small', cpu='1'))
-    bench.pods(pod('low', cpu='1', nodeName='tainted'))
+    bench.pods(pod('low', cpu='1', nodeName='tainted'), pod('other', cpu='1', nodeName='small'))
     failure = bench.failure(pod('vip', cpu='2', priority=9))
     assert failure.message == (
         '0/2 nodes are available: 1 Insufficient cpu, 1 node(s) had untolerated taint {k: }. '
-        'preemption: 0/2 nodes are available: 2 Preemption is not helpful for scheduling.'
+        'preemption: 0/2 nodes are available: 1 Insufficient cpu, 1 Preemption is not helpful for scheduling.'
     )
 
 

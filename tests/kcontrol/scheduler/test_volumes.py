@@ -90,7 +90,7 @@ def test_an_ephemeral_volume_waits_for_its_own_claim(world, pod):
 @pytest.mark.parametrize(
     ('volumes', 'text'),
     [
-        ([volume('v', 'nowhere')], '2 node(s) had volume node affinity conflict'),
+        ([volume('v', 'nowhere')], "2 node(s) didn't match PersistentVolume's node affinity"),
         ([], '2 node(s) unavailable due to one or more pvc(s) bound to non-existent pv(s)'),
     ],
 )

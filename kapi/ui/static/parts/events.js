@@ -7,6 +7,7 @@ import { Age, Empty, Pending, Ref, Status } from './basics.js';
 
 const timeOf = (event) =>
   event.series?.lastObservedTime ?? event.lastTimestamp ?? event.eventTime ?? event.metadata.creationTimestamp;
+const countOf = (event) => event.series?.count ?? event.count;
 
 export function Events({ selection, limit, subjects, empty }) {
   const list = useList(kindById('events'), selection);
@@ -21,7 +22,7 @@ export function Events({ selection, limit, subjects, empty }) {
           <div class="line">
             <${Status} text=${event.reason} tone=${event.type === 'Warning' ? 'warn' : 'idle'} />
             <span class="grow clip">${subjects && html`<${Ref} to=${event.involvedObject} tab="why" />`}</span>
-            <span class="muted">${event.count > 1 && `${event.count}× · `}<${Age} time=${timeOf(event)} /></span>
+            <span class="muted">${countOf(event) > 1 && `${countOf(event)}× · `}<${Age} time=${timeOf(event)} /></span>
           </div>
           <p>${event.message}</p>
         </li>`,

@@ -98,9 +98,10 @@ class Page:
             self.line('\t'.join(cells), 1)
 
     def _when(self, event: Obj) -> str:
-        last = age(event.get('lastTimestamp') or event.get('eventTime'), self.now)
-        if (event.get('count') or 1) > 1:
-            return f'{last} (x{event["count"]} over {age(event.get("firstTimestamp"), self.now)})'
+        series, first = event.get('series') or {}, event.get('firstTimestamp') or event.get('eventTime')
+        last = age(series.get('lastObservedTime') or event.get('lastTimestamp') or first, self.now)
+        if (count := series.get('count') or event.get('count') or 1) > 1:
+            return f'{last} (x{count} over {age(first, self.now)})'
         return last
 
     def since(self, timestamp: str | None) -> str:
