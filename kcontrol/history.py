@@ -9,7 +9,7 @@ from kcontrol.adoption import carry_out
 from kcontrol.claim import plan_claim
 from kcontrol.controller import Ctx
 from kcontrol.kinds import CONTROLLERREVISIONS
-from kcontrol.revisions import data_of, equal_to, new_revision, next_number, obsolete
+from kcontrol.revisions import data_of, equal_to, holds, new_revision, next_number, obsolete
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, deleting, name_of, namespace_of, status_of
 
@@ -39,7 +39,7 @@ async def _create(c: Ctx, owner: Obj, resource: Resource, number: int) -> Obj | 
     except AlreadyExists:
         there = await c.client.get(CONTROLLERREVISIONS, name_of(wanted), namespace_of(wanted))
     uids = {r.get('uid') for r in there['metadata'].get('ownerReferences') or ()}
-    if there.get('data') == data_of(owner) and owner['metadata']['uid'] in uids:
+    if holds(there, data_of(owner)) and owner['metadata']['uid'] in uids:
         return there  # our own write, which the cache does not show yet
     collisions = int(status_of(owner).get('collisionCount') or 0)
     await c.patch_status(resource, owner, {**status_of(owner), 'collisionCount': collisions + 1})

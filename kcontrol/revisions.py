@@ -9,19 +9,44 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Sequence
 
+import orjson
+
 from kcontrol.controllers.deployment.history import template_hash
-from kcontrol.kinds import CONTROLLERREVISIONS
+from kcontrol.kinds import CONTROLLERREVISIONS, STATEFULSETS
 from kcore.meta.gvk import Resource
-from kcore.meta.objects import Obj, annotations_of, labels_of, name_of, namespace_of, owner_ref, spec_of, status_of
+from kcore.meta.objects import (
+    Obj,
+    annotations_of,
+    get_path,
+    labels_of,
+    name_of,
+    namespace_of,
+    owner_ref,
+    spec_of,
+    status_of,
+)
 
 HASH_LABEL = 'controller-revision-hash'
-LAST_APPLIED = 'kubectl.kubernetes.io/last-applied-configuration'
+"""Of pods, and of a DaemonSet's revisions."""
+STATEFUL_HASH_LABEL = 'controller.kubernetes.io/hash'
 DEFAULT_LIMIT = 10
 
 
 def data_of(owner: Obj) -> Obj:
-    """What a revision of `owner` as it is now holds."""
-    return {'spec': {'template': {**owner['spec']['template'], '$patch': 'replace'}}}
+    """What a revision of `owner` as it is now holds. kubectl compares its bytes with those that Go would write."""
+    data = {'spec': {'template': {**_dated(owner['spec']['template']), '$patch': 'replace'}}}
+    in_order: Obj = orjson.loads(orjson.dumps(data, option=orjson.OPT_SORT_KEYS))
+    return in_order
+
+
+def _dated(template: Obj) -> Obj:
+    return {**template, 'metadata': {**(template.get('metadata') or {}), 'creationTimestamp': None}}
+
+
+def holds(revision: Obj, data: Obj) -> bool:
+    """Whether this is the revision's data. Revisions of earlier releases lack the template's `creationTimestamp`."""
+    template = get_path(revision, 'data.spec.template')
+    return isinstance(template, dict) and _dated(template) == data['spec']['template']
 
 
 def restored(owner: Obj, revision: Obj) -> Obj:
@@ -47,7 +72,7 @@ def next_number(revisions: Sequence[Obj]) -> int:
 def equal_to(owner: Obj, revisions: Iterable[Obj]) -> Obj | None:
     """The newest revision that holds `owner`'s template."""
     wanted = data_of(owner)
-    return next((r for r in reversed(by_number(revisions)) if r.get('data') == wanted), None)
+    return next((r for r in reversed(by_number(revisions)) if holds(r, wanted)), None)
 
 
 def new_revision(owner: Obj, resource: Resource, number: int) -> Obj:
@@ -56,11 +81,11 @@ def new_revision(owner: Obj, resource: Resource, number: int) -> Obj:
     template = owner['spec']['template']
     mark = template_hash(template, collisions)
     labels = (template.get('metadata') or {}).get('labels') or {}
-    annotations = {k: v for k, v in annotations_of(owner).items() if k != LAST_APPLIED}
+    annotations = annotations_of(owner)
     meta = {
         'name': f'{name_of(owner)[:223]}-{mark}',
         'namespace': namespace_of(owner),
-        'labels': {**labels, HASH_LABEL: mark},
+        'labels': {**labels, STATEFUL_HASH_LABEL if resource == STATEFULSETS else HASH_LABEL: mark},
         'ownerReferences': [owner_ref(owner, resource)],
     }
     return {

@@ -242,6 +242,7 @@ _COMPONENTS = {
     'horizontalpodautoscaler': 'horizontal-pod-autoscaler',
     'nodelifecycle': 'node-controller',
     'loadbalancer': 'service-controller',
+    'gc': 'garbage-collector-controller',
     'nodeipam': 'cidrAllocator',
     'tainteviction': 'taint-eviction-controller',
     'disruption': 'controllermanager',

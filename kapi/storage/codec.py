@@ -26,7 +26,15 @@ def encode(obj: Obj) -> bytes:
         metadata = {k: v for k, v in metadata.items() if v is not None}
     ordered = {'kind': obj['kind'], 'apiVersion': obj['apiVersion'], 'metadata': None, **obj}
     ordered['metadata'] = metadata
-    return orjson.dumps(ordered)
+    value = orjson.dumps(ordered)
+    return escaped(value) if obj['kind'] == 'ControllerRevision' else value
+
+
+def escaped(value: bytes) -> bytes:
+    """JSON with the escapes that Go adds. kubectl compares the bytes of a ControllerRevision's data with its own."""
+    for character in '<>&\u2028\u2029':
+        value = value.replace(character.encode(), b'\\u%04x' % ord(character))
+    return value
 
 
 def stamp(value: bytes, rv: int) -> bytes:

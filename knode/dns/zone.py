@@ -246,7 +246,11 @@ class Zone:
         if not targets:
             for piece in self._of.slices_at(ip):
                 base = f'{labels_of(piece).get(SERVICE_LABEL, "")}.{namespace_of(piece)}.svc.{self.domain}'
-                named = (e for e in piece['endpoints'] if e.get('hostname') and ip in e['addresses'] and _is_ready(e))
+                named = (
+                    e
+                    for e in piece.get('endpoints') or ()
+                    if e.get('hostname') and ip in e['addresses'] and _is_ready(e)
+                )
                 targets += [f'{e["hostname"]}.{base}' for e in named]
         if not targets:
             return UNKNOWN if ip.startswith('127.') and ip != '127.0.0.1' else None

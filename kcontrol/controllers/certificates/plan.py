@@ -31,7 +31,7 @@ _SERVING_USAGES = (
     frozenset({'digital signature', 'server auth'}),
 )
 _ALTERNATIVES: dict[type[x509.GeneralName], str] = {
-    x509.DNSName: 'DNS', x509.RFC822Name: 'email', x509.IPAddress: 'IP', x509.UniformResourceIdentifier: 'URI',
+    x509.DNSName: 'DNS', x509.RFC822Name: 'Email', x509.IPAddress: 'IP', x509.UniformResourceIdentifier: 'URI',
 }  # fmt: skip
 
 

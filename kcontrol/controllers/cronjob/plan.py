@@ -63,7 +63,7 @@ def plan(cron: Obj, jobs: Sequence[Obj], now: datetime) -> Plan:
         notes = (*notes, ('Warning', 'TooManyMissedTimes', text))
     if due is None or any(_made_at(j) == due for j in jobs):
         return Plan(status, delete=old, recheck_s=wait, notes=notes)
-    running = [j for j in jobs if not outcome(j)]
+    running = [j for j in jobs if not outcome(j) and _scheduled(cron, j)]
     return _start(cron, running, due.astimezone(schedule.zone), Plan(status, None, (), old, wait, notes))
 
 
@@ -92,6 +92,13 @@ def _due(cron: Obj, schedule: Schedule, now: datetime) -> tuple[datetime | None,
         return None, 0
     missed = schedule.missed(start, now, MISSED_MAX + 1)
     return found, missed
+
+
+def _scheduled(cron: Obj, job: Obj) -> bool:
+    """A Job that was made by hand, as with `kubectl create job --from`, is not active for the CronJob."""
+    return _made_at(job) is not None or any(
+        ref.get('uid') == uid_of(job) for ref in status_of(cron).get('active') or ()
+    )
 
 
 def _made_at(job: Obj) -> datetime | None:
@@ -143,8 +150,13 @@ def _status(cron: Obj, jobs: Sequence[Obj]) -> tuple[Obj, tuple[Note, ...]]:
             text = f'Saw completed job: {name_of(job)}, condition: {outcome(job)}'
             notes.append(('Normal', 'SawCompletedJob', text))
     held = {r.get('uid'): r for r in old.get('active') or ()}
-    running = sorted((j for j in jobs if not outcome(j)), key=name_of)
-    active = [held.get(uid_of(j)) or reference(j) for j in running]
+    active = []
+    for job in sorted((j for j in jobs if not outcome(j)), key=name_of):
+        if _scheduled(cron, job):
+            active.append(held.get(uid_of(job)) or reference(job))
+        else:
+            text = f'Saw a job that the controller did not create or forgot: {name_of(job)}'
+            notes.append(('Warning', 'UnexpectedJob', text))
     success = _latest(status_of(j).get('completionTime') for j in jobs if outcome(j) == 'Complete')
     success = max(success, str(old.get('lastSuccessfulTime') or ''))
     status = {k: v for k, v in old.items() if k not in ('active', 'lastSuccessfulTime')}

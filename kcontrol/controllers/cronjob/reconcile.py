@@ -30,7 +30,7 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
     if step.create is not None:
         made = await _create(c, cron, step.create, key)
         if made is None:
-            return None
+            return Result(step.recheck_s) if step.recheck_s is not None else None
         due = parse_time(annotations_of(made).get(SCHEDULED_AT) or format_time(c.now()))
         c.figures.observe(CRONJOB_SKEW_S, max(0.0, (c.now() - due).total_seconds()))
         status = with_active(status, made)
@@ -39,15 +39,13 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
 
 
 async def _create(c: Ctx, cron: Obj, job: Obj, key: str) -> Obj | None:
-    """The Job, also when an earlier pass made it. None when nothing can be created any more."""
+    """The Job, also when an earlier pass made it. None when its name is taken, or the namespace is terminating."""
     try:
         made = await c.create(JOBS, job, owner=key)
     except AlreadyExists:
         there = await c.client.get(JOBS, name_of(job), namespace_of(job))
         owner = controller_of(there)
-        if owner is None or owner.get('uid') != uid_of(cron):
-            c.event(cron, 'Warning', 'UnexpectedJob', f'The name {name_of(job)} belongs to a job of somebody else')
-        return there
+        return there if owner is not None and owner.get('uid') == uid_of(cron) else None
     except Forbidden as e:
         if e.has_cause('NamespaceTerminating'):
             return None

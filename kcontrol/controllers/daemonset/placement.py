@@ -7,8 +7,6 @@ Source: pkg/controller/daemon/util/daemonset_util.go, daemon_controller.go (Node
 
 from __future__ import annotations
 
-from typing import Any
-
 from kcontrol.controllers.replicaset.plan import pod_from_template
 from kcontrol.kinds import DAEMONSETS
 from kcontrol.revisions import HASH_LABEL
@@ -30,7 +28,13 @@ def tolerations(spec: Obj) -> list[Obj]:
     if spec.get('hostNetwork'):
         keys.append(('network-unavailable', 'NoSchedule'))
     added = [{'key': f'node.kubernetes.io/{k}', 'operator': 'Exists', 'effect': effect} for k, effect in keys]
+    by_identity = {_identity(t): t for t in added}
+    own = [by_identity.get(_identity(t), t) for t in own]  # a daemon stays for longer than `tolerationSeconds`
     return own + [t for t in added if t not in own]
+
+
+def _identity(toleration: Obj) -> tuple[str, ...]:
+    return tuple(toleration.get(field) or '' for field in ('key', 'operator', 'value', 'effect'))
 
 
 def fits(ds: Obj, node: Obj) -> tuple[bool, bool]:
@@ -73,9 +77,7 @@ def pod_for(ds: Obj, node: str, revision_hash: str) -> Obj:
 def _tied(affinity: Obj, node: str) -> Obj:
     field = [{'key': 'metadata.name', 'operator': 'In', 'values': [node]}]
     near = affinity.get('nodeAffinity') or {}
-    terms: list[dict[str, Any]] = (near.get(_REQUIRED) or {}).get('nodeSelectorTerms') or [{}]
-    # Each term gets the node; what it demanded of labels was checked when the node was chosen and still holds.
-    required = {'nodeSelectorTerms': [{**term, 'matchFields': field} for term in terms]}
+    required = {'nodeSelectorTerms': [{'matchFields': field}]}  # the template's terms were checked for this node
     return {**affinity, 'nodeAffinity': {**near, _REQUIRED: required}}
 
 

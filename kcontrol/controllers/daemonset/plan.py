@@ -80,7 +80,9 @@ def plan(ds: Obj, nodes: Sequence[Obj], pods: Sequence[Obj], revision_hash: str,
     wanted = {name_of(n): fits(ds, n) for n in nodes}
     surge, unavailable = bounds(ds, sum(should for should, _ in wanted.values()))
     for name, (should, may_stay) in wanted.items():
-        _tend(work, name, placed.get(name, []), should=should, may_stay=may_stay, surging=surge > 0)
+        _tend(
+            work, name, placed.get(name, []), should=should, may_stay=may_stay, surging=revision_hash if surge else ''
+        )
     for name, lost in placed.items():
         if name not in wanted:  # bound pods of a vanished node are the pod collector's
             work.delete += [p for p in lost if not deleting(p) and not spec_of(p).get('nodeName')]
@@ -94,8 +96,8 @@ def plan(ds: Obj, nodes: Sequence[Obj], pods: Sequence[Obj], revision_hash: str,
     )  # fmt: skip
 
 
-def _tend(work: _Nodes, name: str, pods: list[Obj], *, should: bool, may_stay: bool, surging: bool) -> None:
-    """One node, without regard to versions."""
+def _tend(work: _Nodes, name: str, pods: list[Obj], *, should: bool, may_stay: bool, surging: str) -> None:
+    """One node, apart from the rollout. surging: the present hash, if the strategy allows a surge."""
     living = [p for p in pods if not deleting(p)]
     if not may_stay:
         work.delete += living
@@ -108,8 +110,13 @@ def _tend(work: _Nodes, name: str, pods: list[Obj], *, should: bool, may_stay: b
         if is_pod_finished(pod):
             failed = status_of(pod).get('phase') == 'Failed'
             (work.failed if failed else work.delete).append(pod)
-    if not surging or len({labels_of(p).get(HASH_LABEL) for p in running}) == 1:
+    if not surging:
         work.delete += by_age(running)[1:]
+        return
+    if should and not running:
+        work.create[name] = None
+    for current in (True, False):  # one pod of the present template may run beside one of an older template
+        work.delete += by_age(p for p in running if (labels_of(p).get(HASH_LABEL) == surging) == current)[1:]
 
 
 class _Rollout:
@@ -179,7 +186,7 @@ def plan_status(ds: Obj, nodes: Iterable[Obj], pods: Iterable[Obj], revision_has
     desired = current = misplaced = ready = updated = available = 0
     for node in nodes:
         should, _ = fits(ds, node)
-        there = by_age(p for p in placed.get(name_of(node), ()) if not deleting(p))
+        there = by_age(p for p in placed.get(name_of(node), ()) if not (deleting(p) and is_pod_finished(p)))
         if not should:
             misplaced += bool(there)
             continue

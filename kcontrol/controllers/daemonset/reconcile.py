@@ -15,7 +15,7 @@ from kcontrol.pods import Failed, create_pods, delete_pods
 from kcontrol.revisions import HASH_LABEL, hash_of
 from kcore.backoff import Backoff
 from kcore.meta.gvk import NODES, PODS
-from kcore.meta.objects import Obj, key_of, labels_of, name_of, namespace_of, spec_of, uid_of
+from kcore.meta.objects import Obj, key_of, labels_of, name_of, namespace_of, spec_of, status_of, uid_of
 
 CATCH_UP_S = 5.0
 """Safety net: the event that shows our own write brings us back much earlier."""
@@ -58,6 +58,9 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
     c.pace(key, len(nodes) + len(candidates))
     step = plan(ds, nodes, pods, mark, c.now())
     due, wait = _paced(c, ds, step.failed)
+    for pod in (p for p in step.delete if status_of(p).get('phase') == 'Succeeded'):
+        text = f'Found succeeded daemon pod {key_of(pod)} on node {node_of(pod)}, will try to delete it'
+        c.event(ds, 'Normal', 'SucceededDaemonPod', text)
     failed: Failed | None = None
     try:
         await delete_pods(c, ds, [*step.delete, *due])

@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import replace
 
-from kclient.errors import AlreadyExists, NotFound
+from kclient.errors import AlreadyExists, ApiError, NotFound
 from kcontrol.adoption import carry_out
 from kcontrol.claim import plan_claim, selector_of
 from kcontrol.controller import Ctx, Result, Watching, controller
 from kcontrol.controllers.deployment import history, rollout
 from kcontrol.controllers.deployment.plan import Plan, Scale, View, next_status, plan
-from kcontrol.controllers.deployment.status import recheck_s
+from kcontrol.controllers.deployment.status import recheck_s, with_note
 from kcore.meta.gvk import DEPLOYMENTS, PODS, REPLICASETS
 from kcore.meta.objects import Obj, controller_of, is_pod_finished, name_of, namespace_of, status_of
 
@@ -44,7 +44,7 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
     view = View(d, tuple(sets))
     view = View(d, tuple(sets), _old_pods_left(c, view.old))
     step = plan(view)
-    d = await _write(c, d, step, view.new)
+    d = await _write(c, view, step)
     if d is None:
         return None
     status = next_status(View(d, view.sets, view.old_pods_left), c.now(), step.note)
@@ -57,10 +57,11 @@ def _old_pods_left(c: Ctx, old: Iterable[Obj]) -> bool:
     return any(not is_pod_finished(pod) for rs in old for pod in c.owned(PODS, rs))
 
 
-async def _write(c: Ctx, d: Obj, step: Plan, new: Obj | None) -> Obj | None:
+async def _write(c: Ctx, view: View, step: Plan) -> Obj | None:
     """Carry the pass out. Returns the Deployment as it is now; None when the pass must start over."""
+    d, new = view.deployment, view.new
     updated = await c.patch(REPLICASETS, new, step.update_new) if new is not None and step.update_new else None
-    if step.create is not None and not await _create(c, d, step.create):
+    if step.create is not None and not await _create(c, view, step.create):
         return None
     if step.revision is not None:
         # Through /status, because a change of annotations otherwise raises the generation.
@@ -78,8 +79,9 @@ async def _write(c: Ctx, d: Obj, step: Plan, new: Obj | None) -> Obj | None:
     return d
 
 
-async def _create(c: Ctx, d: Obj, rs: Obj) -> bool:
+async def _create(c: Ctx, view: View, rs: Obj) -> bool:
     """False when the name is taken by something else: the collision count grows, the next pass takes another name."""
+    d = view.deployment
     try:
         await c.client.create(REPLICASETS, rs)
     except AlreadyExists:
@@ -91,6 +93,12 @@ async def _create(c: Ctx, d: Obj, rs: Obj) -> bool:
         collisions = int(status_of(d).get('collisionCount') or 0) + 1
         await c.patch_status(DEPLOYMENTS, d, {**status_of(d), 'collisionCount': collisions})
         return False
+    except ApiError as e:
+        if not e.has_cause('NamespaceTerminating'):
+            note = ('False', 'ReplicaSetCreateError', f'Failed to create new replica set "{name_of(rs)}": {e}')
+            c.event(d, 'Warning', *note[1:])
+            await c.patch_status(DEPLOYMENTS, d, with_note(d, note, c.now()))
+        raise
     if rollout.size(rs):
         text = f'Scaled up replica set {name_of(rs)} from 0 to {rollout.size(rs)}'
         c.event(d, 'Normal', 'ScalingReplicaSet', text)

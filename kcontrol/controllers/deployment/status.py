@@ -61,6 +61,8 @@ def plan_status(
     figures = counts(deployment, new, sets)
     old = status_of(deployment)
     conditions = _Conditions(old.get('conditions') or (), now)
+    if note is not None:
+        conditions.set(PROGRESSING, note)
     _, unavailable = bounds(deployment)
     if figures['availableReplicas'] >= wanted(deployment) - unavailable:
         conditions.set(AVAILABLE, ('True', 'MinimumReplicasAvailable', 'Deployment has minimum availability.'))
@@ -69,9 +71,7 @@ def plan_status(
         conditions.set(AVAILABLE, ('False', 'MinimumReplicasUnavailable', text))
     if deadline_s(deployment) is None:
         conditions.drop(PROGRESSING)
-    elif note is not None:
-        conditions.set(PROGRESSING, note)
-    elif not spec_of(deployment).get('paused'):
+    elif note is None and not spec_of(deployment).get('paused'):
         _progress(deployment, new, figures, conditions, now)
     failures = [c for rs in sets if (c := get_condition(rs, FAILURE)) is not None]
     if failures:
@@ -82,6 +82,15 @@ def plan_status(
     status |= {k: v for k, v in figures.items() if v}
     status |= {'observedGeneration': deployment['metadata'].get('generation', 0), 'conditions': conditions.items}
     return status
+
+
+def with_note(deployment: Obj, note: Text, now: datetime) -> Obj:
+    """The status as it is, but for this Progressing condition."""
+    if deadline_s(deployment) is None:
+        return status_of(deployment)
+    conditions = _Conditions(status_of(deployment).get('conditions') or (), now)
+    conditions.set(PROGRESSING, note)
+    return {**status_of(deployment), 'conditions': conditions.items}
 
 
 def _progress(deployment: Obj, new: Obj | None, figures: Obj, conditions: _Conditions, now: datetime) -> None:
@@ -121,7 +130,7 @@ def recheck_s(deployment: Obj, status: Obj, now: datetime) -> float | None:
 
 
 class _Conditions:
-    """A list of conditions that keeps times where nothing changed."""
+    """A list of conditions that keeps times where nothing changed. One that changes moves to the end."""
 
     def __init__(self, items: Sequence[Obj], now: datetime) -> None:
         self.items = [dict(c) for c in items]
@@ -145,8 +154,5 @@ class _Conditions:
         }  # fmt: skip
         if held is not None and held.get('status') == status:
             fresh['lastTransitionTime'] = held.get('lastTransitionTime') or self._now
-        if held is None:
-            self.items.append(fresh)
-        else:
-            held.clear()
-            held.update(fresh)
+        self.drop(kind)
+        self.items.append(fresh)

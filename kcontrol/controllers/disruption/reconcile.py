@@ -23,7 +23,6 @@ from kcore.meta.objects import (
     condition_is,
     controller_of,
     get_path,
-    is_pod_finished,
     key_of,
     name_of,
     namespace_of,
@@ -73,9 +72,8 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
     budget = c.get(PODDISRUPTIONBUDGETS, key)
     if budget is None:
         return None
-    candidates = selected(c, PODS, namespace_of(budget), _selector_of(budget))
-    c.pace(key_of(budget), len(candidates))
-    pods = [p for p in candidates if not is_pod_finished(p)]
+    pods = selected(c, PODS, namespace_of(budget), _selector_of(budget))
+    c.pace(key_of(budget), len(pods))
     try:
         scales = await _scales(c, pods) if needs_scale(budget) else {}
         status = plan_status(budget, pods, count(budget, pods, scales), c.now())

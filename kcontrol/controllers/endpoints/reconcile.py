@@ -8,6 +8,7 @@ from kclient.errors import AlreadyExists, ApiError, Conflict, NotFound
 from kcontrol.controller import Ctx, Result, Watching, controller
 from kcontrol.controllers.endpoints.matching import pods_of, services_of_pod
 from kcontrol.controllers.endpoints.plan import OVER_CAPACITY, ours, plan
+from kcontrol.controllers.endpoints.trigger import TRIGGER_TIME, forget_triggers, trigger_time
 from kcore.meta.gvk import ENDPOINTS, PODS, SERVICES
 from kcore.meta.objects import Obj, annotations_of, key_of, labels_of, spec_of
 
@@ -44,13 +45,16 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
         if held is not None and (ours(held) or key in _gone(c)):
             await _drop(c, held)
         _gone(c).discard(key)
+        forget_triggers(c, key)
         return None
     if not spec_of(service).get('selector') or service['spec'].get('type') == 'ExternalName':
         return None
     pods = pods_of(c, service)
     c.pace(key, len(pods), weight=5)
-    wanted = plan(service, pods)
+    wanted, triggered = plan(service, pods), trigger_time(c, service, pods)
     if held is None:
+        if triggered:
+            wanted['metadata']['annotations'] = {**annotations_of(wanted), TRIGGER_TIME: triggered}
         await _create(c, service, wanted)
         return None
     marked = annotations_of(held).get(OVER_CAPACITY)
@@ -60,8 +64,7 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
         return None
     gone = {k: None for k in labels_of(held) if k not in labels}
     change: Obj = {'subsets': wanted['subsets'] or None, 'metadata': {'labels': {**gone, **labels}}}
-    if mark != marked:
-        change['metadata']['annotations'] = {OVER_CAPACITY: mark}
+    change['metadata']['annotations'] = {OVER_CAPACITY: mark, TRIGGER_TIME: triggered}
     try:
         await c.patch(ENDPOINTS, held, change)
     except (Conflict, NotFound):
@@ -82,7 +85,7 @@ async def _create(c: Ctx, service: Obj, wanted: Obj) -> None:
         if e.has_cause('NamespaceTerminating'):
             return
         text = f'Failed to create endpoint for service {key_of(service)}: {e}'
-        c.event(service, 'Warning', 'FailedToCreateEndpoint', text)
+        c.event(wanted, 'Warning', 'FailedToCreateEndpoint', text)
         raise
 
 

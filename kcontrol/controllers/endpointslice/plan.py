@@ -91,7 +91,16 @@ def plan(service: Obj, pods: Iterable[Obj], slices: Iterable[Obj], zones: dict[s
         create += group.create
         update += group.update
         delete += group.delete
+    while create and delete:  # a slice keeps its name when its ports change
+        piece = delete.pop()
+        update.append((piece, change_to(piece, create.pop())))
     return Plan(() if deleting(service) else tuple(create), tuple(update), tuple(delete))
+
+
+def change_to(held: Obj, wanted: Obj) -> Obj:
+    """The merge patch that gives a slice the endpoints, ports and labels of another."""
+    labels = {**dict.fromkeys(labels_of(held)), **labels_of(wanted)}
+    return {'metadata': {'labels': labels}, 'endpoints': wanted['endpoints'], 'ports': wanted['ports']}
 
 
 class _Group:
@@ -140,7 +149,7 @@ class _Group:
     def _rewrite(self, piece: Obj, endpoints: list[Obj]) -> None:
         change: Obj = {}
         if (piece.get('endpoints') or []) != endpoints:
-            change['endpoints'] = endpoints
+            change['endpoints'] = endpoints or None
         labels = self._labels()
         if labels != labels_of(piece):
             change['metadata'] = {'labels': {**{k: None for k in labels_of(piece) if k not in labels}, **labels}}
@@ -164,8 +173,8 @@ class _Group:
                 'ownerReferences': [owner_ref(self._service, SERVICES)],
             },
             'addressType': 'IPv4',
-            'endpoints': endpoints,
-            'ports': [_slice_port(p) for p in self._ports],
+            'endpoints': endpoints or None,
+            'ports': [_slice_port(p) for p in self._ports] or None,
         }
 
 
@@ -186,4 +195,4 @@ def _slice_port(port: Port) -> Obj:
     return {'name': name, 'port': number, 'protocol': protocol} | ({'appProtocol': app} if app else {})
 
 
-__all__ = ['MANAGED_LABEL', 'MANAGER', 'SERVICE_LABEL', 'SLICE_MAX', 'Plan', 'plan']
+__all__ = ['MANAGED_LABEL', 'MANAGER', 'SERVICE_LABEL', 'SLICE_MAX', 'Plan', 'change_to', 'plan']

@@ -8,6 +8,7 @@ from collections.abc import Iterable
 from kclient.errors import ApiError, Conflict, NotFound
 from kcontrol.controller import Ctx, Result, Watching, controller, no_keys
 from kcontrol.controllers.endpoints.matching import pods_of, services_of_pod
+from kcontrol.controllers.endpoints.trigger import TRIGGER_TIME, forget_triggers, trigger_time
 from kcontrol.controllers.endpointslice.plan import MANAGED_LABEL, MANAGER, SERVICE_LABEL, SLICE_MAX, Plan, plan
 from kcontrol.figures import (
     ENDPOINTS_ADDED,
@@ -46,6 +47,7 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
     service = c.get(SERVICES, key)
     if service is None or not spec_of(service).get('selector'):
         _tally(c, key, None)
+        forget_triggers(c, key)
         return None  # slices of a service that is gone fall to the garbage collector
     if service['spec'].get('type') == 'ExternalName':
         return None
@@ -57,12 +59,13 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
     zones = {name: labels_of(nodes.get(name) or {}).get(ZONE, '') for name in hosts}
     there = _slices(c, service)
     step = plan(service, pods, there, zones)
+    triggered = trigger_time(c, service, pods)
     try:
         for piece in step.create:
-            await c.create(ENDPOINTSLICES, piece, owner=key)
+            await c.create(ENDPOINTSLICES, _dated(piece, triggered) if triggered else piece, owner=key)
             c.figures.count(SLICE_CHANGES, 'create')
         for piece, change in step.update:
-            await c.patch(ENDPOINTSLICES, piece, change)
+            await c.patch(ENDPOINTSLICES, piece, _dated(change, triggered))
             c.figures.count(SLICE_CHANGES, 'update')
         for piece in step.delete:
             with contextlib.suppress(NotFound):
@@ -79,6 +82,10 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
     c.figures.count(SLICE_SYNCS, 'success')
     _count(c, key, there, step)
     return None
+
+
+def _dated(piece: Obj, triggered: str | None) -> Obj:
+    return {**piece, 'metadata': {**piece.get('metadata', {}), 'annotations': {TRIGGER_TIME: triggered}}}
 
 
 def _count(c: Ctx, key: str, there: Iterable[Obj], step: Plan) -> None:

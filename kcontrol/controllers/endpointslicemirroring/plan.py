@@ -1,26 +1,24 @@
 """Endpoints of a Service without a selector → slices. Pure.
 
-Source: pkg/controller/endpointslicemirroring/reconciler.go. Differs: slices are named after the Endpoints and their
-number, so that the same Endpoints always give the same slices.
+Source: pkg/controller/endpointslicemirroring/reconciler.go.
 """
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from ipaddress import ip_address
 
-from kcontrol.controllers.endpointslice.plan import MANAGED_LABEL, SERVICE_LABEL
+from kcontrol.controllers.endpoints.trigger import TRIGGER_TIME
+from kcontrol.controllers.endpointslice.plan import MANAGED_LABEL, SERVICE_LABEL, Plan, change_to
 from kcore.meta.gvk import ENDPOINTS
-from kcore.meta.objects import Obj, annotations_of, labels_of, name_of, namespace_of, owner_ref, spec_of
+from kcore.meta.objects import Obj, annotations_of, deleting, labels_of, name_of, namespace_of, owner_ref, spec_of
 
 MANAGER = 'endpointslicemirroring-controller.k8s.io'
 SKIP = 'endpointslice.kubernetes.io/skip-mirror'
 LEADER = 'control-plane.alpha.kubernetes.io/leader'
 SUBSET_MAX = 1000
 """Addresses of one subset that are mirrored; more are left out."""
-SLICE_MAX = 100
-_NOT_COPIED = frozenset(
-    {'endpoints.kubernetes.io/last-change-trigger-time', 'kubectl.kubernetes.io/last-applied-configuration'}
-)
+_NOT_COPIED = frozenset({TRIGGER_TIME, 'kubectl.kubernetes.io/last-applied-configuration'})
 
 
 def mirrored(endpoints: Obj, service: Obj | None) -> bool:
@@ -38,19 +36,48 @@ def skipped(endpoints: Obj) -> int:
     return sum(max(0, count - SUBSET_MAX) for count in counts)
 
 
-def slices(endpoints: Obj, service: Obj) -> list[Obj]:
-    """All slices as they should be."""
-    made: list[Obj] = []
+def slices(endpoints: Obj) -> list[Obj]:
+    """All slices as they should be: one for each set of ports and address family."""
+    groups: dict[tuple[str, int], tuple[list[Obj], dict[str, Obj]]] = {}
     for subset in endpoints.get('subsets') or ():
         ready = [(a, True) for a in subset.get('addresses') or ()]
-        both = (ready + [(a, False) for a in subset.get('notReadyAddresses') or ()])[:SUBSET_MAX]
-        for version in (4, 6):
-            family = [_endpoint(a, is_ready) for a, is_ready in both if ip_address(a['ip']).version == version]
-            pieces = [family[at : at + SLICE_MAX] for at in range(0, len(family), SLICE_MAX)]
-            made += [_slice(endpoints, service, subset, piece, version) for piece in pieces]
-    for number, piece in enumerate(made):
-        piece['metadata']['name'] = f'{name_of(endpoints)}-mirror-{number}'
-    return made
+        ports = [_port(port) for port in subset.get('ports') or ()]
+        ports_key = str(sorted(map(str, ports)))
+        for address, is_ready in (ready + [(a, False) for a in subset.get('notReadyAddresses') or ()])[:SUBSET_MAX]:
+            _, members = groups.setdefault((ports_key, ip_address(address['ip']).version), (ports, {}))
+            members[f'{address["ip"]} {address.get("targetRef")}'] = _endpoint(address, is_ready)
+    return [
+        _slice(endpoints, ports, [*members.values()][:SUBSET_MAX], version)
+        for (_, version), (ports, members) in groups.items()
+    ]
+
+
+def plan(endpoints: Obj | None, service: Obj | None, there: Iterable[Obj]) -> Plan:
+    """there: the slices that this controller manages for the name."""
+    spare, changed = sorted(there, key=name_of), []
+    for piece in slices(endpoints) if endpoints is not None and mirrored(endpoints, service) else ():
+        if held := next((one for one in spare if _same(one, piece)), None):
+            spare.remove(held)
+        else:
+            changed.append(piece)
+    create, update = [], []
+    for piece in changed:
+        family = [one for one in spare if one['addressType'] == piece['addressType']]  # which never changes
+        if held := min(family, key=lambda one: one.get('ports') != piece['ports'], default=None):
+            spare.remove(held)
+            change = change_to(held, piece)
+            change['metadata']['annotations'] = {**dict.fromkeys(annotations_of(held)), **annotations_of(piece)}
+            change['metadata'] |= {'ownerReferences': piece['metadata']['ownerReferences'], 'generateName': None}
+            update.append((held, change))
+        elif not deleting(endpoints or {}):  # the garbage collector would delete a new slice again
+            create.append(piece)
+    return Plan(tuple(create), tuple(update), tuple(spare))
+
+
+def _same(held: Obj, wanted: Obj) -> bool:
+    content = all((held.get(k) or None) == wanted[k] for k in ('addressType', 'endpoints', 'ports'))
+    meta = ('labels', 'annotations', 'ownerReferences')
+    return content and all((held['metadata'].get(k) or None) == wanted['metadata'].get(k) for k in meta)
 
 
 def _endpoint(address: Obj, ready: bool) -> Obj:
@@ -58,26 +85,20 @@ def _endpoint(address: Obj, ready: bool) -> Obj:
     return found | {k: address[k] for k in ('hostname', 'nodeName', 'targetRef') if address.get(k)}
 
 
-def _slice(endpoints: Obj, service: Obj, subset: Obj, members: list[Obj], version: int) -> Obj:
-    copied = {k: v for k, v in labels_of(endpoints).items() if k != 'endpoints.kubernetes.io/managed-by'}
-    labels = {**copied, SERVICE_LABEL: name_of(service), MANAGED_LABEL: MANAGER}
+def _port(port: Obj) -> Obj:
+    found = {'name': port.get('name') or '', 'port': port.get('port'), 'protocol': port.get('protocol') or 'TCP'}
+    return found | ({'appProtocol': port['appProtocol']} if port.get('appProtocol') else {})
+
+
+def _slice(endpoints: Obj, ports: list[Obj], members: list[Obj], version: int) -> Obj:
+    labels = {**labels_of(endpoints), SERVICE_LABEL: name_of(endpoints), MANAGED_LABEL: MANAGER}
     annotations = {k: v for k, v in annotations_of(endpoints).items() if k not in _NOT_COPIED}
     meta: Obj = {
-        'namespace': namespace_of(endpoints), 'labels': labels, 'ownerReferences': [owner_ref(endpoints, ENDPOINTS)],
+        'generateName': f'{name_of(endpoints)}-', 'namespace': namespace_of(endpoints), 'labels': labels,
+        'ownerReferences': [owner_ref(endpoints, ENDPOINTS)],
     }  # fmt: skip
-    ports = [
-        {'name': p.get('name') or '', 'port': p.get('port'), 'protocol': p.get('protocol') or 'TCP'}
-        | ({'appProtocol': p['appProtocol']} if p.get('appProtocol') else {})
-        for p in subset.get('ports') or ()
-    ]
     return {
         'apiVersion': 'discovery.k8s.io/v1', 'kind': 'EndpointSlice',
         'metadata': meta | ({'annotations': annotations} if annotations else {}),
-        'addressType': f'IPv{version}', 'endpoints': members, 'ports': ports,
+        'addressType': f'IPv{version}', 'endpoints': members, 'ports': ports or None,
     }  # fmt: skip
-
-
-def same(held: Obj, wanted: Obj) -> bool:
-    return all(held.get(k) == wanted[k] for k in ('addressType', 'endpoints', 'ports')) and labels_of(
-        held
-    ) == labels_of(wanted)

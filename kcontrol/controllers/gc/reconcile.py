@@ -172,9 +172,8 @@ class Collector:
         text = f'ownerRef [{ref.get("apiVersion")}/{ref.get("kind")}, namespace: {node.namespace}, name: {ref["name"]}'
         meta = {'name': node.name, 'uid': node.uid} | ({'namespace': node.namespace} if node.namespace else {})
         obj = {'apiVersion': node.resource.api_version, 'kind': node.resource.kind, 'metadata': meta}
-        self._c.event(
-            obj, 'Warning', 'OwnerRefInvalidNamespace', f'{text}, uid: {ref["uid"]}] does not exist in this namespace'
-        )
+        text += f', uid: {ref["uid"]}] does not exist in namespace "{node.namespace}"'
+        self._c.event(obj, 'Warning', 'OwnerRefInvalidNamespace', text)
 
     async def _act(self, node: g.Node, action: g.Action) -> g.Node:
         """Carry out, bound to the version that was looked at. Returns the object as it is afterwards."""

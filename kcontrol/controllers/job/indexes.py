@@ -29,7 +29,7 @@ def show(indexes: Iterable[int]) -> str:
             runs[-1][1] = index
         else:
             runs.append([index, index])
-    return ','.join(str(a) if a == b else f'{a}-{b}' for a, b in runs)
+    return ','.join(str(a) if a == b else f'{a}{"," if b == a + 1 else "-"}{b}' for a, b in runs)
 
 
 def index_of(pod: Obj) -> int | None:

@@ -10,15 +10,13 @@ from __future__ import annotations
 from collections.abc import Iterable
 from datetime import datetime
 
+from kcontrol.controllers.job.backoff import ended_at, pause_left_s
 from kcontrol.controllers.job.indexes import index_of, parse
 from kcontrol.controllers.job.policy import action_of
-from kcore.meta.objects import Obj, annotations_of, get_condition, spec_of, status_of, uid_of
-from kcore.meta.times import parse_time
+from kcore.meta.objects import Obj, annotations_of, spec_of, status_of, uid_of
 
 FAILURES = 'batch.kubernetes.io/job-index-failure-count'
 IGNORED = 'batch.kubernetes.io/job-index-ignored-failure-count'
-BASE_S, CAP_S = 10.0, 600.0
-"""Pause before an index is tried again; doubles with each of its failures."""
 Counts = dict[str, str]
 """Annotations of a replacement."""
 
@@ -79,17 +77,4 @@ def replacement(job: Obj, pod: Obj | None) -> Counts:
 
 def pause_s(job: Obj, pod: Obj, now: datetime) -> float:
     """Seconds until the index of this failed pod may be tried again."""
-    count = sum(failures_of(job, pod))
-    pause: float = min(CAP_S, BASE_S * 2 ** min(count - 1, 16))
-    return max(0.0, pause - (now - ended_at(pod)).total_seconds())
-
-
-def ended_at(pod: Obj) -> datetime:
-    """When the last container ended, as far as the pod says."""
-    status = status_of(pod)
-    containers = (*(status.get('containerStatuses') or ()), *(status.get('initContainerStatuses') or ()))
-    states = [(c.get('state') or {}).get('terminated') or {} for c in containers]
-    times = [str(s['finishedAt']) for s in states if s.get('finishedAt')]
-    ready = get_condition(pod, 'Ready') or {}
-    created = str(pod['metadata'].get('creationTimestamp') or '1970-01-01T00:00:00Z')
-    return parse_time(max(times, default=ready.get('lastTransitionTime') or created))
+    return pause_left_s(sum(failures_of(job, pod)), ended_at(pod), now)

@@ -8,15 +8,15 @@ Source: pkg/controller/job/job_controller.go (syncJob, trackJobStatusAndRemoveFi
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import datetime
 from itertools import islice
 from typing import Any
 
+from kcontrol.controllers.job.backoff import backoff_left_s
 from kcontrol.controllers.job.indexes import index_of, parse, show
 from kcontrol.controllers.job.perindex import (
-    ended_at,
     failed_indexes,
     pause_s,
     per_index,
@@ -40,8 +40,6 @@ from kcore.meta.times import format_time, parse_time
 FINALIZER = 'batch.kubernetes.io/job-tracking'
 CREATE_MAX = 500
 """Pods created in one pass."""
-BACKOFF_S, BACKOFF_CAP_S = 10.0, 600.0
-"""Pause before a replacement: doubles with each failure since the last success."""
 Verdict = tuple[str, str]
 """(reason, message)."""
 Ending = tuple[str, str, Verdict, datetime]
@@ -159,8 +157,8 @@ def _goal(job: Obj) -> int:
     return int(job['spec'].get('completions') or 0)
 
 
-def plan(job: Obj, pods: Sequence[Obj], now: datetime) -> Plan:
-    """pods: all that the Job controls."""
+def plan(job: Obj, pods: Sequence[Obj], now: datetime, lost: Collection[datetime] = ()) -> Plan:
+    """pods: all that the Job controls. lost: when deleted pods failed, since the last success."""
     if finished(job) is not None:
         return Plan(job['status'], tuple(p for p in pods if tracked(p)), recheck_s=ttl_left_s(job, now))
     counted = tally(job, pods)
@@ -179,7 +177,7 @@ def plan(job: Obj, pods: Sequence[Obj], now: datetime) -> Plan:
         return _end(status, counted, active, ending, ('SuccessCriteriaMet', 'Complete', success, now))
     if job['spec'].get('suspend'):
         return _suspend(job, status, counted, active, now)
-    return _carry_on(job, status, counted, (active, ending, pods), now)
+    return _carry_on(job, status, counted, (active, ending, pods), now, lost=lost)
 
 
 def _figures(job: Obj, counted: Tally, active: Sequence[Obj], ending: Sequence[Obj]) -> Obj:
@@ -191,7 +189,8 @@ def _figures(job: Obj, counted: Tally, active: Sequence[Obj], ending: Sequence[O
     status = {k: v for k, v in old.items() if k not in figures}
     status |= {k: v for k, v in figures.items() if v or k in ('ready', 'terminating')}
     status['uncountedTerminatedPods'] = _shown(counted)
-    if indexed(job):
+    status.pop('completedIndexes', None)
+    if counted.completed:
         status['completedIndexes'] = show(counted.completed)
     if per_index(job):
         status['failedIndexes'] = show(counted.failed_indexes)
@@ -267,7 +266,6 @@ def _end(status: Obj, counted: Tally, active: Sequence[Obj], ending: Sequence[Ob
     note = None
     if not active and not ending and not counted.pending:
         status = _with_condition(status, final, 'True', verdict, now)
-        status.pop('uncountedTerminatedPods', None)
         if final == 'Complete':
             status['completionTime'] = format_time(max(now, parse_time(status['startTime'])))
             note = ('Normal', 'Completed', 'Job completed')
@@ -278,18 +276,19 @@ def _end(status: Obj, counted: Tally, active: Sequence[Obj], ending: Sequence[Ob
 
 def _suspend(job: Obj, status: Obj, counted: Tally, active: Sequence[Obj], now: datetime) -> Plan:
     status = _with_condition(status, 'Suspended', 'True', ('JobSuspended', 'Job suspended'), now)
-    status.pop('startTime', None)
     note = None if condition_is(job, 'Suspended') else ('Normal', 'Suspended', 'Job suspended')
     return Plan(status, tuple(counted.release), tuple(active), note=note)
 
 
 def _carry_on(
-    job: Obj, status: Obj, counted: Tally, pods: tuple[Sequence[Obj], Sequence[Obj], Sequence[Obj]], now: datetime
-) -> Plan:
+    job: Obj, status: Obj, counted: Tally, pods: tuple[Sequence[Obj], Sequence[Obj], Sequence[Obj]],
+    now: datetime, *, lost: Collection[datetime],
+) -> Plan:  # fmt: skip
     active, ending, everything = pods
     note = None
     if condition_is(job, 'Suspended'):
         status = _with_condition(status, 'Suspended', 'False', ('JobResumed', 'Job resumed'), now)
+        status['startTime'] = format_time(now)
         note = ('Normal', 'Resumed', 'Job resumed')
     status.setdefault('startTime', format_time(now))
     wanted = _wanted(job, counted, active)
@@ -302,7 +301,7 @@ def _carry_on(
     base = Plan(status, tuple(counted.release), recheck_s=deadline, note=note)
     if per_index(job):
         return replace(base, **_by_index(job, counted, (active, everything), missing, now))
-    pause = backoff_left_s(everything, now) if missing > 0 else 0.0
+    pause = backoff_left_s(everything, now, lost) if missing > 0 else 0.0
     if missing <= 0 or pause > 0:
         return replace(base, recheck_s=_sooner(pause or None, deadline))
     create: tuple[int | None, ...] = (None,) * min(missing, CREATE_MAX)
@@ -360,20 +359,6 @@ def free_indexes(job: Obj, completed: set[int], active: Iterable[Obj]) -> Iterat
     return (i for i in range(_goal(job)) if i not in taken)
 
 
-def backoff_left_s(pods: Iterable[Obj], now: datetime) -> float:
-    """Seconds until a replacement may be created, from the failures since the last success."""
-    ended = sorted(((ended_at(p), p) for p in pods if is_pod_finished(p)), key=lambda e: (e[0], uid_of(e[1])))
-    failures, last = 0, None
-    for at, pod in reversed(ended):
-        if pod['status']['phase'] == 'Succeeded':
-            break
-        failures, last = failures + 1, last or at
-    if last is None:
-        return 0.0
-    pause: float = min(BACKOFF_CAP_S, BACKOFF_S * 2 ** min(failures - 1, 16))
-    return max(0.0, pause - (now - last).total_seconds())
-
-
 def _created(pod: Obj) -> str:
     return str(pod['metadata'].get('creationTimestamp') or '1970-01-01T00:00:00Z')
 
@@ -401,4 +386,4 @@ def _with_condition(status: Obj, kind: str, value: str, verdict: Verdict, now: d
         'type': kind, 'status': value, 'lastProbeTime': stamp, 'lastTransitionTime': stamp,
         'reason': verdict[0], 'message': verdict[1],
     }  # fmt: skip
-    return {**status, 'conditions': [c for c in conditions if c.get('type') != kind] + [fresh]}
+    return {**status, 'conditions': [fresh if c is held else c for c in conditions] if held else [*conditions, fresh]}

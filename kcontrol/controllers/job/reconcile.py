@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
+from datetime import datetime
 from types import MappingProxyType
 
 from kcontrol.adoption import carry_out
 from kcontrol.claim import plan_claim
 from kcontrol.controller import Ctx, Result, controller
+from kcontrol.controllers.job.backoff import ended_at, last_success
 from kcontrol.controllers.job.indexes import INDEX
 from kcontrol.controllers.job.orphans import release
-from kcontrol.controllers.job.plan import FINALIZER, Plan, finished, plan, tracked, ttl_left_s
+from kcontrol.controllers.job.plan import FINALIZER, Plan, failed, finished, plan, tracked, ttl_left_s
 from kcontrol.controllers.replicaset.plan import pod_from_template
 from kcontrol.figures import (
     JOB_PODS_CREATED,
@@ -23,18 +25,21 @@ from kcontrol.figures import (
 from kcontrol.kinds import JOBS
 from kcontrol.pods import Failed, create_pods, delete_pods
 from kcore.meta.gvk import PODS
-from kcore.meta.objects import Obj, deleting, name_of, namespace_of, owner_ref, status_of
+from kcore.meta.objects import Obj, deleting, name_of, namespace_of, owner_ref, status_of, uid_of
 from kcore.meta.times import parse_time
 
 CATCH_UP_S = 5.0
 """Safety net: the event that shows our own write brings us back much earlier."""
 OURS = 'kubernetes.io/job-controller'
+GENERATED_PREFIX_MAX = 58
+"""The server cuts a longer `generateName`, which would lose the index."""
 
 
 @controller('job', primary=JOBS, owns=[PODS], workers=5)
 async def reconcile(c: Ctx, key: str) -> Result | None:
     job = c.get(JOBS, key)
     if job is None:
+        c.state.get('lost', {}).pop(key, None)
         return None
     if job['spec'].get('managedBy') not in (None, OURS):
         return await _expire(c, job)
@@ -55,7 +60,7 @@ async def _sync(c: Ctx, key: str, job: Obj) -> Result | None:
     candidates = [*c.owned(PODS, job), *c.orphans(PODS, namespace_of(job))]
     pods = await carry_out(c, plan_claim(job, candidates), job, JOBS, PODS, finalizer=FINALIZER)
     c.pace(key, len(candidates), weight=2)
-    step = plan(job, pods, c.now())
+    step = plan(job, pods, c.now(), _lost(c, key, job, pods))
     recheck_s = step.recheck_s if finished(job) is None else _ttl_left_s(c, job)
     if finished(job) is not None and recheck_s is not None and recheck_s <= 0:
         return await _expire(c, job)
@@ -74,6 +79,16 @@ async def _sync(c: Ctx, key: str, job: Obj) -> Result | None:
     except Failed as e:
         raise e.cause from e
     return Result(recheck_s) if recheck_s is not None else None
+
+
+def _lost(c: Ctx, key: str, job: Obj, pods: Sequence[Obj]) -> list[datetime]:
+    """When the Job's deleted pods failed, since its last success. They are remembered, because they leave no trace."""
+    memory: dict[str, dict[tuple[str, str], datetime]] = c.state.setdefault('lost', {})
+    lost = {(uid_of(job), uid_of(p)): ended_at(p) for p in pods if deleting(p) and tracked(p) and failed(job, p)}
+    if lost := lost | memory.pop(key, {}):
+        success = last_success(pods)
+        memory[key] = {ids: at for ids, at in lost.items() if ids[0] == uid_of(job) and not (success and at <= success)}
+    return [*memory.get(key, {}).values()]
 
 
 def _ttl_left_s(c: Ctx, job: Obj) -> float | None:
@@ -135,7 +150,7 @@ def new_pod(job: Obj, index: int | None, annotations: Mapping[int, dict[str, str
     meta['finalizers'] = sorted({*meta.get('finalizers', ()), FINALIZER})
     if index is None:
         return pod
-    meta['generateName'] = f'{name_of(job)}-{index}-'
+    meta['generateName'] = name_of(job)[: GENERATED_PREFIX_MAX - len(f'-{index}-')] + f'-{index}-'
     meta['annotations'] = {**meta.get('annotations', {}), INDEX: str(index), **annotations.get(index, {})}
     meta['labels'] = {**meta.get('labels', {}), INDEX: str(index)}
     spec = {**pod['spec'], 'hostname': f'{name_of(job)}-{index}'}
@@ -149,5 +164,5 @@ def _with_index(container: Obj) -> Obj:
     held = container.get('env') or []
     if any(e.get('name') == 'JOB_COMPLETION_INDEX' for e in held):
         return container
-    source = {'fieldRef': {'fieldPath': f"metadata.annotations['{INDEX}']"}}
+    source = {'fieldRef': {'fieldPath': f"metadata.labels['{INDEX}']"}}
     return {**container, 'env': [*held, {'name': 'JOB_COMPLETION_INDEX', 'valueFrom': source}]}

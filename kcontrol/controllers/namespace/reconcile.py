@@ -40,9 +40,10 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
                 failed[resource.qualified] = str(e)
         if failed or any(remaining.values()):
             break
-    wrong = problems(remaining, failed, found.failed)
+    # Upstream 1.33 does not list what remains before the pods are gone.
+    wrong = problems({} if remaining.get(PODS) else remaining, failed, found.failed)
     status = {**status_of(ns), 'phase': 'Terminating', 'conditions': plan_conditions(ns, wrong, c.now())}
-    if wrong:
+    if wrong or remaining.get(PODS):
         c.pace(key, sum(map(len, remaining.values())), weight=10)
         await c.patch_status(NAMESPACES, ns, status, conditional=False)
         return Result(RECHECK_S)

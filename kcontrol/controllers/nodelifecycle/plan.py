@@ -115,8 +115,7 @@ def wanted_taints(node: Obj, eviction: Eviction, now: datetime) -> list[Obj] | N
         if old is not None:
             wanted.append(old)
         elif effect == 'NoSchedule' or evicts:
-            fresh = {'key': key, 'effect': effect}
-            wanted.append(fresh | {'timeAdded': format_time(now)} if key != UNSCHEDULABLE else fresh)
+            wanted.append({'key': key, 'effect': effect, 'timeAdded': format_time(now)})
     return None if _as_set(wanted) == _as_set(held) else wanted
 
 
@@ -149,6 +148,13 @@ def lacks_eviction(node: Obj) -> bool:
 def _evicts(node: Obj) -> bool:
     taints = spec_of(node).get('taints') or ()
     return any(t.get('key') in {NOT_READY, UNREACHABLE} and t.get('effect') == 'NoExecute' for t in taints)
+
+
+def missing_beta_labels(node: Obj) -> dict[str, str]:
+    """The deprecated labels for the system and the architecture repeat the present ones."""
+    labels = labels_of(node)
+    keys = (key for key in ('kubernetes.io/os', 'kubernetes.io/arch') if key in labels and not is_simulated(node))
+    return {f'beta.{key}': labels[key] for key in keys if labels.get(f'beta.{key}') != labels[key]}
 
 
 def zone_of(node: Obj) -> str:
@@ -220,5 +226,5 @@ def not_ready_pod_status(pod: Obj, now: datetime) -> Obj | None:
     ready = next((c for c in conditions if c.get('type') == 'Ready'), None)
     if ready is None or ready.get('status') != 'True':
         return None
-    ready |= {'status': 'False', 'lastTransitionTime': format_time(now), 'reason': 'NodeNotReady'}
+    ready |= {'status': 'False', 'lastTransitionTime': format_time(now)}
     return {**status_of(pod), 'conditions': conditions}

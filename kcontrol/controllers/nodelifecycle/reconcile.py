@@ -22,6 +22,7 @@ from kcontrol.controllers.nodelifecycle.plan import (
     eviction_of,
     eviction_rates,
     lacks_eviction,
+    missing_beta_labels,
     not_ready_pod_status,
     readiness,
     silent,
@@ -212,15 +213,16 @@ async def _hear(c: Ctx, monitor: Monitor, node: Obj, now: float) -> Obj:
 async def _judge(c: Ctx, monitor: Monitor, node: Obj, now: float) -> None:
     """Events, pods and taints that follow from a node's readiness."""
     uid, ready = str(node['metadata']['uid']), readiness(node)
-    turned = monitor.ready.get(uid) != ready
-    if ready != 'True' and turned and monitor.ready.get(uid) == 'True':
+    # A live agent reports its own state and that of its pods, also when it is not ready.
+    if ready == 'Unknown' and monitor.ready.get(uid) == 'True':
         text = f'Node {name_of(node)} status is now: NodeNotReady'
         c.event(node, 'Normal', 'NodeNotReady', text)
-    # After the first marking, a live agent reports its own pods. Those of a silent agent stay our job.
-    if ready == 'Unknown' or (ready == 'False' and turned):
+    if ready == 'Unknown':
         await _mark_pods(c, node)
     monitor.ready[uid] = ready
     eviction = eviction_of(node, monitor.all_down, monitor.limiter, monitor.rates, now)
+    if labels := missing_beta_labels(node):
+        node = await c.patch(NODES, node, {'metadata': {'labels': labels}})
     taints = wanted_taints(node, eviction, c.now())
     if taints is not None:
         await c.patch(NODES, node, {'spec': {'taints': taints or None}})

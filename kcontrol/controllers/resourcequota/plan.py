@@ -33,6 +33,7 @@ def used(quota: Obj, counted: Counted) -> dict[str, str]:
     """`status.used`: every limited name with what there is of it."""
     hard = spec_of(quota).get('hard') or {}
     total: Amounts = {name: Decimal(0) for name in hard}
+    formats: dict[str, quantity.Format] = {}
     for resource in {resource_of(name) for name in hard}:
         for obj in counted.get(resource, ()):
             if not in_scope(quota, resource, obj):
@@ -40,4 +41,17 @@ def used(quota: Obj, counted: Counted) -> dict[str, str]:
             for name, amount in usage_of(resource, obj).items():
                 if name in total:
                     total[name] += amount
-    return {name: quantity.format(amount, quantity.format_of(hard[name])) for name, amount in total.items()}
+                    if amount and name not in formats:
+                        formats[name] = _format_in(obj, name)
+    return {name: quantity.format(amount, formats.get(name, 'DecimalSI')) for name, amount in total.items()}
+
+
+def _format_in(obj: Obj, name: str) -> quantity.Format:
+    """A sum is written like its first part: `1Gi` or `1G`."""
+    side, _, asked = name.rpartition(STORAGE_CLASS)[2].partition('.')
+    if side not in ('requests', 'limits'):
+        side, asked = 'requests', name
+    spec = spec_of(obj)
+    parts = (spec, *(spec.get('containers') or ()), *(spec.get('initContainers') or ()))
+    written = (((part.get('resources') or {}).get(side) or {}).get(asked) for part in parts)
+    return quantity.format_of(next(filter(None, written), '0'))

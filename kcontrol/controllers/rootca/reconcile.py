@@ -8,13 +8,17 @@ from kclient.errors import AlreadyExists, ApiError, Forbidden
 from kcontrol.controller import Ctx, Result, Watching, controller
 from kcontrol.figures import ROOT_CA_SYNC_S, ROOT_CA_SYNCS
 from kcore.meta.gvk import CONFIGMAPS, NAMESPACES
-from kcore.meta.objects import Obj, deleting, namespace_of
+from kcore.meta.objects import Obj, annotations_of, deleting, namespace_of
 
 NAME = 'kube-root-ca.crt'
 DESCRIPTION = 'kubernetes.io/description'
 LOOK_AGAIN_S = 30.0
 """The authority may be exchanged under us, and no object tells."""
-TEXT = 'Contains a CA bundle that can be used to verify the API server when using internal addresses.'
+TEXT = (
+    'Contains a CA bundle that can be used to verify the kube-apiserver when using internal endpoints such as the '
+    'internal service IP or kubernetes.default.svc. No other usage is guaranteed across distributions of Kubernetes '
+    'clusters.'
+)
 
 
 def namespace_of_changed(_: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
@@ -44,9 +48,11 @@ async def _publish(c: Ctx, key: str) -> Result | None:
     data = {'ca.crt': ca.decode('ascii')}
     held = c.get(CONFIGMAPS, f'{key}/{NAME}')
     if held is not None:
-        if held.get('data') != data:
+        if held.get('data') != data or not annotations_of(held).get(DESCRIPTION):
             gone = {k: None for k in held.get('data') or {} if k not in data}
-            await c.patch(CONFIGMAPS, held, {'data': {**gone, **data}})
+            await c.patch(
+                CONFIGMAPS, held, {'data': {**gone, **data}, 'metadata': {'annotations': {DESCRIPTION: TEXT}}}
+            )
         return Result(LOOK_AGAIN_S, settle_s=0)
     meta = {'name': NAME, 'namespace': key, 'annotations': {DESCRIPTION: TEXT}}
     try:

@@ -5,13 +5,11 @@ Source: pkg/controller/statefulset/stateful_set_utils.go.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
-
 from kcontrol.controllers.replicaset.plan import pod_from_template
 from kcontrol.kinds import STATEFULSETS
 from kcontrol.revisions import HASH_LABEL, restored
 from kcore.meta.gvk import PODS
-from kcore.meta.objects import Obj, labels_of, name_of, namespace_of, owner_ref, uid_of
+from kcore.meta.objects import Obj, controller_of, labels_of, name_of, namespace_of, owner_ref, uid_of
 
 POD_NAME, POD_INDEX = 'statefulset.kubernetes.io/pod-name', 'apps.kubernetes.io/pod-index'
 
@@ -44,15 +42,17 @@ def claim_name(template: Obj, owner: Obj, ordinal: int) -> str:
     return f'{name_of(template)}-{name_of(owner)}-{ordinal}'
 
 
+def identity_labels(owner: Obj, ordinal: int) -> dict[str, str]:
+    return {POD_NAME: f'{name_of(owner)}-{ordinal}', POD_INDEX: str(ordinal)}
+
+
 def pod_for(owner: Obj, revision: Obj, ordinal: int) -> Obj:
     """The pod of an ordinal, from the template that `revision` holds."""
     template = restored(owner, revision)['spec']['template']
     pod = pod_from_template(owner, owner_ref(owner, STATEFULSETS), template)
     meta, name = pod['metadata'], f'{name_of(owner)}-{ordinal}'
-    del meta['generateName']
     meta['name'] = name
-    identity = {HASH_LABEL: name_of(revision), POD_NAME: name, POD_INDEX: str(ordinal)}
-    meta['labels'] = {**meta.get('labels', {}), **identity}
+    meta['labels'] = {**meta.get('labels', {}), HASH_LABEL: name_of(revision), **identity_labels(owner, ordinal)}
     service = owner['spec'].get('serviceName')
     spec = {**pod['spec'], 'hostname': name} | ({'subdomain': service} if service else {})
     claims = claim_templates(owner)
@@ -76,7 +76,7 @@ def claims_for(owner: Obj, ordinal: int) -> list[Obj]:
             'name': claim_name(template, owner, ordinal),
             'namespace': namespace_of(owner),
             'labels': {**(meta.get('labels') or {}), **selector},
-        } | ({'annotations': meta['annotations']} if meta.get('annotations') else {})
+        } | {field: meta[field] for field in ('annotations', 'finalizers', 'ownerReferences') if meta.get(field)}
         claim = {'apiVersion': 'v1', 'kind': 'PersistentVolumeClaim', 'metadata': named, 'spec': template['spec']}
         made.append(claim)
     return made
@@ -95,24 +95,37 @@ def claim_owners(owner: Obj, claim: Obj, pod: Obj | None, *, condemned: bool) ->
     """
     with_set, with_pod = retention(owner)
     held: list[Obj] = claim['metadata'].get('ownerReferences') or []
-    pod_uids = {uid_of(pod)} if pod is not None else set()
-    ours = {uid_of(owner)} | pod_uids
-    kept = [r for r in held if r.get('uid') not in ours and not _stale(owner, r, claim)]
-    if with_pod and condemned and pod is not None:
-        kept.append({'apiVersion': 'v1', 'kind': PODS.kind, 'name': name_of(pod), 'uid': uid_of(pod)})
-    elif with_set:
-        api, kind = STATEFULSETS.api_version, STATEFULSETS.kind
-        kept.append({'apiVersion': api, 'kind': kind, 'name': name_of(owner), 'uid': uid_of(owner)})
-    return None if _identities(kept) == _identities(held) else kept
+    kept = [r for r in held if not _ours(owner, r, claim)]
+    if not has_other_controller(owner, claim):
+        if with_pod and condemned and pod is not None:
+            kept.append(owner_ref(pod, PODS))
+        elif with_set:
+            kept.append(owner_ref(owner, STATEFULSETS))
+    return None if sorted(kept, key=_uid) == sorted(held, key=_uid) else kept
 
 
-def _stale(owner: Obj, ref: Obj, claim: Obj) -> bool:
-    """A reference to an earlier pod of the same name: the ordinal was scaled away and is back."""
+def has_other_controller(owner: Obj, claim: Obj) -> bool:
+    """A claim has one controller at most, so the retention policy does not apply to such a claim."""
+    ref = controller_of(claim)
+    return ref is not None and not _ours(owner, ref, claim)
+
+
+def is_doomed(owner: Obj, claim: Obj) -> bool:
+    """Whether the claim of an ordinal without a pod is on its way out: the next pod must get a new one."""
+    refs = claim['metadata'].get('ownerReferences') or ()
+    return retention(owner)[1] and any(_names_its_pod(owner, ref, claim) for ref in refs)
+
+
+def _ours(owner: Obj, ref: Obj, claim: Obj) -> bool:
+    return _uid(ref) == uid_of(owner) or _names_its_pod(owner, ref, claim)
+
+
+def _names_its_pod(owner: Obj, ref: Obj, claim: Obj) -> bool:
     name = str(ref.get('name') or '')
     return (
         ref.get('kind') == PODS.kind and name_of(claim).endswith(f'-{name}') and name.startswith(f'{name_of(owner)}-')
     )
 
 
-def _identities(refs: Iterable[Obj]) -> set[tuple[str, str]]:
-    return {(str(r.get('kind')), str(r.get('uid'))) for r in refs}
+def _uid(ref: Obj) -> str:
+    return str(ref.get('uid'))

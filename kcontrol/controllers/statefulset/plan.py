@@ -57,9 +57,12 @@ class View:
         return is_pod_ready(pod) and not deleting(pod) and not is_pod_finished(pod)
 
     def available(self, pod: Obj) -> bool:
+        return self.serves(pod) and not deleting(pod)
+
+    def serves(self, pod: Obj) -> bool:
+        """Ready for long enough, even if it is terminating."""
         min_ready_s = int(self.owner['spec'].get('minReadySeconds') or 0)
-        waiting_s: float | None = available_in_s(pod, min_ready_s, self.now)
-        return self.healthy(pod) and waiting_s == 0
+        return not is_pod_finished(pod) and available_in_s(pod, min_ready_s, self.now) == 0
 
 
 def view_of(owner: Obj, current: str, update: str, pods: Sequence[Obj], now: datetime) -> View:
@@ -154,13 +157,15 @@ def plan_status(view: View) -> Obj:
     counts = {
         'replicas': len(pods),
         'readyReplicas': sum(is_pod_ready(p) and not is_pod_finished(p) for p in pods),
-        'availableReplicas': sum(view.available(p) for p in pods),
+        'availableReplicas': sum(view.serves(p) for p in pods),
         'currentReplicas': sum(revision_of(p) == view.current for p in living),
         'updatedReplicas': sum(revision_of(p) == view.update for p in living),
     }
     current = view.current
     rolling = (view.owner['spec'].get('updateStrategy') or {}).get('type', 'RollingUpdate') == 'RollingUpdate'
-    if rolling and counts['updatedReplicas'] == counts['replicas'] == counts['readyReplicas']:
+    if rolling and counts['updatedReplicas'] == counts['replicas'] == counts['readyReplicas'] == len(
+        wanted(view.owner)
+    ):
         current, counts['currentReplicas'] = view.update, counts['updatedReplicas']
     old = {k: v for k, v in status_of(view.owner).items() if k not in counts}
     old.setdefault('collisionCount', 0)

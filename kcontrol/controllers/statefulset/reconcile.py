@@ -2,16 +2,25 @@
 
 from __future__ import annotations
 
+import contextlib
+from collections.abc import Iterable
+
 from kclient.errors import AlreadyExists, ApiError, NotFound
 from kcontrol.adoption import carry_out
 from kcontrol.claim import plan_claim, selector_of
-from kcontrol.controller import Ctx, Result, controller
+from kcontrol.controller import Ctx, Result, Watching, controller
 from kcontrol.controllers.statefulset.identity import (
+    POD_NAME,
     claim_name,
     claim_owners,
     claim_templates,
     claims_for,
+    has_other_controller,
+    identity_labels,
+    is_doomed,
+    ordinal_of,
     pod_for,
+    retention,
     wanted,
 )
 from kcontrol.controllers.statefulset.plan import View, live_revisions, plan, plan_status, recheck_s, view_of
@@ -19,13 +28,27 @@ from kcontrol.history import forget_old, sync_revisions
 from kcontrol.kinds import CONTROLLERREVISIONS, STATEFULSETS
 from kcontrol.pods import Failed, Words, create_pods, delete_pods
 from kcore.meta.gvk import PERSISTENTVOLUMECLAIMS, PODS
-from kcore.meta.objects import Obj, deleting, key_of, name_of, namespace_of, status_of
+from kcore.meta.objects import Obj, deleting, key_of, labels_of, name_of, namespace_of, status_of
 
 CATCH_UP_S = 5.0
 """Safety net: the event that shows our own write brings us back much earlier."""
 
 
-@controller('statefulset', primary=STATEFULSETS, owns=[PODS, CONTROLLERREVISIONS], workers=5)
+def sets_of_deleted_claim(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
+    """A set may be waiting to create it anew."""
+    if old is None or new is not None:
+        return ()
+    stem = name_of(old).rpartition('-')[0]
+    return [key_of(s) for s in c.in_namespace(STATEFULSETS, namespace_of(old)) if stem.endswith(f'-{name_of(s)}')]
+
+
+@controller(
+    'statefulset',
+    primary=STATEFULSETS,
+    owns=[PODS, CONTROLLERREVISIONS],
+    watches=[Watching(PERSISTENTVOLUMECLAIMS, sets_of_deleted_claim)],
+    workers=5,
+)
 async def reconcile(c: Ctx, key: str) -> Result | None:
     owner = c.get(STATEFULSETS, key)
     if owner is None:
@@ -40,21 +63,24 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
         return Result(0)
     revisions, newest = found
     by_name = {name_of(r): r for r in revisions}
-    candidates = [*c.owned(PODS, owner), *c.orphans(PODS, namespace_of(owner))]
+    orphans = (pod for pod in c.orphans(PODS, namespace_of(owner)) if ordinal_of(owner, pod) is not None)
+    candidates = [*c.owned(PODS, owner), *orphans]
     pods = await carry_out(c, plan_claim(owner, candidates), owner, STATEFULSETS, PODS)
     current = str(status_of(owner).get('currentRevision') or '')
     current = current if current in by_name else name_of(newest)
     view = view_of(owner, current, name_of(newest), pods, c.now())
-    await _keep_claims(c, view)
     step = plan(view)
     if owner['spec'].get('podManagementPolicy') == 'Parallel':  # otherwise each pod needs a pass of its own
         c.pace(key, len(candidates), weight=2)
     failed: Failed | None = None
     try:
+        await _tend(c, view)
         await delete_pods(c, owner, step.delete, _words(owner))
-        for one in step.create:
-            await _create_claims(c, owner, one.ordinal)
-        made = [pod_for(owner, by_name[current] if one.current else newest, one.ordinal) for one in step.create]
+        made = [
+            pod_for(owner, by_name[current] if one.current else newest, one.ordinal)
+            for one in step.create
+            if await _create_claims(c, owner, one.ordinal)
+        ]
         await create_pods(c, owner, made, _words(owner))
     except Failed as e:
         failed = e
@@ -79,43 +105,69 @@ def _words(owner: Obj) -> Words:
     )  # fmt: skip
 
 
-async def _create_claims(c: Ctx, owner: Obj, ordinal: int) -> None:
-    """Raises ApiError; a pod is not created without its claims."""
+async def _create_claims(c: Ctx, owner: Obj, ordinal: int) -> bool:
+    """False while an old claim of the ordinal is on its way out. Raises Failed."""
+    pod = f'Pod {name_of(owner)}-{ordinal} in StatefulSet {name_of(owner)}'
     for claim in claims_for(owner, ordinal):
-        held = c.get(PERSISTENTVOLUMECLAIMS, key_of(claim))
-        if held is not None:
+        if (held := c.get(PERSISTENTVOLUMECLAIMS, key_of(claim))) is not None:
+            if is_doomed(owner, held):
+                return False
             if deleting(held):
-                c.event(owner, 'Warning', 'FailedCreate', f'pvc {name_of(held)} is being deleted')
+                text = f'create {pod} failed error: pvc {name_of(held)} is being deleted'
+                c.event(owner, 'Warning', 'FailedCreate', text)
+                return False
             continue
-        owners = claim_owners(owner, claim, None, condemned=False)
-        if owners:
+        if owners := claim_owners(owner, claim, None, condemned=False):
             claim['metadata']['ownerReferences'] = owners
-        what = f'Claim {name_of(claim)} Pod {name_of(owner)}-{ordinal} in StatefulSet {name_of(owner)}'
         try:
             await c.client.create(PERSISTENTVOLUMECLAIMS, claim)
         except AlreadyExists:
             continue
         except ApiError as e:
-            c.event(owner, 'Warning', 'FailedCreate', f'create {what} failed error: {e}')
-            raise
-        c.event(owner, 'Normal', 'SuccessfulCreate', f'create {what} success')
+            for text in (
+                f'create Claim {name_of(claim)} for {pod} failed error: {e}',
+                f'create {pod} failed error: failed to create PVC {name_of(claim)}: {e}',
+            ):
+                c.event(owner, 'Warning', 'FailedCreate', text)
+            raise Failed('FailedCreate', e) from e
+        c.event(owner, 'Normal', 'SuccessfulCreate', f'create Claim {name_of(claim)} {pod} success')
+    return True
 
 
-async def _keep_claims(c: Ctx, view: View) -> None:
-    """Owner references of claims as the retention policy wants them, before a pod is scaled away."""
+async def _tend(c: Ctx, view: View) -> None:
+    """Keep the name label of each pod right, and the owners of its claims, before a pod is scaled away."""
     owner = view.owner
     if deleting(owner):
         return
     keep = wanted(owner)
     for ordinal, pod in view.pods.items():
-        for template in claim_templates(owner):
-            claim = c.get(PERSISTENTVOLUMECLAIMS, f'{namespace_of(owner)}/{claim_name(template, owner, ordinal)}')
-            if claim is None:
-                continue
-            owners = claim_owners(owner, claim, pod, condemned=ordinal not in keep)
-            if owners is not None:
-                try:
-                    change = {'metadata': {'ownerReferences': owners or None}}
-                    await c.patch(PERSISTENTVOLUMECLAIMS, claim, change)
-                except NotFound:
-                    continue
+        changed = await _keep_claims(c, owner, ordinal, pod)
+        if ordinal not in keep or deleting(pod):
+            continue
+        if status_of(pod).get('phase') == 'Pending' and not pod['spec'].get('nodeName'):
+            await _create_claims(c, owner, ordinal)  # they may have been deleted before the pod got a node
+        if labels_of(pod).get(POD_NAME) != name_of(pod):
+            changed = bool(await c.patch(PODS, pod, {'metadata': {'labels': identity_labels(owner, ordinal)}}))
+        if changed:
+            text = f'update Pod {name_of(pod)} in StatefulSet {name_of(owner)} successful'
+            c.event(owner, 'Normal', 'SuccessfulUpdate', text)
+
+
+async def _keep_claims(c: Ctx, owner: Obj, ordinal: int, pod: Obj) -> bool:
+    """Whether the retention policy asked for a change."""
+    changed = False
+    for template in claim_templates(owner):
+        claim = c.get(PERSISTENTVOLUMECLAIMS, f'{namespace_of(owner)}/{claim_name(template, owner, ordinal)}')
+        if claim is None:
+            continue
+        if any(retention(owner)) and has_other_controller(owner, claim):
+            text = (
+                f'PersistentVolumeClaim {name_of(claim)} has a conflicting OwnerReference that acts as a manging '
+                'controller, the retention policy is ignored for this claim'
+            )
+            c.event(owner, 'Warning', 'ConflictingController', text)
+        if (owners := claim_owners(owner, claim, pod, condemned=ordinal not in wanted(owner))) is not None:
+            with contextlib.suppress(NotFound):
+                await c.patch(PERSISTENTVOLUMECLAIMS, claim, {'metadata': {'ownerReferences': owners or None}})
+                changed = True
+    return changed

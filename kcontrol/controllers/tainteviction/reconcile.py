@@ -11,7 +11,7 @@ from kcontrol.controllers.nodelifecycle.reconcile import by_node
 from kcontrol.controllers.tainteviction.plan import Seen, dated, evict_in_s, first_seen, no_execute
 from kcontrol.figures import EVICTED_PODS, EVICTION_LATENESS_S
 from kcore.meta.gvk import NODES, PODS
-from kcore.meta.objects import Obj, deleting, is_pod_finished, key_of, name_of, spec_of, status_of
+from kcore.meta.objects import Obj, deleting, is_pod_finished, key_of, name_of, namespace_of, spec_of, status_of
 from kcore.meta.times import format_micro, format_time, parse_time
 
 MESSAGE = 'Taint manager: deleting due to NoExecute taint'
@@ -55,6 +55,12 @@ def _fate(pod: Obj) -> tuple[object, ...]:
     return spec.get('nodeName'), spec.get('tolerations'), deleting(pod), is_pod_finished(pod)
 
 
+def _report(c: Ctx, pod: Obj, what: str) -> None:
+    """As upstream's, these Events name the pod without its uid."""
+    named = {**pod, 'metadata': {'namespace': namespace_of(pod), 'name': name_of(pod)}}
+    c.event(named, 'Normal', 'TaintManagerEviction', f'{what} Pod {key_of(pod)}')
+
+
 @controller('tainteviction', primary=PODS, concerns=pod_that_may_go, watches=[Watching(NODES, pods_of_node)], workers=5)
 async def reconcile(c: Ctx, key: str) -> Result | None:
     planned: set[str] = c.state.setdefault('planned', set())
@@ -64,14 +70,14 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
         return None
     wait = _wait_s(c, pod)
     if wait is None and key in planned:
-        c.event(pod, 'Normal', 'TaintManagerEviction', f'Cancelling deletion of Pod {key}')
+        _report(c, pod, 'Cancelling deletion of')
         planned.discard(key)
     if wait is None:
         return None
     if wait > 0:
         planned.add(key)
         return Result(wait)
-    c.event(pod, 'Normal', 'TaintManagerEviction', f'Marking for deletion Pod {key}')
+    _report(c, pod, 'Marking for deletion')
     target = {
         'type': 'DisruptionTarget', 'status': 'True', 'lastTransitionTime': format_time(c.now()),
         'reason': 'DeletionByTaintManager', 'message': MESSAGE,

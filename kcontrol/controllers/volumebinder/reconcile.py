@@ -22,7 +22,6 @@ from kcontrol.volumes import (
 from kcore.meta.gvk import NODES, PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES, PODS
 from kcore.meta.localvolumes import claim_key
 from kcore.meta.objects import Obj, annotations_of, get_path, is_pod_finished, key_of, name_of, status_of
-from kcore.meta.times import format_time
 
 RETRY_S = 15.0
 """Claims that wait are looked at again after this, as upstream's resync does."""
@@ -132,7 +131,7 @@ async def _bind(c: Ctx, claim: Obj, volume: Obj) -> Obj:
     """First the volume, which decides, then the claim. Raises Conflict when either changed meanwhile."""
     if (change := reservation(volume, claim)) is not None:
         volume = await c.patch(PERSISTENTVOLUMES, volume, change)
-    await _write_volume_status(c, volume, {**status_of(volume), 'phase': 'Bound'})
+    await c.patch_status(PERSISTENTVOLUMES, volume, {**status_of(volume), 'phase': 'Bound'})
     notes = annotations_of(claim)
     if get_path(claim, 'spec.volumeName') == name_of(volume) and notes.get(COMPLETED):
         return claim
@@ -165,7 +164,7 @@ async def keep_volumes(c: Ctx, key: str) -> Result | None:
         volume = await c.patch(PERSISTENTVOLUMES, volume, change)
     status = {k: v for k, v in status_of(volume).items() if k not in ('message', 'reason')}
     status |= {'phase': step.phase} | ({'message': step.note[2]} if step.note is not None else {})
-    await _write_volume_status(c, volume, status)
+    await c.patch_status(PERSISTENTVOLUMES, volume, status)
     return None
 
 
@@ -188,9 +187,3 @@ async def expand(c: Ctx, key: str) -> Result | None:
     if claim is not None and p.needs_growth(claim):
         c.event(claim, 'Normal', 'ExternalExpanding', 'waiting for an external controller to expand this PVC')
     return None
-
-
-async def _write_volume_status(c: Ctx, volume: Obj, status: Obj) -> None:
-    if status['phase'] != get_path(volume, 'status.phase'):
-        status = {**status, 'lastPhaseTransitionTime': format_time(c.now())}
-    await c.patch_status(PERSISTENTVOLUMES, volume, status)

@@ -19,7 +19,6 @@ from kcore.meta.objects import (
     controller_of,
     deleting,
     get_path,
-    is_pod_finished,
     key_of,
     name_of,
     namespace_of,
@@ -31,28 +30,28 @@ CLAIM_FINALIZER, VOLUME_FINALIZER = 'kubernetes.io/pvc-protection', 'kubernetes.
 
 
 def claims_of_pod(_: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
-    """A pod that went or ended may have been the last user."""
+    """A pod that goes may have been the last user."""
     pod = new if new is not None else old
-    if pod is None or (new is not None and not is_pod_finished(new)):
+    if pod is None or (new is not None and not _shut_down(new)):
         return ()
     return by_used_claim(pod)
 
 
 def in_use(claim: Obj, pods: Iterable[Obj]) -> bool:
-    """Pure. Whether a pod that is bound to a node and has not ended uses the claim."""
-    for pod in pods:
-        if name_of(claim) not in claims_of(pod) or is_pod_finished(pod):
-            continue
-        if spec_of(pod).get('nodeName') and not _foreign(claim, pod):
-            return True
-    return False
+    """Pure. Whether a pod that is bound to a node uses the claim. A pod that has ended still does."""
+    users = (pod for pod in pods if name_of(claim) in claims_of(pod) and spec_of(pod).get('nodeName'))
+    return not all(_foreign(claim, pod) for pod in users)
+
+
+def _shut_down(pod: Obj) -> bool:
+    return deleting(pod) and pod['metadata'].get('deletionGracePeriodSeconds') == 0
 
 
 def _foreign(claim: Obj, pod: Obj) -> bool:
-    """An ephemeral volume whose claim has another owner never gets that claim."""
+    """An ephemeral volume never gets a claim of another owner, and lets go of its own when the pod is shut down."""
     named = {f'{name_of(pod)}-{v.get("name")}' for v in pod['spec'].get('volumes') or () if v.get('ephemeral')}
     owner = controller_of(claim)
-    return name_of(claim) in named and (owner is None or owner.get('uid') != uid_of(pod))
+    return name_of(claim) in named and (owner is None or owner.get('uid') != uid_of(pod) or _shut_down(pod))
 
 
 @controller('pvcprotection', primary=PERSISTENTVOLUMECLAIMS, watches=[Watching(PODS, claims_of_pod)])

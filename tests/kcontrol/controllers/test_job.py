@@ -104,7 +104,7 @@ def test_completions_are_counted_once_through_crashes(completions, parallelism, 
         assert parse(status['completedIndexes']) == set(range(completions))
     else:
         assert world.truth['Succeeded'] == completions
-    assert 'uncountedTerminatedPods' not in status
+    assert status['uncountedTerminatedPods'] == {}
 
 
 @settings(max_examples=80, deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture])
@@ -131,7 +131,7 @@ def test_each_index_has_its_own_backoff_limit_through_crashes(completions, paral
     status = world.job['status']
     assert condition_is(world.job, 'Failed' if doomed else 'Complete')
     assert parse(status['failedIndexes']) == doomed
-    assert parse(status['completedIndexes']) == set(range(completions)) - doomed
+    assert parse(status.get('completedIndexes')) == set(range(completions)) - doomed
     assert all(count == (limit + 1 if index in doomed else 1) for index, count in tries.items())
     assert status.get('failed', 0) == (limit + 1) * len(doomed)
 
@@ -216,10 +216,10 @@ def test_restarts_of_any_container_use_up_the_backoff_limit(field, now):
 def test_a_suspended_job_stops_its_pods_without_counting_them(now):
     step = jobs.plan({**job(suspend=True), 'status': {'startTime': 'x'}}, [pod('r', 'Running')], now)
     assert len(step.delete) == 1
-    assert 'startTime' not in step.status
+    assert step.status['startTime'] == 'x'
     assert 'failed' not in step.status
     resumed = jobs.plan({**job(), 'status': step.status}, [], now)
-    assert resumed.create == (None,)
+    assert (resumed.create, resumed.status['startTime']) == ((None,), '2026-01-02T12:00:00Z')
     assert resumed.note == ('Normal', 'Resumed', 'Job resumed')
 
 

@@ -47,8 +47,10 @@ def test_a_revision_gives_its_template_back_and_is_found_again():
     first = new_revision(ds, DAEMONSETS, 1)
     changed = {**ds, 'spec': {**ds['spec'], 'template': {**TEMPLATE, 'spec': {'containers': []}}}}
     second = new_revision(changed, DAEMONSETS, 2)
-    assert restored(changed, first)['spec']['template'] == TEMPLATE
+    assert restored(changed, first)['spec']['template']['spec'] == TEMPLATE['spec']
     assert equal_to(ds, [first, second]) is first
+    earlier = {**first, 'data': {'spec': {'template': {**TEMPLATE, '$patch': 'replace'}}}}
+    assert equal_to(ds, [earlier, second]) is earlier, 'as earlier releases wrote it'
     assert hash_of(first) != hash_of(second)
     assert first['data']['spec']['template']['$patch'] == 'replace'
     third = {**first, 'metadata': {**first['metadata'], 'name': 'other'}, 'revision': 3}

@@ -295,8 +295,8 @@ def test_slices_change_no_more_than_they_must(pod):
     fewer = slices.plan(SERVICE, pods[1:], made, {})
     assert [s['metadata']['name'] for s, _ in fewer.update] == ['s0']
     none = slices.plan(SERVICE, [], made, {})
-    assert len(none.delete) == 2
-    assert none.create[0]['endpoints'] == []
+    ((_, emptied),) = none.update
+    assert (none.create, len(none.delete), emptied['endpoints'], emptied['ports']) == ((), 1, None, None)
 
 
 def test_too_many_addresses_are_cut_off_and_said(pod):

@@ -211,10 +211,10 @@ def test_claims_of_ephemeral_volumes_belong_to_their_pod(golden):
 
 
 @pytest.mark.parametrize(('change', 'used'), [
-    ({}, True), ({'status': {'phase': 'Succeeded'}}, False), ({'spec': {'volumes': []}}, False),
+    ({}, True), ({'status': {'phase': 'Succeeded'}}, True), ({'spec': {'volumes': []}}, False),
     ({'spec': {'volumes': [{'name': 'v', 'persistentVolumeClaim': {'claimName': 'mine'}}]}}, False),
 ])  # fmt: skip
-def test_a_claim_is_in_use_while_a_pod_that_has_a_node_and_has_not_ended_names_it(change, used):
+def test_a_claim_is_in_use_while_a_pod_that_has_a_node_names_it(change, used):
     user = pod('p')
     user['spec']['volumes'] = [{'name': 'v', 'persistentVolumeClaim': {'claimName': 'mine'}}]
     assert in_use({'metadata': {'name': 'mine', 'namespace': 'default'}}, [{**user, **change}]) is used

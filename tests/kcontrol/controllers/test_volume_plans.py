@@ -209,7 +209,7 @@ def test_endpoints_become_slices_by_subset_and_family(golden):
         'notReadyAddresses': [{'ip': '192.0.2.2'}],
         'ports': [{'name': 'p', 'port': 5432}],
     }
-    golden('endpointslicemirroring', mirroring.slices(endpoints(subset, app='db'), SERVICE))
+    golden('endpointslicemirroring', mirroring.slices(endpoints(subset, app='db')))
     assert mirroring.mirrored(endpoints(subset), SERVICE)
     assert not mirroring.mirrored(endpoints(subset, **{mirroring.SKIP: 'true'}), SERVICE)
     assert not mirroring.mirrored(endpoints(subset), {**SERVICE, 'spec': {'selector': {'app': 'x'}}})
@@ -219,10 +219,8 @@ def test_endpoints_become_slices_by_subset_and_family(golden):
 def test_mirrored_slices_hold_each_address_once_and_never_too_many(ready, not_ready):
     both = [{'ip': f'10.0.{i // 256}.{i % 256}'} for i in range(ready + not_ready)]
     subset = {'addresses': both[:ready], 'notReadyAddresses': both[ready:], 'ports': [{'port': 1}]}
-    made = mirroring.slices(endpoints(subset), SERVICE)
+    made = mirroring.slices(endpoints(subset))
     held = [a for s in made for e in s['endpoints'] for a in e['addresses']]
     assert held == [a['ip'] for a in both][: mirroring.SUBSET_MAX]
     assert mirroring.skipped(endpoints(subset)) == len(both) - len(held)
-    assert all(len(s['endpoints']) <= mirroring.SLICE_MAX for s in made)
-    assert len({name_of(s) for s in made}) == len(made)
-    assert all(mirroring.same(s, w) for s, w in zip(made, mirroring.slices(endpoints(subset), SERVICE), strict=True))
+    assert mirroring.plan(endpoints(subset), SERVICE, made) == mirroring.Plan((), (), ())

@@ -1,0 +1,47 @@
+"""The pause before a failed pod is replaced: it doubles with each failure since the last success. Pure.
+
+Source: pkg/controller/job/backoff_utils.go.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from datetime import datetime, timedelta
+
+from kcore.meta.objects import Obj, deleting, get_condition, status_of
+from kcore.meta.times import parse_time
+
+BASE_S, CAP_S = 10.0, 600.0
+
+
+def pause_left_s(failures: int, last: datetime, now: datetime) -> float:
+    pause: float = min(CAP_S, BASE_S * 2 ** min(failures - 1, 16))
+    return max(0.0, pause - (now - last).total_seconds())
+
+
+def backoff_left_s(pods: Sequence[Obj], now: datetime, lost: Iterable[datetime] = ()) -> float:
+    """Seconds until a replacement may be created. lost: when the pods failed that were deleted."""
+    failures = [*lost, *(ended_at(p) for p in pods if status_of(p).get('phase') == 'Failed' and not deleting(p))]
+    if failures and (success := last_success(pods)):
+        failures = [at for at in failures if at > success]
+    return pause_left_s(len(failures), max(failures), now) if failures else 0.0
+
+
+def last_success(pods: Iterable[Obj]) -> datetime | None:
+    return max((ended_at(p) for p in pods if status_of(p).get('phase') == 'Succeeded'), default=None)
+
+
+def ended_at(pod: Obj) -> datetime:
+    """When the last container ended, as far as the pod says; or else when it turned unready, or was deleted."""
+    status, meta = status_of(pod), pod['metadata']
+    containers = (*(status.get('containerStatuses') or ()), *(status.get('initContainerStatuses') or ()))
+    states = [(c.get('state') or {}).get('terminated') or {} for c in containers]
+    times = [str(s['finishedAt']) for s in states if s.get('finishedAt')]
+    if times and (status.get('phase') in ('Succeeded', 'Failed') or len(times) == len(states)):
+        return parse_time(max(times))
+    ready = get_condition(pod, 'Ready') or {}
+    if ready.get('status') == 'False' and ready.get('lastTransitionTime'):
+        return parse_time(ready['lastTransitionTime'])
+    if deleting(pod):
+        return parse_time(meta['deletionTimestamp']) - timedelta(seconds=meta.get('deletionGracePeriodSeconds') or 0)
+    return parse_time(meta.get('creationTimestamp') or '1970-01-01T00:00:00Z')
