@@ -146,8 +146,13 @@ def add_flags(parser: argparse.ArgumentParser) -> None:
 
 
 @contextlib.contextmanager
-def both(programs: Path | None = None, existing: Path | None = None) -> Iterator[tuple[Side, Side]]:
-    """The real side and ours, ready and without controllers. `existing` is the kubeconfig of a running real one."""
+def both(
+    programs: Path | None = None, existing: Path | None = None, *, calibrate: bool = False
+) -> Iterator[tuple[Side, Side]]:
+    """The real side and ours, ready and without controllers. `existing` is the kubeconfig of a running real one.
+
+    To `calibrate` the comparison, a second real server takes the place of ours.
+    """
     with contextlib.ExitStack() as stack:
         stack.callback(signal.signal, signal.SIGTERM, signal.signal(signal.SIGTERM, signal.default_int_handler))
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix='kubeling-twin-')))
@@ -156,7 +161,10 @@ def both(programs: Path | None = None, existing: Path | None = None) -> Iterator
             real.kubeconfig = existing
         else:
             _start_real(real)
-        _start_ours(ours, service_cidr(real) if existing else SERVICE_CIDR)
+        if calibrate:
+            _start_real(ours)
+        else:
+            _start_ours(ours, service_cidr(real) if existing else SERVICE_CIDR)
         for side in (real, ours):
             side.wait_until_ready()
         yield real, ours

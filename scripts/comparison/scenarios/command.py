@@ -1,0 +1,121 @@
+"""`scripts/twin scenarios`: plays the scenarios on the real control plane and on ours, and reports what differs."""
+
+from __future__ import annotations
+
+import argparse
+import asyncio
+import json
+import re
+import sys
+from collections.abc import Iterator, Sequence
+from contextlib import AsyncExitStack
+from pathlib import Path
+
+from kclient.api import Client
+from kclient.kubeconfig import load
+from kcore.env import Env
+from kctl.local.pki import Leaf
+from scripts.comparison.scenarios.metrics import serving
+from scripts.comparison.scenarios.play import SCENARIOS, Scenario
+from scripts.comparison.scenarios.record import Pair, differences, pairs
+from scripts.comparison.scenarios.stage import Outcome, perform
+from scripts.comparison.sides import SetupError, Side, both
+
+NODE_PERIOD_S, NODE_GRACE_S = 1, 15
+SHOWN_MAX = 400
+"""Characters of a value in the report."""
+
+
+def main(arguments: list[str]) -> int:
+    parser = argparse.ArgumentParser('scripts/twin scenarios', description=__doc__)
+    parser.add_argument('patterns', nargs='*', metavar='REGEX', help='play only scenarios whose name matches')
+    parser.add_argument('--bin', type=Path, metavar='DIR', help="where upstream's programs are; default: the PATH")
+    parser.add_argument('--short', action='store_true', help='leave out those that run alone or wait for a timer')
+    parser.add_argument('--calibrate', action='store_true', help='compare two real control planes')
+    parser.add_argument('--at-least', type=float, default=99, metavar='PERCENT', help='needed for exit code 0 (99)')
+    parser.add_argument('--save', type=Path, metavar='FILE', help='write the objects that differ as JSON')
+    args = parser.parse_args(arguments)
+    chosen = [s for s in SCENARIOS if re.search('|'.join(args.patterns), s.name)]
+    if not (chosen := [s for s in chosen if not (args.short and (s.alone or s.slow))]):
+        raise SetupError('no scenario matches')
+    with both(args.bin, calibrate=args.calibrate) as (real, ours):
+        _start_real(real)
+        (_start_real if args.calibrate else _start_ours)(ours)
+        outcomes = asyncio.run(_perform([real, ours], chosen))
+    compared = [*_distinct(outcomes)]
+    if args.save:
+        args.save.write_text(json.dumps([(name, *pair) for name, pair in compared if not pair.agrees], indent=1))
+    percent = _report(outcomes, compared)
+    return int(percent < args.at_least or any(outcome.failures for outcome in outcomes))
+
+
+def _start_real(side: Side) -> None:
+    authority = side.authority.file
+    common = ('--kubeconfig', side.kubeconfig, '--secure-port=0', '--leader-elect=false', '--kube-api-qps=1000')
+    side.start('scheduler', side.program('kube-scheduler'), *common)
+    side.start(
+        'manager', side.program('kube-controller-manager'), *common, '--root-ca-file', authority,
+        '--service-account-private-key-file', side.token_key,
+        '--cluster-signing-cert-file', authority, '--cluster-signing-key-file', authority.with_suffix('.key'),
+        f'--node-monitor-period={NODE_PERIOD_S}s', f'--node-monitor-grace-period={NODE_GRACE_S}s',
+    )  # fmt: skip
+
+
+def _start_ours(side: Side) -> None:
+    authority = side.authority.file
+    side.start(
+        'manager', sys.executable, '-m', 'kcontrol', '--kubeconfig', side.kubeconfig, '--identity', 'twin',
+        '--cluster-signing-cert-file', authority, '--cluster-signing-key-file', authority.with_suffix('.key'),
+        f'--node-monitor-period-s={NODE_PERIOD_S}', f'--node-monitor-grace-period-s={NODE_GRACE_S}',
+    )  # fmt: skip
+
+
+async def _perform(sides: Sequence[Side], scenarios: Sequence[Scenario]) -> list[Outcome]:
+    env = Env.real()
+    async with AsyncExitStack() as stack:
+        clients = [Client(load(side.kubeconfig, env), env, user_agent='twin') for side in sides]
+        for side, client in zip(sides, clients, strict=True):
+            await stack.enter_async_context(client)
+            await stack.enter_async_context(serving(client, *side.authority.ensure(Leaf('metrics', 'metrics'))))
+        performance = asyncio.ensure_future(perform(clients, scenarios))
+        stack.callback(performance.cancel)
+        while not performance.done():
+            await asyncio.wait([performance], timeout=1)
+            for side in sides:
+                side.check()
+        return performance.result()
+
+
+def _distinct(outcomes: Sequence[Outcome]) -> Iterator[tuple[str, Pair]]:
+    """A state of an object counts once, however many looks and scenarios have seen it."""
+    seen: set[str] = set()
+    for outcome in outcomes:
+        for expected, found in outcome.looks:
+            for pair in pairs(expected, found):
+                if (text := json.dumps(pair, sort_keys=True)) not in seen:
+                    seen.add(text)
+                    yield outcome.scenario, pair
+
+
+def _report(outcomes: Sequence[Outcome], compared: Sequence[tuple[str, Pair]]) -> float:
+    """Print the differences by cause, the most frequent first. Returns the percentage that agrees."""
+    causes: dict[tuple[str, str], list[tuple[str, str, str]]] = {}
+    for name, pair in compared:
+        for path, expected, found in differences(pair.expected, pair.found):
+            cause = pair.title.rpartition(' ')[0], path
+            causes.setdefault(cause, []).append((f'{name}: {pair.title}', expected, found))
+    for (kind, path), cases in sorted(causes.items(), key=lambda item: -len(item[1])):
+        where, expected, found = cases[0]
+        print(f'{len(cases)} x {kind} {path}, as in {where}')
+        print(f'    real: {expected[:SHOWN_MAX]}\n    ours: {found[:SHOWN_MAX]}')
+    for outcome in outcomes:
+        for failure in outcome.failures:
+            print(f'{outcome.scenario} did not reach its end on {failure}')
+    events = [pair.agrees for _, pair in compared if pair.title.startswith('Event ')]
+    objects = [pair.agrees for _, pair in compared if not pair.title.startswith('Event ')]
+    percent = 100 * (sum(events) + sum(objects)) / len(compared)
+    print(
+        f'{len(outcomes)} scenarios: {sum(objects)} of {len(objects)} objects and '
+        f'{sum(events)} of {len(events)} Events agree, {percent:.1f} %'
+    )
+    return percent

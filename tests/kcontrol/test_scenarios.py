@@ -1,0 +1,129 @@
+"""The twin's scenarios: alone in virtual time, with refused writes, and beside the real control plane."""
+
+from __future__ import annotations
+
+import logging
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from kcore.meta.objects import get_path
+from kctl.testing import Cluster
+from kctl.testing.runner import run
+from scripts.comparison.scenarios.play import SCENARIOS
+from scripts.comparison.scenarios.record import pairs, record
+from scripts.comparison.scenarios.stage import perform
+
+TRIGGERED = {'endpoints.kubernetes.io/last-change-trigger-time': 'TIME'}
+SET = {'apiVersion': 'apps/v1', 'kind': 'StatefulSet', 'name': 'db', 'uid': 'UID'}
+ANSWERS = {
+    'deployment_reports_a_refused_replica_set': [('Event ReplicaSetCreateError of Deployment web', 'type', 'Warning')],
+    'autoscalers_miss_their_targets': [
+        ('Event FailedGetScale of HorizontalPodAutoscaler web-thing', 'message', 'no matches for kind "Thing" in group "apps"'),
+    ],
+    'autoscalers_select_the_same_pods': [('Event AmbiguousSelector of HorizontalPodAutoscaler web', 'type', 'Warning')],
+    'budget_covers_a_finished_pod': [('PodDisruptionBudget web', 'status.expectedPods', 2)],
+    'stateful_set_changes_its_retention': [
+        ('ControllerRevision db-HASH1', 'metadata.labels', {'app': 'db', 'controller.kubernetes.io/hash': 'HASH1'}),
+        ('Pod db-0', 'metadata.generateName', 'db-'),
+        ('PersistentVolumeClaim data-db-0', 'metadata.ownerReferences', [{**SET, 'controller': True, 'blockOwnerDeletion': True}]),
+        ('Event ConflictingController of StatefulSet db', 'type', 'Warning'),
+    ],
+    'stateful_set_repairs_a_label_and_ignores_a_stranger': [('Pod stranger', 'metadata.ownerReferences', None)],
+    'daemon_set_replaces_pods_that_end': [('Event SucceededDaemonPod of DaemonSet agent', 'type', 'Normal')],
+    'daemon_set_waits_for_a_terminating_pod': [('DaemonSet agent', 'status.numberReady', 1)],
+    'job_replaces_a_deleted_pod': [('Job work', 'status.active', None)],
+    'job_has_too_many_failed_indexes': [('Job work', 'status.failedIndexes', '0,1')],
+    'job_with_a_long_name_keeps_its_indexes': [(f'Pod {"a" * 55}-0-*', 'status.phase', 'Running')],
+    'cron_job_does_not_count_a_job_made_by_hand': [('Event UnexpectedJob of CronJob tick', 'type', 'Warning')],
+    'service_loses_its_last_pod': [('EndpointSlice web-*', 'ports', None)],
+    'headless_service_publishes_unready_pods': [
+        ('Endpoints web', 'metadata.annotations', TRIGGERED),
+        ('EndpointSlice web-*', 'metadata.annotations', TRIGGERED),
+    ],
+    'endpoints_are_mirrored': [('EndpointSlice web-*', 'metadata.annotations', {'note': 'second'})],
+    'quota_counts_what_pods_request': [('ResourceQuota limits', 'status.used', {
+        'count/pods': '2', 'limits.memory': '32Mi', 'pods': '2', 'requests.cpu': '20m',
+    })],
+    'collector_deletes_what_has_no_owner_in_its_namespace': [
+        ('Event OwnerRefInvalidNamespace of ConfigMap stray', 'source.component', 'garbage-collector-controller'),
+    ],
+    'node_conditions_become_taints': [
+        ('Node NS-1', 'metadata.labels', {
+            'beta.kubernetes.io/os': 'linux', 'kubernetes.io/os': 'linux', 'kubernetes.io/hostname': 'NS-1',
+            'topology.kubernetes.io/zone': 'NS-a',
+        }),
+        ('Event Scheduled of Pod web', 'action', 'Binding'),
+        ('Event Scheduled of Pod web', 'lastTimestamp', None),
+        ('Event TaintManagerEviction of Pod web', 'involvedObject.uid', None),
+    ],
+}  # fmt: skip
+"""By scenario: (title, path, value) that the real control plane shows at one of the looks."""
+
+
+def play(names, faults=(), seed=1):
+    async def main():
+        settings = {'api': {'addons': False}, 'manager': {'node_monitor_grace_period_s': 15}}
+        async with Cluster(nodes=0, seed=seed, settings=settings) as cluster:
+            for fault in faults:
+                cluster.faults.add(**fault)
+            return await perform([cluster.client], [s for s in SCENARIOS if s.name in names])
+
+    return {outcome.scenario: outcome for outcome in run(main())}
+
+
+@pytest.fixture(scope='module')
+def outcomes():
+    return play(ANSWERS)
+
+
+@pytest.mark.parametrize('name', ANSWERS)
+def test_a_scenario_leaves_what_it_leaves_on_the_real_control_plane(outcomes, name):
+    assert outcomes[name].failures == []
+    for title, path, value in ANSWERS[name]:
+        assert value in [get_path(obj, path) for (look,) in outcomes[name].looks for obj in look.get(title, ())], title
+
+
+def test_an_autoscaler_goes_on_after_a_refused_rescale():
+    refusal = {'verb': 'update', 'resource': 'deployments/scale', 'status': 409, 'count': 1}
+    (outcome,) = play(['autoscaler_raises_to_its_minimum'], [refusal]).values()
+    ((look,),) = outcome.looks
+    assert 'Event FailedRescale of HorizontalPodAutoscaler web' in look
+    assert look['Deployment web'][0]['spec']['replicas'] == 2
+
+
+def test_records_differ_in_content_and_number_but_not_in_generated_names():
+    def pods(*images):
+        names = (f'web-{suffix}' for suffix in ('bcdfg', 'x2z4w', 'qqqqq'))
+        return record([{'kind': 'Pod', 'metadata': {'name': next(names)}, 'image': image} for image in images], {})
+
+    assert [pair.agrees for pair in pairs(pods('a', 'b'), pods('b', 'a'))] == [True, True]
+    assert [pair.agrees for pair in pairs(pods('a', 'b'), pods('c', 'a', 'a'))] == [True, False, False]
+
+
+@pytest.mark.needs('minutes')
+@pytest.mark.parametrize(
+    'fault',
+    [
+        {'status': 409, 'verb': ('update', 'patch')},
+        {'status': 500, 'verb': ('get', 'list', 'create', 'update', 'patch', 'delete', 'deletecollection')},
+        {'status': 500, 'verb': ('update', 'patch', 'delete'), 'applied': True},
+    ],
+    ids=['conflicts', 'errors', 'lost answers'],
+)
+def test_every_scenario_reaches_its_end_while_requests_fail(fault, caplog):
+    names = [s.name for s in SCENARIOS if not s.name.startswith('metric_')]  # their metrics need a real socket
+    faults = [{**fault, 'probability': 0.2, 'user_agent': f'kubeling-{c}'} for c in ('controller-manager', 'scheduler')]
+    with caplog.at_level(logging.ERROR, 'kubeling'):
+        failures = {name: outcome.failures for name, outcome in play(names, faults).items() if outcome.failures}
+    assert (failures, caplog.messages) == ({}, [])
+
+
+@pytest.mark.e2e
+@pytest.mark.needs('kube-apiserver')
+def test_a_short_run_agrees_with_the_real_control_plane():
+    chosen = 'rolls_out$|partition|completes|keeps_a_history|named_ports|smallest|background|follows_other|one_eviction'
+    command = [Path(__file__).parents[2] / 'scripts' / 'twin', 'scenarios', '--short', chosen]
+    done = subprocess.run(command, capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stdout + done.stderr
