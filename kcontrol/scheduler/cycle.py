@@ -334,6 +334,7 @@ class Scheduler:
             return
         except ApiError as e:
             self.core.verdicts_lost(pod)
+            self.core.retry(pod)
             log.warning('pod status not written', object=pod.key, err=str(e))
 
     def _status_patch(self, failure: Failure) -> Obj:

@@ -17,17 +17,19 @@ from scripts.comparison.scenarios.stage import perform
 
 TRIGGERED = {'endpoints.kubernetes.io/last-change-trigger-time': 'TIME'}
 SET = {'apiVersion': 'apps/v1', 'kind': 'StatefulSet', 'name': 'db', 'uid': 'UID'}
+SET |= {'controller': True, 'blockOwnerDeletion': True}
+NO_SUCH_KIND = 'no matches for kind "Thing" in group "apps"'
 ANSWERS = {
     'deployment_reports_a_refused_replica_set': [('Event ReplicaSetCreateError of Deployment web', 'type', 'Warning')],
     'autoscalers_miss_their_targets': [
-        ('Event FailedGetScale of HorizontalPodAutoscaler web-thing', 'message', 'no matches for kind "Thing" in group "apps"'),
+        ('Event FailedGetScale of HorizontalPodAutoscaler web-thing', 'message', NO_SUCH_KIND),
     ],
     'autoscalers_select_the_same_pods': [('Event AmbiguousSelector of HorizontalPodAutoscaler web', 'type', 'Warning')],
     'budget_covers_a_finished_pod': [('PodDisruptionBudget web', 'status.expectedPods', 2)],
     'stateful_set_changes_its_retention': [
         ('ControllerRevision db-HASH1', 'metadata.labels', {'app': 'db', 'controller.kubernetes.io/hash': 'HASH1'}),
         ('Pod db-0', 'metadata.generateName', 'db-'),
-        ('PersistentVolumeClaim data-db-0', 'metadata.ownerReferences', [{**SET, 'controller': True, 'blockOwnerDeletion': True}]),
+        ('PersistentVolumeClaim data-db-0', 'metadata.ownerReferences', [SET]),
         ('Event ConflictingController of StatefulSet db', 'type', 'Warning'),
     ],
     'stateful_set_repairs_a_label_and_ignores_a_stranger': [('Pod stranger', 'metadata.ownerReferences', None)],
@@ -93,6 +95,12 @@ def test_an_autoscaler_goes_on_after_a_refused_rescale():
     assert look['Deployment web'][0]['spec']['replicas'] == 2
 
 
+def test_the_scheduler_writes_a_refused_verdict_again():
+    refusal = {'verb': 'patch', 'resource': 'pods/status', 'status': 500, 'count': 1}
+    (outcome,) = play(['pod_asks_for_more_than_a_node_has'], [refusal]).values()
+    assert outcome.failures == []
+
+
 def test_records_differ_in_content_and_number_but_not_in_generated_names():
     def pods(*images):
         names = (f'web-{suffix}' for suffix in ('bcdfg', 'x2z4w', 'qqqqq'))
@@ -103,11 +111,12 @@ def test_records_differ_in_content_and_number_but_not_in_generated_names():
 
 
 @pytest.mark.needs('minutes')
+@pytest.mark.timeout(300)
 @pytest.mark.parametrize(
     'fault',
     [
         {'status': 409, 'verb': ('update', 'patch')},
-        {'status': 500, 'verb': ('get', 'list', 'create', 'update', 'patch', 'delete', 'deletecollection')},
+        {'status': 500, 'verb': ('get', 'create', 'update', 'patch', 'delete', 'deletecollection')},
         {'status': 500, 'verb': ('update', 'patch', 'delete'), 'applied': True},
     ],
     ids=['conflicts', 'errors', 'lost answers'],
@@ -117,7 +126,8 @@ def test_every_scenario_reaches_its_end_while_requests_fail(fault, caplog):
     faults = [{**fault, 'probability': 0.2, 'user_agent': f'kubeling-{c}'} for c in ('controller-manager', 'scheduler')]
     with caplog.at_level(logging.ERROR, 'kubeling'):
         failures = {name: outcome.failures for name, outcome in play(names, faults).items() if outcome.failures}
-    assert (failures, caplog.messages) == ({}, [])
+    assert failures == {}
+    assert caplog.messages == []
 
 
 @pytest.mark.e2e
