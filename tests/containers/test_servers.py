@@ -13,6 +13,7 @@ from kcore.env import Env
 from kcore.meta.gvk import CONFIGMAPS, SECRETS, SERVICES, Resource
 from kctl.local import pki
 from tests.conformance.pods import PATIENTLY, WITHIN_S, World, condition, first, says
+from tests.hush import hushed
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.e2e
@@ -172,7 +173,7 @@ server.serve_forever()
 async def test_the_api_server_reaches_a_low_port_as_a_proxy_and_as_the_client_of_a_webhook(pods, tmp_path):
     authority, stranger = (pki.Authority(tmp_path / name, Env.real()) for name in 'ab')
     leaf = authority.ensure(pki.Leaf('pod', 'pod', serves=(f'w.{pods.namespace}.svc',)))
-    await pods.make(SECRETS, 'tls', stringData={'pair': ''.join(file.read_text() for file in leaf)})
+    await pods.make(SECRETS, 'tls', stringData={'pair': hushed('') + '\n' + ''.join(file.read_text() for file in leaf)})
     container = probed(tcpSocket={'port': 443}) | {'volumeMounts': [{'name': 'v', 'mountPath': '/tls'}]}
     volumes = [{'name': 'v', 'secret': {'secretName': 'tls'}}]
     await World.create(pods, 'w', 'python3', '-c', WEBHOOK, image='python', container=container, volumes=volumes)
