@@ -87,6 +87,8 @@ KINDS: tuple[Kind, ...] = (
     ingress.KIND,
     ingressclass.KIND,
     networkpolicy.KIND,
+    ipaddress.KIND,
+    servicecidr.KIND,
     endpointslice.KIND,
     lease.KIND,
     priorityclass.KIND,
@@ -118,8 +120,6 @@ VIRTUAL: tuple[Kind, ...] = (
     nodemetrics.KIND,
     podmetrics.KIND,
     componentstatus.KIND,
-    ipaddress.KIND,
-    servicecidr.KIND,
 )
 """Kinds that are answered, never stored; each needs a handler of its own."""
 

@@ -16,11 +16,11 @@ import structlog
 
 from kapi.kinds.core.event import KIND as EVENTS
 from kapi.loops.triggers import every
-from kapi.registry.addresses import IPS, RANGES, ServiceAddresses
+from kapi.registry.addresses import ALLOCATOR, IPS, MANAGED_BY, RANGES, SHOWN_IPS, ServiceAddresses
 from kapi.registry.own import OwnWrites
 from kapi.storage.base import KeyMissing, Versioned
 from kapi.storage.entries import Entry
-from kcore.meta.objects import Obj, key_of
+from kcore.meta.objects import Obj, key_of, labels_of
 from kcore.meta.times import format_time
 
 log = structlog.get_logger('kapi.repair')
@@ -83,7 +83,12 @@ class AddressRepair:
             for key in addresses.held(entry.obj):
                 users.setdefault(key, []).append(entry.obj)
         found = compare(users, {k: e.obj for k, e in claims.items()}, filter(addresses.gives, users))
-        await self._release([claims[key] for key in sorted(found.orphans)])
+        shown = {IPS + key.removeprefix(SHOWN_IPS): entry for key, entry in cache.resource(SHOWN_IPS).entries.items()}
+        ours = [e for key, e in shown.items() if key not in users and labels_of(e.obj).get(MANAGED_BY) == ALLOCATOR]
+        await self._release([claims[key] for key in sorted(found.orphans)] + ours)
+        for key, services in users.items():
+            if key.startswith(IPS) and key not in shown:
+                await addresses.show(key, services[0])
         for key, service in found.lost:
             if await addresses.reserve(key, service):
                 log.warning('an address in use was not claimed; claimed again', claim=key, object=key_of(service))
@@ -108,7 +113,8 @@ class AddressRepair:
                 await self._own.cache.delete(orphan.key, check=still_the_same)
             except KeyMissing:
                 continue  # given back by another server, and perhaps claimed anew since
-            log.warning('an address that no service uses was given back', claim=orphan.key, owner=orphan.obj['owner'])
+            owner = orphan.obj.get('owner') or orphan.obj['spec']['parentRef']
+            log.warning('an address that no service uses was given back', claim=orphan.key, owner=owner)
 
     async def _report(self, key: str, service: Obj, reason: str, what: str) -> None:
         """Emit an event. Its name is fixed per finding, so all servers together emit it once until it expires."""

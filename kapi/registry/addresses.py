@@ -2,26 +2,35 @@
 
 A claim is a conditional create of `/registry/ranges/<range>/<address>`; the loser of a race picks another. A crash
 between claim and Service leaves an orphan, which `kapi/loops/repair.py` gives back.
+An IPAddress is written beside the claim of a cluster IP. No Service gets the address of another IPAddress.
 """
 
 from __future__ import annotations
 
 import ipaddress
 from collections.abc import Iterator
+from contextlib import suppress
 from typing import Any
 
 import orjson
 
 from kapi.errors import InternalError, InvalidObject
 from kapi.registry.broken import invalid
+from kapi.registry.catalog import key_prefix
 from kapi.storage.base import KeyExists, KeyMissing
 from kapi.storage.cache import Cache
+from kapi.storage.codec import encode
 from kcore.env import Env
-from kcore.meta.objects import Obj, key_of, name_of, spec_of
+from kcore.meta.gvk import Resource
+from kcore.meta.objects import Obj, key_of, labels_of, name_of, namespace_of, spec_of
+from kcore.meta.times import format_time
 
 RANGES = '/registry/ranges/'
 IPS = f'{RANGES}serviceips/'
 PORTS = f'{RANGES}servicenodeports/'
+IP_ADDRESSES = Resource('networking.k8s.io', 'v1', 'ipaddresses', 'IPAddress', namespaced=False)
+SHOWN_IPS = key_prefix(IP_ADDRESSES)
+MANAGED_BY, ALLOCATOR = 'ipaddress.kubernetes.io/managed-by', 'ipallocator.k8s.io'
 _SINGLE_STACK = 'this cluster is not configured for dual-stack services'
 PICKS_MAX = 64
 """Random picks before the range is searched from its start."""
@@ -166,12 +175,29 @@ class ServiceAddresses:
         raise _refusal(new, f'spec.{field}', number, f'provided port is {"already allocated" if in_range else outside}')
 
     async def _create(self, key: str, new: Obj, claimed: list[str], *, dry_run: bool) -> bool:
+        shown = self._cache.peek(_shown_key(key)) if key.startswith(IPS) else None
+        if shown is not None and labels_of(shown.obj).get(MANAGED_BY) != ALLOCATOR:
+            return False
         if dry_run:
             return self._cache.peek(key) is None
         if not await self.reserve(key, new):
             return False
         claimed.append(key)
+        if key.startswith(IPS):
+            await self.show(key, new)
         return True
+
+    async def show(self, key: str, service: Obj) -> None:
+        """Write the IPAddress of a claim, unless it exists."""
+        labels = {'ipaddress.kubernetes.io/ip-family': f'IPv{self.network.version}', MANAGED_BY: ALLOCATOR}
+        metadata = {
+            'name': key.removeprefix(IPS), 'uid': self._env.new_uid(), 'labels': labels,
+            'creationTimestamp': format_time(self._env.clock.wall()),
+        }  # fmt: skip
+        parent = {'resource': 'services', 'namespace': namespace_of(service), 'name': name_of(service)}
+        shown = {'apiVersion': IP_ADDRESSES.api_version, 'kind': IP_ADDRESSES.kind, 'metadata': metadata}
+        with suppress(KeyExists):
+            await self._cache.create(_shown_key(key), encode(shown | {'spec': {'parentRef': parent}}))
 
     async def reserve(self, key: str, service: Obj) -> bool:
         """Write the claim; False if it exists."""
@@ -194,10 +220,13 @@ class ServiceAddresses:
 
     async def release(self, keys: list[str]) -> None:
         for key in keys:
-            try:
-                await self._cache.delete(key)
-            except KeyMissing:
-                continue
+            for doomed in (_shown_key(key), key) if key.startswith(IPS) else (key,):
+                with suppress(KeyMissing):
+                    await self._cache.delete(doomed)
+
+
+def _shown_key(claim: str) -> str:
+    return SHOWN_IPS + claim.removeprefix(IPS)
 
 
 def _is_manual(spec: Obj) -> bool:

@@ -50,7 +50,7 @@ COMPUTED: Mapping[tuple[str, str], Mapping[str, Handler]] = {
     ('', 'bindings'): {'create': binding.bind},
     ('metrics.k8s.io', 'nodes'): usage.VERBS,
     ('metrics.k8s.io', 'pods'): usage.VERBS,
-    **dict.fromkeys(derived.SOURCES, derived.VERBS),
+    ('', 'componentstatuses'): derived.VERBS,
     **{resource: {'create': reviews.review} for resource in reviews.REVIEWS},
 }
 """Handlers of kinds that are never stored, by group and plural."""

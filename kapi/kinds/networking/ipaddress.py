@@ -1,21 +1,52 @@
-"""IPAddress: a cluster IP and the Service that has it. Derived from the Services."""
+"""IPAddress: an address and the object that has it. The API server writes one for each cluster IP."""
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from datetime import datetime
 
+from kapi.kinds import formats
+from kapi.kinds.base import PlainStrategy
+from kapi.kinds.field import Field
+from kapi.registry.addresses import IP_ADDRESSES
 from kapi.registry.kind import Col, Kind
-from kcore.meta.gvk import Resource
+from kcore.meta import names
 from kcore.meta.objects import Obj
 
 
+def _canonical(text: str) -> Sequence[str]:
+    address = formats.parse_ip(text)
+    if address is None:
+        return formats.ip(text)
+    return () if str(address) == text else (f'must be in canonical form ("{address}")',)
+
+
+class IpAddressStrategy(PlainStrategy):
+    name_check = staticmethod(_canonical)
+
+    def check(self, obj: Field) -> None:
+        parent = obj['spec']['parentRef']
+        if not parent.given:
+            parent.required()
+            return
+        parent['group'].optional(names.dns_subdomain)
+        parent['resource'].name(names.path_segment)
+        parent['name'].name(names.path_segment)
+        parent['namespace'].optional(names.path_segment)
+
+    def check_update(self, obj: Field) -> None:
+        obj['spec'].immutable('parentRef')
+
+
 def _parent(obj: Obj, _now: datetime) -> str:
-    return '{resource}/{namespace}/{name}'.format_map(obj['spec']['parentRef'])
+    parent = obj['spec']['parentRef']
+    resource = '.'.join(filter(None, (parent['resource'], parent.get('group'))))
+    return '/'.join(filter(None, (resource.lower(), parent.get('namespace'), parent['name'])))
 
 
 KIND = Kind(
-    resource=Resource('networking.k8s.io', 'v1', 'ipaddresses', 'IPAddress', namespaced=False),
+    resource=IP_ADDRESSES,
+    strategy=IpAddressStrategy(),
     short=('ip',),
-    verbs=('get', 'list'),
     columns=(Col('ParentRef', _parent, description='The object that has the address.'),),
 )

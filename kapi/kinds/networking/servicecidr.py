@@ -1,13 +1,54 @@
-"""ServiceCIDR: the range of cluster IPs. Derived from the server's configuration."""
+"""ServiceCIDR: a range of cluster IPs. The API server writes `kubernetes`, and allocates only from that one."""
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
+from kapi.kinds import formats
+from kapi.kinds.base import PlainStrategy
+from kapi.kinds.field import Field
 from kapi.kinds.printing import AGE
-from kapi.registry.kind import Col, Kind
+from kapi.registry.kind import Col, Kind, Status
 from kcore.meta.gvk import Resource
+
+
+def _canonical(text: str) -> Sequence[str]:
+    network = formats.parse_cidr(text)
+    if network is None:
+        return formats.cidr(text)
+    if formats.parse_ip(text.partition('/')[0]) != network.network_address:
+        return ('must not have bits set beyond the prefix length',)
+    return () if str(network) == text else (f'must be in canonical form ("{network}")',)
+
+
+class ServiceCidrStrategy(PlainStrategy):
+    def check(self, obj: Field) -> None:
+        cidrs = obj['spec']['cidrs']
+        if not cidrs.require('at least one CIDR required'):
+            return
+        if len(cidrs) > 2:
+            cidrs.invalid('may only hold up to 2 values')
+            return
+        for cidr in cidrs:
+            cidr.matches(_canonical)
+        valid = [cidr.text for cidr in cidrs if not _canonical(cidr.text)]
+        if len(valid) > len(set(map(formats.family, valid))):
+            cidrs.invalid('may specify no more than one IP for each IP family, i.e 192.168.0.0/24 and 2001:db8::/64')
+
+    def check_update(self, obj: Field) -> None:
+        """A range of the other family may be added."""
+        cidrs = obj['spec']['cidrs']
+        if len(cidrs) < len(cidrs.old):
+            cidrs.invalid('field is immutable')
+            return
+        for cidr, before in zip(cidrs, cidrs.old, strict=False):
+            if cidr.text != before:
+                cidr.invalid('field is immutable')
+
 
 KIND = Kind(
     resource=Resource('networking.k8s.io', 'v1', 'servicecidrs', 'ServiceCIDR', namespaced=False),
-    verbs=('get', 'list'),
+    strategy=ServiceCidrStrategy(),
+    subresources=(Status(),),
     columns=(Col('CIDRs', lambda obj, _now: ','.join(obj['spec']['cidrs']), description='Ranges of cluster IPs.'), AGE),
 )

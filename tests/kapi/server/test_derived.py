@@ -1,5 +1,7 @@
 """ComponentStatuses, IPAddresses and ServiceCIDRs follow the state that they are derived from."""
 
+import ipaddress
+
 NETWORKING = '/apis/networking.k8s.io/v1'
 TABLE = {'Accept': 'application/json;as=Table;v=v1;g=meta.k8s.io'}
 
@@ -33,6 +35,24 @@ async def test_an_ip_address_exists_as_long_as_its_service(api):
     assert (await api.get(f'{NETWORKING}/ipaddresses/{address}')).status == 404
 
 
-async def test_the_service_range_is_the_configured_one_and_read_only(api, world):
+async def test_the_service_range_is_the_configured_one_and_ready(api, world):
     assert await rows(api, f'{NETWORKING}/servicecidrs/kubernetes') == [['kubernetes', world.config.service_cidr]]
-    assert (await api.delete(f'{NETWORKING}/servicecidrs/kubernetes')).status == 405
+    (ready,) = (await api.get(f'{NETWORKING}/servicecidrs/kubernetes')).json['status']['conditions']
+    assert (ready['type'], ready['status']) == ('Ready', 'True')
+
+
+async def test_no_service_gets_the_address_of_a_clients_ip_address(api, world):
+    address = str(ipaddress.ip_network(world.config.service_cidr)[77])
+    held = {'metadata': {'name': address}, 'spec': {'parentRef': {'resource': 'gateways', 'name': 'g'}}}
+    assert (await api.post(f'{NETWORKING}/ipaddresses', held)).status == 201
+    await api.get(f'{NETWORKING}/ipaddresses/{address}')
+    service = {'metadata': {'name': 's'}, 'spec': {'clusterIP': address, 'ports': [{'port': 80}]}}
+    assert 'already allocated' in (await api.post('/api/v1/namespaces/default/services', service)).json['message']
+
+
+async def test_every_stored_kind_that_can_be_listed_can_be_watched(api):
+    groups = [g['preferredVersion']['groupVersion'] for g in (await api.get('/apis')).json['groups']]
+    resources = [
+        r for g in groups if g != 'metrics.k8s.io/v1beta1' for r in (await api.get(f'/apis/{g}')).json['resources']
+    ]
+    assert [r['name'] for r in resources if 'list' in r['verbs'] and 'watch' not in r['verbs']] == []
