@@ -1,14 +1,14 @@
 """The three patch formats that carry a difference: JSON Patch, JSON Merge Patch and strategic merge.
 
 Strategic merge knows from the schema which lists join by a key, and takes directives: `$patch: delete|replace`,
-`$setElementOrder/<list>`, `$deleteFromPrimitiveList/<list>`, `$retainKeys`. Directives are never stored. No function
-changes its arguments; results share unchanged parts with them.
-Sources: RFC 6902, RFC 7386, apimachinery/pkg/util/strategicpatch/patch.go (order of merged lists, error cases).
+`$setElementOrder/<list>`, `$deleteFromPrimitiveList/<list>`, `$retainKeys`. They act only where the object has a value
+to merge with. No function changes its arguments; results share unchanged parts with them.
+Sources: RFC 6902 and RFC 7386 as evanphx/json-patch 4 reads them, apimachinery/pkg/util/strategicpatch/patch.go.
 """
 
 from __future__ import annotations
 
-import copy
+import re
 from collections import Counter, deque
 from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Any, cast
@@ -26,13 +26,14 @@ REPEATS_MAX = 16
 """Items with one merge key and nested objects in a list of a strategic patch. Each goes over the whole stored item."""
 _SHOWN_CHARS_MAX = 200
 """Of a failed operation's path in the message."""
-_REJECTED = 'the server rejected our request due to an error in our request'
+REJECTED = 'the server rejected our request due to an error in our request'
 
 _PATCH = '$patch'
 _RETAIN = '$retainKeys'
 _ORDER = '$setElementOrder/'
 _DELETE_FROM = '$deleteFromPrimitiveList/'
 _NESTED = (dict, list)
+_INDEX = re.compile(r'[+-]?[0-9]{1,18}')
 
 
 class PatchError(ValueError):
@@ -52,38 +53,112 @@ class PatchTooLarge(PatchError):
 
 
 def json_patch(obj: Obj, operations: Sequence[Mapping[str, Any]]) -> Obj:
-    """RFC 6902. Raises PatchError."""
-    import jsonpatch  # noqa: PLC0415 — few requests are JSON patches, and the import is not free
-    import jsonpointer  # noqa: PLC0415
+    """RFC 6902 with upstream's leniency. Raises PatchError.
 
-    if not isinstance(operations, list) or not all(isinstance(o, dict) for o in operations):
+    A missing key or `value` reads as null, `replace` adds a missing key, and a negative index counts from the end.
+    """
+    if not isinstance(operations, list) or not all(isinstance(o, dict | None) for o in operations):
         raise BadPatch('a JSON patch must be a list of operations')
     if len(operations) > MAX_JSON_PATCH_OPERATIONS:
         raise PatchTooLarge(
             f'The allowed maximum operations in a JSON patch is {MAX_JSON_PATCH_OPERATIONS}, got {len(operations)}'
         )
-    result: Any = copy.deepcopy(obj)
-    copied = 0
-    for operation in operations:
-        what = f'{operation.get("op")} {operation.get("path")}'[:_SHOWN_CHARS_MAX]
-        try:
-            if operation.get('op') == 'copy':
-                copied += len(orjson.dumps(jsonpointer.resolve_pointer(result, operation.get('from'), None)))
-                if copied > COPIED_BYTES_MAX:
-                    text = 'Unable to complete the copy, the accumulated size increase of copy is'
-                    raise PatchFailed(f'{text} {copied}, exceeding the limit {COPIED_BYTES_MAX}')
-            result = jsonpatch.JsonPatch([operation]).apply(result, in_place=True)
-        except jsonpatch.InvalidJsonPatch:
-            raise BadPatch(f'invalid JSON patch: {what}') from None
-        except jsonpatch.JsonPatchTestFailed:
-            raise PatchFailed(f'{_REJECTED}: {what}: test failed') from None
-        except (jsonpatch.JsonPatchException, jsonpointer.JsonPointerException):
-            raise PatchFailed(f'{_REJECTED}: {what}: missing path or value') from None
-        except (TypeError, KeyError, IndexError, AttributeError, RecursionError):
-            raise PatchFailed(f'{_REJECTED}: {what}: does not fit the object') from None
-    if not isinstance(result, dict):
+    try:
+        document = _Document(orjson.loads(orjson.dumps(obj)))
+        for operation in orjson.loads(orjson.dumps(operations)):
+            document.perform(operation or {})
+        orjson.dumps(document.root)
+    except orjson.JSONEncodeError:
+        raise BadPatch('the patch is nested too deeply') from None
+    if not isinstance(document.root, dict):
         raise PatchFailed('the JSON patch does not leave an object')
-    return cast(Obj, result)
+    return document.root
+
+
+class _Document:
+    """What a JSON patch changes in place. The private methods raise LookupError for a path that is not there."""
+
+    def __init__(self, root: Any) -> None:
+        self.root = root
+        self._copied = 0
+
+    def perform(self, operation: Obj) -> None:
+        op, path, value = operation.get('op'), operation.get('path'), operation.get('value')
+        why = ''
+        try:
+            match op:
+                case 'add':
+                    self._add(path, value)
+                case 'remove':
+                    self._remove(path)
+                case 'replace' if not path and path is not None:
+                    self.root = value
+                case 'replace':
+                    parent, key = self._place(path)
+                    parent[key] = value
+                case 'move':
+                    self._add(path, self._remove(operation.get('from')))
+                case 'copy':
+                    self._add(path, self._copy(operation.get('from')))
+                case 'test':
+                    found = self.root if path == '' else self._get(path)
+                    why = '' if _sorted_json(found) == _sorted_json(value) else 'test failed'
+                case _:
+                    why = 'unknown operation'
+        except LookupError:
+            why = 'missing path or value'
+        if why:
+            raise PatchFailed(f'{REJECTED}: {f"{op} {path}"[:_SHOWN_CHARS_MAX]}: {why}')
+
+    def _place(self, path: Any, *, adding: bool = False) -> tuple[Any, Any]:
+        """The object or list that has the path's last part, and that part as its key or index."""
+        if not isinstance(path, str) or '/' not in path:
+            raise LookupError
+        *above, last = (part.replace('~1', '/').replace('~0', '~') for part in path.split('/')[1:])
+        parent = self.root
+        for part in above:
+            parent = parent[_key(parent, part, adding=False)]
+        return parent, _key(parent, last, adding=adding)
+
+    def _get(self, path: Any) -> Any:
+        parent, key = self._place(path)
+        return parent.get(key) if isinstance(parent, dict) else parent[key]
+
+    def _add(self, path: Any, value: Any) -> None:
+        parent, key = self._place(path, adding=True)
+        if isinstance(parent, list):
+            parent.insert(key, value)
+        else:
+            parent[key] = value
+
+    def _remove(self, path: Any) -> Any:
+        parent, key = self._place(path)
+        return parent.pop(key)
+
+    def _copy(self, path: Any) -> Any:
+        text = orjson.dumps(self._get(path))
+        self._copied += len(text)
+        if self._copied > COPIED_BYTES_MAX:
+            what = 'Unable to complete the copy, the accumulated size increase of copy is'
+            raise PatchFailed(f'{what} {self._copied}, exceeding the limit {COPIED_BYTES_MAX}')
+        return orjson.loads(text)
+
+
+def _key(parent: Any, part: str, *, adding: bool) -> Any:
+    """Raises LookupError."""
+    if isinstance(parent, dict):
+        return part
+    if not isinstance(parent, list):
+        raise LookupError
+    if adding and part == '-':
+        return len(parent)
+    if not _INDEX.fullmatch(part):
+        raise LookupError
+    return range(len(parent) + adding)[int(part)]
+
+
+def _sorted_json(value: Any) -> bytes:
+    return orjson.dumps(value, option=orjson.OPT_SORT_KEYS)
 
 
 def merge_patch(obj: Any, patch: Any) -> Any:
@@ -100,9 +175,17 @@ def _merge(obj: Any, patch: Any) -> Any:
             merged.pop(key, None)
         elif isinstance(value, dict):
             merged[key] = _merge(merged.get(key), value)
+        elif isinstance(value, list) and b'null' in orjson.dumps(value):
+            merged[key] = _without_nulls(value)
         else:
             merged[key] = value
     return merged
+
+
+def _without_nulls(value: Any) -> Any:
+    if isinstance(value, dict):
+        return {key: _without_nulls(item) for key, item in value.items() if item is not None}
+    return [_without_nulls(item) for item in value] if isinstance(value, list) else value
 
 
 def two_way_merge_patch(old: Mapping[str, Any], new: Mapping[str, Any]) -> Obj:
@@ -130,7 +213,7 @@ def strategic_merge_patch(obj: Obj, patch: Obj, schema: Node) -> Obj:
 def _guarded(merge: Callable[[], Any]) -> Any:
     try:
         return merge()
-    except RecursionError:
+    except (RecursionError, orjson.JSONEncodeError):
         raise BadPatch('the patch is nested too deeply') from None
 
 
@@ -138,16 +221,13 @@ def _merge_map(original: Obj, patch: Obj, schema: Node) -> Obj:
     merged = dict(original)
     done: Collection[str] = ()
     if directed := '$' in ''.join(patch):
-        directive = patch.get(_PATCH)
-        if directive == 'replace':
-            return cast(Obj, _without_directives(patch))
-        if directive == 'delete':
-            return {}
-        if directive is not None and directive != 'merge':
-            raise BadPatch(f'unknown patch type found: {directive}')
+        if _PATCH in patch:
+            if patch[_PATCH] not in ('replace', 'delete'):
+                raise BadPatch(f'unknown patch type: {patch[_PATCH]}'[:_SHOWN_CHARS_MAX])
+            return {k: v for k, v in patch.items() if k != _PATCH} if patch[_PATCH] == 'replace' else {}
         if _RETAIN in patch:
             _retain_keys(merged, patch)
-        done = {_PATCH, _RETAIN} | _merge_ordered_lists(merged, patch, schema)
+        done = {_RETAIN} | _merge_ordered_lists(merged, patch, schema)
     for key, value in patch.items():
         if directed and key in done:
             continue
@@ -157,38 +237,43 @@ def _merge_map(original: Obj, patch: Obj, schema: Node) -> Obj:
             merged.pop(key, None)
         elif type(value) is str:
             merged[key] = value
+        elif isinstance(value, _NESTED) and isinstance(before := merged.get(key), _NESTED) and _alike(before, value):
+            merged[key] = _merge_value(before, value, schema.child(key) or ANY)
+        elif _has_directive(value):
+            merged.pop(key, None)
         else:
-            merged[key] = _merge_value(merged.get(key), value, schema.child(key) or ANY)
+            merged[key] = _without_directives(value)
     return merged
 
 
+def _alike(before: Any, value: Any) -> bool:
+    return isinstance(before, dict) == isinstance(value, dict)
+
+
 def _merge_value(before: Any, value: Any, schema: Node) -> Any:
-    if isinstance(value, dict) and isinstance(before, dict):
-        if 'replace' in schema.strategies and _PATCH not in value:
-            return _without_directives(value)
-        return _merge_map(before, value, schema)
-    if isinstance(value, list) and isinstance(before, list):
+    if isinstance(value, list):
         return _merge_list(before, value, schema)
-    return _without_directives(value)
+    return value if 'replace' in schema.strategies else _merge_map(before, value, schema)
+
+
+def _has_directive(value: Any) -> bool:
+    return isinstance(value, dict) and _PATCH in value
 
 
 def _retain_keys(merged: Obj, patch: Obj) -> None:
-    if not isinstance(patch[_RETAIN], list):
-        raise BadPatch(f'{_RETAIN} must be a list of field names')
-    keep = _positions(patch[_RETAIN], '')
-    for key, value in patch.items():
-        field = key.removeprefix(_ORDER).removeprefix(_DELETE_FROM)
-        if key not in {_RETAIN, _PATCH} and value is not None and field not in keep:
-            raise BadPatch(f'patch field {key!r} is not in its {_RETAIN} list')
+    keep = _positions(patch[_RETAIN], '') if isinstance(patch[_RETAIN], list) else None
+    set_keys = (k for k, v in patch.items() if v is not None and not k.startswith((_RETAIN, _ORDER, _DELETE_FROM)))
+    if keep is None or any(key not in keep for key in set_keys):
+        raise BadPatch('invalid patch format of retainKeys')
     for key in [key for key in merged if key not in keep]:
         del merged[key]
 
 
 def _delete_primitives(merged: Obj, key: str, doomed: Any) -> None:
-    if not isinstance(doomed, list):
-        raise BadPatch(f'{_DELETE_FROM}{key} must be a list')
     before = merged.get(key)
-    if isinstance(before, list):
+    if doomed is None:
+        merged.pop(key, None)
+    elif isinstance(before, list) and isinstance(doomed, list):
         gone = _positions(doomed, '')
         merged[key] = [item for item in before if _hashable(item, '') not in gone]
 
@@ -208,9 +293,9 @@ def _merge_ordered_lists(merged: Obj, patch: Obj, schema: Node) -> set[str]:
         if key in patch and value is None:
             continue
         done.add(key)
-        if value is not None:
-            if not isinstance(value, list):
-                raise BadPatch(f'{key} must be a list, as {directive} is given')
+        if value is not None and not isinstance(value, list):
+            raise BadPatch(f'{key} must be a list, as {directive} is given')
+        if value and order:
             _check_order(value, order, node.merge_key, directive)
         if isinstance(before, list):
             result = _merge_list(before, value, node) if value is not None else before
@@ -224,7 +309,7 @@ def _check_order(value: list[Any], order: list[Any], merge_key: str, directive: 
     """The patch's own items must come in the announced order."""
     at = 0
     for item in value:
-        if isinstance(item, dict) and item.get(_PATCH) is not None:
+        if _has_directive(item):
             continue
         identity = _identity(item, merge_key)
         while at < len(order) and _identity(order[at], merge_key) != identity:
@@ -245,16 +330,16 @@ def _identity(item: Any, merge_key: str) -> Any:
 
 def _merge_list(original: list[Any], patch: list[Any], schema: Node) -> list[Any]:
     if 'merge' not in schema.strategies:
-        return cast(list[Any], _without_directives(patch))
+        return patch
     if not schema.merge_key:
         known = _positions(original, '')
         added = sorted(at for identity, at in _positions(patch, '').items() if identity not in known)
         return _in_order([*original, *(patch[at] for at in added)], patch, original, '')
     key = schema.merge_key
-    items = [item for item in patch if not (isinstance(item, dict) and item.get(_PATCH) is not None)]
+    items = [item for item in patch if not _has_directive(item)]
     kept, replace = _apply_list_directives(original, patch, key) if len(items) < len(patch) else (original, False)
     if replace:
-        return [_without_directives(item) for item in items]
+        return items
     _check_repeats(items, key)
     merged = list(kept)
     position = _positions(kept, key)
@@ -262,7 +347,7 @@ def _merge_list(original: list[Any], patch: list[Any], schema: Node) -> list[Any
     for item in items:
         at = position.setdefault(_hashable(item, key), len(merged))
         if at == len(merged):
-            merged.append(_without_directives(item))
+            merged.append(item)
         else:
             merged[at] = _merge_map(merged[at], item, schema.items or ANY)
         undisturbed, last = undisturbed and last < at < len(kept), at
@@ -328,18 +413,13 @@ def _in_order(items: list[Any], order: list[Any], before: list[Any], key: str) -
 
 
 def _without_directives(value: Any) -> Any:
-    """What remains of a patch value where there was nothing to merge it with: no directives, no nulls."""
+    """What remains of a patch value where there was nothing to merge it with: no nulls, no objects with `$patch`."""
     if isinstance(value, dict):
-        if value.get(_PATCH) == 'delete':
-            return {}
-        plain = {}
-        for key, item in value.items():
-            directive = '$' in key and (key in {_PATCH, _RETAIN} or key.startswith((_ORDER, _DELETE_FROM)))
-            if item is not None and not directive:
-                plain[key] = item if type(item) is str else _without_directives(item)
-        return plain
+        return {
+            key: item if type(item) is str else _without_directives(item)
+            for key, item in value.items()
+            if item is not None and not _has_directive(item)
+        }
     if isinstance(value, list):
-        return [
-            _without_directives(item) for item in value if not (isinstance(item, dict) and item.get(_PATCH) is not None)
-        ]
+        return [_without_directives(item) for item in value if not _has_directive(item)]
     return value

@@ -1,5 +1,8 @@
 """The three patch formats, against tables and against slow references."""
 
+import contextlib
+import random
+
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
@@ -75,11 +78,11 @@ def test_strategic_merge_follows_the_schema(before, change, after):
 @pytest.mark.parametrize(
     ('change', 'error'),
     [
-        ({'labels': {'$patch': 'explode'}}, 'unknown patch type found: explode'),
+        ({'labels': {'$patch': 'explode'}}, 'unknown patch type: explode'),
         ({'items': [{'value': 'x'}]}, 'does not contain declared merge key: name'),
         ({'items': [{'$patch': 'delete'}]}, 'delete patch type with no merge key defined'),
         ({'$setElementOrder/items': [item('b'), item('a')], 'items': [item('a'), item('b')]}, "doesn't match"),
-        ({'strategy': {'$retainKeys': ['type'], 'rolling': {}}}, 'is not in its $retainKeys list'),
+        ({'strategy': {'$retainKeys': ['type'], 'rolling': {}}}, 'invalid patch format of retainKeys'),
     ],
 )
 def test_a_malformed_strategic_patch_is_named(change, error):
@@ -134,12 +137,58 @@ def test_json_patch_errors_have_their_own_kinds():
         patch.json_patch({'a': 1}, [{'op': 'test', 'path': '/a', 'value': 2}])
     with pytest.raises(patch.PatchFailed):
         patch.json_patch({}, [{'op': 'remove', 'path': '/a/b'}])
-    with pytest.raises(patch.BadPatch):
+    with pytest.raises(patch.PatchFailed):
         patch.json_patch({}, [{'op': 'explode', 'path': '/a'}])
     with pytest.raises(patch.BadPatch):
         patch.json_patch({}, {'op': 'add'})
     with pytest.raises(patch.PatchTooLarge):
         patch.json_patch({}, [{'op': 'add', 'path': '/a', 'value': 1}] * (patch.MAX_JSON_PATCH_OPERATIONS + 1))
+
+
+@pytest.mark.parametrize(
+    ('operation', 'result'),
+    [
+        ({'op': 'replace', 'path': '/b', 'value': 1}, {'a': [1, 2], 'b': 1}),
+        ({'op': 'test', 'path': '/b', 'value': None}, {'a': [1, 2]}),
+        ({'op': 'add', 'path': '/b'}, {'a': [1, 2], 'b': None}),
+        ({'op': 'add', 'path': '/a/-1', 'value': 3}, {'a': [1, 2, 3]}),
+        ({'op': 'remove', 'path': '/a/-2'}, {'a': [2]}),
+        ({'op': 'copy', 'from': '/none', 'path': '/b~1c'}, {'a': [1, 2], 'b/c': None}),
+        ({'op': 'add', 'path': '/a/3', 'value': 3}, None),
+        ({'op': 'replace', 'path': '/a/2', 'value': 3}, None),
+        ({'op': 'test', 'path': '/a/0', 'value': True}, None),
+        ({'op': 'move', 'from': '/none', 'path': '/b'}, None),
+        ({'op': 'add', 'path': '', 'value': {}}, None),
+    ],
+)
+def test_a_json_patch_is_as_lenient_as_upstreams(operation, result):
+    if result is None:
+        with pytest.raises(patch.PatchFailed):
+            patch.json_patch({'a': [1, 2]}, [operation])
+    else:
+        assert patch.json_patch({'a': [1, 2]}, [operation]) == result
+
+
+def test_random_json_patches_fail_only_with_a_patch_error():
+    rng, applied = random.Random(1), 0
+    paths = ['', '/', 'a', '/a', '/a/0', '/a/-', '/a/-1', '/a/0/b', '/a/1/0', '/c/d', '/c/d/0', None, 1, []]
+    choices = {
+        'op': ['add', 'remove', 'replace', 'move', 'copy', 'test', None, []], 'path': paths, 'from': paths,
+        'value': [None, 1, 'x', [], {}, [[]]],
+    }  # fmt: skip
+    for _ in range(3000):
+        operations = [{key: rng.choice(values) for key, values in choices.items()} for _ in range(2)]
+        with contextlib.suppress(patch.PatchError):
+            applied += isinstance(patch.json_patch({'a': [{'b': 1}, [2]], 'c': {'d': 'x'}}, operations), dict)
+    assert applied
+
+
+def test_a_merge_patch_drops_the_null_fields_of_list_items():
+    assert patch.merge_patch({}, {'a': [{'b': None, 'c': 1}, None]}) == {'a': [{'c': 1}, None]}
+
+
+def test_a_directive_without_a_value_to_merge_with_drops_its_object():
+    assert patch.strategic_merge_patch({}, {'labels': {'$patch': 'replace', 'a': 'b'}}, Node('object')) == {}
 
 
 def test_copies_that_double_what_is_there_are_stopped():
