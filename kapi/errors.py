@@ -60,12 +60,18 @@ class Denied(ApiError):
     def __init__(self, message: str, *, reason: str, details: Mapping[str, Any], code: int) -> None:
         super().__init__(message, details=details, code=code)
         self.reason = reason
+        self.details = details or None
 
 
 class NotFound(ApiError):
     @classmethod
     def of(cls, resource: Resource, name: str) -> NotFound:
         return cls(f'{resource.qualified} "{name}" not found', details=_details(resource, name))
+
+    @classmethod
+    def route(cls) -> NotFound:
+        """For a path below a built-in group and version."""
+        return cls('the server could not find the requested resource', details={})
 
 
 class UnknownPath(ApiError):
@@ -87,8 +93,9 @@ class UnsupportedMediaType(ApiError):
 
 class AlreadyExists(ApiError):
     @classmethod
-    def of(cls, resource: Resource, name: str) -> AlreadyExists:
-        return cls(f'{resource.qualified} "{name}" already exists', details=_details(resource, name))
+    def of(cls, resource: Resource, name: str, *, deleting: bool = False) -> AlreadyExists:
+        text = f'{resource.qualified} "{name}" already exists'
+        return cls(f'object is being deleted: {text}' if deleting else text, details=_details(resource, name))
 
 
 class Conflict(ApiError):
@@ -148,12 +155,13 @@ class InvalidObject(ApiError):
             Invalid(_shortened(i.field, NAME_CHARS_MAX), _shortened(i.message, CAUSE_CHARS_MAX), i.cause)
             for i in broken[:CAUSES_MAX]
         ]
-        texts = [f'{i.field}: {i.message}' for i in broken]
+        texts = list(dict.fromkeys(f'{i.field}: {i.message}' for i in broken))
         listed = texts[0] if len(texts) == 1 else f'[{", ".join(texts)}]'
         details: Obj = {'name': name} if name else {}
         if group:
             details['group'] = group
-        details['kind'] = kind
+        if kind:
+            details['kind'] = kind
         details['causes'] = [{'reason': i.cause, 'message': i.message, 'field': i.field} for i in broken]
         super().__init__(f'{kind}{"." + group if group else ""} "{name}" is invalid: {listed}', details=details)
         self.broken = broken

@@ -85,6 +85,10 @@ class Invalid(ApiError):
     """422."""
 
 
+class Replaced(Invalid, Conflict):
+    """422 for a patch that names a uid: another object has taken the name."""
+
+
 class TooManyRequests(ApiError):
     """429 after all retries that the deadline allowed."""
 
@@ -112,6 +116,9 @@ def from_status(status: Status, *, retry_after_s: float | None = None) -> ApiErr
     code = int(status.get('code') or 500)
     if code == 409 and status.get('reason') == 'AlreadyExists':
         return AlreadyExists(status, retry_after_s=retry_after_s)
+    causes = (status.get('details') or {}).get('causes') or ()
+    if code == 422 and any(cause.get('field') == 'metadata.uid' for cause in causes):
+        return Replaced(status, retry_after_s=retry_after_s)
     cls = _BY_CODE.get(code, ServerFailed if code >= 500 else ApiError)
     return cls(status, retry_after_s=retry_after_s)
 

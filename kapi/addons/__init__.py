@@ -22,3 +22,9 @@ def manifest(name: str) -> bytes:
 
 def objects(name: str) -> list[Obj]:
     return [obj for obj in yaml.load_all(manifest(name), yaml.CSafeLoader) if obj]
+
+
+def is_untouched(obj: Obj) -> bool:
+    """Whether the server has written this object as an addition to upstream's, and no user has changed it."""
+    entries = obj['metadata'].get('managedFields') or ()
+    return {entry.get('manager') for entry in entries if not entry.get('subresource')} == {MANAGER}

@@ -23,6 +23,8 @@ from kcore.meta.objects import Obj
 GROUP = 'rbac.authorization.k8s.io'
 AGGREGATE = f'{GROUP}/aggregate-to-'
 AUTOUPDATE = 'rbac.authorization.kubernetes.io/autoupdate'
+METRICS_READER = 'system:aggregated-metrics-reader'
+"""The manifests of metrics-server also have this role."""
 TABLES = ('kubernetes', 'controllers', 'kubeling')
 
 

@@ -114,6 +114,5 @@ def _contains(stored: object, wanted: object) -> bool:
 
 def _upgrade(stored: Obj, wanted: Obj) -> None:
     """Give the object the manifest's content, unless a user has written to it."""
-    entries = stored['metadata'].get('managedFields') or ()
-    if {entry.get('manager') for entry in entries if not entry.get('subresource')} == {addons.MANAGER}:
+    if addons.is_untouched(stored):
         stored.update(_content(wanted))

@@ -35,6 +35,7 @@ PROBE_TIMEOUT_S = 5.0
 PROBE_BYTES_MAX = 4 * 1024 * 1024
 """A larger discovery document is not read."""
 MANAGED = 'kube-aggregator.kubernetes.io/automanaged'
+BUILT_IN_METRICS = 'v1beta1.metrics.k8s.io'
 LOCAL_PRIORITY = 17_900
 CUSTOM_PRIORITY = 1_000
 AGGREGATED = 'application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList,application/json'
@@ -108,11 +109,14 @@ class ApiServices:
         """Whether a local APIService was deleted or is not yet available."""
         entries = self._own.cache.resource(PREFIX).entries
         ours = [e.obj for e in entries.values() if MANAGED in (e.obj['metadata'].get('labels') or {})]
-        return not all(condition_is(o, 'Available') for o in ours) or len(ours) < len(self._wanted())
+        return not all(condition_is(o, 'Available') for o in ours) or any(
+            PREFIX + n not in entries for n in self._wanted()
+        )
 
     async def _register_local(self) -> None:
         wanted, entries = self._wanted(), self._own.cache.resource(PREFIX).entries
-        await asyncio.gather(*(self._own.ensure(KIND, o) for o in wanted.values()))
+        writers = {BUILT_IN_METRICS: self._own.of_additions()}
+        await asyncio.gather(*(writers.get(name, self._own).ensure(KIND, o) for name, o in wanted.items()))
         for entry in list(entries.values()):
             name, labels = entry.obj['metadata']['name'], entry.obj['metadata'].get('labels') or {}
             if labels.get(MANAGED) == 'true' and name not in wanted:

@@ -1,4 +1,4 @@
-"""The default objects of a cluster: system namespaces, the Service `default/kubernetes`, RBAC policy, flow control.
+"""The default objects of a cluster: system namespaces, the Service `kubernetes` and its range, RBAC, flow control.
 
 Every API server writes the missing ones at its start, so an existing cluster gets those of a new release.
 Source: pkg/controlplane/controller/{systemnamespaces,kubernetesservice,legacytokentracking}, and the post-start hooks
@@ -20,11 +20,13 @@ from kapi.flow import defaults as flow_defaults
 from kapi.flow.objects import updated
 from kapi.kinds.core import configmap, namespace, service
 from kapi.kinds.flowcontrol import flowschema, prioritylevelconfiguration
+from kapi.kinds.networking import servicecidr
 from kapi.kinds.rbac import clusterrole, clusterrolebinding, role, rolebinding
 from kapi.kinds.scheduling import priorityclass
 from kapi.loops.triggers import every
+from kapi.registry.addresses import ServiceAddresses
 from kapi.registry.own import OwnWrites
-from kcore.meta.objects import Obj
+from kcore.meta.objects import Obj, name_of, set_condition, status_of
 from kcore.meta.tokensecrets import SINCE, TRACKING, day
 
 log = structlog.get_logger('kapi.bootstrap')
@@ -47,9 +49,9 @@ PRIORITY_CLASSES: tuple[Obj, ...] = tuple(
 
 
 class Defaults:
-    def __init__(self, own: OwnWrites, service_ip: str) -> None:
+    def __init__(self, own: OwnWrites, addresses: ServiceAddresses) -> None:
         self._own = own
-        self._service_ip = service_ip
+        self._addresses = addresses
         self.policy_is_complete = False
 
     async def run(self) -> NoReturn:
@@ -60,14 +62,19 @@ class Defaults:
         own = self._own
         for name in NAMESPACES:
             await own.ensure(namespace.KIND, {'metadata': {'name': name}})
-        await _ensure_service(own, self._service_ip)
+        await _ensure_service(own, self._addresses.first_ip)
+        await _attempt(_ensure_range(own, str(self._addresses.network)))
         tracking = {'metadata': {'namespace': 'kube-system', 'name': TRACKING}, 'data': {SINCE: day(own.clock.wall())}}
         await _attempt(
             own.ensure(configmap.KIND, tracking), *(own.ensure(priorityclass.KIND, o) for o in PRIORITY_CLASSES)
         )
         await ensure_flows(own)
         if not self.policy_is_complete:
-            writes = (own.reconcile(RBAC_KINDS[o['kind']], o, complete) for o in policy.default_objects())
+            writers = {policy.METRICS_READER: own.of_additions()}
+            writes = (
+                writers.get(name_of(o), own).reconcile(RBAC_KINDS[o['kind']], o, complete)
+                for o in policy.default_objects()
+            )
             self.policy_is_complete = await _attempt(*writes)
 
 
@@ -86,6 +93,17 @@ async def ensure_flows(own: OwnWrites) -> None:
     """Levels come first, so that no schema refers to a missing one."""
     await _attempt(*(own.reconcile(prioritylevelconfiguration.KIND, o, updated) for o in flow_defaults.LEVELS))
     await _attempt(*(own.reconcile(flowschema.KIND, o, updated) for o in flow_defaults.SCHEMAS))
+
+
+async def _ensure_range(own: OwnWrites, cidr: str) -> None:
+    wanted: Obj = {'metadata': {'name': 'kubernetes'}, 'spec': {'cidrs': [cidr]}}
+    stored = own.cached(servicecidr.KIND, wanted)
+    if stored is not None and cidr not in stored['spec']['cidrs']:  # the server's setting has changed
+        await own.delete(servicecidr.KIND, stored)
+    await own.ensure(servicecidr.KIND, wanted)
+    if not status_of(stored or {}).get('conditions'):
+        why, now = 'Kubernetes default Service CIDR is ready', own.clock.wall()
+        await own.change_status(servicecidr.KIND, wanted, lambda o: set_condition(o, 'Ready', 'True', now, message=why))
 
 
 async def _ensure_service(own: OwnWrites, ip: str) -> None:

@@ -6,6 +6,7 @@ Source: apiserver pkg/registry/rest/delete.go (BeforeDelete), registry/generic/r
 
 from __future__ import annotations
 
+from dataclasses import replace
 from datetime import datetime, timedelta
 
 from kapi.errors import Conflict
@@ -21,42 +22,55 @@ FOREGROUND = 'foregroundDeletion'
 def check_preconditions(kind: Kind, obj: Obj, options: DeleteOptions) -> None:
     """Raises Conflict when the caller meant another object or another version of it."""
     metadata = obj['metadata']
-    name = metadata['name']
-    if options.uid and options.uid != metadata['uid']:
-        why = f'Precondition failed: UID in precondition: {options.uid}, UID in object meta: {metadata["uid"]}'
-        raise Conflict.of(kind.resource, name, why)
-    if options.resource_version and options.resource_version != metadata['resourceVersion']:
+    conditions = (
+        ('UID', options.uid, metadata['uid'], 'deleted and then recreated'),
+        ('ResourceVersion', options.resource_version, metadata['resourceVersion'], 'modified'),
+    )
+    for what, wanted, stored, event in conditions:
+        if wanted is None or wanted == stored:
+            continue
+        if _ends_in_two_steps(kind):
+            why = f'Precondition failed: {what} in precondition: {wanted}, {what} in object meta: {stored}'
+            raise Conflict.of(kind.resource, metadata['name'], why)
         why = (
-            f'Precondition failed: ResourceVersion in precondition: {options.resource_version}, '
-            f'ResourceVersion in object meta: {metadata["resourceVersion"]}'
+            f'the {what} in the precondition ({wanted}) does not match the {what} in record ({stored}). '
+            f'The object might have been {event}'
         )
-        raise Conflict.of(kind.resource, name, why)
+        raise Conflict.of(replace(kind.resource, plural=kind.resource.kind), metadata['name'], why)
 
 
-def mark(kind: Kind, obj: Obj, options: DeleteOptions, now: datetime) -> Obj | None:
-    """The object as it must be stored next, or None when it may be removed at once."""
+def mark(kind: Kind, obj: Obj, options: DeleteOptions, now: datetime) -> Obj:
+    """The object with the marks of this deletion. It can be removed if it is `finished` then."""
     metadata = dict(obj['metadata'])
     marked = obj | {'metadata': metadata}
-    if not metadata.get('deletionTimestamp') and kind.strategy.deletion_finalizers:
-        metadata['finalizers'] = [*dict.fromkeys((*metadata.get('finalizers', ()), *kind.strategy.deletion_finalizers))]
-    _set_gc_finalizers(kind, metadata, options)
-    if metadata.get('deletionTimestamp'):
-        _shorten(metadata, options.grace_period_s, now)
-    else:
+    if not metadata.get('deletionTimestamp') and _ends_in_two_steps(kind):
+        metadata['deletionTimestamp'] = format_time(now)
+        if added := kind.strategy.deletion_finalizers:
+            metadata['finalizers'] = [*dict.fromkeys((*metadata.get('finalizers', ()), *added))]
+        if _is_namespace(kind):
+            marked['status'] = status_of(obj) | {'phase': 'Terminating'}
+    elif not metadata.get('deletionTimestamp'):
         waits = kind.strategy.grace_period_s(obj, options.grace_period_s)
         _set_deadline(metadata, now + timedelta(seconds=waits), waits)
-        if kind.strategy.generation and metadata.get('generation'):
+        if metadata.get('generation'):
             metadata['generation'] += 1
-    if _is_namespace(kind):
-        marked['status'] = status_of(obj) | {'phase': 'Terminating'}
-    return None if finished(kind, marked) else marked
+    elif pending := metadata.get('deletionGracePeriodSeconds'):
+        if options.grace_period_s is None or options.grace_period_s >= pending:
+            return obj
+        _shorten(metadata, options.grace_period_s, now)
+    elif _is_namespace(kind) and spec_of(obj).get('finalizers'):
+        return obj
+    _set_gc_finalizers(kind, metadata, options)
+    return marked
 
 
-def _shorten(metadata: Obj, wanted_s: int | None, now: datetime) -> None:
-    """A later request may only shorten the wait, and only if it names a time."""
-    pending = metadata.get('deletionGracePeriodSeconds')
-    if not pending or wanted_s is None or wanted_s >= pending:
-        return
+def _ends_in_two_steps(kind: Kind) -> bool:
+    """Namespaces and definitions: the first DELETE starts the removal of their content."""
+    return _is_namespace(kind) or bool(kind.strategy.deletion_finalizers)
+
+
+def _shorten(metadata: Obj, wanted_s: int, now: datetime) -> None:
+    pending = metadata['deletionGracePeriodSeconds']
     when = parse_time(metadata['deletionTimestamp']) - timedelta(seconds=pending - wanted_s)
     if when < now:  # the shorter time is over, but the node still has to end the containers
         when, wanted_s = now, min(wanted_s, 1)
@@ -74,7 +88,7 @@ def _set_deadline(metadata: Obj, when: datetime, grace_s: int) -> None:
 
 def _set_gc_finalizers(kind: Kind, metadata: Obj, options: DeleteOptions) -> None:
     before = list(metadata.get('finalizers') or ())
-    policy = options.propagation
+    policy = 'Background' if kind.strategy.default_propagation == 'Unsupported' else options.propagation
     if not policy:
         policy = (
             'Foreground'
@@ -88,6 +102,8 @@ def _set_gc_finalizers(kind: Kind, metadata: Obj, options: DeleteOptions) -> Non
         keep.append(ORPHAN)
     elif policy == 'Foreground':
         keep.append(FOREGROUND)
+    if set(keep) == set(before):
+        return
     if keep:
         metadata['finalizers'] = keep
     else:

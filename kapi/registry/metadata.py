@@ -9,12 +9,17 @@ import random
 from collections.abc import Iterator, Sequence
 from datetime import datetime
 
-from kapi.errors import MODIFIED, BadRequest, Conflict
+import orjson
+
+from kapi.errors import MODIFIED, BadRequest, Conflict, InvalidObject
 from kapi.registry.broken import complaints, forbidden, invalid, too_long
+from kapi.registry.catalog import key_prefix
 from kapi.registry.kind import Kind
 from kapi.registry.strategy import Invalid
 from kcore.meta import names
-from kcore.meta.objects import Obj
+from kcore.meta.fields import are_entries
+from kcore.meta.gvk import Resource
+from kcore.meta.objects import Obj, key_of, uid_of
 from kcore.meta.times import format_time
 
 STANDARD_FINALIZERS = frozenset({'kubernetes', 'orphan', 'foregroundDeletion'})
@@ -42,49 +47,96 @@ def place(kind: Kind, obj: Obj, namespace: str) -> Obj:
     return metadata
 
 
+def check_name(obj: Obj, name: str) -> None:
+    """Raises BadRequest unless the object has the name of the URL."""
+    if not (given := obj['metadata'].get('name')):
+        raise BadRequest(f'the name of the object ({name} based on URL) was undeterminable: name must be provided')
+    if given != name:
+        raise BadRequest(f'the name of the object ({given}) does not match the name on the URL ({name})')
+
+
+def wipe(metadata: Obj) -> None:
+    """Remove the system fields from the body of a create."""
+    for field in ('uid', 'creationTimestamp', 'deletionTimestamp', 'deletionGracePeriodSeconds', 'resourceVersion'):
+        metadata.pop(field, None)
+
+
+def drop_repeated_owners(obj: Obj, warnings: list[str], when: str = '') -> None:
+    """Source: apiserver pkg/endpoints/handlers/rest.go, dedupOwnerReferences."""
+    owners = obj['metadata'].get('ownerReferences')
+    if not owners or len(owners) == 1:
+        return
+    distinct: dict[bytes, Obj] = {}
+    repeated = [
+        o.get('uid') or ''
+        for o in owners
+        if distinct.setdefault(orjson.dumps(o, option=orjson.OPT_SORT_KEYS), o) is not o
+    ]
+    if repeated:
+        obj['metadata']['ownerReferences'] = list(distinct.values())
+        warnings.append(
+            f'.metadata.ownerReferences contains duplicate entries{when}; API server dedups owner references in 1.20+, '
+            'and may reject such requests as early as 1.24; please fix your requests; '
+            f'duplicate UID(s) observed: {", ".join(repeated)}'
+        )
+
+
+def repair_admitted(obj: Obj, entries: list[Obj] | None, warnings: list[str]) -> None:
+    """Undo what a mutating webhook may not do. `entries` are the managed fields before admission."""
+    drop_repeated_owners(obj, warnings, ' after mutating admission happens')
+    found = obj['metadata'].get('managedFields')
+    if found and found != entries and not are_entries(found):
+        obj['metadata']['managedFields'] = entries
+        warnings.append(
+            '.metadata.managedFields was in an invalid state after admission; '
+            'this could be caused by an outdated mutating admission controller; please fix your requests'
+        )
+
+
 def stamp_new(obj: Obj, uid: str, now: datetime) -> None:
     """System fields of an object about to be created."""
     metadata = obj['metadata']
-    for field in ('deletionTimestamp', 'deletionGracePeriodSeconds', 'selfLink', 'resourceVersion', 'generation'):
-        metadata.pop(field, None)
     metadata['uid'] = uid
     metadata['creationTimestamp'] = format_time(now)
 
 
-def check_precondition(kind: Kind, name: str, new: Obj, old: Obj) -> None:
-    """resourceVersion and uid of an update's body, when given, must be the stored ones. Raises Conflict."""
-    given, stored = new['metadata'], old['metadata']
-    rv = given.get('resourceVersion')
-    if rv and rv != '0' and rv != stored['resourceVersion']:
-        raise Conflict.of(kind.resource, name, MODIFIED)
-    uid = given.get('uid')
-    if uid and uid != stored['uid']:
-        why = f'Precondition failed: UID in precondition: {uid}, UID in object meta: {stored["uid"]}'
-        raise Conflict.of(kind.resource, name, why)
+def check_version(kind: Kind, new: Obj, old: Obj) -> None:
+    """The resourceVersion of an update's body must be the stored one. Raises Conflict, InvalidObject."""
+    given, stored, r = new['metadata'].get('resourceVersion'), old['metadata'], kind.resource
+    if given and given != '0':
+        if given != stored['resourceVersion']:
+            raise Conflict.of(r, stored['name'], MODIFIED)
+    elif not kind.strategy.unconditional_update:
+        missing = Invalid('metadata.resourceVersion', 'Invalid value: 0x0: must be specified for an update')
+        raise InvalidObject(r.plural, r.group, stored['name'], [missing])
 
 
-SERVER_FIELDS = (
-    'uid',
-    'creationTimestamp',
-    'deletionTimestamp',
-    'deletionGracePeriodSeconds',
-    'generation',
-    'namespace',
-)
+def check_uid(resource: Resource, wanted: Obj, stored: Obj | None) -> None:
+    """The uid in the body of a PUT or a Binding is a precondition. Raises Conflict."""
+    metadata, uid = wanted['metadata'], uid_of(stored) if stored else ''
+    if metadata.get('uid') and metadata['uid'] != uid:
+        key = key_prefix(resource) + key_of(stored or wanted)
+        why = (
+            f'StorageError: invalid object, Code: 4, Key: {key}, ResourceVersion: 0, AdditionalErrorMsg: '
+            f'Precondition failed: UID in precondition: {metadata["uid"]}, UID in object meta: {uid}'
+        )
+        raise Conflict.of(resource, metadata['name'], why)
+
+
+_IMMUTABLE = ('uid', 'deletionTimestamp', 'deletionGracePeriodSeconds')
 
 
 def carry_over(new: Obj, old: Obj) -> None:
-    """Server-owned metadata is the stored object's, whatever the client sent."""
+    """Server-owned metadata is the stored object's. What remains different, `validate_change` refuses."""
     given, stored = new['metadata'], old['metadata']
-    for field in SERVER_FIELDS:
+    for field in ('creationTimestamp', 'deletionTimestamp', 'generation', 'resourceVersion'):
         if field in stored:
             given[field] = stored[field]
-        else:
-            given.pop(field, None)
-    given['resourceVersion'] = stored['resourceVersion']
-    given.pop('selfLink', None)
-    if not given.get('generateName') and stored.get('generateName'):
-        given['generateName'] = stored['generateName']
+    if 'generation' not in stored:
+        given.pop('generation', None)
+    for field in ('uid', 'deletionGracePeriodSeconds'):
+        if field in stored and given.get(field) in {None, ''}:
+            given[field] = stored[field]
 
 
 def validate_new(kind: Kind, obj: Obj) -> Iterator[Invalid]:
@@ -94,6 +146,8 @@ def validate_new(kind: Kind, obj: Obj) -> Iterator[Invalid]:
         yield Invalid('metadata.name', 'Required value: name or generateName is required', 'FieldValueRequired')
     elif unsafe := names.path_segment(name):
         yield from complaints('metadata.name', name, unsafe)
+    if (generation := metadata.get('generation') or 0) < 0:
+        yield invalid('metadata.generation', generation, 'must be greater than or equal to 0')
     yield from _validate_common(metadata, {})
     if finalizers := metadata.get('finalizers'):
         yield from _finalizers(kind, finalizers)
@@ -102,6 +156,9 @@ def validate_new(kind: Kind, obj: Obj) -> Iterator[Invalid]:
 def validate_change(kind: Kind, new: Obj, old: Obj) -> Iterator[Invalid]:
     given, stored = new['metadata'], old['metadata']
     yield from _validate_common(given, stored)
+    for field in _IMMUTABLE:
+        if given.get(field) != stored.get(field):
+            yield invalid(f'metadata.{field}', given.get(field), 'field is immutable')
     if given.get('finalizers') == stored.get('finalizers'):
         return
     added = [f for f in given.get('finalizers') or () if f not in (stored.get('finalizers') or ())]

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from typing import Any, Literal
 
 from kapi.errors import BadRequest, InvalidObject
-from kapi.registry.broken import forbidden
+from kapi.registry.broken import forbidden, invalid, required, shown, too_long
 from kapi.registry.strategy import Invalid
 
 Query = Mapping[str, Sequence[str]]
@@ -56,19 +56,18 @@ class WriteOptions:
     force: bool | None = None
 
 
-def write_options(query: Query, kind: str, user_agent: str) -> WriteOptions:
+def write_options(query: Query, kind: str, user_agent: str, *, applies: bool = False) -> WriteOptions:
     """`kind`: CreateOptions, UpdateOptions or PatchOptions, named in the 422."""
     agent = user_agent.partition('/')[0][:FIELD_MANAGER_CHARS_MAX]
-    if not query:
+    if not query and not applies:
         return WriteOptions(field_manager=agent)
-    broken: list[Invalid] = list(_dry_run(query.get('dryRun', ())))
     manager = text(query, 'fieldManager')
-    if len(manager) > FIELD_MANAGER_CHARS_MAX:
-        broken.append(
-            Invalid(
-                'fieldManager', f'Too long: may not be more than {FIELD_MANAGER_CHARS_MAX} bytes', 'FieldValueTooLong'
-            )
-        )
+    broken: list[Invalid] = []
+    if applies and not manager:
+        broken.append(required('fieldManager', 'is required for apply patch'))
+    if not applies and kind == 'PatchOptions' and 'force' in query:
+        broken.append(forbidden('force', 'may not be specified for non-apply patch'))
+    broken += (*manager_errors('fieldManager', manager), *_dry_run(query.get('dryRun', ())))
     validation = text(query, 'fieldValidation') or 'Warn'
     if validation not in {'Ignore', 'Warn', 'Strict'}:
         broken.append(_unsupported('fieldValidation', validation, ('', 'Ignore', 'Strict', 'Warn')))
@@ -82,35 +81,46 @@ def write_options(query: Query, kind: str, user_agent: str) -> WriteOptions:
     )
 
 
+def manager_errors(field: str, name: str) -> Iterator[Invalid]:
+    if len(name.encode()) > FIELD_MANAGER_CHARS_MAX:
+        yield too_long(field, FIELD_MANAGER_CHARS_MAX)
+    elif not name.isprintable():
+        for i, char in enumerate(name):
+            if not char.isprintable():
+                yield invalid(field, name, f'invalid character U+{ord(char):04X} (at position {i})')
+
+
 def admission_options(operation: str, options: WriteOptions | DeleteOptions) -> dict[str, Any]:
     """The object that admission is shown of them: CreateOptions, UpdateOptions or DeleteOptions."""
-    shown: dict[str, Any] = {'kind': f'{operation.capitalize()}Options', 'apiVersion': 'meta.k8s.io/v1'}
+    found: dict[str, Any] = {'kind': f'{operation.capitalize()}Options', 'apiVersion': 'meta.k8s.io/v1'}
     if options.dry_run:
-        shown['dryRun'] = ['All']
+        found['dryRun'] = ['All']
     if isinstance(options, WriteOptions):
-        shown['fieldManager'] = options.field_manager
-        shown['fieldValidation'] = options.field_validation
-        return {k: v for k, v in shown.items() if v}
+        found['fieldManager'] = options.field_manager
+        found['fieldValidation'] = options.field_validation
+        return {k: v for k, v in found.items() if v}
     given = {'uid': options.uid, 'resourceVersion': options.resource_version}
     if preconditions := {k: v for k, v in given.items() if v}:
-        shown['preconditions'] = preconditions
+        found['preconditions'] = preconditions
     if options.grace_period_s is not None:
-        shown['gracePeriodSeconds'] = options.grace_period_s
+        found['gracePeriodSeconds'] = options.grace_period_s
     if options.propagation:
-        shown['propagationPolicy'] = options.propagation
-    return shown
+        found['propagationPolicy'] = options.propagation
+    return found
 
 
 def _dry_run(values: Sequence[str]) -> Iterator[Invalid]:
-    for value in values:
-        if value != 'All':
-            yield _unsupported('dryRun', str(list(values)).replace("'", '"'), ('All',), quote=False)
+    if any(value != 'All' for value in values):
+        yield _unsupported('dryRun', f'[]string{{{", ".join(map(shown, values))}}}', ('All',), quote=False)
 
 
 def _unsupported(field: str, value: str, allowed: Sequence[str], *, quote: bool = True) -> Invalid:
-    shown = f'"{value}"' if quote else value
     listed = ', '.join(f'"{a}"' for a in allowed)
-    return Invalid(field, f'Unsupported value: {shown}: supported values: {listed}', 'FieldValueNotSupported')
+    return Invalid(
+        field,
+        f'Unsupported value: {shown(value) if quote else value}: supported values: {listed}',
+        'FieldValueNotSupported',
+    )
 
 
 @dataclass(frozen=True, slots=True)
@@ -118,51 +128,68 @@ class DeleteOptions:
     grace_period_s: int | None = None
     propagation: str = ''
     """Background, Foreground, Orphan, or empty for the kind's default."""
-    uid: str = ''
-    resource_version: str = ''
+    uid: str | None = None
+    resource_version: str | None = None
     dry_run: bool = False
+    reports_waiting: bool = False
+    """An object that stays is answered with 202, as for `orphanDependents: false`."""
+
+
+_DELETE_TYPES = {
+    'gracePeriodSeconds': (int, 'int64'), 'preconditions': (dict, 'v1.Preconditions'), 'dryRun': (list, '[]string'),
+    'orphanDependents': (bool, 'bool'), 'propagationPolicy': (str, 'v1.DeletionPropagation'),
+}  # fmt: skip
+_PRECONDITION_TYPES = {'uid': (str, 'types.UID'), 'resourceVersion': (str, 'string')}
 
 
 def delete_options(query: Query, body: Mapping[str, Any] | None) -> DeleteOptions:
     """Options of the body, or of the query when there is no body. Raises InvalidObject, BadRequest."""
-    given: dict[str, Any] = dict(body or {})
-    if not body:
-        given = {k: text(query, k) for k in ('propagationPolicy',) if k in query}
-        if (grace := number(query, 'gracePeriodSeconds')) is not None:
-            given['gracePeriodSeconds'] = grace
-        if 'orphanDependents' in query:
-            given['orphanDependents'] = flag(query, 'orphanDependents')
-        if query.get('dryRun'):
-            given['dryRun'] = list(query['dryRun'])
-    broken = list(_dry_run(given.get('dryRun') or ()))
-    policy = given.get('propagationPolicy') or ''
-    orphan = given.get('orphanDependents')
-    if policy and orphan is not None:
+    given = _delete_query(query) if body is None else body
+    _check_types(given, _DELETE_TYPES, 'DeleteOptions.')
+    conditions = given.get('preconditions') or {}
+    _check_types(conditions, _PRECONDITION_TYPES, 'Preconditions.preconditions.')
+    policy, orphan, grace = map(given.get, ('propagationPolicy', 'orphanDependents', 'gracePeriodSeconds'))
+    broken = []
+    if policy is not None and orphan is not None:
         broken.append(
-            Invalid(
-                'propagationPolicy',
-                f'Invalid value: "{policy}": orphanDependents and deletionPropagation cannot be both set',
-            )
+            invalid('propagationPolicy', policy, 'orphanDependents and deletionPropagation cannot be both set')
         )
-    elif policy and policy not in {'Background', 'Foreground', 'Orphan'}:
-        broken.append(_unsupported('propagationPolicy', policy, ('Foreground', 'Background', 'Orphan', 'nil')))
-    grace = given.get('gracePeriodSeconds')
-    if grace is not None and not isinstance(grace, int):
-        raise BadRequest(
-            'json: cannot unmarshal string into Go struct field DeleteOptions.gracePeriodSeconds of type int64'
-        )
-    if broken:
+    if policy not in {None, 'Background', 'Foreground', 'Orphan'}:
+        broken.append(_unsupported('propagationPolicy', str(policy), ('Foreground', 'Background', 'Orphan', 'nil')))
+    if broken := [*broken, *_dry_run(given.get('dryRun') or ())]:
         raise InvalidObject('DeleteOptions', 'meta.k8s.io', '', broken)
     if orphan is not None:
         policy = 'Orphan' if orphan else 'Background'
-    conditions = given.get('preconditions') or {}
     return DeleteOptions(
         grace_period_s=1 if grace is not None and grace < 0 else grace,
-        propagation=policy,
-        uid=conditions.get('uid') or '',
-        resource_version=conditions.get('resourceVersion') or '',
+        propagation=policy or '',
+        uid=conditions.get('uid'),
+        resource_version=conditions.get('resourceVersion'),
         dry_run=bool(given.get('dryRun')),
+        reports_waiting=orphan is False,
     )
+
+
+def _delete_query(query: Query) -> Mapping[str, Any]:
+    return {
+        'propagationPolicy': text(query, 'propagationPolicy') if 'propagationPolicy' in query else None,
+        'gracePeriodSeconds': number(query, 'gracePeriodSeconds'),
+        'orphanDependents': flag(query, 'orphanDependents') if 'orphanDependents' in query else None,
+        'dryRun': list(query.get('dryRun', ())),
+        'preconditions': {key: text(query, key) for key in _PRECONDITION_TYPES if key in query},
+    }
+
+
+def _check_types(given: Mapping[str, Any], types: Mapping[str, tuple[type, str]], where: str) -> None:
+    for key, value in given.items():
+        if key in types and value is not None and type(value) is not types[key][0]:
+            raise BadRequest(cannot_unmarshal(value, f'struct field {where}{key} of type {types[key][1]}'))
+
+
+def cannot_unmarshal(value: Any, target: str) -> str:
+    """Go's words for a JSON value of the wrong type."""
+    found = {dict: 'object', list: 'array', str: 'string', bool: 'bool'}.get(type(value), 'number')
+    return f'json: cannot unmarshal {found} into Go {target}'
 
 
 @dataclass(frozen=True, slots=True)

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from contextlib import suppress
 
+from kapi import addons
 from kapi.authn.user import SYSTEM
 from kapi.errors import AlreadyExists, NotFound
 from kapi.registry.kind import Kind
@@ -30,6 +31,10 @@ class OwnWrites:
         self._registry = registry
         self.cache = registry.cache
         self.clock = clock
+
+    def of_additions(self) -> OwnWrites:
+        """For objects that upstream lacks. They yield to a user's of the same name."""
+        return OwnWrites(self._registry, self.clock, addons.MANAGER)
 
     def cached(self, kind: Kind, obj: Obj) -> Obj | None:
         entry = self.cache.peek(self._registry.key(kind, namespace_of(obj), name_of(obj)))

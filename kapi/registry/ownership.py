@@ -3,11 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from dataclasses import replace
 
 from kapi import addons
 from kapi.errors import BadRequest, Conflict
+from kapi.registry.alias import to_served, to_stored
+from kapi.registry.catalog import Catalog
 from kapi.registry.kind import Kind
 from kapi.registry.write import Write
+from kapi.schemas.normal import zero
 from kcore.env import Env
 from kcore.meta import fields
 from kcore.meta.gvk import Resource
@@ -18,39 +22,69 @@ UNKNOWN = 'unknown'
 
 
 class Ownership:
-    def __init__(self, env: Env, node_of: Callable[[Resource], Node]) -> None:
+    """Fields are named as the version of the request names them."""
+
+    def __init__(self, env: Env, node_of: Callable[[Resource], Node], catalog: Catalog) -> None:
         self._env = env
         self._node_of = node_of
+        self._catalog = catalog
+        self._endpoints: dict[tuple[str, str, str], tuple[Node, fields.Endpoint]] = {}
+        """Of built-in kinds, by apiVersion, kind and subresource."""
 
     def record(self, kind: Kind, new: Obj, old: Obj | None, write: Write) -> None:
-        """After an Update, what changed is the writer's. An Apply has settled that already."""
-        if write.operation == 'Apply':
+        """What the request changes becomes the writer's. Call it before admission and the strategy change more."""
+        if write.recorded:
             return
-        who = self._manager(kind, write)
-        node, now = self._node_of(kind.resource), self._env.clock.wall()
-        entries = fields.record_update(old, new, node, who, now, has_status=kind.has_status)
-        if entries:
-            new['metadata']['managedFields'] = entries
+        metadata = new['metadata']
+        if write.asked is not None and write.asked.alias is not None:
+            kind = write.asked
+            new, old = to_served(kind, new), old and to_served(kind, old)
+        node, endpoint = self._endpoint(kind, write)
+        who, now = _manager(kind, write), self._env.clock.wall()
+        if entries := fields.record_update(old, new, node, who, now, has_status=kind.has_status, endpoint=endpoint):
+            metadata['managedFields'] = entries
         else:
-            new['metadata'].pop('managedFields', None)
+            metadata.pop('managedFields', None)
 
     def apply(self, kind: Kind, old: Obj | None, config: Obj, write: Write) -> Obj:
         """`old` (None: nothing) merged with what `write`'s manager applies. Raises Conflict, BadRequest."""
-        node, now = self._node_of(kind.resource), self._env.clock.wall()
-        who = self._manager(kind, write)
+        node, endpoint = self._endpoint(kind, write)
+        who, now = _manager(kind, write), self._env.clock.wall()
+
+        def applied(*, force: bool) -> fields.Applied:
+            return fields.apply(old, config, node, who, now, force=force, has_status=kind.has_status, endpoint=endpoint)
+
         try:
-            applied = fields.apply(
-                old, config, node, who, now, force=bool(write.options.force), has_status=kind.has_status
-            )
-            if {c.owner.name for c in applied.conflicts} == {addons.MANAGER}:  # an add-on yields to its replacement
-                applied = fields.apply(old, config, node, who, now, force=True, has_status=kind.has_status)
+            result = applied(force=bool(write.options.force))
+            if {c.owner.name for c in result.conflicts} == {addons.MANAGER}:  # an add-on yields to its replacement
+                result = applied(force=True)
         except fields.FieldsError as e:
             raise BadRequest(f'failed to create typed patch object: {e}') from e
-        if applied.conflicts:
-            causes = [c.cause() for c in applied.conflicts]
-            raise Conflict(fields.conflict_message(applied.conflicts), details={'causes': causes})
-        return applied.merged
+        if result.conflicts:
+            causes = [c.cause() for c in result.conflicts]
+            raise Conflict(fields.conflict_message(result.conflicts), details={'causes': causes})
+        return result.merged
 
-    def _manager(self, kind: Kind, write: Write) -> fields.Manager:
-        name = write.options.field_manager or UNKNOWN
-        return fields.manager(name, write.operation, kind.resource.api_version, write.subresource)
+    def _endpoint(self, kind: Kind, write: Write) -> tuple[Node, fields.Endpoint]:
+        key = kind.resource.api_version, kind.resource.kind, write.subresource
+        if known := self._endpoints.get(key):
+            return known
+        node, endpoint = self._node_of(kind.resource), write.rules.endpoint(kind)
+        if not kind.edition:
+            others = (k for k in self._catalog.equivalents(kind) if k.resource != kind.resource)
+            versions = {k.resource.api_version: self._version(k, kind) for k in others}
+            endpoint = replace(endpoint, zero=zero(node) or {}, versions=versions)
+            self._endpoints[key] = node, endpoint
+        return node, endpoint
+
+    def _version(self, other: Kind, kind: Kind) -> fields.Version:
+        return fields.Version(
+            self._node_of(other.resource),
+            lambda obj: to_served(other, to_stored(kind, obj)),
+            lambda obj: to_served(kind, to_stored(other, obj)),
+        )
+
+
+def _manager(kind: Kind, write: Write) -> fields.Manager:
+    name = write.options.field_manager or UNKNOWN
+    return fields.manager(name, write.operation, kind.resource.api_version, write.subresource)

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import Any
 
 from kapi.errors import InvalidObject
 from kapi.registry.kind import Col, Kind, Scale
 from kapi.registry.strategy import Invalid
+from kcore.meta import fields, fieldsets
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, get_path, spec_of
 from kcore.meta.selectors import SelectorError, from_label_selector, from_labels
@@ -20,6 +22,7 @@ SCALES = Kind(
     ),
 )
 """How a Scale is printed; it has no place of its own in the store."""
+_REPLICAS = ('f:spec', 'f:replicas')
 
 
 def scale_of(kind: Kind, scale: Scale, obj: Obj) -> Obj:
@@ -33,7 +36,7 @@ def scale_of(kind: Kind, scale: Scale, obj: Obj) -> Obj:
         'kind': 'Scale',
         'apiVersion': 'autoscaling/v1',
         'metadata': {k: meta[k] for k in kept if k in meta},
-        'spec': {'replicas': get_path(obj, scale.replicas) or 0},
+        'spec': {'replicas': replicas} if (replicas := get_path(obj, scale.replicas)) else {},
         'status': status,
     }
 
@@ -63,7 +66,38 @@ def apply_scale(scale: Scale, wanted: Obj, obj: Obj) -> Obj:
         target = target.setdefault(part, {})
     target[leaf] = replicas
     given = wanted.get('metadata') or {}
-    for field in ('resourceVersion', 'uid'):
-        if given.get(field):
-            obj['metadata'][field] = given[field]
+    if given.get('resourceVersion'):
+        obj['metadata']['resourceVersion'] = given['resourceVersion']
     return obj
+
+
+def with_managers(scale: Scale, shown: Obj, obj: Obj) -> Obj:
+    """The Scale `shown` with the managers that own the replicas of `obj`. Source: managedfields/scalehandler.go."""
+    path = _path(scale)
+    owners = [
+        fields.Owned(replace(o.manager, api_version=SCALES.resource.api_version), {_REPLICAS}, o.time)
+        for o in fields.read_managed(obj['metadata'].get('managedFields'))
+        if o.holds(path)
+    ]
+    return shown | {'metadata': shown['metadata'] | {'managedFields': fields.write_managed(owners)}}
+
+
+def take_managers(scale: Scale, written: Obj, obj: Obj) -> None:
+    """Give the replicas of `obj` to the managers that own those of the Scale. A new entry has no time."""
+    path = _path(scale)
+    owners = {
+        replace(o.manager, api_version=''): o
+        for o in fields.read_managed(written['metadata'].get('managedFields'))
+        if o.holds(_REPLICAS)
+    }
+    owned = fields.read_managed(obj['metadata'].pop('managedFields', None))
+    for entry in owned:
+        if entry.holds(path) and not owners.pop(replace(entry.manager, api_version=''), None):
+            entry.lose(fieldsets.encode([path]))
+    owned += [fields.Owned(replace(who, api_version=obj['apiVersion']), {path}) for who in owners]
+    if entries := fields.write_managed(owned):
+        obj['metadata']['managedFields'] = entries
+
+
+def _path(scale: Scale) -> fieldsets.Path:
+    return tuple(f'f:{part}' for part in scale.replicas.split('.'))

@@ -1,8 +1,8 @@
 """The generic registry: create, update and delete as every kind does them. Where a 409 comes from.
 
-The order of a write, for every kind: place and stamp metadata → default → mutating admission → default again →
-the kind's `prepare` → normal form → metadata rules → its `validate` → validating admission → addresses → the store.
-The second defaulting runs only if a plugin may have made it necessary.
+The order of a write, for every kind: default → managed fields → mutating admission → default again → a new object's
+name and uid → the kind's `prepare` → normal form → metadata rules → its `validate` → validating admission → addresses →
+the store. The second defaulting runs only if a plugin may have made it necessary.
 Updates run that inside the store's optimistic loop, so all of it is repeatable.
 Source: apiserver pkg/registry/generic/registry/store.go, pkg/registry/rest/{create,update,delete}.go.
 """
@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable
+from contextlib import suppress
 from itertools import chain
 from typing import Protocol
 
@@ -19,7 +20,7 @@ import orjson
 from kapi.admission.chain import Attributes, Chain, Operation
 from kapi.errors import AlreadyExists, BadRequest, Conflict, Forbidden, InvalidObject, NotFound
 from kapi.registry import deletion, metadata
-from kapi.registry.catalog import key_prefix
+from kapi.registry.catalog import Catalog, key_prefix
 from kapi.registry.encoding import encoded, unless_same
 from kapi.registry.kind import Kind
 from kapi.registry.normal import normalise
@@ -32,6 +33,7 @@ from kapi.storage.cache import Cache
 from kapi.storage.codec import clone, copies, decode, encode
 from kapi.storage.entries import Entry
 from kcore.env import Env
+from kcore.meta.fields import differ_only_in_time
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj
 from kcore.meta.schema import Node
@@ -71,11 +73,13 @@ class _Moved(Exception):
 class Registry:
     """All kinds' writes, over one cache."""
 
-    def __init__(self, cache: Cache, env: Env, admission: Chain, node_of: Callable[[Resource], Node]) -> None:
+    def __init__(
+        self, cache: Cache, env: Env, admission: Chain, node_of: Callable[[Resource], Node], catalog: Catalog
+    ) -> None:
         self.cache = cache
         self.env = env
         self.admission = admission
-        self.ownership = Ownership(env, node_of)
+        self.ownership = Ownership(env, node_of, catalog)
         self._validating = asyncio.Lock()
         self.hooks: dict[str, Hooks] = {}
         """By qualified resource name."""
@@ -116,30 +120,38 @@ class Registry:
     async def create(self, kind: Kind, namespace: str, obj: Obj, write: Write) -> Entry:
         """Raises AlreadyExists, InvalidObject, and what admission raises. `obj` is changed."""
         meta = metadata.place(kind, obj, namespace)
-        base = '' if meta.get('name') else meta.get('generateName') or ''
-        if not base:
-            return await self._create_once(kind, namespace, obj, write)
+        if meta.get('resourceVersion') not in {None, '', '0'}:
+            raise BadRequest('resourceVersion should not be set on objects to be created')
+        metadata.wipe(meta)
+        if kind.has_status and not kind.strategy.status_on_create:
+            obj.pop('status', None)
+        kind.strategy.default(obj)
+        self.ownership.record(kind, obj, None, write)
+        attributes = _attributes('CREATE', kind, namespace, write, obj=obj, old=None)
+        await self._mutate(attributes, obj, write)
+        if attributes.needs_defaults:
+            kind.strategy.default(obj)
+        if obj['metadata'].get('name') or not (base := obj['metadata'].get('generateName')):
+            return await self._create_once(attributes, obj, write)
         for attempt, named in enumerate(copies(obj), 1):
             named['metadata']['name'] = metadata.generated_name(base, self.env.rng)
             try:
-                return await self._create_once(kind, namespace, named, write)
+                attributes = _attributes('CREATE', kind, namespace, write, obj=named, old=None)
+                return await self._create_once(attributes, named, write)
             except AlreadyExists:
                 if attempt == GENERATE_ATTEMPTS_MAX:
                     raise
         raise AssertionError('unreachable')
 
-    async def _create_once(self, kind: Kind, namespace: str, obj: Obj, write: Write) -> Entry:
-        strategy = kind.strategy
-        if obj['metadata'].get('resourceVersion') not in {None, '', '0'}:
-            raise BadRequest('resourceVersion should not be set on objects to be created')
-        metadata.stamp_new(obj, self.env.new_uid(), self.env.clock.wall())
-        if kind.has_status and not strategy.status_on_create:
-            obj.pop('status', None)
-        strategy.default(obj)
-        attributes = _attributes('CREATE', kind, namespace, write, obj=obj, old=None)
+    async def _mutate(self, attributes: Attributes, obj: Obj, write: Write) -> None:
+        metadata.drop_repeated_owners(obj, write.warnings)
+        entries = obj['metadata'].get('managedFields')
         await self.admission.mutate(attributes)
-        if attributes.needs_defaults:
-            strategy.default(obj)
+        metadata.repair_admitted(obj, entries, write.warnings)
+
+    async def _create_once(self, attributes: Attributes, obj: Obj, write: Write) -> Entry:
+        kind, namespace, strategy = attributes.kind, attributes.namespace, attributes.kind.strategy
+        metadata.stamp_new(obj, self.env.new_uid(), self.env.clock.wall())
         write.warnings += strategy.adapt(obj, None)
         strategy.prepare(obj, None)
         if kind.has_status and strategy.first_status is not None and 'status' not in obj:
@@ -152,7 +164,6 @@ class Registry:
         _refuse(kind, obj, await self._off_loop(errors) if strategy.is_slow_to_validate(obj) else list(errors))
         write.warnings.extend(strategy.warnings(obj, None))
         await self.admission.validate(attributes)
-        self.ownership.record(kind, obj, None, write)
         name = obj['metadata']['name']
         key = self.key(kind, namespace, name)
         hooks = self.hooks.get(kind.resource.qualified)
@@ -169,7 +180,9 @@ class Registry:
             if hooks and claimed:
                 await hooks.release(claimed)
             if isinstance(e, KeyExists):
-                raise AlreadyExists.of(kind.resource, name) from e
+                other = self.cache.peek(key)
+                deleting = other is not None and bool(other.glance()['metadata'].get('deletionTimestamp'))
+                raise AlreadyExists.of(kind.resource, name, deleting=deleting) from e
             raise
         return await self._seen(kind, Entry(key, stored.value, stored.rv))
 
@@ -230,21 +243,19 @@ class Registry:
     async def _updated(self, kind: Kind, place: tuple[str, str], new: Obj, old: Obj, write: Write) -> Obj:
         """The object to store: rules of an update applied to what the client wants. `place`: namespace and name."""
         namespace, name = place
-        meta = metadata.place(kind, new, namespace)
-        if meta.setdefault('name', name) != name:
-            raise BadRequest(f'the name of the object ({meta["name"]}) does not match the name on the URL ({name})')
-        metadata.check_precondition(kind, name, new, old)
-        if not kind.strategy.unconditional_update and meta.get('resourceVersion') in {None, '', '0'}:
-            missing = Invalid('metadata.resourceVersion', 'Invalid value: 0x0: must be specified for an update')
-            _refuse(kind, new, [missing])
+        metadata.place(kind, new, namespace)
+        metadata.check_name(new, name)
+        metadata.check_version(kind, new, old)
         metadata.carry_over(new, old)
         new = write.rules.shape(kind, new, old)
         strategy = kind.strategy
         write.rules.default(kind, new)
+        self.ownership.record(kind, new, old, write)
+        metadata.drop_repeated_owners(new, write.warnings)
         attributes = _attributes('UPDATE', kind, namespace, write, obj=new, old=old)
         if not write.admitted and self.admission.mutates(attributes):
             new = attributes.obj = clone(new)  # it may share parts with `old`
-            await self.admission.mutate(attributes)
+            await self._mutate(attributes, new, write)
             strategy.default(new)
         write.warnings += strategy.adapt(new, old)
         broken = list(metadata.validate_change(kind, new, old))
@@ -255,11 +266,12 @@ class Registry:
             await self._off_loop(errors) if not write.subresource and strategy.is_slow_to_validate(new) else errors
         )
         _refuse(kind, new, [*broken, *write.view_errors(new, old)])
+        if differ_only_in_time(new, old):
+            new['metadata']['managedFields'] = old['metadata']['managedFields']
         if not write.admitted:
             await self.admission.validate(attributes)
         if write.subresource != 'status':
             write.warnings[:] = [*dict.fromkeys([*write.warnings, *strategy.warnings(new, old)])]
-        self.ownership.record(kind, new, old, write)
         return new
 
     async def _remove(self, kind: Kind, key: str, done: _Finished, write: Write) -> Entry | None:
@@ -316,15 +328,17 @@ class Registry:
             await self.admission.mutate(attributes)
             await self.admission.validate(attributes)
         marked = deletion.mark(kind, stored_obj, options, self.env.clock.wall())
-        if marked is None:
-            if options.dry_run:
-                return Entry(key, current.value, current.rv), True
-            gone = await self.cache.delete(key, check=_unmoved(current.rv), origin=current)
-            await self._released(kind, old)
-            return await self._seen(kind, Entry(key, current.value, gone.rv)), True
+        gone = deletion.finished(kind, marked)
+        if gone and (not kind.strategy.graceful or meta.get('deletionTimestamp')):
+            rv = current.rv
+            if not options.dry_run:
+                rv = (await self.cache.delete(key, check=_unmoved(rv), origin=current)).rv
+                await self._released(kind, old)
+            last = encode(marked) if kind.strategy.graceful else current.value
+            return await self._seen(kind, Entry(key, last, rv)), True
         value = encode(marked)
         if options.dry_run or value == current.value:
-            return await self._seen(kind, Entry(key, value, current.rv)), False
+            return await self._seen(kind, Entry(key, value, current.rv)), gone
 
         async def change(now: Versioned) -> bytes:
             if now.rv != current.rv:
@@ -332,7 +346,10 @@ class Registry:
             return value
 
         stored = await self.cache.update(key, change, origin=current)
-        return await self._seen(kind, Entry(key, stored.value, stored.rv)), False
+        if gone:
+            with suppress(KeyMissing, _Moved):  # an update or a deletion in between has removed it
+                await self.cache.delete(key, check=_unmoved(stored.rv), origin=stored)
+        return await self._seen(kind, Entry(key, stored.value, stored.rv)), gone
 
     async def _released(self, kind: Kind, obj: Obj) -> None:
         hooks = self.hooks.get(kind.resource.qualified)

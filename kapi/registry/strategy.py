@@ -43,7 +43,10 @@ class Strategy:
     """A PUT without resourceVersion overwrites."""
     create_on_update = False
     """A PUT of a missing object creates it (Lease, Event)."""
-    default_propagation: Literal['Background', 'Orphan'] = 'Background'
+    default_propagation: Literal['Background', 'Orphan', 'Unsupported'] = 'Background'
+    """`Unsupported` ignores the policy of a request (Event)."""
+    graceful = False
+    """The object is marked before it is removed, even if it has nothing to wait for (Pod)."""
     orphan_warning = ''
     """The warning when a DELETE leaves the policy to a kind that keeps what it owns."""
     status_on_create = False

@@ -18,7 +18,10 @@ from kapi.registry.normal import normalise
 from kapi.registry.options import WriteOptions
 from kapi.registry.strategy import Invalid
 from kapi.storage.codec import clone
+from kcore.meta.fields import Endpoint
 from kcore.meta.objects import Obj
+
+_EVERYTHING = Endpoint()
 
 
 class Rules:
@@ -39,6 +42,10 @@ class Rules:
         """Fill in the fields that the server owns, then validate. Runs after mutating admission."""
         normalise(kind, new)
         return ()
+
+    def endpoint(self, kind: Kind) -> Endpoint:
+        """The fields that a manager can own through this write."""
+        return _EVERYTHING
 
 
 class _Whole(Rules):
@@ -71,6 +78,12 @@ class _Status(Rules):
         normalise(kind, new, 'status')
         return kind.strategy.validate_status(new, old)
 
+    def endpoint(self, kind: Kind) -> Endpoint:
+        keeps = kind.strategy.status_keeps
+        if not keeps:
+            return _EVERYTHING
+        return Endpoint(ignored={'f:metadata': {} if '*' in keeps else {f'f:{name}': {} for name in keeps}})
+
 
 @dataclass(frozen=True, slots=True)
 class Part(Rules):
@@ -82,6 +95,11 @@ class Part(Rules):
     """(new object, old object). Replaces the kind's own validation."""
     counts_generation: bool = True
     """A change of the spec raises `metadata.generation`."""
+    fields: Obj = field(default_factory=dict)
+    """What `copy` copies, as FieldsV1 with `*` for any item of a list."""
+
+    def endpoint(self, kind: Kind) -> Endpoint:
+        return Endpoint(only=self.fields)
 
     def shape(self, kind: Kind, new: Obj, old: Obj) -> Obj:
         shaped = clone(old)
@@ -116,6 +134,8 @@ class Write:
     rules: Rules = WHOLE
     operation: Literal['Update', 'Apply'] = 'Update'
     """As recorded in the managed fields."""
+    recorded: bool = False
+    """The handler has brought the managed fields up to date."""
     admitted: bool = False
     """Admission has already run on the request's own body (a Scale, an Eviction) instead of the object."""
     replaces: bool = False

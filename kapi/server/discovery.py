@@ -6,6 +6,7 @@ pkg/endpoints/discovery, pkg/endpoints/discovery/aggregated.
 
 from __future__ import annotations
 
+import base64
 import hashlib
 from collections.abc import Callable, Iterable, Sequence
 from typing import Protocol
@@ -169,7 +170,7 @@ def _resource_list(group_version: str, kinds: Iterable[Kind], subresources_of: S
         if kind.categories:
             entry['categories'] = list(kind.categories)
         if 'create' in kind.verbs and 'get' in kind.verbs:
-            entry['storageVersionHash'] = hashlib.sha256(f'{r.api_version}/{r.kind}'.encode()).hexdigest()[:11] + '='
+            entry['storageVersionHash'] = _storage_hash(kind)
         resources.append(entry)
         for sub in subresources_of(kind):
             group, version, name = _subresource_type(kind, sub)
@@ -181,6 +182,11 @@ def _resource_list(group_version: str, kinds: Iterable[Kind], subresources_of: S
                 found['group'], found['version'] = group, version
             resources.append(found)
     return {'kind': 'APIResourceList', 'apiVersion': 'v1', 'groupVersion': group_version, 'resources': resources}
+
+
+def _storage_hash(kind: Kind) -> str:
+    r = kind.storage or kind.resource
+    return base64.b64encode(hashlib.sha256(f'{r.group}/{r.version}/{r.kind}'.encode()).digest()[:8]).decode()
 
 
 def _aggregated_resource(kind: Kind, subresources: Sequence[Advertised]) -> Obj:

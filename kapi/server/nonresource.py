@@ -22,16 +22,22 @@ from kcore.meta.times import format_micro
 from kcore.metrics import CONTENT_TYPE, render
 
 GIT_VERSION = f'v{KUBERNETES}'
+_MINOR = KUBERNETES.split('.')[1]
+_ARCHITECTURE = {'x86_64': 'amd64', 'aarch64': 'arm64'}.get(platform.machine(), platform.machine())
 VERSION: Obj = {
     'major': '1',
-    'minor': KUBERNETES.split('.')[1],
+    'minor': _MINOR,
+    'emulationMajor': '1',
+    'emulationMinor': _MINOR,
+    'minCompatibilityMajor': '1',
+    'minCompatibilityMinor': str(int(_MINOR) - 1),
     'gitVersion': GIT_VERSION,
-    'gitCommit': '',
+    'gitCommit': '0' * 40,  # clients expect hexadecimal digits, and an installed package has no commit
     'gitTreeState': 'clean',
     'buildDate': '2025-05-15T00:00:00Z',
     'goVersion': f'python{platform.python_version()}',
     'compiler': platform.python_implementation().lower(),
-    'platform': f'{platform.system().lower()}/{platform.machine()}',
+    'platform': f'{platform.system().lower()}/{_ARCHITECTURE}',
 }
 HEALTH = ('/healthz', '/livez', '/readyz')
 FAR_FUTURE = 'Fri, 31 Dec 2094 23:59:59 GMT'

@@ -33,6 +33,9 @@ def _copy_finalizers(wanted: Obj, namespace: Obj) -> None:
     namespace.setdefault('spec', {})['finalizers'] = list(spec_of(wanted).get('finalizers') or ())
 
 
-EPHEMERAL_CONTAINERS = Part(_copy_ephemeral, pod_ephemeral)
-CONTAINER_RESOURCES = Part(_copy_resources, pod_resize)
+EPHEMERAL_CONTAINERS = Part(_copy_ephemeral, pod_ephemeral, fields={'f:spec': {'f:ephemeralContainers': {}}})
+_RESIZED: Obj = {'*': {'f:resources': {}, 'f:resizePolicy': {}}}
+CONTAINER_RESOURCES = Part(
+    _copy_resources, pod_resize, fields={'f:spec': {'f:containers': _RESIZED, 'f:initContainers': _RESIZED}}
+)
 NAMESPACE_FINALIZERS = Part(_copy_finalizers, namespace.KIND.strategy.validate, counts_generation=False)

@@ -84,7 +84,7 @@ def served_obj(kind: Kind, entry: Entry) -> Obj:
 def error_reply(exc: BaseException) -> Reply:
     """A Status; always JSON, whatever was asked for, because clients show anything else as garbage."""
     body = to_status(exc)
-    return Reply(orjson.dumps(body), body['code'], headers=headers_of(exc))
+    return Reply(orjson.dumps(body) + b'\n', body['code'], headers=headers_of(exc))
 
 
 def not_found_text() -> Reply:

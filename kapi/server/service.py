@@ -101,11 +101,11 @@ class ApiServer(Services):
             config.machine_programs,
         )
         self.admission = plugins.chain(needs, switches)
-        self.registry = Registry(self.cache, env, self.admission, self.schemas.node)
+        self.registry = Registry(self.cache, env, self.admission, self.schemas.node, self.catalog)
         self.own: OwnWrites = OwnWrites(self.registry, env.clock)
         ports = range(config.node_port_min, config.node_port_max + 1)
         self.addresses = ServiceAddresses(self.cache, env, config.service_cidr, ports)
-        self.defaults = bootstrap.Defaults(self.own, self.addresses.first_ip)
+        self.defaults = bootstrap.Defaults(self.own, self.addresses)
         self.registry.hooks['services'] = self.addresses
         self.registry.ttl_s = {'events': config.event_ttl_s, 'events.events.k8s.io': config.event_ttl_s}
         self.deadlines = Deadlines()
@@ -119,7 +119,7 @@ class ApiServer(Services):
         self.figures = Figures(self.kubelets.summary, env.clock)
         self.custom = Registrar(self.cache, self.catalog, self.schemas, self.transport, env.new_uid)
         chosen = [name for name in addons.names() if config.addons and name not in config.disable_addons]
-        self._addons = Addons(OwnWrites(self.registry, env.clock, addons.MANAGER), self.catalog, self.custom, chosen)
+        self._addons = Addons(self.own.of_additions(), self.catalog, self.custom, chosen)
         self.aggregator = Aggregator(self.cache, self.transport)
         self.discovery = Discovery(self.catalog, self.aggregator, subresources_of)
         self.openapi = OpenApi(self.catalog, self.schemas, self.aggregator, subresources_of)

@@ -8,14 +8,14 @@ Source: sigs.k8s.io/structured-merge-diff merge/update.go, apimachinery/pkg/util
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import datetime
 from functools import lru_cache
 from typing import Any, Literal
 
-import orjson
-
+from kcore.meta import lastapplied
+from kcore.meta.equality import equal
 from kcore.meta.fieldsets import (
     Path,
     Tree,
@@ -25,15 +25,17 @@ from kcore.meta.fieldsets import (
     describe,
     encode,
     is_set,
-    leaves,
+    reconciled,
     show,
     subtract,
     union,
+    within,
+    without,
 )
+from kcore.meta.lastapplied import LAST_APPLIED as LAST_APPLIED  # noqa: PLC0414 — a released name
 from kcore.meta.merging import FieldsError as FieldsError  # noqa: PLC0414 — a released name
 from kcore.meta.merging import merge as merge  # noqa: PLC0414 — a released name
 from kcore.meta.merging import prune
-from kcore.meta.names import ANNOTATIONS_MAX_BYTES
 from kcore.meta.objects import Obj
 from kcore.meta.schema import Node
 from kcore.meta.times import format_time
@@ -43,7 +45,6 @@ UPDATE_MANAGERS_MAX = 10
 ANCIENT = 'ancient-changes'
 BEFORE_FIRST_APPLY = 'before-first-apply'
 KUBECTL = 'kubectl'
-LAST_APPLIED = 'kubectl.kubernetes.io/last-applied-configuration'
 
 _SERVER_METADATA = frozenset(
     (
@@ -71,6 +72,34 @@ class Manager:
         return self.name, self.operation, version, self.subresource
 
 
+@dataclass(frozen=True, slots=True)
+class Version:
+    """Another API version of the objects. Its managers name their fields by its schema."""
+
+    schema: Node
+    to_own: Callable[[Obj], Obj]
+    from_own: Callable[[Obj], Obj]
+
+
+@dataclass(frozen=True, slots=True)
+class Endpoint:
+    """What ownership must know of the URL that is written to, beyond the schema."""
+
+    zero: Obj = field(default_factory=dict)
+    """The object that a create starts from. It has the fields that Go always writes, so no manager adds those."""
+    ignored: Tree = None
+    """Fields whose changes the endpoint discards, besides `spec` or `status`."""
+    only: Obj = field(default_factory=dict)
+    """If it is not empty, the endpoint discards all other changes."""
+    versions: dict[str, Version] = field(default_factory=dict)
+    """By apiVersion. A version that is not listed has the same fields."""
+
+    def counted(self, tree: Tree) -> Tree:
+        return within(without(tree, self.ignored), self.only)
+
+
+_PLAIN = Endpoint()
+_METADATA: Obj = {'f:metadata': {}}
 _recent_manager = lru_cache(maxsize=1024)(Manager)
 
 
@@ -112,6 +141,10 @@ class Owned:
             return encode(self._paths)
         return self._fields if isinstance(self._fields, dict) else {}
 
+    @fields.setter
+    def fields(self, fields: Obj) -> None:
+        self._fields, self._paths = fields, None
+
     def gain(self, more: Tree) -> bool:
         """Returns whether any of it is new."""
         before = self.fields or None
@@ -148,10 +181,10 @@ def conflict_message(conflicts: Sequence[FieldConflict]) -> str:
         only = conflicts[0]
         return f'Apply failed with 1 conflict: conflict with {_shown(only)}: {show(only.path)}'
     by_owner: dict[str, list[str]] = {}
-    for conflict in conflicts:
+    for conflict in sorted(conflicts, key=lambda c: c.owner.identity()):
         by_owner.setdefault(_shown(conflict), []).append(show(conflict.path))
     lines: list[str] = []
-    for owner, paths in sorted(by_owner.items()):
+    for owner, paths in by_owner.items():
         lines += [f'conflicts with {owner}:', *(f'- {path}' for path in paths)]
     return f'Apply failed with {len(conflicts)} conflicts: ' + '\n'.join(lines)
 
@@ -163,8 +196,6 @@ def _shown(conflict: FieldConflict) -> str:
         text += f' with subresource "{owner.subresource}"'
     if owner.operation == 'Update':
         text += f' using {owner.api_version}'
-        if conflict.time:
-            text += f' at {conflict.time}'
     return text
 
 
@@ -197,6 +228,8 @@ def write_managed(owned: Iterable[Owned]) -> list[Obj]:
 
 def _entry(who: Manager, time: str, owned: Obj) -> Obj:
     entry: Obj = {'manager': who.name, 'operation': who.operation, 'apiVersion': who.api_version}
+    if not who.name:
+        del entry['manager']
     if time:
         entry['time'] = time
     entry['fieldsType'] = 'FieldsV1'
@@ -220,7 +253,12 @@ def _stated(given: Any, kept: list[Obj]) -> list[Obj]:
         return kept
     if is_reset(given):
         return []
-    return write_managed(read_managed(given)) if all(map(_is_entry, given)) else kept
+    return write_managed(read_managed(given)) if are_entries(given) else kept
+
+
+def are_entries(entries: Any) -> bool:
+    """Whether these managedFields can be read."""
+    return isinstance(entries, list) and all(map(_is_entry, entries))
 
 
 def _is_entry(entry: Any) -> bool:
@@ -238,148 +276,163 @@ def _own(owned: list[Owned], who: Manager) -> Owned:
         owned.remove(other)
     if not same:
         owned.append(found)
-    elif found.manager.api_version != who.api_version:
-        found.manager, found.time = who, ''
     return found
 
 
 def _reset_field(subresource: str, *, has_status: bool) -> str:
     """The field whose changes this endpoint discards. They cause no conflict."""
-    return 'status' if has_status and not subresource else 'spec' if subresource == 'status' else ''
+    return 'spec' if subresource in {'status', 'approval'} else 'status' if has_status else ''
 
 
-def _ownable(obj: Obj, subresource: str, *, has_status: bool) -> Obj:
-    """The part that a manager may own through this endpoint: status or the rest, never what the server sets."""
+def _ownable(obj: Obj, reset: str) -> Obj:
+    """The part that a manager may own: neither the field `reset` nor what the server sets."""
     kept = dict(obj)
-    for key in ('apiVersion', 'kind', 'metadata', _reset_field(subresource, has_status=has_status)):
+    for key in ('apiVersion', 'kind', reset):
         kept.pop(key, None)
     metadata = obj.get('metadata') or {}
-    if not _SERVER_METADATA.issuperset(metadata):
-        kept['metadata'] = {k: metadata[k] for k in metadata if k not in _SERVER_METADATA}
+    kept['metadata'] = {k: metadata[k] for k in metadata if k not in _SERVER_METADATA}
     return kept
+
+
+def _changes(old: Obj, new: Obj, schema: Node, reset: str, endpoint: Endpoint) -> tuple[Tree, Tree]:
+    changed, removed = found = changes(_ownable(old, reset), _ownable(new, reset), schema)
+    return (endpoint.counted(changed), endpoint.counted(removed)) if endpoint.ignored or endpoint.only else found
+
+
+def _changes_elsewhere(
+    owned: list[Owned], old: Obj, new: Obj, reset: str, endpoint: Endpoint
+) -> dict[str, tuple[Tree, Tree]]:
+    """The changes in each other version that has a manager."""
+    return {
+        name: _changes(version.to_own(old), version.to_own(new), version.schema, reset, endpoint)
+        for name, version in endpoint.versions.items()
+        if any(o.manager.api_version == name for o in owned)
+    }
 
 
 # — update —
 
 
 def record_update(
-    live: Obj | None, new: Obj, schema: Node, who: Manager, now: datetime, *, has_status: bool = True
-) -> list[Obj]:
-    """managedFields after `who` turned `live` (None: nothing) into `new`; neither is changed."""
-    after = _ownable(new, who.subresource, has_status=has_status)
-    if live is None:
-        everything = describe(after, schema)
-        return [_entry(who, format_time(now), everything)] if everything else []
-    before = _ownable(live, who.subresource, has_status=has_status)
-    entries = live.get('metadata', {}).get('managedFields') or []
+    live: Obj | None, new: Obj, schema: Node, who: Manager, now: datetime, *,
+    has_status: bool = True, endpoint: Endpoint = _PLAIN,
+) -> list[Obj]:  # fmt: skip
+    """managedFields after `who` turned `live` (None: nothing) into `new`; neither is changed.
+
+    A live object without managers gets none until its first apply.
+    """
+    entries = (live.get('metadata', {}).get('managedFields') or []) if live else []
     if not who.subresource:
         entries = _stated((new.get('metadata') or {}).get('managedFields'), entries)
-    changed, removed = changes(before, after, schema)
+    if live is not None and not entries:
+        return []
+    old = endpoint.zero if live is None else live
+    reset = _reset_field(who.subresource, has_status=has_status)
+    changed, removed = own = _changes(old, new, schema, reset, endpoint)
+    if not entries:
+        return [_entry(who, format_time(now), changed)] if changed else []
     if not changed and not removed:
         return entries
     owned = read_managed(entries)
+    elsewhere = _changes_elsewhere(owned, old, new, reset, endpoint) if live and endpoint.versions else {}
     mine = _own(owned, who)
     for owner in owned:
-        owner.lose(removed)
+        taken, gone = elsewhere.get(owner.manager.api_version, own)
+        owner.lose(gone)
         if owner is not mine:
-            owner.lose(changed)
-    if mine.gain(changed) or not mine.time:
+            owner.lose(taken)
+    if changed:
+        mine.gain(changed)
         mine.time = format_time(now)
     return write_managed(_cap(owned) if len(owned) > UPDATE_MANAGERS_MAX else owned)
 
 
 def _cap(owned: list[Owned]) -> list[Owned]:
-    updates = sorted((o for o in owned if o.manager.operation == 'Update' and o.fields), key=lambda o: o.time)
-    surplus = updates[: max(0, len(updates) - UPDATE_MANAGERS_MAX)]
-    if not surplus:
-        return owned
-    surplus = updates[: len(updates) - UPDATE_MANAGERS_MAX + 1]
-    kept = [o for o in owned if o not in surplus]
-    for old in surplus:
-        bucket = _own(kept, replace(old.manager, name=ANCIENT, subresource=''))
-        bucket.paths |= old.paths
-        bucket.time = max(bucket.time, old.time)
-    return kept
+    """Merge the oldest updaters of each version into one. Source: capmanagers.go."""
+    updates = [o for o in owned if o.manager.operation == 'Update' and o.fields]
+    surplus = len(updates) - UPDATE_MANAGERS_MAX
+    buckets = {o.manager.api_version: o for o in updates if o.manager.name == ANCIENT}
+    for old in sorted(updates, key=lambda o: (o.time, o.manager.identity())):
+        bucket = buckets.setdefault(old.manager.api_version, old)
+        if bucket is not old and surplus > 0:
+            bucket.manager, bucket.time = replace(old.manager, name=ANCIENT, subresource=''), old.time
+            bucket.gain(old.fields)
+            owned.remove(old)
+            surplus -= 1
+    return owned
+
+
+def differ_only_in_time(new: Obj, old: Obj) -> bool:
+    """Whether a write changes nothing but the times in managedFields. Source: apiserver fieldmanager/equality.go."""
+    entries, before = new['metadata'].get('managedFields'), old['metadata'].get('managedFields')
+    if not entries or not before or entries is before or len(entries) != len(before):
+        return False
+    if not equal(new | {'metadata': new['metadata'] | {'managedFields': before}}, old):
+        return False
+    return all(a | {'time': ''} == b | {'time': ''} for a, b in zip(entries, before, strict=True))
 
 
 # — apply —
 
 
 def apply(
-    live: Obj | None,
-    config: Obj,
-    schema: Node,
-    who: Manager,
-    now: datetime,
-    *,
-    force: bool = False,
-    has_status: bool = True,
-) -> Applied:
+    live: Obj | None, config: Obj, schema: Node, who: Manager, now: datetime, *,
+    force: bool = False, has_status: bool = True, endpoint: Endpoint = _PLAIN,
+) -> Applied:  # fmt: skip
     """Server-side apply of `config` by `who`. Changes neither argument. Raises FieldsError: duplicate list items.
 
     The result's managedFields are up to date; they equal the live ones (time and all) when nothing changed.
     """
     has_status = has_status and 'status' in schema.fields
-    current: Obj = live if live is not None else {}
-    wanted = describe(_ownable(config, who.subresource, has_status=has_status), schema) or None
-    owned = read_managed((current.get('metadata') or {}).get('managedFields'))
-    if live is not None and not owned:
-        everything = set(leaves(_ownable(live, '', has_status=has_status), schema))
-        owned.append(Owned(Manager(BEFORE_FIRST_APPLY, 'Update', who.api_version), everything, format_time(now)))
+    reset = _reset_field(who.subresource, has_status=has_status)
+    current = endpoint.zero if live is None else live
+    entries = (current.get('metadata') or {}).get('managedFields')
+    if live is not None and not entries:
+        first = replace(who, name=BEFORE_FIRST_APPLY, operation='Update')
+        entries = record_update(None, live, schema, first, now, has_status=has_status, endpoint=endpoint)
+    owned = read_managed(entries)
+    for owner in owned:
+        if owner.manager.api_version not in endpoint.versions:
+            owner.fields = reconciled(owner.fields, schema)
     mine = _own(owned, who)
     others = [o for o in owned if o is not mine]
+    wanted = subtract(endpoint.counted(describe(_ownable(config, reset), schema)), _METADATA) or {}
     merged = merge(current, config, schema)
-    if dropped := subtract(mine.fields or None, wanted):
-        merged = prune(merged, schema, decode(dropped), decode(wanted).union(*(decode(o.fields) for o in others)))
+    kept = [_METADATA, wanted, *(o.fields for o in others)]
+    if mine.fields and (version := endpoint.versions.get(mine.manager.api_version)):
+        pruned = prune(version.to_own(merged), version.schema, mine.fields, kept)
+        merged = merge(version.from_own(pruned), config, schema)
+    elif subtract(mine.fields or None, wanted or None):
+        merged = prune(merged, schema, mine.fields, kept)
 
-    reset = f'f:{_reset_field(who.subresource, has_status=has_status)}'
-    changed, gone = (
-        {k: v for k, v in (tree or {}).items() if k != reset} or None for tree in changes(current, merged, schema)
-    )
-    paths = sorted(decode(changed)) if others else ()
-    conflicts = [FieldConflict(o.manager, o.time, p) for o in others for p in paths if o.holds(p)]
-    conflicts = _without_client_side(conflicts, current, schema, who)
-    if conflicts and not force:
-        return Applied(merged, conflicts)
-    for other in others:
-        other.lose(changed)
-        other.lose(gone)
-    mine.lose(dropped)
-    if mine.gain(wanted) or dropped or changed or gone or not mine.time:
+    if others:
+        own = _changes(current, merged, schema, reset, endpoint)
+        elsewhere = _changes_elsewhere(others, current, merged, reset, endpoint)
+        losses = [(o, *elsewhere.get(o.manager.api_version, own)) for o in others]
+        if not force and (conflicts := _conflicts(losses, current, schema, who)):
+            return Applied(merged, conflicts)
+        for other, changed, gone in losses:
+            other.lose(changed)
+            other.lose(gone)
+    mine.manager, mine.fields = who, wanted
+    if not equal(merged, current):
         mine.time = format_time(now)
-    managed = write_managed(owned)
-    merged = {**merged, 'metadata': {**(merged.get('metadata') or {}), 'managedFields': managed}}
+    metadata = {**(merged.get('metadata') or {}), 'managedFields': write_managed(owned)}
+    if not metadata['managedFields']:
+        del metadata['managedFields']
     if who.name == KUBECTL:
-        _note_last_applied(merged['metadata'], config)
-    return Applied(merged)
+        lastapplied.note(metadata, config)
+    return Applied({**merged, 'metadata': metadata})
 
 
-def _note_last_applied(metadata: Obj, config: Obj) -> None:
-    """Keep an existing client-side apply annotation current, for users who switch back.
-
-    Source: lastappliedupdater.go.
-    """
-    annotations = metadata.get('annotations') or {}
-    if not annotations.get(LAST_APPLIED):
-        return
-    own = config.get('metadata') or {}
-    given = {k: v for k, v in (own.get('annotations') or {}).items() if k != LAST_APPLIED}
-    plain = {k: v for k, v in own.items() if k != 'annotations'} | ({'annotations': given} if given else {})
-    text = orjson.dumps({**config, 'metadata': plain}, option=orjson.OPT_SORT_KEYS).decode() + '\n'
-    others = {k: v for k, v in annotations.items() if k != LAST_APPLIED}
-    fits = len(text) + sum(len(k) + len(v) for k, v in others.items()) <= ANNOTATIONS_MAX_BYTES
-    metadata['annotations'] = others | ({LAST_APPLIED: text} if fits else {})
-
-
-def _without_client_side(conflicts: list[FieldConflict], live: Obj, schema: Node, who: Manager) -> list[FieldConflict]:
-    """kubectl may take over what it itself last applied client-side, as the annotation on the object tells."""
-    text = ((live.get('metadata') or {}).get('annotations') or {}).get(LAST_APPLIED)
-    if who.name != KUBECTL or not text or not conflicts:
-        return conflicts
-    try:
-        last = leaves(orjson.loads(text), schema)
-    except (orjson.JSONDecodeError, AttributeError):
-        return conflicts
-    return [
-        c for c in conflicts if c.path not in last and c.path != ('f:metadata', 'f:annotations', f'f:{LAST_APPLIED}')
+def _conflicts(losses: list[tuple[Owned, Tree, Tree]], live: Obj, schema: Node, who: Manager) -> list[FieldConflict]:
+    """kubectl may take over what it has applied client-side. At each level, leaves come before branches."""
+    found = [
+        FieldConflict(other.manager, other.time, path)
+        for other, changed, _ in losses
+        for path in decode(subtract(changed, subtract(changed, other.fields or None)))
     ]
+    if found and who.name == KUBECTL:
+        allowed = lastapplied.untouched(live, schema)
+        found = [c for c in found if not contains(allowed, c.path)]
+    return sorted(found, key=lambda c: (c.owner.identity(), c.path[:-1], c.path[-1]))

@@ -1,8 +1,8 @@
 """Sets of field paths: what a manager owns, and how `managedFields` writes it down.
 
 A path is a tuple of elements in the text form of FieldsV1: `f:name` a field or map key, `k:{"name":"x"}` an item of a
-keyed list, `v:"x"` a member of a set. A set holds leaves and the items of keyed lists; objects and lists that the
-schema calls atomic are leaves. Source: sigs.k8s.io/structured-merge-diff fieldpath/, typed/tofieldset.go.
+keyed list, `v:"x"` a member of a set. Objects and lists that the schema calls atomic have no paths below them, nor
+have list items that share a key. Source: sigs.k8s.io/structured-merge-diff fieldpath/, typed/{tofieldset,compare}.go.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from kcore.meta.schema import ANY, Node
 
 Path = tuple[str, ...]
 Leaves = dict[Path, Any]
-"""Every owned path of an object, with its value (None for the item of a list, whose fields are listed themselves)."""
+"""The leaves of an object and the items of its keyed lists, with their values (None for an item)."""
 
 Tree = Obj | None
 """A set as FieldsV1 nests it: None is empty, `{}` is this path alone. Trees share parts and are never changed."""
@@ -30,7 +30,9 @@ _SCALARS = frozenset({str, int, bool, float, type(None)})
 
 
 def leaves(obj: Any, schema: Node) -> Leaves:
-    return _leaves_at(obj, schema, ())
+    found: Leaves = {}
+    _walk(obj, schema, (), found)
+    return found
 
 
 def _walk(value: Any, node: Node, at: Path, found: Leaves) -> None:
@@ -52,66 +54,89 @@ def _walk(value: Any, node: Node, at: Path, found: Leaves) -> None:
 
 
 def diff(old: Any, new: Any, schema: Node) -> tuple[set[Path], set[Path]]:
-    """(paths added or changed, paths removed): as comparing the `leaves` of both, but equal parts are not entered."""
-    if not isinstance(old, dict) or not isinstance(new, dict):
-        return _diff_leaves(old, new, schema, ())
-    changed, removed = changes(old, new, schema)
+    """(paths added or changed, paths removed). An object or list that is added or removed is a path itself."""
+    changed, removed = (None, None) if equal(old, new) else _changes(old, new, schema)
     return decode(changed), decode(removed)
 
 
 def changes(old: Obj, new: Obj, schema: Node) -> tuple[Tree, Tree]:
-    """`diff` of two objects, as trees."""
-    changed, removed = {}, {}
+    """`diff` of two objects, as trees. Equal parts are not entered."""
+    changed: dict[str, Tree] = {}
+    removed: dict[str, Tree] = {}
     for key, value in new.items():
         if key not in old:
-            changed['f:' + key] = _describe(value, schema.child(key) or ANY)
+            changed['f:' + key] = {} if type(value) in _SCALARS else _whole(value, schema.child(key) or ANY)
         elif value is not old[key] and not equal(value, old[key]):
             element = 'f:' + key
             changed[element], lost = _changes(old[key], value, schema.child(key) or ANY)
             if lost is not None:
                 removed[element] = lost
     for key, value in old.items():
-        if key not in new and (lost := _describe(value, schema.child(key) or ANY)) is not None:
-            removed['f:' + key] = lost
-    return _tree(changed), _tree(removed)
+        if key not in new:
+            removed['f:' + key] = _whole(value, schema.child(key) or ANY)
+    return _tree(changed), _tree(removed) if removed else None
 
 
 def _changes(old: Any, new: Any, node: Node) -> tuple[Tree, Tree]:
-    """Of two values that differ."""
-    if type(old) in _SCALARS and type(new) in _SCALARS:
+    """Of two values that differ. Beside an object or a list, null counts as an empty one."""
+    if (type(old) in _SCALARS and type(new) in _SCALARS) or not (old or new):
         return {}, None
-    if isinstance(old, dict) and isinstance(new, dict) and old and new:
-        return ({}, None) if node.atomic else changes(old, new, node)
-    if isinstance(old, list) and isinstance(new, list):
-        if node.list_type == 'atomic':
-            return {}, None
-        if node.list_type == 'map' and node.items is not None:
-            before, after = _keyed(old, node), _keyed(new, node)
-            if len(before) == len(old) and len(after) == len(new):
-                return _item_changes(before, after, node.items)
-    changed, removed = _diff_leaves(old, new, node, ('',))
-    return encode(changed).get(''), encode(removed).get('')
+    if not node.atomic and (isinstance(old, dict) or isinstance(new, dict)):
+        kind: type = dict
+        changed, removed = changes(old if isinstance(old, dict) else {}, new if isinstance(new, dict) else {}, node)
+    elif node.list_type != 'atomic':
+        kind = list
+        changed, removed = _item_changes(keyed(old, node), keyed(new, node), node.items or ANY)
+    else:
+        return {}, None
+    if (old is None or isinstance(old, kind)) and (new is None or isinstance(new, kind)):
+        return changed, removed
+    return union(changed, {}), removed
 
 
 def _item_changes(old: Obj, new: Obj, node: Node) -> tuple[Tree, Tree]:
     changed: dict[str, Tree] = {}
-    removed: dict[str, Tree] = {element: _describe_item(old[element], node) for element in old if element not in new}
+    removed: dict[str, Tree] = {element: _whole(old[element], node) for element in old if element not in new}
     for element, item in new.items():
         if element not in old:
-            changed[element] = _describe_item(item, node)
+            changed[element] = _whole(item, node)
         elif not equal(item, old[element]):
             changed[element], removed[element] = _changes(old[element], item, node)
     return _tree(changed), _tree(removed)
 
 
-def _keyed(items: list[Any], node: Node) -> Obj:
-    """By element. It is shorter than the list if a key repeats, or if an item has no fields."""
-    return {item_element(item, node): item for item in items if item and isinstance(item, dict)}
+def keyed(items: Any, node: Node) -> Obj:
+    """The items of a list by element. Items that share a key become one tuple, which counts as a leaf."""
+    if not isinstance(items, list):
+        return {}
+    found = {element_of(item, node): item for item in items}
+    if len(found) == len(items):
+        return found
+    groups: dict[str, list[Any]] = {}
+    for item in items:
+        groups.setdefault(element_of(item, node), []).append(item)
+    return {element: tuple(group) if len(group) > 1 else group[0] for element, group in groups.items()}
 
 
-def _diff_leaves(old: Any, new: Any, node: Node, at: Path) -> tuple[set[Path], set[Path]]:
-    before, after = _leaves_at(old, node, at), _leaves_at(new, node, at)
-    return {p for p, v in after.items() if p not in before or not equal(before[p], v)}, before.keys() - after.keys()
+def _whole(value: Any, node: Node) -> Obj:
+    """The path of a value and every path below it."""
+    found: Obj = {}
+    if isinstance(value, dict):
+        for key in () if node.atomic else sorted(value):
+            item = value[key]
+            found['f:' + key] = {} if type(item) in _SCALARS else _whole(item, node.child(key) or ANY)
+    elif node.list_type != 'atomic':
+        items = keyed(value, node)
+        for element in sorted(items):
+            found[element] = _whole(items[element], node.items or ANY)
+    if found:
+        found[_SELF] = {}
+    return found
+
+
+def is_member(tree: Obj) -> bool:
+    """Whether the set holds the path of this tree, and not only paths below it."""
+    return not tree or _SELF in tree
 
 
 def _tree(children: Mapping[str, Tree], *, member: bool = False) -> Tree:
@@ -156,10 +181,33 @@ def subtract(tree: Tree, less: Tree) -> Tree:
     return _tree(tree | shrunk, member=member) if shrunk or member != was_member else tree
 
 
-def _leaves_at(value: Any, node: Node, at: Path) -> Leaves:
-    found: Leaves = {}
-    _walk(value, node, at, found)
-    return found
+def without(tree: Tree, branches: Tree) -> Tree:
+    """`tree` without the leaves of `branches` and everything below them."""
+    if not tree or not branches:
+        return tree
+    left = {e: without(tree[e], below) if below else None for e, below in branches.items() if e in tree}
+    return _tree(tree | left, member=_SELF in tree) if left else tree
+
+
+def within(tree: Tree, branches: Obj) -> Tree:
+    """The paths of `tree` that lead to or through the leaves of `branches`. There, `*` stands for any element."""
+    if not tree or not branches:
+        return tree
+    kept = {e: within(below, branches.get(e, branches.get('*', {}))) for e, below in tree.items()
+            if e in branches or '*' in branches}  # fmt: skip
+    return _tree(kept, member=_SELF in tree)
+
+
+def reconciled(tree: Obj, node: Node) -> Obj:
+    """A set as the present schema has it: the owner of a part of what has become atomic owns all of it."""
+    if node.atomic or (node.type == 'array' and node.list_type == 'atomic'):
+        return {}
+    changed = {}
+    for element, below in tree.items():
+        child = below and (node.child(element[2:]) if element.startswith('f:') else node.items)
+        if child and (fitted := reconciled(below, child)) is not below:
+            changed[element] = fitted
+    return tree | changed if changed else tree
 
 
 def item_element(item: Any, node: Node) -> str:
@@ -195,43 +243,28 @@ def encode(paths: Iterable[Path]) -> dict[str, Any]:
 
 
 def describe(obj: Obj, schema: Node) -> Obj:
-    """FieldsV1 of a whole object: `encode(leaves(obj, schema))` in one go, for what is created every time."""
-    return _describe_fields(obj, schema)
-
-
-def _describe_fields(value: Obj, node: Node) -> Obj:
+    """FieldsV1 of an applied configuration: its leaves, the items of its lists and the keys of its maps."""
     found: Obj = {}
-    for key in sorted(value):
-        item = value[key]
+    for key in sorted(obj):
+        item = obj[key]
         if type(item) in _SCALARS:
             found['f:' + key] = {}
-        elif (below := _describe(item, node.child(key) or ANY)) is not None:
+        elif (below := _describe(item, schema.child(key) or ANY, member=key not in schema.fields)) is not None:
             found['f:' + key] = below
     return found
 
 
-def _describe(value: Any, node: Node) -> Tree:
-    if isinstance(value, dict):
-        return (_describe_fields(value, node) or None) if value and not node.atomic else {}
-    if node.list_type == 'atomic' or not isinstance(value, list):
+def _describe(value: Any, node: Node, *, member: bool) -> Tree:
+    if isinstance(value, dict) and value and not node.atomic:
+        found = describe(value, node)
+    elif isinstance(value, list) and node.list_type != 'atomic':
+        items = keyed(value, node)
+        found = {element: _describe(items[element], node.items or ANY, member=True) for element in sorted(items)}
+    else:
         return {}
-    if node.list_type == 'set':
-        return {element: {} for element in sorted(map(_value_element, value))} or None
-    if node.items is None:
-        return {}
-    found = {}
-    for item in value:
-        found[item_element(item, node)] = _describe_item(item, node.items)
-    if len(found) < len(value):  # two items with one key own what either has
-        return encode(_leaves_at(value, node, ()))
-    return found if len(found) == 1 else _tree(found)
-
-
-def _describe_item(item: Any, node: Node) -> Obj:
-    found = _describe(item, node) or {}
-    if found:
+    if member and found:
         found[_SELF] = {}
-    return found
+    return found if found or member else None
 
 
 def contains(fields: Any, path: Path) -> bool:

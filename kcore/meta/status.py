@@ -49,11 +49,11 @@ def status(
         'status': 'Failure',
         'message': message,
         'reason': reason,
-        'code': code if code is not None else CODES.get(reason, 500),
     }
     found = dict(details or {})
     if listed := [dict(cause) for cause in causes]:
         found['causes'] = listed
-    if found:
+    if found or details is not None:
         body['details'] = found
+    body['code'] = code if code is not None else CODES.get(reason, 500)
     return body

@@ -33,9 +33,9 @@ def _walk(value: Any, node: Node) -> Sequence[str]:
         return ()
     match node.type:
         case 'object' | 'map':
-            return _fields(value, node) if isinstance(value, dict) else [f': expected map, got &{{{_go(value)}}}']
+            return _fields(value, node) if isinstance(value, dict) else [f': expected map, got &{{{go_value(value)}}}']
         case 'array':
-            return _items(value, node) if isinstance(value, list) else [f': expected list, got &{{{_go(value)}}}']
+            return _items(value, node) if isinstance(value, list) else [f': expected list, got &{{{go_value(value)}}}']
         case _:
             return list(_scalar(value, node))
 
@@ -92,26 +92,26 @@ def _scalar(value: Any, node: Node) -> Iterator[str]:
     if node.type in _NUMERIC and (isinstance(value, bool) or not isinstance(value, int | float)):
         yield f': expected numeric (int or float), got {_GO_TYPES.get(type(value), _container(value))}'
     elif node.type in _TEXT and not isinstance(value, str):
-        yield f': expected string, got &value.valueUnstructured{{Value:{_go(value)}}}'
+        yield f': expected string, got &value.valueUnstructured{{Value:{go_value(value)}}}'
     elif node.type == 'boolean' and not isinstance(value, bool):
-        yield f': expected boolean, got &{{{_go(value)}}}'
+        yield f': expected boolean, got &{{{go_value(value)}}}'
     elif isinstance(value, dict | list):
-        yield f': expected any scalar, got &{{{_go(value)}}}'
+        yield f': expected any scalar, got &{{{go_value(value)}}}'
 
 
 def _container(value: Any) -> str:
     return '[]interface {}' if isinstance(value, list) else 'map[string]interface {}'
 
 
-def _go(value: Any) -> str:
+def go_value(value: Any) -> str:
     """A value as Go's %v prints it."""
     match value:
         case bool():
             return str(value).lower()
         case dict():
-            return 'map[' + ' '.join(f'{k}:{_go(v)}' for k, v in sorted(value.items())) + ']'
+            return 'map[' + ' '.join(f'{k}:{go_value(v)}' for k, v in sorted(value.items())) + ']'
         case list():
-            return '[' + ' '.join(_go(v) for v in value) + ']'
+            return '[' + ' '.join(go_value(v) for v in value) + ']'
         case None:
             return '<nil>'
         case _:

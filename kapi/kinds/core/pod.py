@@ -39,6 +39,7 @@ _GATED = {
 class PodStrategy(BuiltinStrategy):
     status_keeps = ('ownerReferences',)
     returns_deleted_object = True
+    graceful = True
 
     def default(self, obj: Obj) -> None:
         default_pod(obj)

@@ -11,7 +11,7 @@ from kapi.kinds.field import Field
 from kapi.registry.addresses import IP_ADDRESSES
 from kapi.registry.kind import Col, Kind
 from kcore.meta import names
-from kcore.meta.objects import Obj
+from kcore.meta.objects import Obj, spec_of
 
 
 def _canonical(text: str) -> Sequence[str]:
@@ -39,9 +39,9 @@ class IpAddressStrategy(PlainStrategy):
 
 
 def _parent(obj: Obj, _now: datetime) -> str:
-    parent = obj['spec']['parentRef']
-    resource = '.'.join(filter(None, (parent['resource'], parent.get('group'))))
-    return '/'.join(filter(None, (resource.lower(), parent.get('namespace'), parent['name'])))
+    parent = spec_of(obj).get('parentRef') or {}
+    resource = '.'.join(filter(None, (parent.get('resource'), parent.get('group'))))
+    return '/'.join(filter(None, (resource.lower(), parent.get('namespace'), parent.get('name'))))
 
 
 KIND = Kind(

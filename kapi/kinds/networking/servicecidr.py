@@ -10,6 +10,7 @@ from kapi.kinds.field import Field
 from kapi.kinds.printing import AGE
 from kapi.registry.kind import Col, Kind, Status
 from kcore.meta.gvk import Resource
+from kcore.meta.objects import spec_of
 
 
 def _canonical(text: str) -> Sequence[str]:
@@ -38,10 +39,10 @@ class ServiceCidrStrategy(PlainStrategy):
     def check_update(self, obj: Field) -> None:
         """A range of the other family may be added."""
         cidrs = obj['spec']['cidrs']
-        if len(cidrs) < len(cidrs.old):
+        if len(cidrs) < len(cidrs.old or ()):
             cidrs.invalid('field is immutable')
             return
-        for cidr, before in zip(cidrs, cidrs.old, strict=False):
+        for cidr, before in zip(cidrs, cidrs.old or (), strict=False):
             if cidr.text != before:
                 cidr.invalid('field is immutable')
 
@@ -50,5 +51,8 @@ KIND = Kind(
     resource=Resource('networking.k8s.io', 'v1', 'servicecidrs', 'ServiceCIDR', namespaced=False),
     strategy=ServiceCidrStrategy(),
     subresources=(Status(),),
-    columns=(Col('CIDRs', lambda obj, _now: ','.join(obj['spec']['cidrs']), description='Ranges of cluster IPs.'), AGE),
+    columns=(
+        Col('CIDRs', lambda obj, _now: ','.join(spec_of(obj).get('cidrs') or ()), description='Ranges of cluster IPs.'),
+        AGE,
+    ),
 )

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 from kapi.authz.union import Attributes, forbidden
-from kapi.errors import AlreadyExists, BadRequest, InvalidObject, NotFound
-from kapi.registry.alias import stored_kind, to_stored
+from kapi.errors import AlreadyExists, BadRequest, Conflict, NotFound
+from kapi.registry.alias import stored_kind, to_served, to_stored
 from kapi.registry.kind import Kind
-from kapi.registry.options import WriteOptions, text, write_options
+from kapi.registry.metadata import check_name
+from kapi.registry.options import WriteOptions, write_options
 from kapi.server.bodies import parsed, read_body
 from kapi.server.context import Context, Reply
-from kapi.server.decoding import check_type, conform
+from kapi.server.decoding import conform
 from kapi.server.handlers.get import namespace_of
 from kapi.server.negotiation import YAML
 from kapi.server.respond import entry_reply
@@ -24,21 +25,15 @@ CREATE_RACES_MAX = 5
 async def apply(ctx: Context, kind: Kind) -> Reply:
     """Raises Conflict for fields of other managers, unless forced."""
     options = apply_options(ctx)
-    given, strict_error = await parsed(ctx, await read_body(ctx), YAML)
-    config = _fitting(ctx, kind, checked(ctx, kind, given))
-    if strict_error and options.field_validation == 'Strict':
-        raise BadRequest(f'error strict decoding YAML: error converting YAML to JSON: {strict_error}')
-    if strict_error and options.field_validation == 'Warn':
-        ctx.warnings.append(strict_error)
-    config = to_stored(kind, conform(ctx, kind, config, 'Ignore', partial=True))
+    config = await read_config(ctx, kind, options)
     write = ctx.write(options)
-    write.operation, write.replaces = 'Apply', True
+    write.operation, write.recorded, write.replaces = 'Apply', True, True
     rules = stored_kind(kind)
     registry, namespace, name = ctx.server.registry, namespace_of(ctx, kind), ctx.info.name
 
-    async def transform(old: Obj) -> Obj:
-        merged = registry.ownership.apply(rules, old, config, write)
-        return conform(ctx, rules, clone(merged), 'Ignore')
+    async def transform(old: Obj | None) -> Obj:
+        merged = registry.ownership.apply(kind, old and to_served(kind, old), config, write)
+        return to_stored(kind, conform(ctx, kind, clone(merged), 'Ignore'))
 
     for _ in range(CREATE_RACES_MAX):
         try:
@@ -46,11 +41,13 @@ async def apply(ctx: Context, kind: Kind) -> Reply:
         except NotFound:
             if ctx.info.subresource:
                 raise
-        await _may_create(ctx)
-        fresh = registry.ownership.apply(rules, None, config, write)
-        for field in ('resourceVersion', 'uid'):
-            if fresh['metadata'].get(field):
-                raise NotFound.of(kind.resource, name)
+        await may_create(ctx)
+        fresh = await transform(None)
+        if uid := fresh['metadata'].get('uid'):
+            why = f'uid mismatch: the provided object specified uid {uid}, and no existing object was found'
+            raise Conflict.of(kind.resource, name, why)
+        check_name(fresh, name)
+        fresh['metadata'].pop('resourceVersion', None)
         try:
             return entry_reply(ctx, kind, await registry.create(rules, namespace, fresh, write), 201)
         except AlreadyExists:
@@ -60,42 +57,38 @@ async def apply(ctx: Context, kind: Kind) -> Reply:
 
 def apply_options(ctx: Context) -> WriteOptions:
     """Raises InvalidObject without a field manager."""
-    if not text(ctx.info.query, 'fieldManager'):
-        why = 'Required value: is required for apply patch'
-        raise InvalidObject.single('PatchOptions', 'meta.k8s.io', 'fieldManager', why, 'FieldValueRequired')
-    return write_options(ctx.info.query, 'PatchOptions', ctx.user_agent)
+    return write_options(ctx.info.query, 'PatchOptions', ctx.user_agent, applies=True)
 
 
-def checked(ctx: Context, kind: Kind, config: Obj) -> Obj:
-    expected = kind.resource.api_version
-    given = config.get('apiVersion') or ''
-    if given != expected:
-        raise BadRequest(
-            f'Incorrect version specified in apply patch. Specified patch version: {given}, expected: {expected}'
-        )
-    check_type(kind, config)
+async def read_config(ctx: Context, kind: Kind, options: WriteOptions) -> Obj:
+    """The configuration as it was sent, with its nulls and zeros. Raises BadRequest."""
+    config, strict_error = await parsed(ctx, await read_body(ctx), YAML)
+    r = kind.resource
+    if (config.get('apiVersion'), config.get('kind')) != (r.api_version, r.kind):
+        group, _, version = str(config.get('apiVersion') or '').rpartition('/')
+        raise BadRequest(f'invalid object type: {group}/{version}, Kind={config.get("kind") or ""}')
     meta = config.get('metadata')
-    if not isinstance(meta, dict):
-        meta = config['metadata'] = {}
-    if meta.get('managedFields'):
+    if isinstance(meta, dict) and meta.get('managedFields') is not None:
         raise BadRequest('metadata.managedFields must be nil')
-    name = ctx.info.name
-    if meta.setdefault('name', name) != name:
-        raise BadRequest(f'the name of the object ({meta["name"]}) does not match the name on the URL ({name})')
+    _check_fit(ctx, kind, config)
+    if strict_error and options.field_validation == 'Strict':
+        raise BadRequest(f'error strict decoding YAML: error converting YAML to JSON: {strict_error}')
+    if strict_error and options.field_validation == 'Warn':
+        ctx.warnings.append(f'error converting YAML to JSON: {strict_error}')
     return config
 
 
-def _fitting(ctx: Context, kind: Kind, config: Obj) -> Obj:
-    """`config` when the schema has a place for all of it: an apply never prunes. Raises BadRequest."""
-    errors = misfits(config, ctx.server.schemas.node(kind.resource))
-    if errors:
-        meta, r = config['metadata'], kind.resource
-        who = f'{meta.get("namespace", "")}/{meta["name"]}; {r.group}/{r.version}, Kind={r.kind}'
+def _check_fit(ctx: Context, kind: Kind, config: Obj) -> None:
+    """The schema must have a place for all of it: an apply never prunes. Raises BadRequest."""
+    if errors := misfits(config, ctx.server.schemas.node(kind.resource)):
+        r = kind.resource
+        meta = config['metadata'] if isinstance(config.get('metadata'), dict) else {}
+        who = f'{meta.get("namespace", "")}/{meta.get("name", "")}; {r.group}/{r.version}, Kind={r.kind}'
         raise BadRequest(f'failed to create typed patch object ({who}): {joined(errors)}')
-    return config
 
 
-async def _may_create(ctx: Context) -> None:
+async def may_create(ctx: Context) -> None:
+    """A PUT or PATCH that creates its object needs that right too. Raises Forbidden."""
     info = ctx.info
     question = Attributes(ctx.user, 'create', info.group, info.version, info.plural, '', info.namespace, info.name)
     if (await ctx.server.authz.decide(question)).verdict != 'allow':

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import orjson
 
-from kapi.errors import BadRequest, Conflict, InvalidObject
+from kapi.errors import MODIFIED, BadRequest, Conflict, InvalidObject
 from kapi.registry.kind import Kind
+from kapi.registry.metadata import check_uid, place
 from kapi.registry.options import write_options
 from kapi.registry.write import Rules, Write, draft_of
 from kapi.server.context import Context, Reply
@@ -33,9 +34,11 @@ async def bind(ctx: Context, kind: Kind) -> Reply:
     target = binding.get('target') or {}
     if not name:
         raise BadRequest('name must be provided')
+    if binding['metadata'].get('name') != name:
+        raise BadRequest('name in URL does not match name in Binding object')
     if not target.get('name') or target.get('kind', 'Node') not in {'', 'Node'}:
         raise InvalidObject.single('Binding', '', 'target.name', 'Required value', 'FieldValueRequired')
-    binding['metadata'].setdefault('name', name)
+    place(BINDINGS, binding, ctx.info.namespace)
     binding = await admit(ctx, kind, BINDINGS.resource, binding, name=name, options=options)
     target = binding.get('target') or {}
     pods = ctx.server.catalog.find('', 'v1', 'pods')
@@ -51,7 +54,7 @@ async def bind(ctx: Context, kind: Kind) -> Reply:
         set_condition(pod, 'PodScheduled', 'True', now)
         return pod
 
-    write = Write(ctx.user, options, ctx.warnings, rules=_Assignment(), admitted=True)
+    write = Write(ctx.user, options, ctx.warnings, rules=_Assignment(), recorded=True, admitted=True)
     await ctx.server.registry.update(pods, ctx.info.namespace, name, transform, write)
     done = {'kind': 'Status', 'apiVersion': 'v1', 'metadata': {}, 'status': 'Success', 'code': 201}
     return Reply(orjson.dumps(done), 201)
@@ -59,9 +62,9 @@ async def bind(ctx: Context, kind: Kind) -> Reply:
 
 def _check(pod: Obj, binding: Obj, name: str) -> None:
     meta, given = pod['metadata'], binding['metadata']
-    if given.get('uid') and given['uid'] != meta['uid']:
-        why = f'Precondition failed: UID in precondition: {given["uid"]}, UID in object meta: {meta["uid"]}'
-        raise Conflict.of(PODS, name, why)
+    check_uid(PODS, binding, pod)
+    if given.get('resourceVersion') not in {None, '', meta['resourceVersion']}:
+        raise Conflict.of(PODS, name, MODIFIED)
     if meta.get('deletionTimestamp'):
         raise Conflict.of(
             Resource('', 'v1', 'pods/binding', ''), name, f'pod {name} is being deleted, cannot be assigned to a host'

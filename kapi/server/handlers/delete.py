@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from dataclasses import replace
 
 import orjson
@@ -9,7 +10,7 @@ import orjson
 from kapi.errors import NotFound
 from kapi.registry.alias import stored_kind
 from kapi.registry.kind import Kind
-from kapi.registry.listing import Listed, list_objects
+from kapi.registry.listing import list_objects
 from kapi.registry.options import DeleteOptions, WriteOptions, delete_options, list_options
 from kapi.registry.write import Write
 from kapi.server.bodies import parsed, read_body
@@ -18,7 +19,6 @@ from kapi.server.handlers.get import namespace_of
 from kapi.server.lists import list_reply
 from kapi.server.negotiation import PROTOBUF, body_media
 from kapi.server.respond import entry_reply
-from kapi.storage.entries import Entry
 from kcore.meta.objects import Obj
 
 
@@ -40,7 +40,7 @@ async def delete(ctx: Context, kind: Kind) -> Reply:
     entry, gone = await ctx.server.registry.delete(stored_kind(kind), namespace, ctx.info.name, options, write)
     if gone and not kind.strategy.returns_deleted_object:
         return Reply(orjson.dumps(_success(kind, entry.obj)))
-    return entry_reply(ctx, kind, entry)
+    return entry_reply(ctx, kind, entry, 202 if options.reports_waiting and not gone else 200)
 
 
 def _write(ctx: Context, kind: Kind, options: DeleteOptions) -> Write:
@@ -61,7 +61,7 @@ def _success(kind: Kind, obj: Obj) -> Obj:
 
 
 async def delete_collection(ctx: Context, kind: Kind) -> Reply:
-    """Deletes what a list with the same options shows, one by one, and answers with what was there.
+    """Deletes what a list with the same options shows, one by one, and answers with that list.
 
     A limit is that of one page: the rest stays, and the answer says where it goes on.
     """
@@ -69,14 +69,8 @@ async def delete_collection(ctx: Context, kind: Kind) -> Reply:
     wanted = replace(list_options(ctx.info.query), watch=False)
     listed = await list_objects(ctx.server.cache, kind, namespace_of(ctx, kind), wanted)
     write = _write(ctx, kind, options)
-    deleted: list[Entry] = []
     for entry in listed.entries:
         meta = entry.obj['metadata']
-        try:
-            result, _ = await ctx.server.registry.delete(
-                stored_kind(kind), meta.get('namespace', ''), meta['name'], options, write
-            )  # fmt: skip
-        except NotFound:
-            continue  # another client deleted it first
-        deleted.append(result)
-    return await list_reply(ctx, kind, Listed(deleted, ctx.server.cache.revision, listed.continue_, listed.remaining))
+        with suppress(NotFound):  # another client deleted it first
+            await ctx.server.registry.delete(stored_kind(kind), meta.get('namespace', ''), meta['name'], options, write)
+    return await list_reply(ctx, kind, listed)

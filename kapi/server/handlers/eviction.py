@@ -15,6 +15,7 @@ from kapi.kinds.policy import poddisruptionbudget
 from kapi.registry.deletion import check_preconditions
 from kapi.registry.kind import Kind
 from kapi.registry.options import DeleteOptions, WriteOptions, delete_options, write_options
+from kapi.registry.own import MANAGER
 from kapi.registry.write import STATUS, Write
 from kapi.server.context import Context, Reply
 from kapi.server.decoding import read_object
@@ -50,8 +51,8 @@ async def evict(ctx: Context, kind: Kind) -> Reply:
     options = write_options(ctx.info.query, 'CreateOptions', ctx.user_agent)
     eviction = await read_object(ctx, kind, options, what=EVICTIONS, alike='policy/v1beta1')
     name, namespace = ctx.info.name, ctx.info.namespace
-    if (given := eviction['metadata'].get('name')) and given != name:
-        raise BadRequest(f'name in URL does not match name in Eviction object: {given} != {name}')
+    if eviction['metadata'].get('name') != name:
+        raise BadRequest('name in URL does not match name in Eviction object')
     eviction = await admit(ctx, kind, EVICTIONS.resource, eviction, options=options)
     wanted = delete_options({}, eviction.get('deleteOptions'))
     wanted = replace(wanted, dry_run=wanted.dry_run or options.dry_run)
@@ -61,7 +62,7 @@ async def evict(ctx: Context, kind: Kind) -> Reply:
         free = budget is None or _unguarded(budget, pod)
         pinned = budget is not None and free and not wanted.resource_version
         if budget is not None and not free:
-            await _take_permission(ctx, budget, pod, WriteOptions(dry_run=wanted.dry_run))
+            await _take_permission(ctx, budget, pod, WriteOptions(dry_run=wanted.dry_run, field_manager=MANAGER))
         try:
             await _delete(ctx, kind, replace(wanted, resource_version=_version(pod)) if pinned else wanted)
         except Conflict:
@@ -95,7 +96,7 @@ async def _delete(ctx: Context, kind: Kind, options: DeleteOptions) -> None:
     """Raises Conflict when the pod is not the one, or not in the version, that `options` ask for."""
     if not options.dry_run:
         marked = await _mark(ctx, kind, options)
-        options = replace(options, resource_version=marked if options.resource_version else '')
+        options = replace(options, resource_version=marked if options.resource_version else None)
     write = Write(ctx.user, WriteOptions(dry_run=options.dry_run), ctx.warnings, ctx.annotations, admitted=True)
     await ctx.server.registry.delete(kind, ctx.info.namespace, ctx.info.name, options, write)
 
@@ -115,7 +116,9 @@ async def _mark(ctx: Context, kind: Kind, options: DeleteOptions) -> str:
         status['conditions'] = [*others, condition]
         return pod
 
-    write = Write(ctx.user, WriteOptions(), ctx.warnings, subresource='status', rules=STATUS, admitted=True)
+    write = Write(
+        ctx.user, WriteOptions(), ctx.warnings, subresource='status', rules=STATUS, recorded=True, admitted=True
+    )
     return _version((await ctx.server.registry.update(kind, ctx.info.namespace, ctx.info.name, transform, write)).obj)
 
 

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
-from kapi.errors import BadRequest, Conflict, NotFound
+from kapi.errors import NotFound
 from kapi.registry.alias import stored_kind, to_stored
 from kapi.registry.kind import Kind
+from kapi.registry.metadata import check_name, check_uid, place
 from kapi.registry.options import write_options
 from kapi.server.context import Context, Reply
 from kapi.server.decoding import read_object
+from kapi.server.handlers.apply import may_create
 from kapi.server.handlers.get import namespace_of
 from kapi.server.respond import entry_reply
 from kapi.storage.codec import copies
@@ -19,29 +21,27 @@ async def update(ctx: Context, kind: Kind) -> Reply:
     options = write_options(ctx.info.query, 'UpdateOptions', ctx.user_agent)
     wanted = await read_object(ctx, kind, options)
     name, namespace = ctx.info.name, namespace_of(ctx, kind)
-    given = wanted['metadata'].get('name')
-    if given != name:
-        if not given:
-            raise BadRequest('name must be provided')
-        raise BadRequest(f'the name of the object ({given}) does not match the name on the URL ({name})')
+    place(kind, wanted, namespace)
+    check_name(wanted, name)
     write = ctx.write(options)
     write.replaces = True
     stored, rules = to_stored(kind, wanted), stored_kind(kind)
     versions = copies(stored)
 
-    async def transform(_: Obj) -> Obj:
-        return next(versions)
+    async def transform(old: Obj) -> Obj:
+        new = next(versions)
+        check_uid(rules.resource, new, old)
+        return new
 
     try:
         entry = await ctx.server.registry.update(rules, namespace, name, transform, write)
     except NotFound:
-        if not kind.strategy.create_on_update or ctx.info.subresource:
-            raise
         # Source: Store.Update in apiserver's registry/generic/registry/store.go.
         stored = next(versions)
-        if uid := stored['metadata'].get('uid'):
-            why = f'Precondition failed: UID in precondition: {uid}, UID in object meta: '
-            raise Conflict.of(kind.resource, name, why) from None
+        check_uid(rules.resource, stored, None)
+        if not kind.strategy.create_on_update or ctx.info.subresource:
+            raise
+        await may_create(ctx)
         stored['metadata'].pop('resourceVersion', None)
         entry = await ctx.server.registry.create(rules, namespace, stored, write)
         return entry_reply(ctx, kind, entry, 201)

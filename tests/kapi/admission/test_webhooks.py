@@ -382,7 +382,9 @@ async def test_a_subresource_shows_the_body_of_the_request_and_not_the_object(
     await install(api, 'validating', configuration(authority, hook.port, rules=[only]))
     assert (await api.patch(f'{apps}/d/scale', {'spec': {'replicas': 2}})).status == 200
     assert (await api.post(f'{CORE}/serviceaccounts/s/token?fieldManager=m', {'spec': {}})).status == 201
-    assert (await api.post(f'{CORE}/pods/p/binding', {'metadata': {}, 'target': {'name': 'n'}})).status == 201
+    assert (
+        await api.post(f'{CORE}/pods/p/binding', {'metadata': {'name': 'p'}, 'target': {'name': 'n'}})
+    ).status == 201
     assert (await api.post(f'{CORE}/pods/p/eviction', {'metadata': {'name': 'p'}})).status == 201
     shown = [(r['operation'], r['resource']['resource'], r['subResource'], r['kind']['group'], r['kind']['kind'],
               r['object']['kind'], r['options']['kind']) for r in hook.seen]  # fmt: skip

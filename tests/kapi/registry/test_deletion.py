@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from kapi.kinds.core.pod import KIND as PODS
-from kapi.registry.deletion import mark
+from kapi.registry.deletion import finished, mark
 from kapi.registry.options import DeleteOptions
 from kcore.meta.times import parse_time
 
@@ -20,7 +20,7 @@ def pod(**more: Any) -> dict[str, Any]:
     return {'metadata': meta, 'spec': {'nodeName': 'node', 'terminationGracePeriodSeconds': 30, **more}}
 
 
-def delete(obj: dict[str, Any], wanted_s: int | None, after_s: float = 0) -> dict[str, Any] | None:
+def delete(obj: dict[str, Any], wanted_s: int | None, after_s: float = 0) -> dict[str, Any]:
     return mark(PODS, obj, DeleteOptions(grace_period_s=wanted_s), NOW + timedelta(seconds=after_s))
 
 
@@ -37,9 +37,7 @@ def test_a_second_delete_shortens_the_wait_only_when_it_says_so(
     again_s: int | None, after_s: float, grace_s: int, end_s: int
 ) -> None:
     first = delete(pod(), 600)
-    assert first is not None
     second = delete(first, again_s, after_s)
-    assert second is not None
     meta = second['metadata']
     assert meta['deletionGracePeriodSeconds'] == grace_s
     assert parse_time(meta['deletionTimestamp']) == NOW + timedelta(seconds=end_s)
@@ -47,5 +45,4 @@ def test_a_second_delete_shortens_the_wait_only_when_it_says_so(
 
 def test_a_delete_without_grace_removes_at_once() -> None:
     first = delete(pod(), None)
-    assert first is not None
-    assert delete(first, 0, 5) is None
+    assert finished(PODS, delete(first, 0, 5))

@@ -75,9 +75,9 @@ async def test_a_body_of_another_kind_is_called_by_its_own_name(api):
     assert reply.json['message'].startswith('Pod in version "v1" cannot be handled as a ConfigMap: ')
 
 
-async def test_an_apply_without_a_version_is_told_which_one_is_expected(api):
+async def test_an_apply_without_a_version_is_refused(api):
     reply = await api.patch(f'{CM}/a?fieldManager=m', {'metadata': {'name': 'a'}}, 'apply-patch')
-    assert reply.json['message'].endswith('Specified patch version: , expected: v1')
+    assert reply.json['message'] == 'invalid object type: /, Kind='
 
 
 async def test_an_item_without_its_merge_key_is_shown(api):

@@ -278,7 +278,8 @@ def _applied(obj: Obj) -> Obj:
 
 def _said(obj: Obj, root: Node) -> Any:
     metadata = {k: v for k, v in obj['metadata'].items() if k != 'managedFields'}
-    return {path: value for path, value in leaves({**obj, 'metadata': metadata}, root).items() if value not in ({}, [])}
+    found = leaves({**obj, 'metadata': metadata}, root)
+    return {path: value for path, value in found.items() if value not in ({}, [], None)}
 
 
 # — storage —

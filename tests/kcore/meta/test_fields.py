@@ -190,29 +190,67 @@ def test_an_update_owns_what_it_changed_and_takes_it_from_others():
     assert owner_paths(new, 'a') == {'.metadata.labels.k'}
     result = apply(new, thing({'replicas': 1}, labels={'k': 'v'}), SCHEMA, A, LATER)
     assert conflict_message(result.conflicts) == (
-        'Apply failed with 1 conflict: conflict with "editor" using v1 at 2026-01-02T00:00:00Z: .spec.replicas'
+        'Apply failed with 1 conflict: conflict with "editor" using v1: .spec.replicas'
     )
 
 
 def test_status_and_spec_are_owned_through_their_own_endpoints():
-    live = thing({'replicas': 1})
+    live = applied(None, thing({'replicas': 1}))
     new = {**thing({'replicas': 2}), 'status': {'n': 1}}
-    main = record_update(live, new, SCHEMA, U, NOW)
-    assert main[0]['fieldsV1'] == {'f:spec': {'f:replicas': {}}}
-    status = record_update(live, new, SCHEMA, Manager('kubelet', 'Update', 'v1', 'status'), NOW)
-    assert status[0]['fieldsV1'] == {'f:status': {'f:n': {}}}
-    assert status[0]['subresource'] == 'status'
+    (main,) = record_update(live, new, SCHEMA, U, NOW)
+    assert main['fieldsV1'] == {'f:spec': {'f:replicas': {}}}
+    _, status = record_update(live, new, SCHEMA, Manager('kubelet', 'Update', 'v1', 'status'), NOW)
+    assert status['fieldsV1'] == {'f:status': {'.': {}, 'f:n': {}}}
+    assert status['subresource'] == 'status'
+
+
+def test_a_creator_owns_the_maps_that_it_adds_but_not_what_go_always_writes():
+    endpoint = fields.Endpoint(zero={'spec': {'containers': None}})
+    (entry,) = record_update(
+        None, thing({'containers': [{'name': 'c'}]}, labels={'a': 'b'}), SCHEMA, U, NOW, endpoint=endpoint
+    )
+    assert entry['fieldsV1'] == {
+        'f:metadata': {'f:labels': {'.': {}, 'f:a': {}}},
+        'f:spec': {'f:containers': {'k:{"name":"c"}': {'.': {}, 'f:name': {}}}},
+    }
+
+
+def test_an_object_without_managers_gets_none_from_an_update():
+    assert record_update(thing({'replicas': 1}), thing({'replicas': 2}), SCHEMA, U, NOW) == []
+
+
+@pytest.mark.parametrize(
+    ('live', 'config', 'merged'),
+    [
+        ('b', 'ab', 'ab'),
+        ('ba', 'nba', 'nba'),
+        ('xay', 'na', 'xnay'),
+        ('ab', 'n', 'abn'),
+        ('axby', 'ba', 'xbya'),
+        ('aab', 'a', 'ab'),
+    ],
+)
+def test_applied_items_come_in_the_order_of_the_configuration(live, config, merged):
+    before, wanted = (thing({'containers': [{'name': name} for name in names]}) for names in (live, config))
+    assert ''.join(c['name'] for c in fields.merge(before, wanted, SCHEMA)['spec']['containers']) == merged
+
+
+def test_the_owner_of_a_part_of_what_has_become_atomic_owns_all_of_it():
+    live = applied(None, thing({'selector': {'matchLabels': {'a': '1'}}}))
+    live['metadata']['managedFields'][0]['fieldsV1'] = {'f:spec': {'f:selector': {'f:matchLabels': {'f:a': {}}}}}
+    (conflict,) = apply(live, thing({'selector': {'matchLabels': {'b': '1'}}}), SCHEMA, B, NOW).conflicts
+    assert conflict.path == ('f:spec', 'f:selector')
 
 
 def test_too_many_editors_become_ancient_changes():
-    live = thing({})
+    live = applied(None, thing(finalizers=['f']))
     for i in range(14):
-        new = thing({}, labels={f'l{j}': '' for j in range(i + 1)})
+        new = thing({}, labels={f'l{j}': '' for j in range(i + 1)}, finalizers=['f'])
         new['metadata']['managedFields'] = record_update(
             live, new, SCHEMA, Manager(f'm{i}', 'Update', 'v1'), datetime(2026, 1, 1, 0, i, tzinfo=UTC)
         )
         live = new
-    names = [e['manager'] for e in live['metadata']['managedFields']]
+    names = [e['manager'] for e in live['metadata']['managedFields'] if e['operation'] == 'Update']
     assert len(names) == fields.UPDATE_MANAGERS_MAX
     assert fields.ANCIENT in names
     assert 'm13' in names
@@ -312,13 +350,6 @@ def test_field_sets_survive_encoding(tree):
     assert fieldsets.decode(fieldsets.encode(paths)) == paths
 
 
-@given(_specs, _specs)
-def test_the_quick_difference_is_that_of_the_leaves(old, new):
-    before, after = fieldsets.leaves({'spec': old}, SCHEMA), fieldsets.leaves({'spec': new}, SCHEMA)
-    changed = {p for p, v in after.items() if p not in before or before[p] != v}
-    assert fieldsets.diff({'spec': old}, {'spec': new}, SCHEMA) == (changed, before.keys() - after.keys())
-
-
 _item = st.fixed_dictionaries(
     {'name': st.sampled_from('ab')},
     optional={'image': st.just('x'), 'args': st.just([]), 'ports': st.lists(st.just({'port': 1}), max_size=1)},
@@ -341,26 +372,23 @@ _things = st.fixed_dictionaries(
 
 
 @given(_things)
-def test_a_description_is_the_encoded_leaves_in_the_same_order(obj):
-    paths = fieldsets.leaves(obj, SCHEMA)
+def test_a_description_has_the_leaves_and_no_declared_object(obj):
+    containers = obj.get('spec', {}).get('containers', [])
     described = fieldsets.describe(obj, SCHEMA)
-    assert orjson.dumps(described) == orjson.dumps(fieldsets.encode(paths))
-    assert all(fieldsets.contains(described, path) for path in paths)
-    absent = {path[:-1] for path in paths if path[:-1]} - paths.keys() | {('f:spec', 'f:nothing')}
-    assert not any(fieldsets.contains(described, path) for path in absent)
+    assert not obj.get('spec') or not fieldsets.contains(described, ('f:spec',))
+    if len({c['name'] for c in containers}) == len(containers):
+        assert all(fieldsets.contains(described, path) for path in fieldsets.leaves(obj, SCHEMA))
 
 
 @given(_things, _things, st.sampled_from([U, Manager('other', 'Update', 'v1')]))
 def test_an_update_leaves_every_field_with_its_last_writer(old, new, who):
-    live = {**old, 'metadata': {**old.get('metadata', {})}}
-    live['metadata']['managedFields'] = record_update(None, live, SCHEMA, U, NOW)
-    entries = record_update(live, new, SCHEMA, who, LATER)
-    owned = {o.manager: o.paths for o in fields.read_managed(entries)}
-    before, after = (fieldsets.leaves(fields._ownable(o, '', has_status=True), SCHEMA) for o in (old, new))
-    changed = {p for p, v in after.items() if p not in before or before[p] != v}
-    assert owned.get(who, set()) >= changed
-    assert set().union(*owned.values()) == after.keys()
-    assert sum(map(len, owned.values())) == len(after)
+    old, new = ({**o, 'metadata': {**o.get('metadata', {}), 'generateName': 'x'}} for o in (old, new))
+    live = {**old, 'metadata': {**old['metadata'], 'managedFields': record_update(None, old, SCHEMA, U, NOW)}}
+    owned = {o.manager: o.paths for o in fields.read_managed(record_update(live, new, SCHEMA, who, LATER))}
+    assert owned.get(who, set()) >= fieldsets.diff(old, new, SCHEMA)[0]
+    everything = fieldsets.diff({'metadata': {}}, new, SCHEMA)[0]
+    assert set().union(*owned.values()) == everything
+    assert sum(map(len, owned.values())) == len(everything)
 
 
 _paths = st.sets(st.lists(st.sampled_from(['f:a', 'f:b']), min_size=1, max_size=3).map(tuple))

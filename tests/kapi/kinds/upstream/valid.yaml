@@ -16,6 +16,8 @@ endpoints: {subsets: [{addresses: [{ip: 10.0.0.1}]}]}
 endpointslices: {addressType: IPv4, endpoints: [{addresses: [10.0.0.1]}]}
 ingresses: {spec: {rules: [{http: {paths: [{path: /, pathType: Prefix, backend: {service: {name: s, port: {number: 80}}}}]}}]}}
 ingressclasses: {spec: {controller: a.io/b}}
+servicecidrs: {spec: {cidrs: [10.0.0.0/8]}}
+ipaddresses: {metadata: {name: 10.0.0.1}, spec: {parentRef: {resource: a, name: b}}}
 networkpolicies: {spec: {ingress: [{}]}}
 configmaps: {}
 secrets: {}
