@@ -117,6 +117,7 @@ def _bodies(ctx: Context, reply: Reply | web.StreamResponse) -> Iterator[tuple[s
     if ctx.audit_body:
         media = ctx.raw.headers.get('Content-Type', '').partition(';')[0].strip().lower()
         yield 'requestObject', ctx.audit_body, media
+    reply = ctx.audit_reply or reply
     if ctx.audit.response_body and isinstance(reply, Reply) and reply.body:
         yield 'responseObject', reply.body if isinstance(reply.body, bytes) else None, reply.content_type
 

@@ -70,6 +70,8 @@ class Context:
     audit: Decision = NOT_AUDITED
     audit_body: bytes = b''
     """The request's body as it came, if the audit log wants it."""
+    audit_reply: Reply | None = None
+    """The reply in JSON, if the audit log wants it and could not read the one that is sent."""
     admitted: bool = False
     """Whether the request has passed authentication and flow control."""
     is_long_poll: bool = False

@@ -7,7 +7,9 @@ from kapi.registry.kind import Kind
 from kapi.server.context import Context, Handler
 from kapi.server.handlers import history
 from kapi.server.handlers.aggregated import proxy
+from kapi.server.negotiation import PROTOBUF
 from kapi.server.nonresource import nonresource
+from kapi.server.respond import narrow_form
 from kapi.server.routes import COMPUTED, VERBS, subresource_of
 from kcore.logql.model import API as LOKI_API
 
@@ -41,6 +43,8 @@ async def dispatch(ctx: Context) -> None:
     if kind is None:
         raise UnknownPath(info.path)
     ctx.kind = kind
+    if ctx.form.media == PROTOBUF:
+        narrow_form(ctx, kind)
     if kind.deprecation:
         ctx.warnings.append(kind.deprecation)
     handler = _subresource_handler(ctx, kind) if info.subresource else _resource_handler(ctx, kind)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Sequence
+from dataclasses import replace
 from typing import Any, TypeVar
 
 import orjson
@@ -13,9 +14,10 @@ from kapi.registry.alias import served_entry
 from kapi.registry.kind import Kind
 from kapi.registry.listing import Listed
 from kapi.registry.options import text
+from kapi.schemas import protoencode
 from kapi.server.context import Context, Parts, Reply
-from kapi.server.negotiation import ACCEPTED, JSON, PARTIAL_LIST, YAML, Form
-from kapi.server.respond import PRETTY_BYTES_MAX, dump, wants_indentation
+from kapi.server.negotiation import JSON, PARTIAL, PARTIAL_LIST, PROTOBUF, YAML, Form
+from kapi.server.respond import PRETTY_BYTES_MAX, dump, protobuf_message, shown, wants_indentation
 from kapi.storage.entries import Entry
 from kcore.meta.objects import Obj
 
@@ -34,6 +36,10 @@ async def list_reply(ctx: Context, kind: Kind, listed: Listed) -> Reply:
     if listed.remaining:
         meta['remainingItemCount'] = listed.remaining
     entries = listed.entries if kind.alias is None else [served_entry(kind, e) for e in listed.entries]
+    if ctx.form.media == PROTOBUF:
+        if ctx.audit.response_body:
+            ctx.audit_reply = await list_reply(replace(ctx, form=replace(ctx.form, media=JSON)), kind, listed)
+        return await _protobuf_reply(ctx, kind, entries, lambda entry: protobuf_message(kind, entry, ctx.form), meta)
     if ctx.form.media != JSON or ctx.form.transform:
         return await _reply(ctx, kind, entries, Entry.glance, meta)
     items = [e.raw for e in entries]  # shared with the cache
@@ -41,11 +47,13 @@ async def list_reply(ctx: Context, kind: Kind, listed: Listed) -> Reply:
     size = len(head) + sum(map(len, items)) + max(len(items) - 1, 0) + len(tail)
     if size <= _whole_bytes_max(ctx):
         return Reply(b''.join((head, b','.join(items), tail)))
-    return Reply(Parts(size, _chunks(head, items, tail)))
+    return Reply(Parts(size, _chunks(head, items, b',', tail)))
 
 
 async def objects_reply(ctx: Context, kind: Kind, objects: Sequence[Obj]) -> Reply:
     """A list of objects that are not stored."""
+    if ctx.form.media == PROTOBUF:
+        return await _protobuf_reply(ctx, kind, objects, lambda obj: protoencode.message(shown(obj, ctx.form)), {})
     return await _reply(ctx, kind, objects, lambda obj: obj, {})
 
 
@@ -57,34 +65,56 @@ def _whole_bytes_max(ctx: Context) -> int:
     return PRETTY_BYTES_MAX if wants_indentation(ctx) else CHUNK_BYTES
 
 
-async def _chunks(head: bytes, items: Sequence[bytes], tail: bytes) -> AsyncIterator[bytes]:
+async def _chunks(head: bytes, items: Sequence[bytes], comma: bytes, tail: bytes) -> AsyncIterator[bytes]:
     start = size = 0
     for at, item in enumerate(items):
         if size > CHUNK_BYTES:
-            yield head + b','.join(items[start:at])
-            head, start, size = b',', at, 0
+            yield head + comma.join(items[start:at])
+            head, start, size = comma, at, 0
         size += len(item)
-    yield head + b','.join(items[start:]) + tail
+    yield head + comma.join(items[start:]) + tail
+
+
+async def _protobuf_reply(
+    ctx: Context, kind: Kind, items: Sequence[T], message: Callable[[T], bytes], meta: Obj
+) -> Reply:
+    """Its length comes first, so all items are encoded before any is sent. Their bytes are shared with the cache."""
+    empty, _ = _layout(ctx, kind, meta)
+    meta_field, item_field = (2, 1) if empty['apiVersion'] == 'meta.k8s.io/v1beta1' else (1, 2)
+    raw_meta = protoencode.list_meta(meta)
+    parts = [protoencode.field_start(meta_field, len(raw_meta)), raw_meta]
+    for raw in await _computed(ctx, items, message):
+        parts += protoencode.field_start(item_field, len(raw)), raw
+    size = sum(map(len, parts))
+    head, tail = protoencode.envelope_start(empty['apiVersion'], empty['kind'], size), protoencode.ENVELOPE_END
+    if size <= CHUNK_BYTES:
+        return Reply(b''.join((head, *parts, tail)), content_type=PROTOBUF)
+    return Reply(Parts(len(head) + size + len(tail), _chunks(head, parts, b'', tail)), content_type=PROTOBUF)
 
 
 async def _reply(ctx: Context, kind: Kind, items: Sequence[T], obj_of: Callable[[T], Obj], meta: Obj) -> Reply:
-    empty, shown = _layout(ctx, kind, meta)
+    empty, show = _layout(ctx, kind, meta)
     if ctx.form.transform == 'Table' and (order := kind.row_order) is not None:
         items = await _sorted(ctx, items, lambda item: order(obj_of(item)))
     if not items:
         return Reply(dump(empty, ctx.form), content_type=ctx.form.content_type)
-    body = _Rendering(ctx, _fragments(ctx.form, empty, (shown(obj_of(item)) for item in items)))
+    body = _Rendering(ctx, _fragments(ctx.form, empty, (show(obj_of(item)) for item in items)))
     await body.fill(_whole_bytes_max(ctx))
     return Reply(body.take() if body.is_done else Parts(None, body.chunks()), content_type=ctx.form.content_type)
 
 
 async def _sorted(ctx: Context, items: Sequence[T], key: Callable[[T], Any]) -> list[T]:
-    """Computing a key may decode an object, so other requests run in between."""
-    keys: list[Any] = []
+    keys = await _computed(ctx, items, key)
+    return [items[i] for i in sorted(range(len(items)), key=keys.__getitem__)]
+
+
+async def _computed(ctx: Context, items: Sequence[T], compute: Callable[[T], Any]) -> list[Any]:
+    """Each result may need to decode an object, so other requests run in between."""
+    results: list[Any] = []
     for at in range(0, len(items), SLICE_ITEMS):
         await ctx.server.fairness.turns.pieces.turn()
-        keys += map(key, items[at : at + SLICE_ITEMS])
-    return [items[i] for i in sorted(range(len(items)), key=keys.__getitem__)]
+        results += map(compute, items[at : at + SLICE_ITEMS])
+    return results
 
 
 def _layout(ctx: Context, kind: Kind, meta: Obj) -> tuple[Obj, Callable[[Obj], Obj]]:
@@ -96,13 +126,11 @@ def _layout(ctx: Context, kind: Kind, meta: Obj) -> tuple[Obj, Callable[[Obj], O
             empty = table.table(kind, (), now, include=include, meta=meta, version=ctx.form.version)
             return empty, lambda obj: table.row(kind, obj, now, include)
         case transform if transform == PARTIAL_LIST:
-            return _empty_list(kind, meta) | {
-                'kind': PARTIAL_LIST,
-                'apiVersion': 'meta.k8s.io/v1',
-            }, table.partial_metadata
+            named = {'kind': PARTIAL_LIST, 'apiVersion': ctx.form.meta_version}
+            return _empty_list(kind, meta) | named, lambda obj: shown(obj, ctx.form)
         case '':
             return _empty_list(kind, meta), lambda obj: obj
-    raise NotAcceptable(f'only the following media types are accepted: {ACCEPTED}')
+    raise NotAcceptable(f'you requested {PARTIAL}, but the requested object is a list ({kind.list_kind})')
 
 
 def _fragments(form: Form, empty: Obj, items: Iterable[Obj]) -> Iterator[bytes]:

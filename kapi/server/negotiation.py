@@ -1,4 +1,4 @@
-"""Which form the answer takes: JSON or YAML; the object, a Table, or only its metadata. Pure.
+"""Which form the answer takes: JSON, YAML or protobuf; the object, a Table, or only its metadata. Pure.
 
 Source: apiserver pkg/endpoints/handlers/negotiation; texts of 406 and 415 from negotiation/errors.go.
 """
@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 from functools import lru_cache
+from typing import Literal
 
 from kapi.errors import NotAcceptable, UnsupportedMediaType
 
@@ -21,6 +22,8 @@ ACCEPT_CHARS_MAX = 4_096
 
 PARTIAL = 'PartialObjectMetadata'
 PARTIAL_LIST = 'PartialObjectMetadataList'
+Protobuf = Literal['anything', 'metadata', 'nothing']
+"""What a route can send as protobuf: of a custom resource only the metadata, and over a WebSocket nothing."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,6 +46,11 @@ class Form:
     @property
     def content_type(self) -> str:
         return self.media
+
+    @property
+    def meta_version(self) -> str:
+        """The apiVersion of a transformed answer."""
+        return f'meta.k8s.io/{self.version}'
 
 
 PLAIN = Form()
@@ -68,22 +76,31 @@ def clauses(accept: str) -> tuple[Clause, ...]:
 
 
 @lru_cache(maxsize=256)
-def negotiate(accept: str, *, watch: bool = False) -> Form:
+def negotiate(accept: str, *, watch: bool = False, protobuf: Protobuf = 'anything') -> Form:
     """The first alternative that we can serve. Raises NotAcceptable."""
     if not accept or accept == '*/*':
         return PLAIN
     for clause in clauses(accept):
         form = _form(clause)
-        if form is not None and not (watch and form.media == YAML):
-            return form
-    raise NotAcceptable(f'only the following media types are accepted: {STREAMED if watch else ACCEPTED}')
+        if form is None or (form.media == PROTOBUF and protobuf not in {'anything', form.transform and 'metadata'}):
+            continue
+        if watch and form.media == YAML:
+            raise NotAcceptable(f'only the following media types are accepted: {STREAMED}')
+        return form
+    raise NotAcceptable(f'only the following media types are accepted: {ACCEPTED}')
+
+
+@lru_cache(maxsize=256)
+def error_form(accept: str) -> Form:
+    """A Status cannot be transformed, so it takes the first alternative without a transformation."""
+    return next((form for form in map(_form, clauses(accept)) if form and not form.transform), PLAIN)
 
 
 def _form(clause: Clause) -> Form | None:
     if clause.media in {JSON, 'application/*', '*/*'}:
         media = JSON
-    elif clause.media == YAML:
-        media = YAML
+    elif clause.media in {YAML, PROTOBUF}:
+        media = clause.media
     else:
         return None
     transform, group, version = clause.param('as'), clause.param('g'), clause.param('v')
@@ -91,7 +108,7 @@ def _form(clause: Clause) -> Form | None:
         return Form(media) if not group else None
     if group != 'meta.k8s.io' or version not in {'v1', 'v1beta1'}:
         return None
-    if transform not in {'Table', PARTIAL, PARTIAL_LIST}:
+    if transform not in {'Table', PARTIAL, PARTIAL_LIST} or (transform, media) == ('Table', PROTOBUF):
         return None
     return Form(media, transform, version)
 

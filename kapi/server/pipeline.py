@@ -23,13 +23,13 @@ from kapi.flow.deadlines import Deadline
 from kapi.flow.levels import Refused
 from kapi.registry.catalog import key_prefix
 from kapi.registry.options import text
-from kapi.server import audit, browsers, causes, negotiation, websockets
+from kapi.server import audit, browsers, causes
 from kapi.server.accounting import account, count_long_running
 from kapi.server.connection import Answer
 from kapi.server.context import Context, Reply
 from kapi.server.dispatch import dispatch
 from kapi.server.http2 import UNKNOWN, connection_of
-from kapi.server.respond import error_reply, finish, not_found_text
+from kapi.server.respond import choose_form, error_reply, finish, not_found_text
 from kcore.meta.selectors import parse_field_selector
 from kcore.meta.times import parse_duration
 
@@ -205,7 +205,7 @@ def negotiate(ctx: Context) -> None:
     """Which server answers, and in which form. Raises NotAcceptable."""
     ctx.remote = ctx.server.aggregator.remote_of(ctx.info.path)
     if ctx.remote is None and ctx.info.is_resource and ctx.info.subresource not in requestinfo.LONG_SUBRESOURCES:
-        ctx.form = negotiation.negotiate(websockets.accept(ctx.raw), watch=ctx.info.verb == 'watch')
+        choose_form(ctx)
 
 
 def inject_faults(ctx: Context) -> Awaitable[None] | None:

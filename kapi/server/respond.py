@@ -18,9 +18,11 @@ from kapi.registry import table
 from kapi.registry.alias import served_entry
 from kapi.registry.kind import Kind
 from kapi.registry.options import flag, text
+from kapi.schemas import protoencode
+from kapi.server import websockets
 from kapi.server.connection import Answer, Connection
 from kapi.server.context import Context, Parts, Reply
-from kapi.server.negotiation import ACCEPTED, JSON, PARTIAL, YAML, Form
+from kapi.server.negotiation import JSON, PARTIAL, PARTIAL_LIST, PROTOBUF, YAML, Form, Protobuf, error_form, negotiate
 from kapi.storage.entries import Entry
 from kcore import goyaml
 from kcore.meta.objects import Obj
@@ -40,10 +42,39 @@ _USUAL_STARTS = {
 }
 
 
+def choose_form(ctx: Context, protobuf: Protobuf = 'anything') -> None:
+    """Raises NotAcceptable."""
+    ctx.form = negotiate(websockets.accept(ctx.raw), watch=ctx.info.verb == 'watch', protobuf=protobuf)
+
+
+def narrow_form(ctx: Context, kind: Kind) -> None:
+    """Choose again if the kind or the connection cannot carry protobuf. Raises NotAcceptable."""
+    if websockets.wanted(ctx.raw):
+        choose_form(ctx, 'nothing')
+    elif not protoencode.can_encode(kind.resource.api_version, kind.resource.kind):
+        choose_form(ctx, 'metadata')
+
+
 def dump(obj: Any, form: Form) -> bytes:
-    if form.media == YAML:
-        return goyaml.dump(obj).encode()
-    return orjson.dumps(obj)
+    if form.media == JSON:
+        return orjson.dumps(obj)
+    return goyaml.dump(obj).encode() if form.media == YAML else protoencode.encode(obj)
+
+
+def shown(obj: Obj, form: Form) -> Obj:
+    """The object, or its metadata alone if the form asks for that."""
+    return {'kind': PARTIAL, 'apiVersion': form.meta_version, 'metadata': obj['metadata']} if form.transform else obj
+
+
+def protobuf_message(kind: Kind, entry: Entry, form: Form) -> bytes:
+    """Of a served entry, without the envelope. It is encoded once for all gets, lists and watches."""
+    name = 'protobuf/metadata' if form.transform else 'protobuf'
+    return entry.view(name, lambda entry: protoencode.message(shown(served_obj(kind, entry), form)))
+
+
+def protobuf_body(kind: Kind, entry: Entry, form: Form) -> bytes:
+    named = (form.meta_version, PARTIAL) if form.transform else (kind.resource.api_version, kind.resource.kind)
+    return protoencode.enveloped(*named, protobuf_message(kind, entry, form))
 
 
 def obj_reply(ctx: Context, kind: Kind, obj: Obj, status: int = 200) -> Reply:
@@ -59,8 +90,8 @@ def obj_reply(ctx: Context, kind: Kind, obj: Obj, status: int = 200) -> Reply:
             body = table.table(kind, [obj], now, include=include, meta={'resourceVersion': rv}, version=form.version)
             return Reply(dump(body, form), status, form.content_type)
         case transform if transform == PARTIAL:
-            return Reply(dump(table.partial_metadata(obj), form), status, form.content_type)
-    raise NotAcceptable(f'only the following media types are accepted: {ACCEPTED}')
+            return Reply(dump(shown(obj, form), form), status, form.content_type)
+    raise NotAcceptable(f'you requested {PARTIAL_LIST}, but the requested object is not a list ({obj["kind"]})')
 
 
 def entry_reply(ctx: Context, kind: Kind, entry: Entry, status: int = 200) -> Reply:
@@ -68,6 +99,8 @@ def entry_reply(ctx: Context, kind: Kind, entry: Entry, status: int = 200) -> Re
     entry = served_entry(kind, entry)
     if form.media == JSON and not form.transform:
         return Reply(_served(kind, entry), status)
+    if form.media == PROTOBUF and form.transform != PARTIAL_LIST:
+        return Reply(protobuf_body(kind, entry, form), status, PROTOBUF)
     return obj_reply(ctx, kind, served_obj(kind, entry), status)
 
 
@@ -82,7 +115,7 @@ def served_obj(kind: Kind, entry: Entry) -> Obj:
 
 
 def error_reply(exc: BaseException) -> Reply:
-    """A Status; always JSON, whatever was asked for, because clients show anything else as garbage."""
+    """A Status in JSON; `finish` gives it the form that the client asked for."""
     body = to_status(exc)
     return Reply(orjson.dumps(body) + b'\n', body['code'], headers=headers_of(exc))
 
@@ -96,14 +129,14 @@ def warning_headers(messages: Iterable[str]) -> list[str]:
     texts = list(dict.fromkeys(m for m in messages if m))
     if sum(map(len, texts)) <= WARNINGS_CHARS_MAX:
         return [_warning(t) for t in texts]
-    shown: list[str] = []
+    kept: list[str] = []
     size = 0
     for message in texts:
         if size >= WARNINGS_CHARS_MAX:
             break
-        shown.append(_warning(message[:WARNING_CHARS_MAX]))
+        kept.append(_warning(message[:WARNING_CHARS_MAX]))
         size += min(len(message), WARNING_CHARS_MAX)
-    return shown
+    return kept
 
 
 def _warning(message: str) -> str:
@@ -113,9 +146,11 @@ def _warning(message: str) -> str:
 
 async def finish(ctx: Context, reply: Reply) -> Answer:
     """The HTTP response, compressed off the loop when it is large and the client takes gzip."""
+    if isinstance(reply.body, Parts):
+        return await _send(ctx, reply, reply.body, zipped=_takes_gzip(ctx))
+    if (reply.status >= HTTPStatus.BAD_REQUEST or ctx.form.media != JSON) and reply.content_type == JSON:
+        _transcode(ctx, reply, reply.body)
     body = reply.body
-    if isinstance(body, Parts):
-        return await _send(ctx, reply, body, zipped=_takes_gzip(ctx))
     zipped = len(body) > GZIP_BYTES_MIN and _takes_gzip(ctx)
     if 0 < len(body) <= PRETTY_BYTES_MAX and reply.content_type == JSON and wants_indentation(ctx):
         body = await ctx.server.env.disk.offload(_indented, body)
@@ -125,6 +160,15 @@ async def finish(ctx: Context, reply: Reply) -> Answer:
     _head(ctx, reply, response, zipped=zipped)
     response.body = await ctx.server.env.disk.offload(_gzip, body) if zipped else body
     return response
+
+
+def _transcode(ctx: Context, reply: Reply, body: bytes) -> None:
+    """Handlers write a Status or a review as JSON, whatever was asked for."""
+    form = error_form(ctx.raw.headers.get('Accept', '')) if reply.status >= HTTPStatus.BAD_REQUEST else ctx.form
+    if form.media != JSON and body:
+        obj = orjson.loads(body)
+        if protoencode.can_encode(obj.get('apiVersion', ''), obj.get('kind', '')):
+            reply.body, reply.content_type = dump(obj, form), form.media
 
 
 def _takes_gzip(ctx: Context) -> bool:

@@ -1,4 +1,4 @@
-"""GET …?watch=true: a stream of events, one JSON object a line.
+"""GET …?watch=true: a stream of events, each a line of JSON or a frame of protobuf.
 
 The stream begins with a look at the cache and a subscription in one step, so nothing falls between them. From then on
 a watcher's whole work is to join the ready-made frames in its buffer and write them. Too old a start is reported
@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import math
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from functools import lru_cache
 
@@ -25,13 +25,14 @@ from kapi.registry.kind import Kind
 from kapi.registry.listing import scope_of, settle
 from kapi.registry.options import ListOptions, list_options, text
 from kapi.registry.selection import Selection, select
+from kapi.schemas import protoencode
 from kapi.server import audit, websockets
 from kapi.server.context import Context
 from kapi.server.handlers.get import namespace_of
 from kapi.server.http2 import when_left
 from kapi.server.lists import CHUNK_BYTES, SLICE_ITEMS
-from kapi.server.negotiation import PARTIAL, Form
-from kapi.server.respond import warning_headers
+from kapi.server.negotiation import JSON, PARTIAL, PROTOBUF, Form
+from kapi.server.respond import dump, protobuf_body, shown, warning_headers
 from kapi.server.websockets import Lines, Messages, Sink
 from kapi.storage.base import Compacted
 from kapi.storage.entries import Entry, Render, frame
@@ -46,21 +47,34 @@ LONG_WATCH_S = 86_400
 SEAT_S_MAX = 15.0
 """A client that takes longer to read them loses its seat."""
 INITIAL_END = 'k8s.io/initial-events-end'
+WATCH_LIST = 'Kubernetes 1.33 refuses sendInitialEvents by default; 1.34 accepts it'
 
 
 @dataclass(frozen=True, slots=True)
 class View:
     """How events of this watch look; `render` None is the object itself."""
 
-    name: str
     render: Render | None
+    frame: Callable[[str, bytes], bytes] = frame
 
-    def body(self, entry: Entry) -> bytes:
-        return entry.raw if self.render is None else entry.view(self.name, self.render)
+    def event(self, kind: str, entry: Entry) -> bytes:
+        return self.frame(kind, entry.raw if self.render is None else self.render(entry))
+
+
+def _once(name: str, render: Render) -> View:
+    """All watchers share what was rendered under one name."""
+    return View(lambda entry: entry.view(name, render))
+
+
+def _notice(ctx: Context, kind: str, obj: Obj) -> bytes:
+    """A bookmark or an error."""
+    return (protoencode.watch_frame if ctx.form.media == PROTOBUF else frame)(kind, dump(obj, ctx.form))
 
 
 def view_of(ctx: Context, kind: Kind) -> View:
     form: Form = ctx.form
+    if form.media == PROTOBUF:
+        return View(lambda entry: protobuf_body(kind, served_entry(kind, entry), form), protoencode.watch_frame)
     if form.transform == 'Table':
         include = table.check_include(text(ctx.info.query, 'includeObject'))
         now = ctx.server.env.clock.wall
@@ -70,17 +84,19 @@ def view_of(ctx: Context, kind: Kind) -> View:
             obj = served_entry(kind, entry).glance()
             return orjson.dumps(table.table(kind, [obj], now(), include=include, meta=meta, version=form.version))
 
-        return View(f'table/{kind.resource.api_version}/{kind.edition}/{form.version}/{include}', rows)
+        return _once(f'table/{kind.resource.api_version}/{kind.edition}/{form.version}/{include}', rows)
     if form.transform == PARTIAL:
-        return View('partial', lambda entry: orjson.dumps(table.partial_metadata(entry.glance())))
+        return _once(f'partial/{form.version}', lambda entry: orjson.dumps(shown(entry.glance(), form)))
     if kind.alias is not None or kind.conversion is not None:
         name = f'served/{kind.resource.api_version}/{kind.edition}'
-        return View(name, lambda entry: served_entry(kind, entry).raw)
-    return View('', None)
+        return _once(name, lambda entry: served_entry(kind, entry).raw)
+    return View(None)
 
 
 async def watch(ctx: Context, kind: Kind) -> web.StreamResponse:
     options = list_options(ctx.info.query)
+    if options.initial_events is not None:
+        ctx.warnings.append(WATCH_LIST)
     selection = select(kind, options)
     view = view_of(ctx, kind)
     name = ctx.info.name or selection.name
@@ -102,7 +118,7 @@ async def watch(ctx: Context, kind: Kind) -> web.StreamResponse:
                 await stream.run(initial)
             await response.write_eof()
         except (InternalError, Expired) as e:  # a conversion webhook failed in the middle, or a fault was injected
-            await response.write(frame('ERROR', orjson.dumps(to_status(e))))
+            await response.write(_notice(ctx, 'ERROR', to_status(e)))
             await response.write_eof()
         except (ConnectionResetError, Overflow):
             pass  # the client left, or was too slow and starts again
@@ -115,7 +131,8 @@ async def watch(ctx: Context, kind: Kind) -> web.StreamResponse:
 def _opened(ctx: Context, watcher: Watcher | None) -> Sink:
     if websockets.wanted(ctx.raw):
         return Lines(ctx.raw, on_left=watcher.wake if watcher is not None else None)
-    response = web.StreamResponse(headers={'Content-Type': 'application/json', 'Audit-Id': ctx.audit_id,
+    media = JSON if ctx.form.media == JSON else f'{PROTOBUF};stream=watch'
+    response = web.StreamResponse(headers={'Content-Type': media, 'Audit-Id': ctx.audit_id,
                                            'Cache-Control': 'no-cache, private', **ctx.answer_headers})  # fmt: skip
     for value in warning_headers(ctx.warnings):
         response.headers.add('Warning', value)
@@ -135,7 +152,7 @@ def _subscribe(
         watcher = cache.subscribe(prefix, scope, start, only)
     except Compacted as e:
         status = to_status(Expired(f'too old resource version: {start} ({e.oldest})'))
-        return None, [], frame('ERROR', orjson.dumps(status))
+        return None, [], _notice(ctx, 'ERROR', status)
     initial: list[Entry] = []
     if wants_state:
         resource = cache.resource(prefix)
@@ -243,9 +260,8 @@ class _Stream:
         for number, entry in enumerate(initial):
             if self.view.render is not None and number % SLICE_ITEMS == SLICE_ITEMS - 1:
                 await pieces.turn()
-            body = self.view.body(entry)
-            chunk.append(frame('ADDED', body))
-            size += len(body)
+            chunk.append(self.view.event('ADDED', entry))
+            size += len(chunk[-1])
             if size > CHUNK_BYTES:
                 await self.response.write(b''.join(chunk))
                 await pieces.turn()
@@ -282,7 +298,7 @@ class _Stream:
 
     def _chunks(self, taken: list[Delivery]) -> Iterable[bytes]:
         if self.view.render is not None:
-            return _joined(frame(delivery.type, self.view.body(delivery.entry)) for delivery in taken)
+            return _joined(self.view.event(delivery.type, delivery.entry) for delivery in taken)
         if self.watcher.taken_bytes > CHUNK_BYTES:
             return _joined(b''.join(delivery.parts) for delivery in taken)
         return (_plain_chunk(*taken),)
@@ -321,8 +337,6 @@ class _Stream:
             meta['annotations'] = annotations
         if self.ctx.form.transform == 'Table':
             body = table.table(self.kind, [], self.ctx.server.env.clock.wall(), include='None', meta=meta)
-        elif self.ctx.form.transform == PARTIAL:
-            body = {'kind': PARTIAL, 'apiVersion': 'meta.k8s.io/v1', 'metadata': meta}
         else:
-            body = {'kind': r.kind, 'apiVersion': r.api_version, 'metadata': meta}
-        return frame('BOOKMARK', orjson.dumps(body))
+            body = shown({'kind': r.kind, 'apiVersion': r.api_version, 'metadata': meta}, self.ctx.form)
+        return _notice(self.ctx, 'BOOKMARK', body)

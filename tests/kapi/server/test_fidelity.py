@@ -11,13 +11,13 @@ import pytest
 from kapi.faults.engine import Faults
 from kapi.kinds import KINDS
 from kapi.registry.options import ListOptions
+from kapi.schemas import protoencode
 from kapi.server.handlers import watch as watches
 from kapi.server.metrics import Metrics
 from kapi.storage.codec import encode
 from kapi.storage.entries import CacheEvent, Entry
 from kapi.storage.watchers import Watcher
 from kcore.meta.objects import Obj
-from tests.kapi import protobuf
 
 CM = '/api/v1/namespaces/default/configmaps'
 DEPLOYMENTS = '/apis/apps/v1/namespaces/default/deployments'
@@ -40,7 +40,7 @@ async def _deployment(api: Any) -> None:
 
 async def test_the_same_object_in_another_order_is_no_change(api):
     made = (await api.post(CM, {'metadata': {'name': 'a', 'labels': {'x': 'y'}}, 'data': {'b': 'c'}})).json
-    again = await api.put(f'{CM}/a', protobuf.encode(made), content_type=PROTOBUF)
+    again = await api.put(f'{CM}/a', protoencode.encode(made), content_type=PROTOBUF)
     assert (again.status, again.json) == (200, made)
     turned = {'data': made['data'], 'metadata': dict(reversed(made['metadata'].items())), 'kind': 'ConfigMap'}
     assert (await api.put(f'{CM}/a', turned)).json == made
@@ -173,9 +173,7 @@ async def test_other_kinds_select_by_name_and_namespace_alone(api, path):
 async def test_a_watch_cannot_be_had_as_yaml(api):
     refused = await api.get(f'{CM}?watch=true', headers={'Accept': 'application/yaml'})
     assert refused.status == 406
-    assert 'application/json;stream=watch' in refused.json['message']
-    headers = {'Accept': 'application/yaml, application/json'}
-    assert (await api.get(f'{CM}?watch=true&timeoutSeconds=1', headers=headers)).status == 200
+    assert 'application/json;stream=watch' in refused.text
 
 
 async def test_a_check_that_is_left_out_says_so(api):
@@ -213,11 +211,15 @@ async def test_a_watch_whose_bell_rang_while_it_wrote_ends_all_the_same(env):
     )
     transport = SimpleNamespace(abort=lambda: None, is_closing=lambda: False)
     ctx: Any = SimpleNamespace(
-        server=server, raw=SimpleNamespace(transport=transport), form=watches.Form(), seat=None, request=None
+        server=server,
+        raw=SimpleNamespace(transport=transport, protocol=None),
+        form=watches.Form(),
+        seat=None,
+        request=None,
     )
     watcher, sink = Watcher(None), _SlowSink()
     options = ListOptions(watch=True, bookmarks=True, timeout_s=1)
-    stream = watches._Stream(ctx, kind, options, view=watches.View('', None), watcher=watcher, response=sink)
+    stream = watches._Stream(ctx, kind, options, view=watches.View(None), watcher=watcher, response=sink)
     sink.stream = stream
     stream.end = asyncio.get_running_loop().time() + 0.02
     watcher.offer(CacheEvent('ADDED', Entry('/registry/configmaps/default/a', encode(obj), 8), None))

@@ -135,14 +135,14 @@ async def test_handlers_are_bounded_take_turns_and_finish_at_a_shutdown(world: A
 
 async def test_an_unread_response_and_then_the_idle_connection_end(world: Any, authority: Any) -> None:
     async def answer(request: web.BaseRequest) -> web.Response:
+        listener._http2.idle_s = 0  # only now, or the connection could be idle before its request
         return web.Response(text='unread')
 
-    async with (
-        listening(world, answer, keepalive_timeout=0.05, request_s=1.5) as (_, port),
-        raw(authority, port, window=0) as client,
-    ):
+    async with listening(world, answer) as (listener, port), raw(authority, port, window=0) as client:
         client.get(1)
         assert (await client.next(frames.RST_STREAM))[0] == 1
+        listener._sweeping.cancel()
+        listener._sweep()
         assert await client.next(frames.GOAWAY) == (0, (1).to_bytes(4) + Code.NO_ERROR.to_bytes(4))
 
 

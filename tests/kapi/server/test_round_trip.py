@@ -12,13 +12,12 @@ import pytest
 
 from kapi.admission.chain import Chain
 from kapi.kinds import GOVERNING, KINDS
-from kapi.schemas import schema_for
+from kapi.schemas import protoencode, schema_for
 from kcore.meta.schema import Node
-from tests.kapi import protobuf
 
 STORED = [k for k in (*KINDS, *GOVERNING) if k.resource.plural != 'customresourcedefinitions']
 """A definition's schema is a language of its own; tests/kapi/crd have it."""
-WITHOUT_PROTOBUF = {'apiservices', 'mutatingadmissionpolicies', 'mutatingadmissionpolicybindings'}
+WITHOUT_PROTOBUF = {'mutatingadmissionpolicies', 'mutatingadmissionpolicybindings'}
 """No client writes these so."""
 UNKEPT = {
     '.stringData': 'becomes data',
@@ -84,7 +83,7 @@ async def test_what_is_written_comes_back(unchecked, kind):
     assert (await api.put(path, read, params=strict)).json == read, 'writing what was read changes nothing'
     if r.plural not in WITHOUT_PROTOBUF:
         media = 'application/vnd.kubernetes.protobuf'
-        assert (await api.put(path, protobuf.encode(read), content_type=media, params=strict)).json == read
+        assert (await api.put(path, protoencode.encode(read), content_type=media, params=strict)).json == read
     if kind.has_status:
         reply = await api.put(f'{path}/status', {**read, 'status': status}, params=strict)
         _within({'status': status}, reply.json)

@@ -1,0 +1,116 @@
+"""Answers in protobuf: objects, lists, watches and errors, and when JSON is sent instead."""
+
+from __future__ import annotations
+
+import orjson
+import pytest
+
+from kapi.errors import NotAcceptable
+from kapi.schemas import protoencode
+from kapi.schemas.protobuf import decode
+from kapi.server.negotiation import JSON, PROTOBUF, YAML, error_form, negotiate
+from kcore.protobuf import by_number, fields
+from tests.kapi.crd.conftest import Custom, acting, definition
+
+CM = '/api/v1/namespaces/default/configmaps'
+AS = ';g=meta.k8s.io;v=v1;as='
+METADATA, METADATA_LIST = f'{PROTOBUF}{AS}PartialObjectMetadata', f'{PROTOBUF}{AS}PartialObjectMetadataList'
+
+
+async def ask(api, path, accept=PROTOBUF, method='GET', body=None):
+    async with api.session.request(method, api.base + path, json=body, headers={'Accept': accept}) as reply:
+        return reply.status, reply.headers['Content-Type'], await reply.read()
+
+
+def items_of(body):
+    """The list's kind, its resourceVersion and its items."""
+    envelope = by_number(body[4:])
+    (_, _, meta), *items = fields(envelope[2])
+    return by_number(envelope[1])[2].decode(), by_number(meta)[2].decode(), [item for _, _, item in items]
+
+
+async def event(reply):
+    found = by_number(await reply.content.readexactly(int.from_bytes(await reply.content.readexactly(4))))
+    return found[1].decode(), by_number(found[2])[1]
+
+
+@pytest.mark.parametrize(
+    ('accept', 'options', 'media', 'of_errors'),
+    [
+        (f'{PROTOBUF}, */*', {}, PROTOBUF, PROTOBUF),
+        (f'{PROTOBUF};stream=watch', {'watch': True}, PROTOBUF, PROTOBUF),
+        (f'{PROTOBUF}, {JSON}', {'protobuf': 'metadata'}, JSON, PROTOBUF),
+        (PROTOBUF, {'protobuf': 'metadata'}, None, PROTOBUF),
+        (METADATA, {'protobuf': 'metadata'}, PROTOBUF, JSON),
+        (METADATA, {'protobuf': 'nothing'}, None, JSON),
+        (f'{PROTOBUF}{AS}Table, {YAML}', {}, YAML, YAML),
+        (f'{YAML}, {JSON}', {'watch': True}, None, YAML),
+    ],
+)
+def test_the_first_alternative_that_a_route_can_send_is_chosen(accept, options, media, of_errors):
+    assert error_form(accept).media == of_errors
+    if media is None:
+        with pytest.raises(NotAcceptable):
+            negotiate(accept, **options)
+    else:
+        assert negotiate(accept, **options).media == media
+
+
+async def test_objects_lists_reviews_and_statuses_say_what_json_says(api):
+    for name in 'abc':
+        made = await ask(api, CM, method='POST', body={'metadata': {'name': name}, 'data': {'k': name * 100_000}})
+        assert (*made[:2], decode(made[2])) == (201, PROTOBUF, (await api.get(f'{CM}/{name}')).json)
+    for query in ('?limit=1', ''):
+        listed = (await api.get(CM + query)).json
+        expected = [protoencode.message(item) for item in listed['items']]
+        version = listed['metadata']['resourceVersion']
+        assert items_of((await ask(api, CM + query))[2]) == ('ConfigMapList', version, expected)
+    kind, _, partial = items_of((await ask(api, CM, METADATA_LIST))[2])
+    assert (kind, [*map(fields, partial)]) == ('PartialObjectMetadataList', [fields(item)[:1] for item in expected])
+    review = await ask(api, '/apis/authentication.k8s.io/v1/selfsubjectreviews', method='POST', body={})
+    assert decode(review[2])['status']['userInfo']['username'] == 'admin'
+    assert decode((await ask(api, f'{CM}/a', method='DELETE'))[2])['status'] == 'Success'
+    status, media, body = await ask(api, f'{CM}/a')
+    assert (status, media, decode(body)) == (404, PROTOBUF, (await api.get(f'{CM}/a')).json)
+
+
+async def test_a_change_is_encoded_once_for_all_watchers(api, monkeypatch):
+    encoded, message = [], protoencode.message
+    monkeypatch.setattr(protoencode, 'message', lambda obj: encoded.append(obj) or message(obj))
+    path = f'{api.base}{CM}?watch=1&sendInitialEvents=true&resourceVersionMatch=NotOlderThan&allowWatchBookmarks=1'
+    options = {'headers': {'Accept': PROTOBUF}}
+    async with api.session.get(path, **options) as one, api.session.get(path, **options) as other:
+        assert one.headers['Content-Type'] == f'{PROTOBUF};stream=watch'
+        assert '1.34' in one.headers['Warning']
+        for reply in (one, other):
+            kind, body = await event(reply)
+            assert (kind, [*decode(body)['metadata']['annotations']]) == ('BOOKMARK', ['k8s.io/initial-events-end'])
+        encoded.clear()
+        made = (await api.post(CM, {'metadata': {'name': 'a'}})).json
+        for reply in (one, other):
+            kind, body = await event(reply)
+            assert (kind, decode(body)) == ('ADDED', made)
+    assert encoded == [made]
+
+
+async def test_of_a_custom_resource_only_the_metadata_are_sent_as_protobuf(world, api):
+    async with acting(world.server):
+        custom = Custom(api)
+        await custom.declare(definition())
+        made = (await custom.create()).json
+    path = f'/apis/{made["apiVersion"]}/namespaces/default/{definition()["spec"]["names"]["plural"]}/x'
+    assert (await ask(api, path))[:2] == (406, PROTOBUF)
+    assert orjson.loads((await ask(api, path, f'{PROTOBUF}, {JSON}'))[2]) == made
+    partial = {'apiVersion': 'meta.k8s.io/v1', 'kind': 'PartialObjectMetadata', 'metadata': made['metadata']}
+    assert await ask(api, path, METADATA) == (200, PROTOBUF, protoencode.encode(partial))
+
+
+async def test_the_audit_log_has_a_protobuf_list_and_an_error_as_json(serve, tmp_path):
+    policy, log = tmp_path / 'policy.yaml', tmp_path / 'audit.log'
+    policy.write_text('{apiVersion: audit.k8s.io/v1, kind: Policy, rules: [{level: RequestResponse}]}')
+    async with serve(audit_policy_file=policy, audit_log_path=log) as world:
+        api = await world.user('admin', 'system:masters')
+        for path in (CM, f'{CM}/none'):
+            assert (await ask(api, path))[1] == PROTOBUF
+    events = [e for e in map(orjson.loads, log.read_bytes().splitlines()) if e['stage'] == 'ResponseComplete']
+    assert [e['responseObject']['kind'] for e in events] == ['ConfigMapList', 'Status']
