@@ -111,9 +111,10 @@ class Listener(web.Server):
 
     def abort(self) -> None:
         """End all connections at once, as the death of the process does."""
-        for transport in [c.transport for c in (*self._connections, *self._http2.connections)]:
-            if transport is not None:
-                transport.abort()
+        for transport in filter(None, [c.transport for c in self._connections]):
+            transport.abort()
+        for multiplexed in list(self._http2.connections):
+            multiplexed.transport.abort()
 
 
 class Door:

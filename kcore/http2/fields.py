@@ -62,5 +62,5 @@ def encode(fields: Iterable[Field]) -> bytes:
     return b''.join([b'\0%b%b%b%b' % (_size(name), name, _size(value), value) for name, value in fields])
 
 
-def _size(text: bytes) -> bytes | bytearray:
-    return len(text).to_bytes() if len(text) < 127 else encode_integer(len(text), 7)
+def _size(text: bytes) -> bytes:
+    return len(text).to_bytes() if len(text) < 127 else bytes(encode_integer(len(text), 7))
