@@ -25,6 +25,8 @@ class BuiltinStrategy(Strategy):
 
     first_status: Mapping[str, Any] | None = MappingProxyType({})
     name_check: names.NameCheck = staticmethod(names.dns_subdomain)
+    rechecks_name = True
+    """An update that changes `generateName` has it checked as a create does."""
 
     def adapt(self, new: Obj, old: Obj | None) -> list[str]:
         return drop_gated(new, old)
@@ -47,7 +49,7 @@ class BuiltinStrategy(Strategy):
     def validate(self, new: Obj, old: Obj | None) -> Iterator[Invalid]:
         if old is None:
             return iter(_run(new, None, (self._check_name, self.check, self.check_create)))
-        return self.new_errors(new, old, self.check, self.check_update)
+        return self.new_errors(new, old, self._recheck_name, self.check, self.check_update)
 
     def validate_status(self, new: Obj, old: Obj) -> Iterator[Invalid]:
         return self.new_errors(new, old, lambda obj: self.check_status(obj['status']))
@@ -75,6 +77,10 @@ class BuiltinStrategy(Strategy):
         obj: Obj = orjson.loads(orjson.dumps(stored))
         self.default(obj)
         return obj
+
+    def _recheck_name(self, obj: Field) -> None:
+        if self.rechecks_name and obj.value['metadata'].get('generateName') != obj.old['metadata'].get('generateName'):
+            self._check_name(obj)
 
     def _check_name(self, obj: Field) -> None:
         check = type(self).name_check

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from typing import Any
 
 from kcore.meta.objects import Obj
@@ -18,6 +19,7 @@ _OMITTED_WHEN_ZERO = frozenset({
 
 A Go client that reads an object and writes it back drops `readOnly: false`. `runAsUser: 0` is different: it stays.
 """
+_QUANTITY = re.compile(r'(\.resources\.(limits|requests)\..+|\.sizeLimit)$')
 _LABEL_MAPS = frozenset({'annotations', 'labels', 'matchLabels', 'nodeSelector', 'options', 'volumeAttributes'})
 
 
@@ -28,6 +30,8 @@ def differences(old: Any, new: Any, path: str = '') -> list[str]:
     if isinstance(old, dict) and isinstance(new, dict) and path.rpartition('.')[2] not in _LABEL_MAPS:
         keys = sorted({*old, *new})
         return [p for key in keys for p in differences(_meant(old, key), _meant(new, key), f'{path}.{key}')]
+    if _QUANTITY.search(path) and isinstance(old, str) and isinstance(new, str) and parse(old) == parse(new):
+        return []
     if isinstance(old, list) and isinstance(new, list) and len(old) == len(new):
         return [p for i, item in enumerate(new) for p in differences(old[i], item, f'{path}[{i}]')]
     return [path]

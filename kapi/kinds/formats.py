@@ -110,7 +110,8 @@ def search_domain(text: str) -> Complaints:
     """A subdomain that may have underscores and a final dot, or the root."""
     name = text.removesuffix('.')
     relaxed = len(name) <= names.DNS_SUBDOMAIN_MAX and all(map(_SEARCH_LABEL.fullmatch, name.split('.')))
-    return () if relaxed or text == '.' else names.dns_subdomain(name)
+    found = () if relaxed or text == '.' else names.dns_subdomain(name)
+    return tuple(complaint.replace("characters, '-'", "characters, '_', '-'") for complaint in found)
 
 
 def domain(text: str) -> Complaints:

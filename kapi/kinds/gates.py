@@ -131,9 +131,11 @@ def drop_gated(new: Obj, old: Obj | None) -> list[str]:
         stored = [holder[key] for path in paths for holder, key in _find(old, path)]
         if gate.served is not None:
             for holder, key in found:
-                if holder[key] not in stored and not _is_valid(gate.served, holder[key]):
-                    del holder[key]
-                elif holder[key] not in stored:
+                if holder[key] in stored:
+                    continue
+                if (kind == 'Pod' and old and not stored) or not _is_valid(gate.served, holder[key]):
+                    del holder[key]  # where serving it would be an error, upstream's answer is better
+                else:
                     warnings.append(f'{key}: Kubernetes 1.{MINOR} drops this field; it needs 1.{gate.opens} or later')
         elif stored or (kind == 'ReplicaSet' and old is None and _is_of_deployment(new)):
             continue

@@ -66,6 +66,11 @@ def container_resource_name(name: str) -> names.Complaints:
     return found
 
 
+def check_resource_name(name: Field) -> None:
+    for complaint in container_resource_name(name.text):
+        name.wrong(f'{name.text}: {complaint}')  # upstream does not quote it
+
+
 def check_amount(entry: Field) -> None:
     """A quantity whose key is the name of its resource."""
     if entry.amount < 0:
@@ -82,7 +87,7 @@ def check_container_amounts(holder: Field, entries: Sequence[Field]) -> None:
     for entry in entries:
         check_amount(entry)
         if entry.key not in CONTAINER_RESOURCES:
-            entry.holding(entry.key).matches(container_resource_name)
+            check_resource_name(entry.holding(entry.key))
             if entry.key.startswith(HUGE_PAGES):
                 huge = True
                 if not _whole_pages(entry):

@@ -17,6 +17,7 @@ MISMATCH = '`selector` does not match template `labels`'
 class WorkloadStrategy(BuiltinStrategy):
     parts_of_replicas: tuple[str, ...] = ('fullyLabeledReplicas', 'readyReplicas', 'availableReplicas')
     """The counts of the status that may not exceed its `replicas`."""
+    ready_name = 'readyReplicas'
 
     def check_update(self, obj: Field) -> None:
         obj['spec'].immutable('selector')
@@ -27,7 +28,7 @@ class WorkloadStrategy(BuiltinStrategy):
             if (count := status.get(key) or 0) > (status.get('replicas') or 0):
                 status[key].holding(count).invalid('cannot be greater than status.replicas')
         if (available := status.get('availableReplicas') or 0) > (status.get('readyReplicas') or 0):
-            status['availableReplicas'].holding(available).invalid('cannot be greater than readyReplicas')
+            status['availableReplicas'].holding(available).invalid(f'cannot be greater than {self.ready_name}')
         collisions = status['collisionCount']
         if collisions.old is not None and (not collisions.given or collisions.value < collisions.old):
             collisions.holding(collisions.number).invalid('cannot be decremented')

@@ -43,7 +43,7 @@ class ResourceQuota(Plugin):
                 continue
             counted = a.old if a.old is not None and in_scope(quota, name, a.old) else None
             change = Change(resource, f'{key_prefix(resource)}{a.namespace}/{a.name}', _added(name, a.obj, counted))
-            if name == 'pods' and (counted is None or a.subresource):
+            if name == 'pods' and (a.old is None or a.subresource or _ends(a.old) != _ends(a.obj)):
                 _insist(a, quota['metadata']['name'], _missing(hard, spec_of(a.obj)))
             if not any(what in hard and amount > 0 for what, amount in change.amounts.items()):
                 continue
@@ -54,6 +54,10 @@ class ResourceQuota(Plugin):
                 raise Forbidden.on(a.kind.resource, a.name, str(e)) from None
             if not a.dry_run:
                 a.undo.append(partial(self._ledger.give_back, key, change.key))
+
+
+def _ends(pod: Obj) -> bool:
+    return 'activeDeadlineSeconds' in spec_of(pod)
 
 
 def _added(resource: str, obj: Obj, counted: Obj | None) -> Amounts:

@@ -43,6 +43,8 @@ class DaemonSetStrategy(WorkloadStrategy):
         if old is not None and differences(old['spec'].get('template'), new['spec'].get('template')):
             count += 1
         new['metadata'].setdefault('annotations', {})[TEMPLATE_GENERATION] = str(count)
+        if (rolling := new['spec']['updateStrategy'].get('rollingUpdate')) is not None:
+            put_defaults(rolling, maxUnavailable=0, maxSurge=0)  # also beside OnDelete
 
     def check(self, obj: Field) -> None:
         spec = obj['spec']

@@ -20,6 +20,7 @@ SURGE = '25%'
 
 
 class DeploymentStrategy(WorkloadStrategy):
+    rechecks_name = False
     status_keeps = ('labels',)
     generation_metadata = ('annotations',)
     parts_of_replicas = ('updatedReplicas', 'readyReplicas', 'availableReplicas')

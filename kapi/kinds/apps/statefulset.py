@@ -12,6 +12,7 @@ from kapi.kinds.field import Field
 from kapi.kinds.podspec.defaults import default_template
 from kapi.kinds.podspec.spec import check_template_metadata
 from kapi.kinds.printing import AGE, CONTAINERS, IMAGES
+from kapi.kinds.resources import normalize_resources
 from kapi.kinds.rules import check_int_or_percent
 from kapi.kinds.workloads import WorkloadStrategy, check_keeps_running, check_workload_selector
 from kapi.registry.kind import Col, Kind, Scale, Status
@@ -32,8 +33,10 @@ class StatefulSetStrategy(WorkloadStrategy):
     """As in Kubernetes 1.33, the pod spec and the claim templates are validated only when pods and claims are made."""
 
     first_status = MappingProxyType({'replicas': 0, 'availableReplicas': 0})
+    rechecks_name = False
     name_check = staticmethod(names.dns_label)
     parts_of_replicas = ('readyReplicas', 'currentReplicas', 'updatedReplicas', 'availableReplicas')
+    ready_name = 'status.readyReplicas'
 
     def default(self, obj: Obj) -> None:
         spec = ensure_spec(obj)
@@ -52,6 +55,8 @@ class StatefulSetStrategy(WorkloadStrategy):
         for claim in spec.get('volumeClaimTemplates') or ():
             claim.update(apiVersion='v1', kind='PersistentVolumeClaim')
             fill_empty(claim.setdefault('status', {}), phase='Pending')
+            normalize_resources(claim['status'].get('capacity'))
+            normalize_resources(claim['status'].get('allocatedResources'))
             default_claim_spec(ensure_spec(claim))
 
     def check(self, obj: Field) -> None:

@@ -9,7 +9,7 @@ from kapi.kinds.base import PlainStrategy, ensure_spec, put_defaults
 from kapi.kinds.field import Field
 from kapi.kinds.gates import is_open
 from kapi.kinds.printing import AGE, NONE, UNKNOWN, UNSET, number, text
-from kapi.kinds.resources import container_resource_name
+from kapi.kinds.resources import check_resource_name
 from kapi.kinds.rules import check_reference
 from kapi.registry.kind import Col, Kind, Status
 from kcore.meta import names
@@ -30,6 +30,7 @@ _SCALE_DOWN = ({'type': 'Percent', 'value': 100, 'periodSeconds': 15},)
 
 
 class HorizontalPodAutoscalerStrategy(PlainStrategy):
+    rechecks_name = False
     first_status = MappingProxyType({'desiredReplicas': 0})
 
     def default(self, obj: Obj) -> None:
@@ -85,7 +86,7 @@ def _check_source(source: Field) -> None:
         if (name := source['metric']['name']).require('must specify a metric name'):
             name.matches(names.path_segment)
     elif source['name'].require('must specify a resource name') and source.key == 'containerResource':
-        source['name'].matches(container_resource_name)
+        check_resource_name(source['name'])
     if source.key == 'containerResource' and source['container'].require('must specify a container'):
         source['container'].matches(names.dns_label)
     _check_target(source['target'], source.key)

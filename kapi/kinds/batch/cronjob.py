@@ -21,6 +21,8 @@ _POD = 'spec.jobTemplate.spec.template.spec'
 
 
 class CronJobStrategy(BuiltinStrategy):
+    rechecks_name = False
+
     def default(self, obj: Obj) -> None:
         spec = ensure_spec(obj)
         fill_empty(spec, concurrencyPolicy='Allow')

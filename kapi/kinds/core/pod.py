@@ -22,6 +22,7 @@ from kapi.kinds.podspec.spec import check_pod_spec
 from kapi.kinds.podspec.volumes import check_volumes_of_pod
 from kapi.kinds.podspec.warnings import warn_name, warn_pod
 from kapi.kinds.printing import boolean
+from kapi.kinds.resources import normalize_resources
 from kapi.registry.kind import Kind, Status
 from kapi.registry.strategy import Invalid
 from kcore.meta import gvk, simulation
@@ -45,7 +46,11 @@ class PodStrategy(BuiltinStrategy):
         default_pod(obj)
 
     def default_status(self, obj: Obj) -> None:
-        """Only the spec has defaults."""
+        status = status_of(obj)
+        for key in ('initContainerStatuses', 'containerStatuses', 'ephemeralContainerStatuses'):
+            for container in status.get(key) or ():
+                for amounts in (container.get('allocatedResources'), *container.get('resources', {}).values()):
+                    normalize_resources(amounts if isinstance(amounts, dict) else None)
 
     def adapt(self, new: Obj, old: Obj | None) -> list[str]:
         return [*super().adapt(new, old), *(match_apparmor(new) if old is None else ())]
@@ -99,7 +104,7 @@ class PodStrategy(BuiltinStrategy):
 
     def validate(self, new: Obj, old: Obj | None) -> Iterator[Invalid]:
         if old is not None and new.get('spec') == old.get('spec'):  # most updates change only the metadata
-            return self.new_errors(new, old, _annotations, check_annotation_update)
+            return self.new_errors(new, old, self._recheck_name, _annotations, check_annotation_update)
         return super().validate(new, old)
 
     def warn(self, obj: Field) -> None:

@@ -14,6 +14,7 @@ from kcore.meta.objects import Obj
 
 
 class PodTemplateStrategy(BuiltinStrategy):
+    rechecks_name = False
     returns_deleted_object = True
 
     def default(self, obj: Obj) -> None:

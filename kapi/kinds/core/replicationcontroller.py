@@ -8,6 +8,7 @@ from kapi.kinds.base import ensure_spec, fill_empty, put_defaults
 from kapi.kinds.field import Field
 from kapi.kinds.podspec.defaults import default_template
 from kapi.kinds.podspec.spec import check_template
+from kapi.kinds.podspec.warnings import warn_pod
 from kapi.kinds.printing import AGE, CONTAINERS, IMAGES, labels_at, number
 from kapi.kinds.workloads import MISMATCH, WorkloadStrategy, check_keeps_running
 from kapi.registry.kind import Col, Kind, Scale, Status
@@ -42,6 +43,12 @@ class ReplicationControllerStrategy(WorkloadStrategy):
 
     def check_update(self, obj: Field) -> None:
         """The selector may change."""
+
+    def warn(self, obj: Field) -> None:
+        if obj.old is None:
+            super().warn(obj)
+        elif obj['spec'].changed:
+            warn_pod(obj['spec']['template'].stored)  # upstream swaps the two templates
 
 
 KIND = Kind(

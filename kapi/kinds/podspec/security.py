@@ -8,6 +8,7 @@ from kapi.kinds import formats
 from kapi.kinds.field import INT32_MAX, Field, unique
 from kapi.kinds.gates import is_open
 from kapi.kinds.podspec.defaults import CONTAINER_LISTS, containers_of
+from kcore.meta import names
 
 _SYSCTL = re.compile(r'([a-z0-9]([-_a-z0-9]*[a-z0-9])?[\./])*[a-z0-9]([-_a-z0-9]*[a-z0-9])?')
 _SYSCTL_CHARS_MAX = 253
@@ -21,10 +22,9 @@ _LINUX_ONLY = (
     'procMount', 'readOnlyRootFilesystem', 'runAsGroup', 'runAsUser', 'seLinuxChangePolicy', 'seLinuxOptions',
     'seccompProfile', 'supplementalGroups', 'supplementalGroupsPolicy', 'sysctls',
 )  # fmt: skip
-_WINDOWS_USER = re.compile(
-    r'(([^\\/:*?"<>|.\0-\x1f][^\\/:*?"<>|\0-\x1f]{0,14}|[a-zA-Z0-9][-.a-zA-Z0-9]{0,254})\\)?'
-    r'(?![. ]+$)[^"/\\:;|=,+*?<>@\[\]\0-\x1f]{1,104}'
-)
+_WINDOWS_LABEL = '[a-zA-Z0-9]([-a-zA-Z0-9]{0,61}[a-zA-Z0-9])?'
+_WINDOWS_DOMAIN = re.compile(rf'[^\\/:*?"<>|.][^\\/:*?"<>|]{{0,14}}|{_WINDOWS_LABEL}(\.{_WINDOWS_LABEL})*')
+_NOT_IN_WINDOWS_USER = '"/\\:;|=,+*?<>@[]'
 
 
 def pod_spec_of(container: Field) -> Field:
@@ -77,10 +77,27 @@ def _shared(context: Field) -> None:
             credentials.invalid('gmsaCredentialSpec size must be under 64 KiB')
         if credentials.given and not credentials:
             credentials.invalid('gmsaCredentialSpec cannot be an empty string')
-        if user.given and not user:
-            user.invalid('runAsUserName cannot be an empty string')
-        elif user and not _WINDOWS_USER.fullmatch(user.text):
-            user.invalid('runAsUserName must be USER or DOMAIN\\USER, with a valid user of at most 104 characters')
+        user.if_set(_windows_user)
+
+
+def _windows_user(text: str) -> names.Complaints:
+    domain, backslash, user = text.rpartition('\\')
+    if not text:
+        return ('runAsUserName cannot be an empty string',)
+    if min(text) < ' ' or '\x7f' in text:
+        return ('runAsUserName cannot contain control characters',)
+    if '\\' in domain:
+        return ('runAsUserName cannot contain more than one backslash',)
+    rules = {
+        'Domain length must be under 256 characters': len(domain) >= 256,
+        "Domain doesn't match the NetBios nor the DNS format": backslash
+        and not _WINDOWS_DOMAIN.fullmatch(domain[:256]),
+        'User cannot be empty': not user,
+        'User length must not be longer than 104 characters': len(user) > 104,
+        'User cannot contain only periods or spaces': user and not user.strip('. '),
+        f'User cannot contain the following characters: {_NOT_IN_WINDOWS_USER}': set(user) & set(_NOT_IN_WINDOWS_USER),
+    }
+    return tuple(f"runAsUserName's {rule}" for rule, broken in rules.items() if broken)
 
 
 def _profile(profile: Field) -> None:

@@ -60,6 +60,7 @@ class Row:
             self.strategy.default(new)
             warnings = self.strategy.adapt(new, old)
             if (self.path or self.patches[1]).startswith('status'):
+                self.strategy.default_status(new)
                 self.strategy.prepare_status(new, old)
                 return new, old, list(self.strategy.validate_status(new, old)), warnings
             self.strategy.prepare(new, old)
