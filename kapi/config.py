@@ -77,6 +77,9 @@ class ApiConfig(Config):
         (), description='Admission plugins to enable in addition to the defaults.'
     )
     disable_admission_plugins: tuple[str, ...] = Field((), description='Default admission plugins to disable.')
+    feature_gates: tuple[str, ...] = Field(
+        (), description='Name=true pairs that open the gates PodLevelResources and HPAConfigurableTolerance.'
+    )
     machine_programs: MachinePrograms = Field(
         'allow', description='Whether pods may have host:, py:// and venv: images.'
     )

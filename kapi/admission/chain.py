@@ -8,11 +8,12 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
-from typing import Literal
+from typing import Any, Literal
 
 import structlog
 
 from kapi.authn.user import User
+from kapi.errors import Forbidden
 from kapi.memo import Memo
 from kapi.registry.kind import Kind
 from kapi.registry.options import DeleteOptions, WriteOptions, admission_options
@@ -78,6 +79,11 @@ class Attributes:
     def asked(self) -> Kind:
         """The kind of the URL."""
         return self.requested or self.kind
+
+    def forbidden(self, why: str, **details: Any) -> Forbidden:
+        """An object that has no name yet is called by its `generateName`."""
+        name = self.name or (self.obj or {}).get('metadata', {}).get('generateName') or 'Unknown'
+        return Forbidden.on(self.kind.resource, name, why, **details)
 
     def is_for(self, group: str, plural: str, subresource: str = '') -> bool:
         r = self.kind.resource

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from types import MappingProxyType
 from typing import Any
 
@@ -28,8 +28,9 @@ class BuiltinStrategy(Strategy):
     rechecks_name = True
     """An update that changes `generateName` has it checked as a create does."""
 
-    def adapt(self, new: Obj, old: Obj | None) -> list[str]:
-        return drop_gated(new, old)
+    def adapt(self, new: Obj, old: Obj | None, gates: Collection[str] = ()) -> list[str]:
+        drop_gated(new, old, gates)
+        return []
 
     def check(self, obj: Field) -> None:
         """Rules for every version of the object."""

@@ -6,16 +6,14 @@ Source: pkg/features/kube_features.go, pkg/api/pod/util.go, and the strategies o
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cache
 from typing import Any
 
-from kapi.kinds.field import Root
-from kapi.kinds.resources import check_resources
 from kcore import KUBERNETES
 from kcore.meta.objects import Obj, controller_of, get_path
-from kcore.meta.quantity import QuantityError, parse
+from kcore.tasks import BadSetting
 
 MINOR = int(KUBERNETES.split('.')[1])
 _POD_SPECS = {
@@ -29,7 +27,7 @@ _POD_SPECS = {
 _CONTAINERS = 'containers|initContainers|ephemeralContainers'
 
 
-@dataclass(frozen=True, eq=False)
+@dataclass(frozen=True)
 class Gate:
     opens: int | None
     """The first minor release that has it open by default; None if none has yet."""
@@ -37,8 +35,8 @@ class Gate:
     """Paths by kind, or by `PodSpec` for all kinds that have one. A path passes through lists; `|` gives a choice."""
     drop: Callable[[Obj], None] | None = None
     """Takes the object or its pod spec, where more than the field has to go."""
-    served: Callable[[Any], bool] | None = None
-    """For a field that Kubeling implements all the same: whether the value is valid. Then it stays, with a warning."""
+    works: bool = False
+    """Kubeling implements the feature, so `--feature-gates` may open the gate."""
 
 
 def _drop_stop_signals(spec: Obj) -> None:
@@ -60,11 +58,6 @@ def _drop_foreign_source(claim: Obj) -> None:
         del claim['spec']['dataSourceRef']
 
 
-def _are_pod_resources(resources: Obj) -> bool:
-    check_resources(root := Root(resources))
-    return not root.errors and bool(resources.get('limits') or resources.get('requests'))
-
-
 GATES = {
     'ClusterTrustBundleProjection': Gate(None, {'PodSpec': ['volumes.projected.sources.clusterTrustBundle']}),
     'ContainerStopSignals': Gate(None, {'PodSpec': [f'{_CONTAINERS}.lifecycle.stopSignal']}, _drop_stop_signals),
@@ -81,7 +74,7 @@ GATES = {
     'HPAConfigurableTolerance': Gate(
         35,
         {'HorizontalPodAutoscaler': ['spec.behavior.scaleUp|scaleDown.tolerance']},
-        served=lambda tolerance: parse(tolerance) >= 0,
+        works=True,
     ),
     'HPAScaleToZero': Gate(None),
     'ImageVolume': Gate(35, {'PodSpec': ['volumes.image']}, _drop_image_volumes),
@@ -93,7 +86,7 @@ GATES = {
             'VolumeAttachment': ['status.attachError|detachError.errorCode'],
         },
     ),
-    'PodLevelResources': Gate(34, {'PodSpec': ['resources']}, served=_are_pod_resources),
+    'PodLevelResources': Gate(34, {'PodSpec': ['resources']}, works=True),
     'PodObservedGenerationTracking': Gate(
         34, {'Pod': ['status.observedGeneration', 'status.conditions.observedGeneration']}
     ),
@@ -121,42 +114,38 @@ def is_open(name: str) -> bool:
     return opens is not None and opens <= MINOR
 
 
-def drop_gated(new: Obj, old: Obj | None) -> list[str]:
-    """Drop the fields of closed gates in place. Returns warnings about those that are served all the same."""
-    kind, warnings = new.get('kind', ''), []
-    for gate, paths in _closed(kind).items() if _touches(new, _tree(kind), old or {}) else ():
-        found = [place for path in paths for place in _find(new, path)]
-        if not found:
+def opened_by(settings: Sequence[str]) -> frozenset[str]:
+    """The gates that `--feature-gates` opens. Raises BadSetting."""
+    working, states = [name for name, gate in GATES.items() if gate.works], {}
+    for setting in settings:
+        name, _, state = (part.strip() for part in setting.partition('='))
+        if name not in working:
+            raise BadSetting(f'--feature-gates: {name} cannot be set; there are {", ".join(working)}')
+        if state.lower() not in {'true', 'false'}:
+            raise BadSetting(f'--feature-gates: write {name}=true or {name}=false')
+        states[name] = state.lower() == 'true'
+    return frozenset(name for name, opened in states.items() if opened)
+
+
+def drop_gated(new: Obj, old: Obj | None, opened: Collection[str] = ()) -> None:
+    """Drop the fields of closed gates, in place."""
+    kind = new.get('kind', '')
+    if not _touches(new, _tree(kind), old or {}) or (kind == 'ReplicaSet' and old is None and _is_of_deployment(new)):
+        return
+    for name, paths in _closed(kind).items():
+        gate, found = GATES[name], [place for path in paths for place in _find(new, path)]
+        if not found or name in opened or any(next(_find(old, path), None) for path in paths):
             continue
-        stored = [holder[key] for path in paths for holder, key in _find(old, path)]
-        if gate.served is not None:
-            for holder, key in found:
-                if holder[key] in stored:
-                    continue
-                if (kind == 'Pod' and old and not stored) or not _is_valid(gate.served, holder[key]):
-                    del holder[key]  # where serving it would be an error, upstream's answer is better
-                else:
-                    warnings.append(f'{key}: Kubernetes 1.{MINOR} drops this field; it needs 1.{gate.opens} or later')
-        elif stored or (kind == 'ReplicaSet' and old is None and _is_of_deployment(new)):
-            continue
-        elif gate.drop is not None:
+        if gate.drop is not None:
             gate.drop(get_path(new, _POD_SPECS[kind]) if 'PodSpec' in gate.fields else new)
         else:
             for holder, key in found:
                 del holder[key]
-    return [*dict.fromkeys(warnings)]
 
 
 def _is_of_deployment(replica_set: Obj) -> bool:
     """Its template must stay equal to its owner's, which may be older than the gate. Else the owner makes another."""
     return (controller_of(replica_set) or {}).get('kind') == 'Deployment'
-
-
-def _is_valid(check: Callable[[Any], bool], value: Any) -> bool:
-    try:
-        return check(value)
-    except QuantityError:
-        return False
 
 
 Steps = tuple[tuple[str, ...], ...]
@@ -168,13 +157,13 @@ def _steps(path: str) -> Steps:
 
 
 @cache
-def _closed(kind: str) -> dict[Gate, list[Steps]]:
+def _closed(kind: str) -> dict[str, list[Steps]]:
     found = {}
     for name, gate in GATES.items():
         in_spec = gate.fields.get('PodSpec', ()) if kind in _POD_SPECS else ()
         paths = [*gate.fields.get(kind, ()), *(f'{_POD_SPECS[kind]}.{path}' for path in in_spec)]
         if paths and not is_open(name):
-            found[gate] = [*map(_steps, paths)]
+            found[name] = [*map(_steps, paths)]
     return found
 
 

@@ -85,6 +85,8 @@ class Registry:
         """By qualified resource name."""
         self.ttl_s: dict[str, int] = {}
         """Seconds to live by qualified resource name (Events)."""
+        self.gates: frozenset[str] = frozenset()
+        """The feature gates that the operator has opened."""
 
     def key(self, kind: Kind, namespace: str, name: str) -> str:
         prefix = key_prefix(kind.storage or kind.resource)
@@ -152,7 +154,7 @@ class Registry:
     async def _create_once(self, attributes: Attributes, obj: Obj, write: Write) -> Entry:
         kind, namespace, strategy = attributes.kind, attributes.namespace, attributes.kind.strategy
         metadata.stamp_new(obj, self.env.new_uid(), self.env.clock.wall())
-        write.warnings += strategy.adapt(obj, None)
+        write.warnings += strategy.adapt(obj, None, self.gates)
         strategy.prepare(obj, None)
         if kind.has_status and strategy.first_status is not None and 'status' not in obj:
             obj['status'] = clone(dict(strategy.first_status))
@@ -257,7 +259,7 @@ class Registry:
             new = attributes.obj = clone(new)  # it may share parts with `old`
             await self._mutate(attributes, new, write)
             strategy.default(new)
-        write.warnings += strategy.adapt(new, old)
+        write.warnings += strategy.adapt(new, old, self.gates)
         broken = list(metadata.validate_change(kind, new, old))
         if write.subresource:
             strategy.stamp_status(new, old, self.env.clock.wall)

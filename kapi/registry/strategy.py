@@ -6,7 +6,7 @@ what needs the store (address allocation, quota) is admission's or the registry'
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 from dataclasses import dataclass
 from datetime import datetime
 from typing import Any, Literal
@@ -68,8 +68,11 @@ class Strategy:
         """As `default`, for a write that takes the spec from the stored object."""
         self.default(obj)
 
-    def adapt(self, new: Obj, old: Obj | None) -> list[str]:
-        """Fit any write to the served release, in place, before `prepare`. Returns warnings."""
+    def adapt(self, new: Obj, old: Obj | None, gates: Collection[str] = ()) -> list[str]:
+        """Fit any write to the served release, in place, before `prepare`. Returns warnings.
+
+        `gates` are the feature gates that the operator has opened.
+        """
         return []
 
     def prepare(self, new: Obj, old: Obj | None) -> None:

@@ -32,6 +32,7 @@ from kapi.flow.deadlines import Deadlines
 from kapi.flow.fairness import Fairness
 from kapi.flow.stats import FlowCollector
 from kapi.history.service import History
+from kapi.kinds.gates import opened_by
 from kapi.loops import bootstrap, flows, trust
 from kapi.loops.addons import Addons
 from kapi.loops.apiservices import ApiServices
@@ -102,6 +103,7 @@ class ApiServer(Services):
         )
         self.admission = plugins.chain(needs, switches)
         self.registry = Registry(self.cache, env, self.admission, self.schemas.node, self.catalog)
+        self.registry.gates = opened_by(config.feature_gates)
         self.own: OwnWrites = OwnWrites(self.registry, env.clock)
         ports = range(config.node_port_min, config.node_port_max + 1)
         self.addresses = ServiceAddresses(self.cache, env, config.service_cidr, ports)

@@ -18,7 +18,6 @@ class Known:
 
 
 KNOWN = (
-    Known('Valid pod-level `resources`', here=r'drops this field|(^|\.)spec\.resources: \{|\.tolerance: "'),
     Known("A ControllerRevision's `data`", there=r'^422 data: Invalid value: runtime.RawExtension[^|]*$', here='^200'),
     Known('Endpoints and EndpointSlices may have loopback addresses', there=r'^422 [^|]*in the loopback range[^|]*$'),
     Known('List items carry apiVersion and kind', there=r'^items\[\d+\]\.(apiVersion|kind): <absent>'),

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 from kapi.admission.chain import Attributes, Operation, Plugin
 from kapi.admission.podsecurity.checks import named, with_new_images
-from kapi.errors import Forbidden
 from kcore.meta.objects import Obj, spec_of
 
 
@@ -24,7 +23,7 @@ class AlwaysPullImages(Plugin):
 
     async def validate(self, a: Attributes) -> None:
         if found := [c for c in _with_new_images(a) if c.get('imagePullPolicy') != 'Always']:
-            raise Forbidden.on(a.kind.resource, a.name, f'{named(found)} must set imagePullPolicy to "Always"')
+            raise a.forbidden(f'{named(found)} must set imagePullPolicy to "Always"')
 
 
 def _with_new_images(a: Attributes) -> list[Obj]:

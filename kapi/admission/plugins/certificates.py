@@ -15,7 +15,7 @@ from kapi.admission.chain import Attributes, Operation, Plugin
 from kapi.authn.user import MASTERS
 from kapi.authz.union import Attributes as Question
 from kapi.authz.union import Union
-from kapi.errors import Forbidden, InvalidObject
+from kapi.errors import InvalidObject
 from kapi.registry.broken import forbidden
 from kcore.meta.objects import Obj, spec_of, status_of
 
@@ -70,7 +70,7 @@ class _SignerPermission(Plugin):
             if (await self._authz.decide(question)).verdict == 'allow':
                 return
         why = f'user not permitted to {verb} requests with signerName "{signer}"'
-        raise Forbidden.on(a.kind.resource, a.name, why)
+        raise a.forbidden(why)
 
 
 class CertificateApproval(_SignerPermission):
@@ -102,7 +102,7 @@ class CertificateSubjectRestriction(Plugin):
         groups = request.subject.get_attributes_for_oid(NameOID.ORGANIZATION_NAME) if request else ()
         if any(group.value == MASTERS for group in groups):
             why = f'use of {API_CLIENT_SIGNER} signer with {MASTERS} group is not allowed'
-            raise Forbidden.on(a.kind.resource, a.name, why)
+            raise a.forbidden(why)
 
 
 def parsed_request(spec: Obj) -> x509.CertificateSigningRequest | None:

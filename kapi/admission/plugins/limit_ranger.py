@@ -9,7 +9,6 @@ import operator
 from collections.abc import Iterator
 
 from kapi.admission.chain import Attributes, Operation, Plugin
-from kapi.errors import Forbidden
 from kapi.storage.cache import Cache
 from kcore.meta import quantity
 from kcore.meta.objects import Obj, deleting, get_path, spec_of
@@ -50,7 +49,7 @@ class LimitRanger(Plugin):
         spec, check = spec_of(a.obj or {}), _of_pod if a.kind.resource.plural == 'pods' else _of_claim
         for limits in self._ranges(a):
             if faults := list(dict.fromkeys(fault for limit in limits for fault in check(limit, spec))):
-                raise Forbidden.on(a.kind.resource, a.name, faults[0] if len(faults) == 1 else f'[{", ".join(faults)}]')
+                raise a.forbidden(faults[0] if len(faults) == 1 else f'[{", ".join(faults)}]')
 
 
 def _fill(pod: Obj, limits: list[Obj]) -> None:

@@ -10,7 +10,6 @@ from kapi.admission.chain import Attributes, Operation, Plugin
 from kapi.admission.podsecurity.checks import named, with_new_images
 from kapi.admission.podsecurity.templates import TEMPLATES, template_of
 from kapi.authz.node import node_of
-from kapi.errors import Forbidden
 from kcore.meta.objects import spec_of
 from kcore.meta.programs import needs_machine
 
@@ -35,5 +34,5 @@ class MachinePrograms(Plugin):
             '(--machine-programs refuse); use a container image'
         )
         if is_pod:
-            raise Forbidden.on(a.kind.resource, a.name, text)
+            raise a.forbidden(text)
         a.warnings.append(f'its pods will be refused: {text}')

@@ -37,4 +37,4 @@ class NamespaceLifecycle(Plugin):
                 'message': f'namespace {a.namespace} is being terminated',
                 'field': 'metadata.namespace',
             }
-            raise Forbidden.on(a.kind.resource, a.name, why, causes=[cause])
+            raise a.forbidden(why, causes=[cause])

@@ -14,7 +14,7 @@ from itertools import islice
 from kapi.admission.chain import Attributes, Operation, Plugin
 from kapi.admission.podsecurity.checks import LATEST, LEVELS, Level, version_of, violations
 from kapi.admission.podsecurity.templates import TEMPLATES, template_of
-from kapi.errors import Forbidden, InvalidObject
+from kapi.errors import InvalidObject
 from kapi.registry.strategy import Invalid
 from kapi.storage.cache import Cache
 from kcore.meta.gvk import NAMESPACES
@@ -92,7 +92,7 @@ def _judge(a: Attributes, labels: Obj, template: Obj, *, pod: bool) -> None:
         enforced = _policy(labels, 'enforce')
         a.annotations[f'{PREFIX}enforce-policy'] = ':'.join(enforced)
         if text := broken(*enforced):
-            raise Forbidden.on(a.kind.resource, a.name, f'violates {text}')
+            raise a.forbidden(f'violates {text}')
     if text := broken(*_policy(labels, 'warn')):
         a.warnings.append(f'would violate {text}')
 

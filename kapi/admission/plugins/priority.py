@@ -6,9 +6,7 @@ Source: plugin/pkg/admission/priority/admission.go.
 from __future__ import annotations
 
 from kapi.admission.chain import Attributes, Operation, Plugin, look_up
-from kapi.errors import Forbidden
 from kapi.storage.cache import Cache
-from kcore.meta.gvk import PODS
 from kcore.meta.objects import Obj, name_of, spec_of
 
 PREFIX = '/registry/scheduling.k8s.io/priorityclasses/'
@@ -43,7 +41,7 @@ class Priority(Plugin):
         if found is not None:
             spec['priorityClassName'] = name_of(found)
         elif name:
-            raise Forbidden.on(PODS, a.name, f'no PriorityClass with name {name} was found')
+            raise a.forbidden(f'no PriorityClass with name {name} was found')
         found = found or {}
         _compute(a, spec, 'priority', found.get('value') or 0)
         _compute(a, spec, 'preemptionPolicy', found.get('preemptionPolicy') or 'PreemptLowerPriority')
@@ -54,7 +52,7 @@ class Priority(Plugin):
         await self._cache.fresh()
         if (other := self._default()) is not None:
             why = f'PriorityClass {name_of(other)} is already marked as default. Only one default can exist'
-            raise Forbidden.on(a.kind.resource, a.name, why)
+            raise a.forbidden(why)
 
     def _default(self) -> Obj | None:
         if self._changes != self._classes.changes:
@@ -72,4 +70,4 @@ def _left_out(a: Attributes) -> Obj:
 def _compute(a: Attributes, spec: Obj, key: str, value: object) -> None:
     if spec.setdefault(key, value) != value:
         why = f'priority admission controller computed {value} from the given PriorityClass name'
-        raise Forbidden.on(PODS, a.name, f'the {_COMPUTED[key]} ({spec[key]}) must not be provided in pod spec; {why}')
+        raise a.forbidden(f'the {_COMPUTED[key]} ({spec[key]}) must not be provided in pod spec; {why}')

@@ -12,7 +12,6 @@ from functools import partial
 
 from kapi.admission.chain import Attributes, Operation, Plugin
 from kapi.admission.quota.ledger import QUOTAS, Change, Exceeded, Ledger
-from kapi.errors import Forbidden
 from kapi.registry.catalog import key_prefix
 from kapi.storage.cache import Cache
 from kcore.env import Env
@@ -51,7 +50,7 @@ class ResourceQuota(Plugin):
             try:
                 await self._ledger.reserve(key, change, dry_run=a.dry_run)
             except Exceeded as e:
-                raise Forbidden.on(a.kind.resource, a.name, str(e)) from None
+                raise a.forbidden(str(e)) from None
             if not a.dry_run:
                 a.undo.append(partial(self._ledger.give_back, key, change.key))
 
@@ -69,7 +68,7 @@ def _added(resource: str, obj: Obj, counted: Obj | None) -> Amounts:
 def _insist(a: Attributes, quota: str, lacking: dict[str, list[str]]) -> None:
     if lacking:
         listed = '; '.join(f'{name} for: {",".join(sorted(who))}' for name, who in sorted(lacking.items()))
-        raise Forbidden.on(a.kind.resource, a.name, f'failed quota: {quota}: must specify {listed}')
+        raise a.forbidden(f'failed quota: {quota}: must specify {listed}')
 
 
 def _missing(hard: Mapping[str, str], spec: Obj) -> dict[str, list[str]]:

@@ -5,9 +5,7 @@ from __future__ import annotations
 from math import inf
 
 from kapi.admission.chain import Attributes, Operation, Plugin, look_up
-from kapi.errors import Forbidden
 from kapi.storage.cache import Cache
-from kcore.meta.gvk import PODS
 from kcore.meta.objects import Obj, get_path, spec_of
 from kcore.meta.podresources import exactly
 
@@ -41,26 +39,26 @@ class RuntimeClass(Plugin):
             _check_overhead(a, overhead, fixed.get('podFixed'))
         elif overhead:
             why = 'pod rejected: Pod Overhead set without corresponding RuntimeClass defined Overhead'
-            raise Forbidden.on(PODS, a.name, why)
+            raise a.forbidden(why)
 
     async def _class_of(self, a: Attributes) -> Obj | None:
         if not (name := spec_of(a.obj or {}).get('runtimeClassName')):
             return None
         if (found := await look_up(self._cache, CLASSES + name)) is None:
-            raise Forbidden.on(PODS, a.name, f'pod rejected: RuntimeClass "{name}" not found')
+            raise a.forbidden(f'pod rejected: RuntimeClass "{name}" not found')
         return found
 
 
 def _check_overhead(a: Attributes, overhead: Obj | None, fixed: Obj | None) -> None:
     if exactly(overhead) != exactly(fixed):
-        raise Forbidden.on(PODS, a.name, "pod rejected: Pod's Overhead doesn't match RuntimeClass's defined Overhead")
+        raise a.forbidden("pod rejected: Pod's Overhead doesn't match RuntimeClass's defined Overhead")
 
 
 def _schedule(a: Attributes, spec: Obj, scheduling: Obj) -> None:
     for key, value in (scheduling.get('nodeSelector') or {}).items():
         if (own := spec.setdefault('nodeSelector', {}).setdefault(key, value)) != value:
             at = f'nodeSelector[{key}]'
-            raise Forbidden.on(PODS, a.name, f'conflict: runtimeClass.scheduling.{at} = {value}; pod.spec.{at} = {own}')
+            raise a.forbidden(f'conflict: runtimeClass.scheduling.{at} = {value}; pod.spec.{at} = {own}')
     if tolerations := [*(spec.get('tolerations') or ()), *map(dict, scheduling.get('tolerations') or ())]:
         spec['tolerations'] = _without_redundant(tolerations)
 

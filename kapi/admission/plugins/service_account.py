@@ -10,11 +10,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from kapi.admission.chain import Attributes, Operation, Plugin, look_up
-from kapi.errors import Forbidden
 from kapi.registry.metadata import generated_name
 from kapi.storage.cache import Cache
 from kcore.env import Env
-from kcore.meta.gvk import PODS
 from kcore.meta.objects import Obj, annotations_of, get_path, name_of
 from kcore.meta.podrefs import named_in
 
@@ -68,11 +66,11 @@ class ServiceAccount(Plugin):
     async def _account(self, a: Attributes, spec: Obj) -> Obj:
         """Empty for a `default` account that does not exist yet."""
         if not (name := spec.get('serviceAccountName')):
-            raise Forbidden.on(PODS, a.name, f'no service account specified for pod {a.namespace}/{a.name}')
+            raise a.forbidden(f'no service account specified for pod {a.namespace}/{a.name}')
         account = await look_up(self._cache, f'/registry/serviceaccounts/{a.namespace}/{name}')
         if account is None and name != DEFAULT:
             why = f'error looking up service account {a.namespace}/{name}: serviceaccount "{name}" not found'
-            raise Forbidden.on(PODS, a.name, why)
+            raise a.forbidden(why)
         return account or {}
 
     def _mount(self, spec: Obj) -> None:
@@ -97,12 +95,12 @@ def _mirror(pod: Obj) -> bool:
 def _check_mirror(a: Attributes, spec: Obj) -> None:
     """A mirror pod's containers run without the API, so it may name nothing of it."""
     if spec.get('serviceAccountName'):
-        raise Forbidden.on(PODS, a.name, 'a mirror pod may not reference service accounts')
+        raise a.forbidden('a mirror pod may not reference service accounts')
     if any(resource == 'secrets' and name for resource, name in named_in(spec, a.name)):
-        raise Forbidden.on(PODS, a.name, 'a mirror pod may not reference secrets')
+        raise a.forbidden('a mirror pod may not reference secrets')
     projected = [s for v in spec.get('volumes') or () for s in get_path(v, 'projected.sources') or ()]
     if any('serviceAccountToken' in s for s in projected):
-        raise Forbidden.on(PODS, a.name, 'a mirror pod may not use ServiceAccountToken volume projections')
+        raise a.forbidden('a mirror pod may not use ServiceAccountToken volume projections')
 
 
 def _check_secrets(a: Attributes, spec: Obj, account: Obj) -> None:
@@ -113,11 +111,11 @@ def _check_secrets(a: Attributes, spec: Obj, account: Obj) -> None:
     allowed = {secret.get('name') for secret in account.get('secrets') or ()}
     for user, name in _secrets_used(spec, ephemeral=bool(a.subresource)):
         if name not in allowed:
-            raise Forbidden.on(PODS, a.name, f'{user} secret.secretName="{name or ""}" {why} secret')
+            raise a.forbidden(f'{user} secret.secretName="{name or ""}" {why} secret')
     allowed = {secret.get('name') for secret in account.get('imagePullSecrets') or ()}
     for i, secret in enumerate(() if a.subresource else spec.get('imagePullSecrets') or ()):
         if (name := secret.get('name')) not in allowed:
-            raise Forbidden.on(PODS, a.name, f'imagePullSecrets[{i}].name="{name or ""}" {why} imagePullSecret')
+            raise a.forbidden(f'imagePullSecrets[{i}].name="{name or ""}" {why} imagePullSecret')
 
 
 def _secrets_used(spec: Obj, *, ephemeral: bool) -> Iterator[tuple[str, str | None]]:

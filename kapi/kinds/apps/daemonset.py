@@ -34,6 +34,9 @@ class DaemonSetStrategy(WorkloadStrategy):
         fill_empty(update, type='RollingUpdate')
         if update['type'] == 'RollingUpdate':
             put_defaults(update.setdefault('rollingUpdate', {}), maxUnavailable=1, maxSurge=0)
+        elif 'rollingUpdate' in update:
+            put_defaults(update['rollingUpdate'], maxUnavailable=0, maxSurge=0)
+        obj['metadata'].setdefault('annotations', {}).setdefault(TEMPLATE_GENERATION, '0')
         default_template(spec.setdefault('template', {}))
 
     def prepare(self, new: Obj, old: Obj | None) -> None:
@@ -42,9 +45,7 @@ class DaemonSetStrategy(WorkloadStrategy):
         count = int(known) if re.fullmatch('[1-9][0-9]{0,17}', known) else 1
         if old is not None and differences(old['spec'].get('template'), new['spec'].get('template')):
             count += 1
-        new['metadata'].setdefault('annotations', {})[TEMPLATE_GENERATION] = str(count)
-        if (rolling := new['spec']['updateStrategy'].get('rollingUpdate')) is not None:
-            put_defaults(rolling, maxUnavailable=0, maxSurge=0)  # also beside OnDelete
+        new['metadata']['annotations'][TEMPLATE_GENERATION] = str(count)
 
     def check(self, obj: Field) -> None:
         spec = obj['spec']

@@ -9,7 +9,7 @@ from kapi.kinds.base import PlainStrategy, ensure_spec, put_defaults
 from kapi.kinds.field import Field
 from kapi.kinds.gates import is_open
 from kapi.kinds.printing import AGE, NONE, UNKNOWN, UNSET, number, text
-from kapi.kinds.resources import check_resource_name
+from kapi.kinds.resources import check_amount, check_resource_name
 from kapi.kinds.rules import check_reference
 from kapi.registry.kind import Col, Kind, Status
 from kcore.meta import names
@@ -119,6 +119,7 @@ def _check_scaling(rules: Field) -> None:
     rules['stabilizationWindowSeconds'].at_least(0, 'must be greater than or equal to zero')
     rules['stabilizationWindowSeconds'].at_most(3600)
     rules['selectPolicy'].one_of('Disabled', 'Max', 'Min')
+    check_amount(rules['tolerance'])
     rules['policies'].require('must specify at least one Policy')
     for policy in rules['policies']:
         policy['type'].exactly('Percent', 'Pods')

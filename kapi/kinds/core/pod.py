@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 
 from kapi.kinds.base import BuiltinStrategy, fill_empty
 from kapi.kinds.core.pod_columns import POD_COLUMNS, row_conditions
@@ -51,9 +51,14 @@ class PodStrategy(BuiltinStrategy):
             for container in status.get(key) or ():
                 for amounts in (container.get('allocatedResources'), *container.get('resources', {}).values()):
                     normalize_resources(amounts if isinstance(amounts, dict) else None)
+        addresses = [address.get('ip', '') for address in status.get('podIPs') or ()]
+        if status.get('podIP') and addresses[:1] != [status['podIP']]:
+            status['podIPs'] = [{'ip': status['podIP']}]
+        elif addresses:
+            status['podIP'] = addresses[0]
 
-    def adapt(self, new: Obj, old: Obj | None) -> list[str]:
-        return [*super().adapt(new, old), *(match_apparmor(new) if old is None else ())]
+    def adapt(self, new: Obj, old: Obj | None, gates: Collection[str] = ()) -> list[str]:
+        return [*super().adapt(new, old, gates), *(match_apparmor(new) if old is None else ())]
 
     def prepare(self, new: Obj, old: Obj | None) -> None:
         if old is None:
@@ -69,11 +74,6 @@ class PodStrategy(BuiltinStrategy):
         status = new.setdefault('status', {})
         if qos := status_of(old).get('qosClass'):
             fill_empty(status, qosClass=qos)
-        addresses = [address.get('ip', '') for address in status.get('podIPs') or ()]
-        if status.get('podIP') and addresses[:1] != [status['podIP']]:
-            status['podIPs'] = [{'ip': status['podIP']}]
-        elif addresses:
-            status['podIP'] = addresses[0]
 
     def check(self, obj: Field) -> None:
         _annotations(obj)

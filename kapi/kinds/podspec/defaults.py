@@ -74,6 +74,9 @@ def default_pod_spec(spec: Obj) -> None:
     for volume in spec.get('volumes') or ():
         default_volume(volume)
     normalize_resources(spec.get('overhead'))
+    if 'resources' in spec:
+        normalize_resources(spec['resources'].get('limits'))
+        normalize_resources(spec['resources'].get('requests'))
 
 
 def _service_account(spec: Obj) -> None:

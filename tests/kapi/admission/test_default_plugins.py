@@ -36,6 +36,8 @@ async def test_priority_and_preemption_come_from_the_class_and_only_one_class_is
     text = await refusal(api.post(f'{CORE}/pods', pod(preemptionPolicy='Never')))
     assert text.startswith('the string value of PreemptionPolicy (Never) must not be provided in pod spec')
     assert 'value of priority (5) must not' in await refusal(api.post(f'{CORE}/pods', pod(priority=5)))
+    unnamed = await api.post(f'{CORE}/pods', pod(priority=5) | {'metadata': {'generateName': 'web-'}})
+    assert unnamed.json['message'].startswith('pods "web-" is forbidden')
     await create(api, PRIORITIES, 'a', value=1, globalDefault=True)
     second = api.post(PRIORITIES, {'metadata': {'name': 'b'}, 'value': 2, 'globalDefault': True})
     assert await refusal(second) == 'PriorityClass a is already marked as default. Only one default can exist'

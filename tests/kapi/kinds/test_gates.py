@@ -9,8 +9,10 @@ import pytest
 
 from kapi.kinds import KINDS, gates
 from kapi.schemas import schema_for
+from kcore.tasks import BadSetting
 
 PODS = '/api/v1/namespaces/default/pods'
+CONTAINER = {'name': 'c', 'image': 'i'}
 HOOK = {'exec': {'command': ['a']}}
 GATED = {
     'resourceClaims': [{'name': 'r', 'resourceClaimName': 'r'}],
@@ -28,7 +30,7 @@ REST = {
 def written(spec: Any, old: Any = None, kind: str = 'Deployment', **metadata: Any) -> Any:
     new, stored = ({'kind': kind, 'metadata': metadata, 'spec': {'template': {'spec': s}}} for s in (spec, old))
     new = copy.deepcopy(new)
-    assert gates.drop_gated(new, stored if old else None) == []
+    gates.drop_gated(new, stored if old else None)
     return new['spec']['template']['spec']
 
 
@@ -50,12 +52,21 @@ def test_every_gated_path_is_in_the_schema_of_its_kind() -> None:
                 nodes = [(node.items or node).fields[key] for node in nodes for key in keys]
 
 
-@pytest.mark.parametrize(('cpu', 'kept'), [('1', True), ('-1', False)])
-async def test_valid_pod_level_resources_stay_with_a_warning(api: Any, cpu: str, kept: bool) -> None:
-    spec = {'resources': {'limits': {'cpu': cpu}}, 'containers': [{'name': 'c', 'image': 'i'}]}
-    made = await api.post(PODS, {'metadata': {'name': 'p'}, 'spec': spec})
-    assert (made.status, 'resources' in made.json['spec']) == (201, kept)
-    assert ('it needs 1.34 or later' in made.headers.get('Warning', '')) == kept
-    reported = await api.patch(f'{PODS}/p/status', {'status': {'observedGeneration': 1}})
-    assert 'observedGeneration' not in reported.json['status']
-    assert 'Warning' not in reported.headers
+@pytest.mark.parametrize('opened', [True, False])
+async def test_pod_level_resources_need_their_gate(serve: Any, opened: bool) -> None:
+    async with serve(feature_gates=f'PodLevelResources={opened}') as world:
+        api = await world.user('admin', 'system:masters')
+        valid, negative = (
+            {'metadata': {'name': 'p'}, 'spec': {'resources': {'limits': {'cpu': cpu}}, 'containers': [CONTAINER]}}
+            for cpu in ('1', '-1')
+        )
+        assert (await api.post(f'{PODS}?dryRun=All', negative)).status == (422 if opened else 201)
+        assert ('resources' in (await api.post(PODS, valid)).json['spec']) == opened
+        reported = await api.patch(f'{PODS}/p/status', {'status': {'observedGeneration': 1}})
+        assert 'observedGeneration' not in reported.json['status']
+
+
+@pytest.mark.parametrize(('setting', 'why'), [('ImageVolume=true', 'cannot be set'), ('PodLevelResources', 'write')])
+def test_the_flag_refuses_a_gate_that_does_not_work_and_a_missing_value(setting: str, why: str) -> None:
+    with pytest.raises(BadSetting, match=why):
+        gates.opened_by([setting])
