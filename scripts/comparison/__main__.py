@@ -1,4 +1,4 @@
-"""`scripts/twin`: compares the API servers, or with the first argument `scenarios` the controllers."""
+"""`scripts/twin`: compares the API servers, unless its first argument names another mode."""
 
 from __future__ import annotations
 
@@ -7,12 +7,14 @@ import sys
 
 from scripts.comparison.sides import SetupError
 
+MODES = {'scenarios': 'scenarios.command', 'churn': 'churn'}
+
 
 def main(arguments: list[str]) -> int:
-    scenarios = arguments[:1] == ['scenarios']
-    mode = importlib.import_module('scripts.comparison.' + ('scenarios.command' if scenarios else 'command'))
+    named = MODES.get(''.join(arguments[:1]))
+    mode = importlib.import_module(f'scripts.comparison.{named or "command"}')
     try:
-        return int(mode.main(arguments[scenarios:]))
+        return int(mode.main(arguments[bool(named) :]))
     except SetupError as error:
         print(f'twin: {error}', file=sys.stderr)
         return 2

@@ -6,7 +6,7 @@ from datetime import UTC, datetime
 import pytest
 
 from kcore.meta.times import format_time
-from scripts.comparison import known
+from scripts.comparison import churn, known
 from scripts.comparison.client import Answer, Request
 from scripts.comparison.compare import LENIENT, judge
 from scripts.comparison.report import Report
@@ -113,5 +113,25 @@ def test_a_known_difference_is_a_documented_divergence(entry):
 @pytest.mark.needs('kube-apiserver')
 def test_a_short_run_agrees_with_the_real_api_server():
     command = [ROOT / 'scripts' / 'twin', '--category', 'services,creates,updates,tables', '--requests', '1200']
+    done = subprocess.run(command, capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stdout + done.stderr
+
+
+def test_errors_of_upstreams_programs_are_grouped_by_place_and_text_and_races_by_their_reason():
+    lines = [
+        'E0102 03:04:05.000006  7 a.go:1] "Failed to watch" err="forbidden in twin-001 for \\"web\\""',
+        'E0102 03:04:05.000007  8 a.go:1] "Failed to watch" err="forbidden in twin-002 for \\"db\\""',
+        'E0102 03:04:05.000008  7 a.go:1] "Failed to watch" err="no such method"',
+        'E0102 03:04:05.000009  7 b.go:2] err="pods \\"a\\": the object has been modified"',
+        'E0102 03:04:05.000010  7 c.go:3] err="jobs \\"b\\": the object has been modified"',
+        'I0102 03:04:05.000011  7 d.go:4] "Started"',
+    ]
+    assert [*churn.errors('\n'.join(lines)).values()] == [lines[:2], lines[2:3], lines[3:5]]
+
+
+@pytest.mark.e2e
+@pytest.mark.needs('kube-apiserver')
+def test_upstreams_controllers_and_scheduler_run_on_our_api_server_without_errors():
+    command = [ROOT / 'scripts' / 'twin', 'churn', '--short', '--seconds', '5']
     done = subprocess.run(command, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stdout + done.stderr

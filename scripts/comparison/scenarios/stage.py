@@ -39,15 +39,15 @@ async def perform(clients: Sequence[Client], scenarios: Sequence[Scenario]) -> l
         async with turns:
             return await _Performance(sides, scenario).run()
 
-    async with _running(sides):
+    async with running(sides):
         outcomes = [await in_turn(scenario) for scenario in scenarios if scenario.alone]
-        await asyncio.gather(*(_add_nodes(side, SHARED) for side in sides))
+        await asyncio.gather(*(add_nodes(side, SHARED) for side in sides))
         together = sorted((s for s in scenarios if not s.alone), key=lambda s: not s.slow)
         return outcomes + await asyncio.gather(*map(in_turn, together))
 
 
 @contextlib.asynccontextmanager
-async def _running(sides: Sequence[Side]) -> AsyncIterator[None]:
+async def running(sides: Sequence[Side]) -> AsyncIterator[None]:
     informers = [informer for side in sides for informer in side.informers.values()]
     async with asyncio.TaskGroup() as group:
         work = [informer.run() for informer in informers]
@@ -60,13 +60,13 @@ async def _running(sides: Sequence[Side]) -> AsyncIterator[None]:
             task.cancel()
 
 
-def _node_names(prefix: str) -> list[str]:
+def node_names(prefix: str) -> list[str]:
     return [f'{prefix}-{number}' for number in (1, 2, 3)]
 
 
-async def _add_nodes(side: Side, prefix: str) -> None:
+async def add_nodes(side: Side, prefix: str) -> None:
     """Two nodes in one zone and a third in another."""
-    names, nodes = _node_names(prefix), side.informers['Node'].store
+    names, nodes = node_names(prefix), side.informers['Node'].store
     for name, zone in zip(names, 'aab', strict=True):
         await side.kubelet.register(name, f'{prefix}-{zone}')
     while not all((node := nodes.get(name)) and not get_path(node, 'spec.taints') for name in names):  # noqa: ASYNC110
@@ -77,7 +77,7 @@ class _Performance:
     def __init__(self, sides: Sequence[Side], scenario: Scenario) -> None:
         self._sides, self._scenario, self._outcome = sides, scenario, Outcome(scenario.name)
         namespace = f'twin-{SCENARIOS.index(scenario):03}'
-        nodes = _node_names(namespace if scenario.alone else SHARED)
+        nodes = node_names(namespace if scenario.alone else SHARED)
         self._plays = [Play(side, namespace, nodes, self._look) for side in sides]
         self._meeting = asyncio.Barrier(len(sides))
 
@@ -94,7 +94,7 @@ class _Performance:
             await play.create(f'Namespace/{play.namespace}')
             await play.count('ServiceAccount', 1)
             if self._scenario.alone:
-                await _add_nodes(self._sides[number], play.namespace)
+                await add_nodes(self._sides[number], play.namespace)
                 await play.until('registered nodes', lambda: len(play.all('Event')) >= len(play.nodes))
             await self._scenario.steps(play)
         except asyncio.BrokenBarrierError:

@@ -1,0 +1,130 @@
+"""`scripts/twin churn`: upstream's controller manager and scheduler run on both API servers, under the same load.
+
+They use HTTP/2, protobuf, leader election and their own credentials, as in a real cluster. The load is the scenarios,
+each in a namespace that is then deleted. The exit code is 1 if they log an error on our server that they do not log on
+the real one, or if a scenario reaches its end only there.
+"""
+
+from __future__ import annotations
+
+import argparse
+import asyncio
+import contextlib
+import itertools
+import random
+import re
+import time
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+
+from kclient.api import Client
+from kclient.errors import ApiError, NotFound
+from kclient.kubeconfig import load
+from kcore.env import Env
+from kctl.local.components import MANAGER, SCHEDULER
+from kctl.local.pki import kubeconfig
+from scripts.comparison.scenarios import play, stage
+from scripts.comparison.sides import Side, both
+
+PROGRAMS = {'kube-controller-manager': MANAGER, 'kube-scheduler': SCHEDULER}
+AT_ONCE = 4
+LOOK_S = 1.0
+_LINE = re.compile(r'[EF]\d{4} [\d:.]+ +\d+ (\S+)\] (.*)')
+_VARYING = re.compile(r'\\?"[^" ]*\\?"|\S*(?:\d|twin-)\S*')
+_RACES = re.compile(
+    r'the object has been modified|\\" not found|\\" already exists|because it is being terminated|Precondition failed'
+)
+"""A controller has acted on an old view. In which controller that happens is chance."""
+
+
+def main(arguments: list[str]) -> int:
+    parser = argparse.ArgumentParser('scripts/twin churn', description=__doc__)
+    parser.add_argument('--bin', type=Path, metavar='DIR', help="where upstream's programs are; default: the PATH")
+    parser.add_argument('--seconds', type=float, default=600, help='how long scenarios are started (600)')
+    parser.add_argument('--short', action='store_true', help='no scenario waits for a timer, and races do not count')
+    args = parser.parse_args(arguments)
+    chosen = [s for s in play.SCENARIOS if not (s.alone or (args.short and s.slow))]
+    random.Random(1).shuffle(chosen)
+    with both(args.bin) as sides:
+        for side in sides:
+            _start(side)
+        played, stalled = asyncio.run(_churn(sides, chosen, args.seconds))
+        for side in sides:
+            side.check()
+        there, here = (errors(_log(side)) for side in sides)
+    for kind, lines in here.items():
+        print(f'{len(lines)} here, {len(there.get(kind, ()))} there: {lines[0][:600]}')
+    for (name, where, why), count in stalled.items():
+        print(f'{count} x {name} did not reach its end {where}: {why}')
+    new = [kind for kind in here if kind not in there and not (args.short and _RACES.fullmatch(kind))]
+    print(f'{played} scenarios; {len(there)} kinds of error there, {len(here)} here, {len(new)} only here')
+    return int(bool(new) or any(where == 'here' for _, where, _ in stalled))
+
+
+def errors(log: str) -> dict[str, list[str]]:
+    """The lines of errors by their kind: the place in the source, and the text without names and numbers."""
+    found: dict[str, list[str]] = {}
+    for line in filter(None, map(_LINE.match, log.splitlines())):
+        race = _RACES.search(line[2])
+        found.setdefault(race[0] if race else f'{line[1]} {_VARYING.sub("", line[2])}', []).append(line[0])
+    return found
+
+
+def _log(side: Side) -> str:
+    return ''.join((side.folder / f'{name}.log').read_text(errors='replace') for name in PROGRAMS)
+
+
+def _start(side: Side) -> None:
+    authority, servers = side.authority, load(side.kubeconfig, Env.real()).servers
+    more = (
+        '--use-service-account-credentials', '--service-account-private-key-file', side.token_key,
+        '--root-ca-file', authority.file, '--cluster-signing-cert-file', authority.file,
+        '--cluster-signing-key-file', authority.file.with_suffix('.key'),
+    )  # fmt: skip
+    for name, leaf in PROGRAMS.items():
+        path = side.folder / f'{name}.kubeconfig'
+        path.write_bytes(kubeconfig(servers, authority.certificate_pem, *authority.issue(leaf), leaf.user))
+        flags = ('--kubeconfig', path, '--secure-port=0', '--kube-api-qps=200', *(more if leaf is MANAGER else ()))
+        side.start(name, side.program(name), *flags)
+
+
+async def _churn(
+    sides: Sequence[Side], chosen: Sequence[play.Scenario], seconds: float
+) -> tuple[int, Counter[tuple[str, str, str]]]:
+    """The number of scenarios that were played, and the name, side and reason of those that failed."""
+    env, stalled = Env.real(), Counter[tuple[str, str, str]]()
+    numbers = itertools.count()
+
+    async def work(due: Iterator[int]) -> None:
+        for number in due:
+            scenario = chosen[number % len(chosen)]
+            there, here = await asyncio.gather(*(_play(cluster, scenario, f'twin-{number:03}') for cluster in clusters))
+            if there or here:
+                stalled[scenario.name, ('on either' if here else 'there') if there else 'here', here or there] += 1
+
+    async with contextlib.AsyncExitStack() as stack:
+        clients = (Client(load(side.kubeconfig, env), env, user_agent='twin') for side in sides)
+        clusters = [play.Side(await stack.enter_async_context(client)) for client in clients]
+        await stack.enter_async_context(stage.running(clusters))
+        await asyncio.gather(*(stage.add_nodes(cluster, stage.SHARED) for cluster in clusters))
+        end = time.monotonic() + seconds
+        due = itertools.takewhile(lambda _: time.monotonic() < end, numbers)
+        await asyncio.gather(*(work(due) for _ in range(AT_ONCE)))
+    return next(numbers) - 1, stalled
+
+
+async def _play(cluster: play.Side, scenario: play.Scenario, namespace: str) -> str:
+    """Returns why the scenario did not reach its end, if it did not."""
+    one = play.Play(cluster, namespace, stage.node_names(stage.SHARED), lambda: asyncio.sleep(LOOK_S))
+    try:
+        await one.create(f'Namespace/{namespace}')
+        await one.count('ServiceAccount', 1)
+        await scenario.steps(one)
+        await one.look()
+    except (play.Stalled, ApiError) as e:
+        return f'{type(e).__name__}: {e}'
+    finally:
+        with contextlib.suppress(NotFound):
+            await one.delete(f'Namespace/{namespace}')
+    return ''
