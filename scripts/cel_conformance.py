@@ -12,10 +12,12 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-from kapi.cel.checker import DYN, Checker
+from kapi.cel.compiler import check
 from kapi.cel.engine import Budget
 from kapi.cel.lexer import CompileError
 from kapi.cel.parser import parse
+from kapi.cel.releases import STORED
+from kapi.cel.types import DYN
 from kapi.cel.values import TYPE_NAMES, EvalError, UInt
 
 TOKEN = re.compile(r""""(?:[^"\\]|\\.)*"|'(?:[^'\\]|\\.)*'|#.*|[{}<>]|[\w.+/-]+""")
@@ -61,7 +63,12 @@ def failure(source: str, test: Any) -> str:
     wanted = 'an error' if fails else value_of(test['value'][0]) if test['value'] else True
     if (type(found), found) != (type(wanted), wanted) and not repr(found) == repr(wanted) == 'nan':
         return f'{found!r} instead of {wanted!r}'
-    return '' if test['disable_check'] else ''.join(Checker(source, dict.fromkeys(names, DYN)).mistakes)
+    try:
+        if not test['disable_check']:
+            check(source, dict.fromkeys(names, DYN), STORED)
+    except CompileError as e:
+        return str(e)
+    return ''
 
 
 def main() -> int:

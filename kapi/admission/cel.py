@@ -13,8 +13,8 @@ from kapi.cel.library.times import Duration, Timestamp
 from kapi.cel.values import EvalError, Maybe, type_name
 from kcore.meta.objects import Obj
 
-EXPRESSION_BYTES_MAX = 16 * 1024
-"""A longer expression is refused with its policy or webhook."""
+MESSAGE_CHARS_MAX = 5 * 1024
+"""A longer result of a messageExpression is not used."""
 
 
 class CelError(Exception):
@@ -26,7 +26,7 @@ class Scope:
 
     def __init__(self, names: Mapping[str, Any], decisions: Decisions, variables: Iterable[Obj] = ()) -> None:
         self._budget = Budget()
-        given = {**names, **decisions.names()}
+        given = {'namespaceObject': None, **names, **decisions.names()}
         self._names = {**given, 'variables': _Variables(variables, given, self._budget)}
 
     def value(self, text: str) -> Any:
@@ -38,11 +38,28 @@ class Scope:
         except (EvalError, OverBudget) as e:
             raise CelError(f"expression '{text}' resulted in error: {e}") from None
 
+    def warnings(self) -> list[str]:
+        """About the evaluations so far. The checker cannot see these calls where their arguments are `dyn`."""
+        return [f'Kubernetes 1.33 fails on this use of {name}()' for name in sorted(self._budget.extras)]
+
     def truth(self, text: str) -> bool:
         found = self.value(text)
         if not isinstance(found, bool):
             raise CelError(f"expression '{text}' must evaluate to bool")
         return found
+
+    def holds(self, conditions: Iterable[Obj]) -> bool:
+        """Whether all match conditions do. One that is false wins over one that fails."""
+        failures: list[str] = []
+        for condition in conditions:
+            try:
+                if not self.truth(condition.get('expression') or ''):
+                    return False
+            except CelError as e:
+                failures.append(str(e))
+        if failures:
+            raise CelError(failures[0] if len(failures) == 1 else f'[{", ".join(failures)}]')
+        return True
 
     def message(self, rule: Obj) -> str:
         if rule.get('messageExpression'):
@@ -50,9 +67,9 @@ class Scope:
                 found = self.value(rule['messageExpression'])
             except CelError:
                 found = None
-            if isinstance(found, str) and found.strip() and '\n' not in found:
-                return found
-        return rule.get('message') or f'failed expression: {rule["expression"].strip()}'
+            if isinstance(found, str) and 0 < len(text := found.strip()) <= MESSAGE_CHARS_MAX and '\n' not in text:
+                return text
+        return (rule.get('message') or '').strip() or f'failed expression: {rule["expression"].strip()}'
 
 
 class _Variables(Mapping[str, Any]):

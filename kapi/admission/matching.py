@@ -123,14 +123,18 @@ def _object(a: Attributes, selector: Obj | None) -> bool:
 
 
 def cel_request(a: Attributes) -> Obj:
-    """The `request` variable of expressions, and the body of an AdmissionRequest but for the objects."""
+    """The `request` variable of expressions, and the body of an AdmissionRequest but for the objects.
+
+    Empty texts are absent, as from Go.
+    """
     r, asked = a.kind.resource, a.asked.resource
-    return {
+    request = {
         'kind': _kind(a.body), 'resource': _resource_of(r), 'subResource': a.subresource,
         'requestKind': _kind(a.shown or asked), 'requestResource': _resource_of(asked),
         'requestSubResource': a.subresource, 'name': a.name, 'namespace': a.namespace, 'operation': a.operation,
         'userInfo': a.user.info(), 'dryRun': a.dry_run, 'options': a.options or None,
     }  # fmt: skip
+    return {key: value for key, value in request.items() if value != ''}
 
 
 def _kind(r: Resource) -> Obj:

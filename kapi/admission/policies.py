@@ -13,14 +13,16 @@ from kapi.admission.celauthz import Decisions
 from kapi.admission.chain import Attributes
 from kapi.admission.matching import CONFIGURATION_GROUP, Selection, cel_request
 from kapi.admission.plugins.owner_references import Find
-from kapi.errors import ApiError, Forbidden, InvalidObject
+from kapi.errors import ApiError, Forbidden, InvalidObject, TooLarge
 from kapi.registry.catalog import key_prefix
 from kapi.registry.kind import Kind
 from kapi.storage.cache import Cache
 from kcore.meta.objects import Obj, spec_of
 from kcore.meta.selectors import from_label_selector
 
-CODES = {'Unauthorized': 401, 'Forbidden': 403, 'Invalid': 422, 'RequestEntityTooLarge': 413}
+
+class PolicyError(CelError):
+    """A policy cannot work with any binding."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,6 +46,10 @@ class Bound:
     @property
     def name(self) -> str:
         return str(self.policy['metadata']['name'])
+
+    @property
+    def may_fail(self) -> bool:
+        return self.rules.get('failurePolicy') == 'Ignore'
 
     @property
     def title(self) -> str:
@@ -73,30 +79,42 @@ class Policies:
             if wanted is not None and self._selection.constrained(a, spec.get('matchResources')) is not None:
                 yield Bound(self._kind, found.obj, entry.obj, wanted)
 
-    def scopes(self, a: Attributes, bound: Bound, decisions: Decisions) -> Iterator[Scope]:
-        """One for each set of parameters whose conditions hold. Raises CelError, Undecided."""
+    def scopes(self, a: Attributes, bound: Bound, decisions: Decisions) -> Iterator[Scope | CelError]:
+        """One for each set of parameters whose conditions hold, or their error. Raises CelError, Undecided."""
+        namespace = None if a.is_for('', 'namespaces') else self._selection.namespace(a.namespace)
+        variables = bound.rules.get('variables') or ()
         for params in self._params(a, bound.rules.get('paramKind'), bound.spec.get('paramRef')):
-            scope = Scope({
-                'object': a.obj, 'oldObject': a.old, 'request': cel_request(a), 'params': params,
-                'namespaceObject': self._selection.namespace(a.namespace),
-            }, decisions, bound.rules.get('variables') or ())  # fmt: skip
-            if all(scope.truth(c.get('expression') or '') for c in bound.rules.get('matchConditions') or ()):
-                yield scope
+            names = {'object': a.obj, 'oldObject': a.old, 'request': cel_request(a), 'params': params}
+            try:
+                if not Scope(names, decisions, variables).holds(bound.rules.get('matchConditions') or ()):
+                    continue
+            except CelError as e:
+                yield e
+            else:
+                yield Scope(names | {'namespaceObject': namespace}, decisions, variables)
 
     def _params(self, a: Attributes, kind: Obj | None, ref: Obj | None) -> Iterator[Obj | None]:
         """Raises CelError when there are none and that is no permission."""
-        if not kind or not ref:
+        if not kind:
             yield None
             return
         group, _, version = str(kind.get('apiVersion')).rpartition('/')
         found = self._find(group, version, str(kind.get('kind')))
         if found is None:
-            raise CelError(
-                f'failed to find resource referenced by paramKind: {kind.get("apiVersion")}, {kind.get("kind")}'
-            )
+            shown = f'{group}/{version}, Kind={kind.get("kind")}'
+            raise PolicyError(f"failed to configure policy: failed to find resource referenced by paramKind: '{shown}'")
+        if not ref:
+            yield None
+            return
         prefix = key_prefix(found.storage or found.resource)
         if found.resource.namespaced:
-            prefix += f'{ref.get("namespace") or a.namespace}/'
+            if not (namespace := ref.get('namespace') or a.namespace):
+                raise _misbound(
+                    'cannot use namespaced paramRef in policy binding that matches cluster-scoped resources'
+                )
+            prefix += f'{namespace}/'
+        elif ref.get('namespace'):
+            raise _misbound('paramRef.namespace must not be provided for a cluster-scoped `paramKind`')
         entries = self._cache.resource(key_prefix(found.storage or found.resource)).select(prefix)
         if ref.get('name'):
             chosen = [e.obj for e in entries if e.key == prefix + ref['name']]
@@ -104,17 +122,18 @@ class Policies:
             wanted = from_label_selector(ref.get('selector') or {})
             chosen = [e.obj for e in entries if wanted.matches(e.obj['metadata'].get('labels') or {})]
         if not chosen and ref.get('parameterNotFoundAction') != 'Allow':
-            raise CelError('no params found for policy binding with `Deny` parameterNotFoundAction')
+            raise _misbound('no params found for policy binding with `Deny` parameterNotFoundAction')
         yield from chosen
+
+
+def _misbound(why: str) -> CelError:
+    return CelError(f'failed to configure binding: {why}')
 
 
 def denial(a: Attributes, why: str, reason: str) -> ApiError:
     refusal = Forbidden.on(a.asked.resource, a.name, why, causes=[{'message': why}])
-    if reason == 'Forbidden':
-        return refusal
     if reason == 'Invalid':
         invalid = InvalidObject.plain(str(refusal))
         invalid.details = refusal.details
         return invalid
-    refusal.code = CODES.get(reason, 403)
-    return refusal
+    return TooLarge(str(refusal), details=refusal.details) if reason == 'RequestEntityTooLarge' else refusal

@@ -8,35 +8,41 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping
 from itertools import islice, product
 
-from kapi.cel.checker import DYN, Checker, Type, type_of
+from kapi.cel.admission import ALWAYS, AUTHORIZER, variables_type
+from kapi.cel.compiler import check
+from kapi.cel.lexer import CompileError
+from kapi.cel.names import unescape
+from kapi.cel.releases import STORED, UNRELEASED
+from kapi.cel.types import DYN, STRING, Type, list_of, map_of
 from kapi.registry.kind import Kind
-from kcore.meta.gvk import NAMESPACES, Resource
+from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, spec_of
-from kcore.meta.schema import ANY, Node
+from kcore.meta.schema import Node
 
 TYPES_MAX = 10
 """Kinds against which a policy is checked; upstream's figure."""
-_TEXT, _BOOL = Node('string'), Node('boolean')
-
-
-def _object(**fields: Node) -> Node:
-    return Node('object', fields=fields)
-
-
-_KIND, _RESOURCE = (_object(group=_TEXT, version=_TEXT, **{last: _TEXT}) for last in ('kind', 'resource'))
-_TEXTS = Node('array', items=_TEXT)
-REQUEST = _object(
-    uid=_TEXT, kind=_KIND, resource=_RESOURCE, subResource=_TEXT, requestKind=_KIND, requestResource=_RESOURCE,
-    requestSubResource=_TEXT, name=_TEXT, namespace=_TEXT, operation=_TEXT, dryRun=_BOOL, options=ANY,
-    userInfo=_object(username=_TEXT, uid=_TEXT, groups=_TEXTS, extra=Node('map', items=_TEXTS)),
-)  # fmt: skip
-"""The `request` variable."""
-UNTYPED: Mapping[str, Type] = {
-    **dict.fromkeys(('object', 'oldObject', 'params', 'namespaceObject'), DYN),
-    'authorizer': Type('Authorizer'), 'authorizer.requestResource': Type('ResourceCheck'),
-    'request': type_of(REQUEST),
+_SCALARS = {
+    'string': 'string', 'int32': 'int', 'int64': 'int', 'number': 'double', 'boolean': 'bool', 'time': 'timestamp',
+    'micro-time': 'timestamp', 'bytes': 'bytes',
 }  # fmt: skip
-"""The variables of a policy where nothing is known of what it judges."""
+"""Quantities and int-or-string are `dyn`."""
+
+
+def _type_of(node: Node | None, name: str) -> Type:
+    def field(identifier: str) -> Type | None:
+        found = node.fields.get(unescape(identifier)) if node else None
+        return None if found is None else _type_of(found, f'{name}.{identifier}')
+
+    if node is None:
+        return DYN
+    match node.type:
+        case 'object' if node.fields and not node.preserve_unknown:
+            return Type(name, fields=field)
+        case 'array':
+            return list_of(_type_of(node.items, f'{name}.@idx'))
+        case 'map':
+            return map_of(STRING, _type_of(node.items, f'{name}.@elem'))
+    return Type(_SCALARS.get(node.type, 'dyn'))
 
 
 class TypeChecking:
@@ -72,14 +78,22 @@ class TypeChecking:
                     yield kind.resource
 
     def _against(self, resource: Resource, spec: Obj, text: str) -> str:
-        judged = type_of(self._node(resource))
-        names = {**UNTYPED, 'object': judged, 'oldObject': judged, 'namespaceObject': type_of(self._node(NAMESPACES))}
+        judged = _type_of(self._node(resource), f'{resource.kind}Type')
+        variables: dict[str, Type] = {}
+        names = {**ALWAYS, **AUTHORIZER, 'object': judged, 'oldObject': judged, 'variables': variables_type(variables)}
         if kind := spec.get('paramKind'):
             group, _, version = str(kind.get('apiVersion')).rpartition('/')
-            names['params'] = type_of(self._node(Resource(group, version, '', str(kind.get('kind')))))
-        variables: dict[str, Type] = {}
-        for v in spec.get('variables') or ():
-            variables[v.get('name') or ''] = Checker(v.get('expression') or '', names, dict(variables)).type
-        mistakes = Checker(text, names, variables).mistakes
-        shown = f'{resource.api_version}, Kind={resource.kind}'
-        return f'{shown}: {chr(10).join(mistakes)}\n' if mistakes else ''
+            names['params'] = _type_of(self._node(Resource(group, version, '', str(kind.get('kind')))), 'paramsType')
+        for variable in spec.get('variables') or ():
+            found = _checked(variable.get('expression') or '', names)
+            variables[variable.get('name') or ''] = DYN if isinstance(found, str) else found
+        found = _checked(text, names)
+        return f'{resource.api_version}, Kind={resource.kind}: {found}\n' if isinstance(found, str) else ''
+
+
+def _checked(text: str, names: Mapping[str, Type]) -> Type | str:
+    """Its type, or its mistakes."""
+    try:
+        return check(text, names, STORED - UNRELEASED).type
+    except CompileError as e:
+        return str(e)

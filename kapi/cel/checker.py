@@ -1,185 +1,178 @@
-"""Finds unknown names, fields and functions, and operands of the wrong type. The messages are cel-go's.
+"""Gives each node of an expression its type, and finds unknown names, fields and functions and misfitting operands.
 
-What the checker cannot infer is `dyn`, which fits everywhere. So it may miss a mistake, but must not report a false
-one. Source: cel-go checker/checker.go, cel/validator.go; apiserver pkg/cel/openapi.
+It accepts what cel-go accepts, and reports in cel-go's words. Source: cel-go checker/checker.go.
 """
 
 from __future__ import annotations
 
 from collections import ChainMap
-from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
 
-from kapi.cel.lexer import CompileError, located
-from kapi.cel.library import FUNCTIONS, result_type, strings, times
-from kapi.cel.library.table import succeeds
-from kapi.cel.names import unescape
-from kapi.cel.parser import Expr, TooDeep, parse
+from kapi.cel.library import FUNCTIONS, Overload
+from kapi.cel.macros import RESULT, expand
+from kapi.cel.parser import Expr
+from kapi.cel.types import BOOL, DYN, ERROR, INT, OPTIONAL, Inference, Type, more_general, optional_of
 from kapi.cel.values import TYPE_NAMES
-from kcore.meta.schema import Node
+
+_TYPE_PARAMETERS = {'list': (DYN,), 'map': (DYN, DYN), OPTIONAL: (DYN,)}
+Mistake = tuple[int, str]
+"""An offset into the expression, and the complaint."""
 
 
-@dataclass(frozen=True)
-class Type:
-    name: str
-    of: tuple[Type, ...] = ()
-    """The element of a list or an optional, or a map's key and value."""
-    fields: Callable[[str], Type | None] | None = field(default=None, compare=False)
-    """Looks up a field of an object."""
-
-    def __str__(self) -> str:
-        return f'{self.name}({", ".join(map(str, self.of))})' if self.of else self.name
-
-
-DYN, BOOL, INT, STRING, NULL = map(Type, ('dyn', 'bool', 'int', 'string', 'null_type'))
-OPTIONAL = 'optional_type'
-_PARAMETERS = {'list': (DYN,), OPTIONAL: (DYN,), 'map': (DYN, DYN)}
-_SCALARS = {
-    'string': 'string', 'int32': 'int', 'int64': 'int', 'number': 'double', 'boolean': 'bool', 'time': 'timestamp',
-    'micro-time': 'timestamp', 'bytes': 'bytes',
-}  # fmt: skip
-"""Quantities and int-or-string are `dyn`."""
-_LITERAL_ARGUMENTS: Mapping[str, Callable[[str], object]] = {
-    'duration': times.duration, 'timestamp': times.timestamp, 'matches': strings.regex, 'find': strings.regex,
-    'findAll': strings.regex,
-}  # fmt: skip
-"""Functions whose last argument is checked when it is a string literal."""
-
-
-def type_of(node: Node | None) -> Type:
-    if node is None:
-        return DYN
-    match node.type:
-        case 'object' if node.fields and not node.preserve_unknown:
-            return Type('object', fields=lambda name: type_of(node.fields[name]) if name in node.fields else None)
-        case 'array':
-            return Type('list', (type_of(node.items),))
-        case 'map':
-            return Type('map', (STRING, type_of(node.items)))
-    return Type(_SCALARS.get(node.type, 'dyn'))
+@dataclass(slots=True)
+class Typed:
+    e: Expr
+    type: Type
+    parts: Sequence[Typed] = ()
+    """As those of `e`. Of a macro, its range and what `expand` gives."""
+    overloads: Sequence[Overload] = ()
+    """All that may be called."""
 
 
 class Checker:
-    """The type and the mistakes of one expression. `variables` are those that a policy declares."""
+    """One expression. Raises CompileError and RecursionError for one that is too large."""
 
-    def __init__(self, text: str, names: Mapping[str, Type], variables: Mapping[str, Type] | None = None) -> None:
-        self._text = text
+    def __init__(self, e: Expr, names: Mapping[str, Type], libraries: frozenset[str]) -> None:
         self._names = ChainMap(dict(names))
-        if variables is not None:
-            self._names['variables'] = Type('object', fields=variables.get)
-        self.mistakes: list[str] = []
-        self.type = DYN
-        try:
-            self.type = self._of(parse(text))
-        except CompileError as e:
-            self.mistakes.append(str(e))
-        except RecursionError:
-            self.mistakes.append(str(TooDeep()))
+        self._libraries = libraries
+        self._types = Inference()
+        self._nodes: list[Typed] = []
+        self.mistakes: list[Mistake] = []
+        self.tree = self._of(e)
+        for node in self._nodes:
+            node.type = self._types.resolved(node.type, DYN)
 
     def _wrong(self, e: Expr, why: str) -> Type:
-        self.mistakes.append(located(self._text, e.offset, why))
-        return DYN
+        self.mistakes.append((e.offset, why))
+        return ERROR
 
-    def _undeclared(self, e: Expr) -> Type:
-        return self._wrong(e, f"undeclared reference to '{e.word}' (in container '')")
+    def _undeclared(self, e: Expr, name: str) -> Type:
+        return self._wrong(e, f"undeclared reference to '{name}' (in container '')")
 
-    def _no_overload(self, e: Expr, given: list[Type]) -> Type:
-        receiver, rest = (f'{given[0]}.', given[1:]) if e.kind == 'method' else ('', given)
-        applied = f'{receiver}({", ".join(map(str, rest))})'
-        return self._wrong(e, f"found no matching overload for '{e.function}' applied to '{applied}'")
+    def _mismatch(self, e: Expr, wanted: Type, found: Type) -> Type:
+        wanted, found = (self._types.resolved(t, DYN) for t in (wanted, found))
+        return self._wrong(e, f"expected type '{wanted}' but found '{found}'")
 
-    def _of(self, e: Expr) -> Type:
+    def _of(self, e: Expr) -> Typed:
+        node = Typed(e, ERROR)
+        self._nodes.append(node)
         if e.kind == 'loop':
-            return self._loop(e)
-        given = list(map(self._of, e.parts))
+            node.type = self._optional_map(node) if e.word.startswith('opt') else self._loop(node)
+            return node
+        node.parts = list(map(self._of, e.parts))
         match e.kind:
             case 'literal':
-                return Type(e.word)
+                node.type = Type(e.word)
             case 'name':
-                return self._names.get(e.word) or (Type('type') if e.word in TYPE_NAMES else self._undeclared(e))
-            case 'select' | 'has' | 'index':
-                on = _unwrapped(given[0])
-                found = self._index(e, on, given[1]) if e.kind == 'index' else self._select(e, on)
-                optional = e.optional or given[0].name == OPTIONAL
-                return BOOL if e.kind == 'has' else Type(OPTIONAL, (found,)) if optional else found
-            case 'choice':
-                fine = given[0] in {BOOL, DYN} and _fits(*given[1:])
-                return _common(given[1:]) if fine else self._no_overload(e, given)
+                node.type = self._name(e)
+            case 'select' | 'has':
+                found = self._select(e, self._types.resolved(node.parts[0].type))
+                node.type = BOOL if e.kind == 'has' else found
             case 'item':
-                return Type('item', (*given[:-1], _unwrapped(given[-1]) if e.optional else given[-1]))
+                node.type = self._content(node.parts[-1]) if e.optional else node.parts[-1].type
+            case 'map' if e.word:
+                node.type = DYN if 'patches' in self._libraries else self._undeclared(e, e.word)
             case 'list' | 'map':
-                columns = range(len(_PARAMETERS[e.kind]))
-                return DYN if e.word else Type(e.kind, tuple(_common([t.of[i] for t in given]) for i in columns))
-        return self._call(e, given)
+                keys = [self._joined([item.parts[0] for item in node.parts])] if e.kind == 'map' else []
+                node.type = Type(e.kind, (*keys, self._joined(node.parts)))
+            case _:
+                node.type = self._call(node, e.function, [part.type for part in node.parts], method=e.kind == 'method')
+        return node
+
+    def _name(self, e: Expr) -> Type:
+        if (found := self._names.get(e.word)) is not None:
+            return found
+        if (named := TYPE_NAMES.get(e.word)) is not None:
+            return Type('type', (Type(named.name, _TYPE_PARAMETERS.get(named.name, ())),))
+        return self._undeclared(e, e.word.partition('.')[0])
 
     def _select(self, e: Expr, on: Type) -> Type:
+        optional = on.name == OPTIONAL
+        on, found = on.of[0] if optional else on, DYN
         if on.fields is not None:
-            return on.fields(unescape(e.word)) or self._wrong(e, f"undefined field '{e.word}'")
-        if on.name == 'map':
-            return on.of[1]
-        return DYN if on == DYN else self._wrong(e, f"type '{on}' does not support field selection")
+            found = on.fields(e.word) or self._wrong(e, f"undefined field '{e.word}'")
+        elif on.name == 'map':
+            found = on.of[1]
+        elif on.variable:
+            self._types.fit([(DYN, on)])
+        elif on not in {DYN, ERROR}:
+            self._wrong(e, f"type '{self._types.resolved(on, DYN)}' does not support field selection")
+        return optional_of(found) if optional or e.optional else found
 
-    def _index(self, e: Expr, on: Type, key: Type) -> Type:
-        if (on.name == 'list' and _fits(INT, key)) or (on.name == 'map' and _fits(on.of[0], key)):
-            return on.of[-1]
-        return DYN if on == DYN else self._no_overload(e, [on, key])
+    def _content(self, item: Typed) -> Type:
+        if item.type.name == OPTIONAL:
+            return item.type.of[0]
+        if item.type != DYN:
+            self._mismatch(item.e, optional_of(item.type), item.type)
+        return item.type
 
-    def _loop(self, e: Expr) -> Type:
-        over = self._of(e.parts[0])
-        if over != DYN and over.name not in ({OPTIONAL} if e.word.startswith('opt') else {'list', 'map'}):
-            why = f"expression of type '{over}' cannot be range of a comprehension (must be list, map, or dynamic)"
-            return self._wrong(e.parts[0], why)
-        types = (INT, *over.of) if over.name == 'list' and len(e.bound) == 2 else over.of or (DYN, DYN)
-        self._names = self._names.new_child(dict(zip(e.bound, types, strict=False)))
-        *_, body = map(self._of, e.parts[1:])
+    def _joined(self, elements: Sequence[Typed]) -> Type:
+        found = elements[0].type if elements else self._types.fresh()
+        for element in elements[1:]:
+            found = more_general(found, element.type) if self._types.fit([(found, element.type)]) else DYN
+        return found
+
+    def _within(self, names: Mapping[str, Type], *parts: Expr) -> list[Typed]:
+        self._names = self._names.new_child(dict(names))
+        found = list(map(self._of, parts))
         self._names = self._names.parents
-        match e.word:
-            case 'map' | 'transformList':
-                return Type('list', (body,))
-            case 'transformMap':
-                return Type('map', (types[0], body))
-            case 'optMap':
-                return Type(OPTIONAL, (body,))
-            case 'transformMapEntry' | 'optFlatMap':
-                return body
-        if body not in {BOOL, DYN}:
-            return self._wrong(e.parts[-1], f"expected type 'bool' but found '{body}'")
-        return Type('list', types[:1]) if e.word == 'filter' else BOOL
+        return found
 
-    def _call(self, e: Expr, given: list[Type]) -> Type:
-        match e.word, given:
-            case '&&' | '||', _:
-                return BOOL if set(given) <= {BOOL, DYN} else self._no_overload(e, given)
-            case 'or' | 'orValue', [first, second] if first.name in {OPTIONAL, 'dyn'}:
-                found = first if e.word == 'or' else _unwrapped(first)
-                return _common([found, second]) if _fits(found, second) else self._no_overload(e, given)
-            case 'value', [only] if only.name == OPTIONAL:
-                return only.of[0]
-            case '==' | '!=', [left, right] if not _fits(left, right):
-                return self._no_overload(e, given)
-            case 'in', [item, container] if container.of and not _fits(item, container.of[0]):
-                return self._no_overload(e, given)
-        if e.function not in FUNCTIONS:
-            return self._undeclared(e)
-        result = result_type(e.function, [t.name for t in given], method=e.kind == 'method')
-        if result is None:
-            return self._no_overload(e, given)
-        check = _LITERAL_ARGUMENTS.get(e.word)
-        if check and isinstance(text := e.parts[-1].value, str) and not succeeds(check)(text):
-            return self._wrong(e.parts[-1], f'invalid {e.word} argument')
-        return Type(result, _PARAMETERS.get(result, ()))
+    def _loop(self, node: Typed) -> Type:
+        e = node.e
+        if len(e.bound) == 2 and 'two variables' not in self._libraries:
+            return self._undeclared(e, e.word)
+        first, condition, following, last = expand(e)
+        source, start = self._of(e.parts[0]), self._of(first)
+        over = self._types.resolved(source.type)
+        if over.name in {'list', 'map'}:
+            types = (INT, *over.of) if len(over.of) < len(e.bound) else over.of
+        elif over in {DYN, ERROR} or over.variable:
+            self._types.fit([(DYN, over)])
+            types = DYN, DYN
+        else:
+            why = f"expression of type '{over}' cannot be range of a comprehension (must be list, map, or dynamic)"
+            types = (self._wrong(e.parts[0], why),) * 2
+        turn = self._within({RESULT: start.type, **dict(zip(e.bound, types, strict=False))}, condition, following)
+        if not self._types.fit([(start.type, turn[1].type)]):
+            self._mismatch(following, start.type, turn[1].type)
+        node.parts = [source, start, *turn, *self._within({RESULT: start.type}, last)]
+        return self._types.resolved(node.parts[-1].type)
 
+    def _optional_map(self, node: Typed) -> Type:
+        e = node.e
+        source = self._of(e.parts[0])
+        present = self._call(node, 'hasValue', [source.type], method=True)
+        [body] = self._within({e.bound[0]: self._call(node, 'value', [source.type], method=True)}, e.parts[1])
+        node.parts = [source, body]
+        found = self._call(node, 'optional.of', [body.type]) if e.word == 'optMap' else body.type
+        return self._call(node, '_?_:_', [present, found, optional_of(self._types.fresh())])
 
-def _unwrapped(t: Type) -> Type:
-    return t.of[0] if t.name == OPTIONAL else t
+    def _call(self, node: Typed, name: str, given: list[Type], *, method: bool = False) -> Type:
+        e = node.e
+        if name in {'_&&_', '_||_'}:
+            wrong = [self._mismatch(p.e, BOOL, p.type) for p in node.parts if not self._types.fit([(p.type, BOOL)])]
+            return ERROR if wrong else BOOL
+        known = [o for o in FUNCTIONS.get(name, ()) if o.library in self._libraries]
+        if not known:
+            if '.' in name:  # without the library, its namespace is read as a variable
+                namespace, _, name = name.rpartition('.')
+                self._undeclared(Expr('name', e.offset - len(name) - len(namespace) - 1), namespace)
+            return self._undeclared(e, name)
+        fitting = [(o, t) for o in known if o.method == method and (t := self._result(o, given)) is not None]
+        node.overloads = [o for o, _ in fitting]
+        if fitting:
+            return fitting[0][1] if all(t == fitting[0][1] for _, t in fitting) else DYN
+        shown = [str(self._types.resolved(t, DYN)) for t in given]
+        applied = f'{shown[0] + "." if method else ""}({", ".join(shown[method:])})'
+        return self._wrong(e, f"found no matching overload for '{name}' applied to '{applied}'")
 
-
-def _common(types: list[Type]) -> Type:
-    """Objects of different schemas compare equal, so several of them have no common type."""
-    alike = len(types) == 1 or (len(set(types)) == 1 and 'object' not in str(types[0]))
-    return types[0] if alike else DYN
-
-
-def _fits(a: Type, b: Type) -> bool:
-    """Whether two values may be of one type."""
-    return bool({a, b} & {DYN, NULL}) or (a.name == b.name and all(map(_fits, a.of, b.of)))
+    def _result(self, overload: Overload, given: list[Type]) -> Type | None:
+        if overload.parameters is None:
+            return overload.result
+        variables: dict[str, Type] = {}
+        wanted = (self._types.instance(p, variables) for p in overload.parameters)
+        if len(given) == len(overload.parameters) and self._types.fit(zip(given, wanted, strict=True)):
+            return self._types.resolved(self._types.instance(overload.result, variables))
+        return None

@@ -1,45 +1,43 @@
 """What an expression may cost at the worst, as upstream estimates it before it accepts a definition.
 
-The figures decide which definitions exist, so they follow upstream's to the unit, quirks included: a value that was
-computed has the size of `self`. Source: cel-go checker/cost.go, apiserver pkg/cel/library/cost.go.
+The figures decide which definitions exist, so they follow upstream's to the unit, quirks included: an element of a
+computed list has the size of `self`, and the content of an optional has no limit.
+Source: cel-go checker/cost.go, apiserver pkg/cel/library/cost.go.
 """
 
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Sequence
+from collections import ChainMap
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, replace
+from functools import reduce
+from operator import or_
 from typing import NamedTuple
 
-from kapi.cel.decls import DYN, STRING, Decl
-from kapi.cel.library import result_type
-from kapi.cel.names import unescape
-from kapi.cel.parser import Expr, TooDeep, parse
+from kapi.cel.checker import Typed
+from kapi.cel.decls import STRING, Decl
+from kapi.cel.library import Overload
+from kapi.cel.macros import RESULT
+from kapi.cel.types import OPTIONAL, Type
 
 ENDLESS = 2**64 - 1
 """Where sums and products stop."""
-_LIST_BASE, _MAP_BASE = 10, 30
+_BASE = {'list': 10, 'map': 30}
 _TRAVERSE, _REGEX = 0.1, 0.25
 """Per character of a text, and of a pattern."""
-_LOOKS_LIKE_TEXT = ('string', 'bytes')
-_SCALARS = frozenset(
-    {
-        'bool',
-        'double',
-        'duration',
-        'int',
-        'timestamp',
-        'uint',
-        'net.IP',
-        'net.CIDR',
-        'kubernetes.Quantity',
-        'kubernetes.Semver',
-        'kubernetes.NamedFormat',
-        'kubernetes.URL',
-    }
-)
+_TEXTS = frozenset({'string', 'bytes'})
+_SCALARS = frozenset({'bool', 'double', 'duration', 'int', 'timestamp', 'uint'})
+_COMPARED_AT = {
+    'net.IP': 1,
+    'net.CIDR': 1,
+    'kubernetes.Quantity': 1,
+    'kubernetes.Semver': 1,
+    'kubernetes.NamedFormat': 7,
+}
+_PARSERS = frozenset({'ip', 'isIP', 'cidr', 'isCIDR', 'quantity', 'isQuantity', 'semver', 'isSemver'})
 _LIST_SCANS = frozenset({'isSorted', 'sum', 'max', 'min', 'indexOf', 'lastIndexOf'})
-_TEXT_SCANS = frozenset({'lowerAscii', 'upperAscii', 'substring', 'trim'})
+_TEXT_SCANS = frozenset({'lowerAscii', 'upperAscii', 'substring', 'trim', 'url'})
 _SETS = {'sets.contains': 1, 'sets.intersects': 1, 'sets.equivalent': 2}
 _FORMAT_PATTERN = 128
 """Characters of the pattern that a named format counts as."""
@@ -59,7 +57,7 @@ class Size(NamedTuple):
         return Size(_times(self.min, other.min), _times(self.max, other.max))
 
 
-ONE, UNKNOWN = Size(1, 1), Size(0, ENDLESS)
+EMPTY, ONE, UNKNOWN = Size(0, 0), Size(1, 1), Size(0, ENDLESS)
 _LOST = Decl('lost')
 """A path that leads nowhere in the schema."""
 
@@ -68,10 +66,12 @@ _LOST = Decl('lost')
 class _Value:
     cost: int
     """The highest cost of computing it."""
-    type: Decl
+    type: Type
     computed: Size | None = None
     path: Decl | None = None
     """Where in the schema it comes from; None for what an expression made."""
+    elements: Size | None = None
+    """The size of the elements of a list or a map that an expression made."""
 
     @property
     def size(self) -> Size:
@@ -79,10 +79,14 @@ class _Value:
             return self.computed
         if self.path is not None and self.path is not _LOST:
             return Size(0, self.path.max)
-        return ONE if self.type.kind in _SCALARS else UNKNOWN
+        return ONE if _is_scalar(self.type) else UNKNOWN
 
     def scan(self, factor: float = _TRAVERSE) -> int:
         return _share(self.size.max, factor)
+
+
+def _is_scalar(t: Type) -> bool:
+    return _is_scalar(t.of[0]) if t.name == OPTIONAL else t.name in _SCALARS
 
 
 def _add(*numbers: int) -> int:
@@ -98,229 +102,174 @@ def _share(number: int, factor: float) -> int:
     return min(math.ceil(float(number) * factor), ENDLESS)
 
 
-def estimate(source: str, root: Decl) -> int:
-    """The most that an expression over `self` may cost. Raises CompileError."""
+def _total(values: Iterable[_Value], more: int = 0) -> int:
+    return _add(more, *(v.cost for v in values))
+
+
+def _elements(a: _Value, b: _Value) -> Size | None:
+    return None if a.elements is None or b.elements is None else a.elements | b.elements
+
+
+def estimate(tree: Typed, root: Decl) -> int:
+    """The most that an expression over `self` may cost."""
     try:
-        return _Estimate(root).of(parse(source)).cost
-    except (TooDeep, RecursionError):
+        return _Estimate(root).of(tree).cost
+    except RecursionError:
         return ENDLESS
 
 
 class _Estimate:
     def __init__(self, root: Decl) -> None:
         self._root = root
-        self._bound: list[tuple[str, _Value]] = []
+        self._bound: ChainMap[str, _Value] = ChainMap()
 
-    def of(self, e: Expr) -> _Value:
+    def of(self, node: Typed) -> _Value:
+        e, t = node.e, node.type
+        if e.kind == 'loop':
+            return self._optional_map(node) if e.word.startswith('opt') else self._loop(node)
+        given = list(map(self.of, node.parts))
         match e.kind:
             case 'literal':
-                return _Value(0, Decl(e.word), _literal_size(e))
+                return _Value(0, t, Size(len(e.value), len(e.value)) if e.word in _TEXTS else ONE)
             case 'name':
-                return self._name(e)
-            case 'select':
-                return self._select(e)
+                return replace(self._bound.get(e.word) or _Value(1, t, path=self._root), cost=1, type=t)
             case 'has':
-                return _Value(self.of(e.parts[0]).cost, Decl('bool'))
-            case 'list':
-                return self._list(e)
+                return _Value(given[0].cost, t)
+            case 'select' if e.optional:
+                return _Value(_total(given, 1), t)
+            case 'select':
+                on = given[0]
+                cost = _total(given, on.type.name == 'map' or on.type.fields is not None)
+                return _Value(cost, t, path=self._step(on, lambda decl: decl.field(e.word)))
             case 'item':
-                return self.of(e.parts[0])
-            case 'map':
-                parts = [self.of(p) for item in e.parts for p in item.parts]
-                kind = Decl('map', items=_common(parts[1::2]))
-                entries = len(parts) // 2
-                return _Value(_add(_MAP_BASE, *(p.cost for p in parts)), kind, Size(entries, entries))
-            case 'choice':
-                condition, good, bad = (self.of(p) for p in e.parts)
-                cost = _add(condition.cost, max(good.cost, bad.cost))
-                return _Value(cost, _common([good, bad]), good.size | bad.size)
-            case 'index':
-                return self._index(e)
-            case 'loop' if e.word in {'optMap', 'optFlatMap'}:
-                return self._optional_map(e)
-            case 'loop':
-                return self._loop(e)
-            case 'operator':
-                return self._operator(e)
-        return self._call(e)
-
-    def _name(self, e: Expr) -> _Value:
-        for name, value in reversed(self._bound):
-            if name == e.word:
-                return value
-        known = e.word in {'self', 'oldSelf'}
-        return _Value(1, self._root if known else DYN, path=self._root)
-
-    def _select(self, e: Expr) -> _Value:
-        on = self.of(e.parts[0])
-        cost = _add(on.cost, 1) if on.type.kind in {'map', 'object'} else on.cost
-        below = on.type.child(unescape(e.word)) if on.type.kind == 'object' else on.type.items
-        return _Value(cost, below or DYN, path=self._step(on, lambda decl: decl.child(unescape(e.word))))
+                return replace(given[-1], cost=_total(given))
+            case 'list' | 'map':
+                elements = reduce(or_, (v.size for v in given)) if given else EMPTY
+                return _Value(_total(given, _BASE[e.kind]), t, Size(len(given), len(given)), elements=elements)
+        return self._call(node, given)
 
     def _step(self, on: _Value, pick: Callable[[Decl], Decl | None]) -> Decl:
         """The path one step on; from a computed value it begins anew."""
-        if on.path is None:
-            return self._root
-        return _LOST if on.path is _LOST else pick(on.path) or _LOST
+        return self._root if on.path is None else pick(on.path) or _LOST
 
-    def _list(self, e: Expr) -> _Value:
-        parts = [self.of(p) for p in e.parts]
-        kind = Decl('list', items=_common(parts))
-        return _Value(_add(_LIST_BASE, *(p.cost for p in parts)), kind, Size(len(parts), len(parts)))
+    def _within(self, names: dict[str, _Value], nodes: Sequence[Typed]) -> list[_Value]:
+        self._bound = self._bound.new_child(names)
+        found = list(map(self.of, nodes))
+        self._bound = self._bound.parents
+        return found
 
-    def _index(self, e: Expr) -> _Value:
-        on, by = (self.of(p) for p in e.parts)
-        return _Value(_add(on.cost, by.cost, 1), on.type.items or DYN, path=self._step(on, lambda decl: decl.items))
+    def _optional_map(self, node: Typed) -> _Value:
+        """The source is computed twice: for `hasValue`, and for `value`."""
+        source = self.of(node.parts[0])
+        [body] = self._within({node.e.bound[0]: _Value(1, source.type)}, node.parts[1:])
+        return _Value(_total((source, source, body), 2 + _BASE['list'] + (node.e.word == 'optMap')), node.type)
 
-    def _bodies(self, e: Expr, variables: list[_Value]) -> list[_Value]:
-        self._bound += zip(e.bound, variables, strict=True)
-        bodies = [self.of(p) for p in e.parts[1:]]
-        del self._bound[-len(variables) :]
-        return bodies
+    def _loop(self, node: Typed) -> _Value:
+        over, start = map(self.of, node.parts[:2])
+        value = _Value(1, over.type, path=self._step(over, lambda decl: decl.items))
+        is_list = over.type.name == 'list'
+        key = replace(value, path=self._step(over, lambda decl: STRING if decl.kind == 'map' and not is_list else None))
+        variables = (value,) if is_list and len(node.e.bound) == 1 else (key, value)
+        names = {RESULT: start, **dict(zip(node.e.bound, variables, strict=False))}
+        condition, step, result = self._within(names, node.parts[2:])
+        cost = _total((over, start, result), _times(over.size.max, _total((condition, step))))
+        if start.type.name in _BASE:
+            return _Value(cost, node.type, over.size, elements=step.elements)
+        return _Value(cost, node.type, ONE)
 
-    def _optional_map(self, e: Expr) -> _Value:
-        given = self.of(e.parts[0])
-        [body] = self._bodies(e, [replace(given, cost=1)])
-        return replace(body, cost=_add(given.cost, body.cost, 3))
-
-    def _loop(self, e: Expr) -> _Value:
-        """A macro as the loop that it stands for: what each turn costs, and the result's own accesses."""
-        over = self.of(e.parts[0])
-        element = value = _Value(1, over.type.items or DYN, path=self._step(over, lambda decl: decl.items))
-        key = _Value(1, Decl('int'))
-        if over.type.kind == 'map':
-            element = key = _Value(1, STRING, path=self._step(over, lambda d: STRING if d.kind == 'map' else None))
-        inner = self._bodies(e, [key, value] if len(e.bound) == 2 else [element])
-        cost, result = inner[-1].cost, _Value(0, Decl('bool'))
-        match e.word:
-            case 'all':
-                turn, after = _add(cost, 3), 1
-            case 'exists':
-                turn, after = _add(cost, 4), 1
-            case 'existsOne':
-                turn, after = _add(cost, 2), 2
-            case 'filter':
-                turn, after = _add(cost, 3 + _LIST_BASE), 1 + _LIST_BASE
-                result = _Value(0, Decl('list', items=element.type), over.size)
-            case _:
-                kept = inner[0].cost if len(inner) == 2 else 0
-                turn, after = _add(cost, kept, 2 + _LIST_BASE), 1 + _LIST_BASE
-                result = _Value(0, Decl('map' if 'Map' in e.word else 'list', items=inner[-1].type), over.size)
-        return _Value(_add(over.cost, _times(over.size.max, turn), after), result.type, result.computed or ONE)
-
-    def _operator(self, e: Expr) -> _Value:
-        given = [self.of(p) for p in e.parts]
-        cost = _add(*(v.cost for v in given))
-        kinds = {v.type.kind for v in given}
-        match e.word:
-            case '&&' | '||':
-                return _Value(cost, Decl('bool'))
-            case '==' | '!=':
-                return _Value(_add(cost, _compared(given)), Decl('bool'))
-            case '<' | '<=' | '>' | '>=' if kinds & {*_LOOKS_LIKE_TEXT} or kinds == {'dyn'}:
-                return _Value(_add(cost, _compared(given)), Decl('bool'))
-            case 'in' if given[1].type.kind != 'map':
-                return _Value(_add(cost, given[1].size.max), Decl('bool'))
-            case '+' if kinds & {*_LOOKS_LIKE_TEXT, 'list'} or kinds == {'dyn'}:
-                size = given[0].size.plus(given[1].size)
-                own = 1 if 'list' in kinds else _share(size.max, _TRAVERSE)
-                kind = given[0].type if given[0].type.kind != 'dyn' else given[1].type
-                return _Value(_add(cost, own), kind, size)
-            case '+' | '-' | '*' | '/' | '%':
-                return _Value(_add(cost, 1), given[0].type if given[0].type.kind in _SCALARS else given[-1].type)
-        return _Value(_add(cost, 1), Decl('bool'))
-
-    def _call(self, e: Expr) -> _Value:
-        receiver = e.parts[0] if e.kind == 'method' else None
-        if e.word in _SETS:
-            a, b = (self.of(p) for p in e.parts)
-            own = _add(_share(_times(a.size.max, b.size.max), _SETS[e.word]), 1)
-            return _Value(_add(a.cost, b.cost, own), Decl('bool'))
-        given = [self.of(p) for p in e.parts]
-        if e.word in {'value', 'orValue', 'or', 'optional.of', 'optional.ofNonZeroValue'}:  # as large as its content
-            return replace(given[0], cost=_add(1, *(v.cost for v in given)))
-        if e.word == 'optional.none':
-            return _Value(1, DYN, ONE)
-        if e.word == 'dyn' and receiver is None and given:
-            return _Value(_add(given[0].cost, 1), DYN, given[0].size)
-        target = given[0] if receiver is not None else None
-        own, size, kind = _function(e.word, target, given[1:] if target else given, e.parts)
-        return _Value(_add(own, *(v.cost for v in given)), kind, size)
+    def _call(self, node: Typed, given: list[_Value]) -> _Value:
+        name, t = node.e.function, node.type
+        match name:
+            case '_&&_' | '_||_':
+                return _Value(_total(given), t)
+            case '_?_:_':
+                condition, a, b = given
+                return _Value(_add(condition.cost, max(a.cost, b.cost)), t, a.size | b.size, elements=_elements(a, b))
+            case 'dyn':
+                return _Value(_total(given, 1), t, given[0].size, elements=given[0].elements)
+            case '_[_]' if any(o.parameters and o.parameters[0].name != OPTIONAL for o in node.overloads):
+                return _Value(_total(given, 1), t, given[0].elements, self._step(given[0], lambda decl: decl.items))
+        limit = node.e.parts[2].value if name == 'split' and len(given) == 3 else None
+        found = [_overload(name, overload, given) for overload in node.overloads]
+        sizes = [size for _, size in found if size is not None] if limit is None else [Size(0, limit % 2**64)]
+        cost = _total(given, max(own for own, _ in found))
+        return _Value(
+            cost, t, reduce(or_, sizes) if sizes else None, None, _elements(*given) if name == '_+_' else None
+        )
 
 
-def _function(
-    name: str, target: _Value | None, given: Sequence[_Value], parts: tuple[Expr, ...]
-) -> tuple[int, Size | None, Decl]:
-    """A function's own cost, and size and type of its result."""
-    kind = Decl(result_type(name, ['dyn'] * len(parts), method=target is not None) or 'dyn')
-    if target is None:
-        if name == 'url' and given:
-            return given[0].scan(), given[0].size, kind
-        return _conversion(name, given, kind)
-    if name in _LIST_SCANS:
-        return _list_scan(target), None, (target.type.items or DYN) if kind == DYN else kind
-    if name in _TEXT_SCANS:
-        return target.scan(), target.size, kind
+def _overload(name: str, overload: Overload, given: Sequence[_Value]) -> tuple[int, Size | None]:
+    """A function's own cost, and the size of its result where that is known."""
+    if not overload.parameters:
+        return 1, None
+    first, last = given[0], given[-1]
+    kind = overload.parameters[0].name
     match name:
-        case 'contains' if given:
-            return _times(target.scan(), given[0].scan()), None, kind
-        case 'startsWith' | 'endsWith' if given:
-            return given[0].scan(), None, kind
-        case 'matches' | 'find' | 'findAll' if given:
-            strings = _share(_add(target.size.max, 1), _TRAVERSE)
-            size = None if name == 'matches' else Size(0, target.size.max)
-            kind = Decl('list', items=STRING) if name == 'findAll' else kind
-            return _times(strings, given[0].scan(_REGEX)), size, kind
-        case 'replace' if len(given) >= 2:
-            return target.scan(2 * _TRAVERSE), _replaced(target.size, given[0].size, given[1].size), kind
-        case 'split':
-            limit = parts[2].value if len(parts) > 2 else None
-            size = Size(0, target.size.max if limit is None or limit < 0 else limit)
-            return target.scan(2 * _TRAVERSE), size, Decl('list', items=STRING)
+        case '_==_' if first.type == last.type and first.type.name in _COMPARED_AT:
+            return _COMPARED_AT[first.type.name], None
+        case '_==_' if first.type == last.type and first.type.name == 'kubernetes.URL':
+            return 1 if last.computed is None else last.scan(), None
+        case '_==_' | '_!=_' | '_<_' | '_<=_' | '_>_' | '_>=_' if kind in _TEXTS or name in {'_==_', '_!=_'}:
+            return min(first.scan(), last.scan()), None
+        case '@in' if overload.parameters[1].name == 'list':
+            return last.scan(1), None
+        case '_+_' if kind in {*_TEXTS, 'list'}:
+            size = first.size.plus(last.size)
+            return 1 if kind == 'list' else _share(size.max, _TRAVERSE), size
+        case 'string' if kind == 'bytes':
+            return first.scan(), Size(first.size.min // 4, first.size.max)
+        case 'containsIP' | 'containsCIDR':
+            parsing = last.scan() if overload.parameters[1].name == 'string' else 0
+            return _add(4 if name == 'containsIP' else 7, parsing), None
+        case 'validate':
+            return _share(last.scan(), _FORMAT_PATTERN * _REGEX), None
         case 'join':
-            size = _joined(target, given)
-            return _share(size.max, _TRAVERSE), size, kind
-        case 'validate' if given:
-            return _share(given[0].scan(), _FORMAT_PATTERN * _REGEX), None, kind
-        case 'containsIP' | 'containsCIDR' if given:
-            parsing = given[0].scan() if given[0].type.kind == 'string' else 0
-            return _add(4 if name == 'containsIP' else 7, parsing), None, kind
-        case 'format':
-            return target.scan(), None, kind
-    return 1, None, kind
+            separators = Size(max(first.size.min - 1, 0), max(first.size.max - 1, 0))
+            size = first.size.times(_element_size(first)) if first.type.of else EMPTY
+            size = size.plus(last.size.times(separators)) if len(given) > 1 else size
+            return _share(size.max, _TRAVERSE), size
+    if name in _SETS:
+        return _add(_share(_times(first.size.max, last.size.max), _SETS[name]), 1), None
+    if name in _LIST_SCANS:
+        return _list_scan(first), None
+    return _of_text(name, first, given[1:], method=overload.method) if kind == 'string' else (1, None)
 
 
-def _conversion(name: str, given: Sequence[_Value], kind: Decl) -> tuple[int, Size | None, Decl]:
-    if name == 'bytes' and given and given[0].type.kind == 'string':
-        return given[0].scan(), given[0].size.times(Size(1, 4)), kind
-    if name == 'string' and given and given[0].type.kind == 'bytes':
-        return given[0].scan(), given[0].size, kind
-    return 1, None, kind
-
-
-def _compared(given: Sequence[_Value]) -> int:
-    return _share(min(v.size.max for v in given), _TRAVERSE)
+def _of_text(name: str, text: _Value, given: Sequence[_Value], *, method: bool) -> tuple[int, Size | None]:
+    if name in _TEXT_SCANS:
+        return text.scan(), text.size
+    if name in _PARSERS or name == 'format':
+        return text.scan(), None
+    match name:
+        case 'bytes':
+            return text.scan(), Size(text.size.min, text.size.max * 4 % 2**64)
+        case 'strings.quote':
+            return text.scan(), Size(text.size.min + 2, (text.size.max * 2 + 2) % 2**64)
+        case 'ip.isCanonical':
+            return text.scan(2 * _TRAVERSE), None
+        case 'contains':
+            return _times(text.scan(), given[0].scan()), None
+        case 'startsWith' | 'endsWith':
+            return given[0].scan(), None
+        case 'matches' | 'find' | 'findAll' if method:
+            cost = _times(_share(_add(text.size.max, 1), _TRAVERSE), given[0].scan(_REGEX))
+            return cost, None if name == 'matches' else Size(0, text.size.max)
+        case 'replace':
+            return text.scan(2 * _TRAVERSE), _replaced(text.size, given[0].size, given[1].size)
+        case 'split':
+            return text.scan(2 * _TRAVERSE), Size(0, text.size.max)
+    return 1, None
 
 
 def _list_scan(target: _Value) -> int:
-    if target.type.kind != 'list':
+    if not target.type.of:
         return target.scan()
-    element = _element_of(target)
-    each = 1 + (element.scan() if element.type.kind in _LOOKS_LIKE_TEXT else 0)
-    return _times(target.size.max, each)
+    each = _share(_element_size(target).max, _TRAVERSE) if target.type.of[0].name in _TEXTS else 0
+    return _times(target.size.max, _add(each, 1))
 
 
-def _element_of(target: _Value) -> _Value:
-    path = None if target.path is None else (target.path.items or _LOST)
-    return _Value(0, target.type.items or DYN, path=path)
-
-
-def _joined(target: _Value, given: Sequence[_Value]) -> Size:
-    count = target.size
-    size = count.times(_element_of(target).size)
-    if given:
-        size = size.plus(given[0].size.times(Size(max(count.min - 1, 0), max(count.max - 1, 0))))
-    return size
+def _element_size(target: _Value) -> Size:
+    return UNKNOWN if target.path is None or target.path.items is None else Size(0, target.path.items.max)
 
 
 def _replaced(whole: Size, old: Size, new: Size) -> Size:
@@ -338,13 +287,3 @@ def _replaced(whole: Size, old: Size, new: Size) -> Size:
     else:
         fewest = _times(_share(whole.min, 1 / old.max), new.min)
     return Size(fewest, most)
-
-
-def _common(values: Sequence[_Value]) -> Decl:
-    first = values[0].type if values else DYN
-    return first if all(v.type.kind == first.kind for v in values) else DYN
-
-
-def _literal_size(e: Expr) -> Size:
-    """Characters of a text, 1 of anything else."""
-    return Size(len(e.value), len(e.value)) if e.word in _LOOKS_LIKE_TEXT else ONE

@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
+from kapi.cel.names import escape, unescape
 from kapi.schemas.structural import EMBEDDED, INT_OR_STRING, Props
 
 REQUEST_BYTES = 3 * 1024 * 1024
@@ -38,21 +39,23 @@ class Decl:
             self.made[name] = decl_of(self.properties[name])
         return self.made.get(name)
 
+    def field(self, identifier: str) -> Decl | None:
+        name = unescape(identifier)
+        return self.child(name) if escape(name) == identifier else None
+
     @property
     def times_max(self) -> int:
         """How often this may occur where nothing above it is limited."""
         return REQUEST_BYTES // (self.least + 1)
 
 
-DYN = Decl('dyn')
 STRING = Decl('string')
 
 
 def decl_of(props: Props, *, root: bool = False) -> Decl | None:
     """None for what expressions cannot see: no type is given. `root`: a whole object, which has metadata."""
     if props.get(INT_OR_STRING):
-        limit = props.get('maxLength')
-        return Decl('dyn', REQUEST_BYTES - 2 if limit is None else limit * _BYTES_PER_CHAR, 1)
+        return Decl('dyn', REQUEST_BYTES - 2, 1)
     kind = props.get('type')
     match kind:
         case 'array':
@@ -71,7 +74,7 @@ def _list(props: Props) -> Decl | None:
     if items is None:
         return None
     most = props.get('maxItems')
-    return Decl('list', (REQUEST_BYTES - 2) // (items.least + 1) if most is None else most, items=items)
+    return Decl('list', (REQUEST_BYTES - 2) // (items.least + 1) if most is None else max(most, 0), items=items)
 
 
 def _map(props: Props) -> Decl | None:
@@ -80,12 +83,12 @@ def _map(props: Props) -> Decl | None:
         return None
     most = props.get('maxProperties')
     # `"":` and a comma, and two bytes for a name
-    return Decl('map', (REQUEST_BYTES - 2) // (values.least + 6) if most is None else most, items=values)
+    return Decl('map', (REQUEST_BYTES - 2) // (values.least + 6) if most is None else max(most, 0), items=values)
 
 
 def _object(props: Props, *, root: bool) -> Decl:
     named: dict[str, Props] = dict(props.get('properties') or {})
-    if root:
+    if root and not _names_itself(named):
         text: Props = {'type': 'string'}
         named |= {'apiVersion': text, 'kind': text}
         named['metadata'] = {'type': 'object', 'properties': {'name': text, 'generateName': text}}
@@ -93,6 +96,12 @@ def _object(props: Props, *, root: bool) -> Decl:
     made = {name: decl_of(named[name]) for name in set(needed)}
     least = 2 + sum(len(name) + decl.least + 4 for name in needed if (decl := made[name]) is not None)
     return Decl('object', least=least, properties=named, made=made)
+
+
+def _names_itself(named: Mapping[str, Props]) -> bool:
+    """Whether the schema declares all that expressions can see of every object, so that its limits count."""
+    metadata = named.get('metadata', {}).get('properties') or {}
+    return {'apiVersion', 'kind'} <= named.keys() and {'name', 'generateName'} <= metadata.keys()
 
 
 def _string(props: Props) -> Decl:
@@ -105,8 +114,8 @@ def _string(props: Props) -> Decl:
         case 'date-time':
             return Decl('timestamp', _MOMENT_BYTES, _LEAST[form])
         case 'byte':
-            return Decl('bytes', REQUEST_BYTES - 2 if limit is None else limit)
+            return Decl('bytes', REQUEST_BYTES - 2 if limit is None else max(limit, 0))
     if limit is not None:
-        return Decl('string', limit * _BYTES_PER_CHAR)
+        return Decl('string', max(limit, 0) * _BYTES_PER_CHAR)
     words = [w for w in props.get('enum') or () if isinstance(w, str)]
     return Decl('string', max(len(w.encode()) for w in words) if words else REQUEST_BYTES - 2)

@@ -14,7 +14,7 @@ from kapi.cel.library import implementation
 from kapi.cel.library.operators import has_key
 from kapi.cel.names import unescape
 from kapi.cel.parser import EXPRESSIONS_KEPT, Expr, TooDeep, parse
-from kapi.cel.prices import PRICES
+from kapi.cel.prices import PRICES, TURNS
 from kapi.cel.values import NONE, TYPE_NAMES, EvalError, Maybe, NoOverload, UInt
 
 CALL_COST_MAX = 1_000_000
@@ -33,11 +33,13 @@ class Budget:
 
     def __init__(self) -> None:
         self.left = BUDGET
+        self.extras: set[str] = set()
+        """The functions that were called in a way that Kubernetes does not have."""
 
     def evaluate(self, source: str, names: Mapping[str, Any]) -> Any:
         """Raises CompileError, EvalError, OverBudget."""
         allowed = min(self.left, CALL_COST_MAX)
-        frame = _Frame(dict(names), allowed)
+        frame = _Frame(dict(names), allowed, self.extras)
         try:
             return _program(source)(frame)
         except RecursionError:
@@ -55,6 +57,7 @@ class Budget:
 class _Frame:
     names: dict[str, Any]
     left: int
+    extras: set[str]
 
 
 Step = Callable[[_Frame], Any]
@@ -94,7 +97,16 @@ def _compile(e: Expr) -> Step:
             return lambda f: _decide(f, parts, decisive=e.word == '||')
         case 'method' if e.word in {'or', 'orValue'} and len(parts) == 2:
             return _fallback(*parts, unwrap=e.word == 'orValue')
-    return _call(e.function, parts)
+        case 'operator' if e.word == 'in' and _is_constant(e.parts[1]):
+            return _call(e.function, parts, None)
+    return _call(e.function, parts, PRICES.get(e.function))
+
+
+def _is_constant(e: Expr) -> bool:
+    """Upstream builds such a list or map once, and searches it without a charge."""
+    return e.kind == 'literal' or (
+        e.kind in {'list', 'map', 'item'} and not e.optional and all(map(_is_constant, e.parts))
+    )
 
 
 def _bool(value: Any) -> bool:
@@ -194,16 +206,16 @@ def _fallback(first: Step, second: Step, *, unwrap: bool) -> Step:
     return run
 
 
-def _call(name: str, parts: list[Step]) -> Step:
-    price = PRICES.get(name)
-
+def _call(name: str, parts: list[Step], price: Callable[..., int] | None) -> Step:
     def run(f: _Frame) -> Any:
         given = [part(f) for part in parts]
-        function = implementation(name, *map(type, given))
+        overload = implementation(name, *map(type, given))
+        if overload.library == 'extras':
+            f.extras.add(name)
         f.left -= 1 if price is None else price(*given)
         if f.left < 0:
             raise OverBudget
-        return function(*given)
+        return overload.call(*given)
 
     return run
 
@@ -232,7 +244,7 @@ def _loop(e: Expr, parts: list[Step]) -> Step:
             if e.word in {'optMap', 'optFlatMap'}:
                 f.names[e.bound[0]] = _maybe(over).value
                 return NONE if not over.present else Maybe(body(f)) if e.word == 'optMap' else _maybe(body(f))
-            rounds = _iterate(f, over, e.bound)
+            rounds = _iterate(f, over, e.bound, max(TURNS[e.word][0], 1))
             if filters:
                 rounds = (key for key in rounds if _bool(filters[0](f)))
             return _fold(e.word, f, rounds, body)
@@ -242,13 +254,13 @@ def _loop(e: Expr, parts: list[Step]) -> Step:
     return run
 
 
-def _iterate(f: _Frame, over: Any, variables: tuple[str, ...]) -> Iterator[Any]:
+def _iterate(f: _Frame, over: Any, variables: tuple[str, ...], price: int) -> Iterator[Any]:
     """Sets the variables for each iteration and yields the first of them."""
     if not isinstance(over, list | Mapping):
         raise NoOverload
     pairs = len(variables) == 2
     for first in range(len(over)) if pairs and isinstance(over, list) else over:
-        f.left -= 2
+        f.left -= price
         if f.left < 0:
             raise OverBudget
         f.names[variables[0]] = first
@@ -257,17 +269,22 @@ def _iterate(f: _Frame, over: Any, variables: tuple[str, ...]) -> Iterator[Any]:
         yield first
 
 
+def _kept(f: _Frame, macro: str, value: Any) -> Any:
+    f.left -= TURNS[macro][1]
+    return value
+
+
 def _fold(macro: str, f: _Frame, rounds: Iterator[Any], body: Step) -> Any:
     match macro:
         case 'all' | 'exists':
             return _decide(f, (body for _ in rounds), decisive=macro == 'exists')
         case 'existsOne':
-            return sum(_bool(body(f)) for _ in rounds) == 1
+            return len([_kept(f, macro, None) for _ in rounds if _bool(body(f))]) == 1
         case 'filter':
-            return [element for element in rounds if _bool(body(f))]
+            return [_kept(f, macro, element) for element in rounds if _bool(body(f))]
         case 'transformMap':
-            return {key: body(f) for key in rounds}
-    results = [body(f) for _ in rounds]
+            return {key: _kept(f, macro, body(f)) for key in rounds}
+    results = [_kept(f, macro, body(f)) for _ in rounds]
     if macro != 'transformMapEntry':
         return results
     if not all(isinstance(result, dict) for result in results):

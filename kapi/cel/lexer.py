@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import re
 from typing import Any, NamedTuple
 
@@ -19,6 +20,7 @@ _TOKEN = re.compile(
     re.VERBOSE | re.DOTALL | re.ASCII,
 )
 _ESCAPE = re.compile(rb'\\([xX][0-9a-fA-F]{2}|u[0-9a-fA-F]{4}|U[0-9a-fA-F]{8}|[0-3][0-7]{2}|.)', re.DOTALL)
+_CODE_POINT = re.compile(r'(?<!\\)(?:\\\\)*+\\[uU]')
 _SIMPLE_ESCAPES = dict(zip('abfnrtv\\?"\'`', '\a\b\f\n\r\t\v\\?"\'`', strict=True))
 
 
@@ -29,8 +31,10 @@ class CompileError(ValueError):
 def located(source: str, offset: int, why: str) -> str:
     """An error in cel-go's form, with the line and a mark below it."""
     line, column = source.count('\n', 0, offset), offset - (source.rfind('\n', 0, offset) + 1)
-    shown = source.split('\n')[line]
-    return f'ERROR: <input>:{line + 1}:{column + 1}: {why}\n | {shown}\n | {"." * column}^'
+    shown = source.split('\n')[line].replace('\t', ' ')
+    dots = ''.join('.' if c.isascii() else '\N{FULLWIDTH FULL STOP}' for c in shown[:column])
+    mark = '^' if shown[column : column + 1].isascii() else '\N{FULLWIDTH CIRCUMFLEX ACCENT}'
+    return f'ERROR: <input>:{line + 1}:{column + 1}: {why}\n | {shown}\n | {dots}{mark}'
 
 
 class Token(NamedTuple):
@@ -42,8 +46,9 @@ class Token(NamedTuple):
 class Tokens:
     """A cursor over the tokens of an expression. Its methods raise CompileError."""
 
-    def __init__(self, source: str) -> None:
+    def __init__(self, source: str, *, strict: bool) -> None:
         self._source = source
+        self._strict = strict
         self.nesting = 0
         found, at = [], 0
         while at < len(source):
@@ -62,9 +67,18 @@ class Tokens:
     def mismatch(self, wanted: str) -> CompileError:
         return self.error(self.next.offset, f"Syntax error: mismatched input '{self.next.text}' expecting {wanted}")
 
+    def tolerate(self, offset: int, why: str) -> None:
+        """Refuses in a new expression what a stored one may have."""
+        if self._strict:
+            raise self.error(offset, why)
+
     def advance(self) -> Token:
         passed, self.next = self.next, next(self._rest)
         return passed
+
+    def before_number(self) -> bool:
+        """Whether a number follows the next token."""
+        return self._source[self.next.offset + len(self.next.text) :].lstrip()[:1].isdigit()
 
     def take(self, *texts: str) -> Token | None:
         """Consumes the next token if it is one of these."""
@@ -77,14 +91,20 @@ class Tokens:
     def name(self) -> str:
         if self.next.kind != 'name':
             raise self.mismatch('IDENTIFIER')
+        if self.next.text[0] == '`':
+            self.tolerate(self.next.offset, "unsupported syntax: '`'")
         return self.advance().text.strip('`')
 
     def literal(self, sign: str = '') -> Any:
         kind, text, offset = self.advance()
+        if kind == 'text' and text[0] in 'bB' and text[1] not in 'rR' and _CODE_POINT.search(text):
+            self.tolerate(offset, 'unable to unescape string')
         try:
             if kind == 'text':
                 return _unquote(text)
             if kind == 'double':
+                if math.isinf(float(text)):
+                    self.tolerate(offset, 'invalid double literal')
                 return float(sign + text)
             number = int(sign + text.rstrip('uU'), 16 if 'x' in text else 10)
             return int64(number) if kind == 'int' else uint64(number)

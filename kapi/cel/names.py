@@ -14,6 +14,15 @@ _ESCAPES = {'__underscores__': '__', '__dot__': '.', '__dash__': '-', '__slash__
 _ESCAPED = re.compile('|'.join(_ESCAPES))
 
 
+def escape(name: str) -> str:
+    """The identifier of a field."""
+    if name in RESERVED:
+        return f'__{name}__'
+    for escaped, plain in _ESCAPES.items():
+        name = name.replace(plain, escaped)
+    return name
+
+
 def unescape(name: str) -> str:
     """The field that an identifier names: `a__dash__b` is `a-b`, `__if__` is `if`."""
     if name[:2] == name[-2:] == '__' and name[2:-2] in RESERVED:

@@ -12,7 +12,7 @@ from typing import Any, Literal
 
 from kapi.cel.lexer import CompileError, Token, Tokens
 from kapi.cel.library import FUNCTIONS
-from kapi.cel.names import unescape
+from kapi.cel.names import RESERVED, unescape
 from kapi.cel.values import TYPE_NAMES, type_name
 
 Kind = Literal[
@@ -31,6 +31,9 @@ _MACROS = {
 """The number of variables, by name and number of arguments."""
 _BINARY = (('||',), ('&&',), ('==', '!=', '<', '<=', '>', '>=', 'in'), ('+', '-'), ('*', '/', '%'))
 """Lowest precedence first."""
+_OPERAND = (
+    "{'[', '{', '(', '.', '-', '!', 'true', 'false', 'null', NUM_FLOAT, NUM_INT, NUM_UINT, STRING, BYTES, IDENTIFIER}"
+)
 _CONSTANTS = {'true': True, 'false': False, 'null': None}
 _DOTTED_NAMES = frozenset({*TYPE_NAMES, 'authorizer.requestResource'})
 
@@ -73,9 +76,9 @@ class Expr:
 
 
 @lru_cache(EXPRESSIONS_KEPT)
-def parse(source: str) -> Expr:
-    """Raises CompileError."""
-    tokens = Tokens(source)
+def parse(source: str, *, strict: bool = False) -> Expr:
+    """`strict`: without what only earlier releases of Kubeling accepted. Raises CompileError."""
+    tokens = Tokens(source, strict=strict)
     try:
         tree = _choice(tokens)
     except RecursionError:
@@ -131,6 +134,8 @@ def _unary(t: Tokens) -> Expr:
     odd = True
     while t.take(sign.text):
         odd = not odd
+    if t.next.text in {'!', '-'} and not (t.next.text == '-' and t.before_number()):
+        t.tolerate(t.next.offset, f"Syntax error: no viable alternative at input '{t.next.text}'")
     if odd and sign.text == '-' and t.next.kind in {'int', 'double'}:
         return _member(t, _literal(sign.offset, t.literal('-')))
     return Expr('operator', sign.offset, sign.text, (_unary(t),)) if odd else _unary(t)
@@ -143,9 +148,11 @@ def _member(t: Tokens, found: Expr) -> Expr:
             continue
         optional = bool(t.take('?'))
         if mark.text == '[':
-            found = Expr('index', mark.offset, '_[_]', (found, _choice(t)), optional=optional)
+            found = Expr('index', mark.offset, '_[?_]' if optional else '_[_]', (found, _choice(t)), optional=optional)
             t.need(']')
             continue
+        if t.next.text in {*_CONSTANTS, 'in'}:
+            t.tolerate(t.next.offset, f"Syntax error: no viable alternative at input '.{t.next.text}'")
         name = t.name()
         if not optional and (paren := t.take('(')):
             found = _method(t, found, name, paren.offset)
@@ -173,6 +180,8 @@ def _method(t: Tokens, receiver: Expr, name: str, offset: int) -> Expr:
     count = _MACROS.get((name, len(given)))
     if count is None:
         return Expr('method', offset, name, (receiver, *given))
+    if (name, count) == ('existsOne', 1):
+        t.tolerate(offset, "undeclared reference to 'existsOne' (in container '')")
     bound = tuple(e.word for e in given[:count] if e.kind == 'name')
     if len(set(bound)) != count:
         raise t.error(given[0].offset, 'argument must be a simple name')
@@ -193,6 +202,8 @@ def _sequence(t: Tokens, element: Callable[[Tokens], Expr], end: str) -> tuple[E
         if not t.take(','):
             t.need(end)
             break
+        if t.next.text == end == ')':
+            t.tolerate(t.next.offset, f"Syntax error: mismatched input ')' expecting {_OPERAND}")
     return tuple(found)
 
 
@@ -223,15 +234,18 @@ def _primary(t: Tokens) -> Expr:
         return Expr('list', offset, parts=_items(t, ']'))
     if t.take('{'):
         return Expr('map', offset, parts=_items(t, '}', _choice))
-    t.take('.')
+    if t.next.kind != 'name' and not t.take('.'):
+        raise t.mismatch(_OPERAND)
     name = t.name()
     if name in _CONSTANTS:
         return _literal(offset, _CONSTANTS[name])
+    if name in RESERVED:
+        t.tolerate(offset, f'reserved identifier: {name}')
     if not (paren := t.take('(')):
         return Expr('name', offset, name)
     given = _sequence(t, _choice, ')')
     if name != 'has':
         return Expr('call', paren.offset, name, given)
     if len(given) != 1 or given[0].kind != 'select' or given[0].optional:
-        raise t.error(paren.offset, 'invalid argument to has() macro')
-    return Expr('has', given[0].offset, given[0].word, given[0].parts)
+        raise t.error(given[0].offset if given else paren.offset, 'invalid argument to has() macro')
+    return Expr('has', paren.offset, given[0].word, given[0].parts)

@@ -42,22 +42,30 @@ def _join(items: list[Any], separator: str = '') -> int:
 
 
 _SCANS = (
-    'lowerAscii', 'upperAscii', 'substring', 'trim', 'contains', 'bytes', 'strings.quote', 'jsonpatch.escapeKey',
+    'lowerAscii', 'upperAscii', 'substring', 'trim', 'bytes', 'strings.quote', 'jsonpatch.escapeKey',
     'url', 'isURL', 'ip', 'isIP', 'ip.isCanonical', 'cidr', 'isCIDR', 'quantity', 'isQuantity', 'semver', 'isSemver',
-    'duration', 'base64.encode', 'base64.decode', 'reverse', 'slice',
+    'duration', 'startsWith', 'endsWith', 'base64.encode', 'base64.decode', 'reverse', 'slice',
 )  # fmt: skip
 _WALKS = (
     'isSorted', 'sum', 'min', 'max', 'indexOf', 'lastIndexOf', 'optional.unwrap', 'unwrapOpt', 'sort', 'distinct',
     'math.greatest', 'math.least',
 )  # fmt: skip
+TURNS: Mapping[str, tuple[int, int]] = {
+    'all': (3, 0), 'exists': (4, 0), 'existsOne': (0, 2), 'filter': (0, 13), 'map': (0, 12), 'transformList': (0, 12),
+    'transformMap': (0, 3), 'transformMapEntry': (0, 2),
+}  # fmt: skip
+"""What a macro costs for each element that it looks at, and for each that it counts or keeps."""
 PRICES: Mapping[str, Callable[..., int]] = {
     **dict.fromkeys(_SCANS, _scan),
     **dict.fromkeys(_WALKS, _walk),
-    **dict.fromkeys(('_==_', '_!=_', '_<_', '_<=_', '_>_', '_>=_', 'startsWith', 'endsWith'), _compare),
+    **dict.fromkeys(('_==_', '_!=_', '_<_', '_<=_', '_>_', '_>=_'), _compare),
     **dict.fromkeys(('matches', 'find', 'findAll'), _search),
-    **dict.fromkeys(('sets.contains', 'sets.intersects', 'sets.equivalent'), lambda a, b: 1 + len(a) + len(b)),
+    **dict.fromkeys(('sets.contains', 'sets.intersects'), lambda a, b: 1 + len(a) * len(b)),
+    'sets.equivalent': lambda a, b: 1 + 2 * len(a) * len(b),
     '_+_': lambda a, b: (_size(a) + _size(b) + 9) // 10,
-    '@in': lambda _, items: _scan(items) if isinstance(items, list) else 1,
+    '@in': lambda _, items: len(items) if isinstance(items, list) else 1,
+    'check': lambda *_: 350_000,
+    'contains': lambda text, part: _scan(text) * _scan(part),
     'split': lambda text, *_: (len(text) + 4) // 5,
     'replace': _replace,
     'join': _join,

@@ -10,15 +10,14 @@ from collections.abc import Callable, Mapping
 from functools import partial
 from typing import Any
 
-from kapi.cel.checker import DYN, STRING, Type
-from kapi.cel.decls import decl_of
+from kapi.cel.decls import Decl
 from kapi.cel.library.times import duration, timestamp
+from kapi.cel.names import RESERVED, escape
+from kapi.cel.types import STRING, Type, list_of, map_of
 from kapi.cel.values import EvalError, Unordered
 from kapi.schemas.formats import go_duration
-from kapi.schemas.structural import EMBEDDED, INT_OR_STRING, LIST_KEYS, LIST_TYPE, PRESERVE, Props, child
+from kapi.schemas.structural import INT_OR_STRING, LIST_KEYS, LIST_TYPE, Props, child
 
-_NAMES = dict.fromkeys(('name', 'generateName'), STRING)
-_RESOURCE = {'apiVersion': STRING, 'kind': STRING, 'metadata': Type('object', fields=_NAMES.get)}
 _FORMATS: Mapping[str, Callable[[str], Any]] = {
     'date-time': lambda text: timestamp(text.upper()),
     'date': lambda text: timestamp(f'{text}T00:00:00Z'),
@@ -27,28 +26,20 @@ _FORMATS: Mapping[str, Callable[[str], Any]] = {
 }
 
 
-def type_of_schema(props: Props, *, root: bool = False) -> Type:
-    """root: the schema of a whole object."""
-    match props.get('type'):
-        case _ if props.get(INT_OR_STRING):
-            return DYN
-        case 'array':
-            return Type('list', (type_of_schema(props.get('items') or {}),))
-        case 'object' if isinstance(props.get('additionalProperties'), dict):
-            return Type('map', (STRING, type_of_schema(props['additionalProperties'])))
-        case 'object' if props.get(PRESERVE) and not props.get('properties'):
-            return DYN
-        case 'object':
-            return Type('object', fields=partial(_field, props, root))
-    scalar = decl_of(props)
-    return DYN if scalar is None else Type(scalar.kind)
+def type_of_decl(decl: Decl, name: str = 'selfType') -> Type:
+    if decl.kind == 'object':
+        return Type(name, fields=partial(_field, decl, name))
+    if decl.items is None:
+        return Type(decl.kind)
+    if decl.kind == 'list':
+        return list_of(type_of_decl(decl.items, f'{name}.@idx'))
+    return map_of(STRING, type_of_decl(decl.items, f'{name}.@elem'))
 
 
-def _field(props: Props, root: bool, name: str) -> Type | None:
-    declared = (props.get('properties') or {}).get(name)
-    if name in _RESOURCE and (root or props.get(EMBEDDED)):
-        return DYN if not root and declared and declared.get('properties') else _RESOURCE[name]
-    return None if declared is None else type_of_schema(declared)
+def _field(decl: Decl, name: str, identifier: str) -> Type | None:
+    identifier = escape(identifier) if identifier in RESERVED else identifier
+    found = decl.field(identifier)
+    return None if found is None else type_of_decl(found, f'{name}.{identifier}')
 
 
 def to_cel(props: Props | None, value: Any) -> Any:

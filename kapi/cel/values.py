@@ -45,10 +45,11 @@ class Maybe:
 
 
 NONE = Maybe(None, present=False)
+PROTOBUF_NAMES = {'timestamp': 'google.protobuf.Timestamp', 'duration': 'google.protobuf.Duration'}
+"""The full names of two types."""
 TYPE_NAMES: Mapping[str, TypeValue] = {
     **{name: TypeValue(name) for name in (*_BUILT_IN.values(), 'uint', 'type', 'optional_type', 'net.IP', 'net.CIDR')},
-    'google.protobuf.Timestamp': TypeValue('timestamp'),
-    'google.protobuf.Duration': TypeValue('duration'),
+    **{full: TypeValue(name) for name, full in PROTOBUF_NAMES.items()},
 }
 """Identifiers that stand for types."""
 

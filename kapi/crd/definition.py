@@ -9,6 +9,7 @@ from kapi.crd.columns import columns_of
 from kapi.crd.conversion import Converter, VersionView
 from kapi.crd.rules import compile_tree
 from kapi.crd.strategy import CustomStrategy
+from kapi.registry.catalog import version_rank
 from kapi.registry.kind import STANDARD_VERBS, Kind, Scale, Status
 from kapi.schemas.structural import PRESERVE, Props, Structural
 from kcore.meta.gvk import Resource
@@ -54,13 +55,7 @@ def _kind(crd: Obj, version: Obj, schema: Structural, view: VersionView) -> Kind
     spec = crd['spec']
     names = spec['names']
     subresources = _subresources(version.get('subresources') or {})
-    scales = [s for s in subresources if isinstance(s, Scale)]
-    has_status = any(isinstance(s, Status) for s in subresources)
-    strategy = CustomStrategy(
-        schema, compile_tree(schema.props), has_status=has_status,
-        replicas=tuple(path for s in scales for path in (s.replicas, s.status_replicas)),
-        warning=_deprecation(crd, version),
-    )  # fmt: skip
+    strategy = CustomStrategy(schema, compile_tree(schema.props), version.get('subresources') or {})
     resource = Resource(
         spec['group'], version['name'], names['plural'], names['kind'], namespaced=spec['scope'] == 'Namespaced'
     )
@@ -76,6 +71,7 @@ def _kind(crd: Obj, version: Obj, schema: Structural, view: VersionView) -> Kind
         columns=columns_of(version.get('additionalPrinterColumns')),
         selectable={p: p for f in version.get('selectableFields') or () if (p := f['jsonPath'].lstrip('.'))},
         conversion=view,
+        deprecation=_deprecation(spec, version),
         edition=f'{crd["metadata"].get("uid", "")}.{crd["metadata"].get("generation", "")}',
         plural_kind=names.get('listKind') or '',
     )
@@ -92,8 +88,12 @@ def _subresources(declared: Obj) -> tuple[Status | Scale, ...]:
     return tuple(found)
 
 
-def _deprecation(crd: Obj, version: Obj) -> str:
+def _deprecation(spec: Obj, version: Obj) -> str:
+    """The warning names the best later version that is served and not deprecated."""
     if not version.get('deprecated'):
         return ''
-    group, kind = crd['spec']['group'], crd['spec']['names']['kind']
-    return version.get('deprecationWarning') or f'{group}/{version["name"]} {kind} is deprecated'
+    group, kind = spec['group'], spec['names']['kind']
+    sound = [v['name'] for v in spec['versions'] if v.get('served') and not v.get('deprecated')]
+    best = min([version['name'], *sound], key=version_rank)
+    advice = '' if best == version['name'] else f'; use {group}/{best} {kind}'
+    return version.get('deprecationWarning') or f'{group}/{version["name"]} {kind} is deprecated{advice}'

@@ -9,19 +9,22 @@ from collections.abc import Iterable
 from datetime import datetime
 from typing import Any
 
+from kapi.crd.approval import approval
 from kcore.meta.objects import Obj, condition_is, get_condition, set_condition, status_of
 
 
-def accept(crd: Obj, others: Iterable[Obj], now: datetime) -> bool:
+def accept(crd: Obj, others: Iterable[Obj], now: datetime, *, establish: bool) -> bool:
     """Settle `status.acceptedNames` and the conditions, in place; returns whether anything changed.
 
     others:  the definitions beside this one, of any group.
+    establish:  a definition whose names are accepted is to be served from now on.
     """
     group, wanted = crd['spec']['group'], crd['spec']['names']
     neighbours = [status_of(o).get('acceptedNames') or {} for o in others if o['spec'].get('group') == group]
     resources = {n for a in neighbours for n in (a.get('plural'), a.get('singular'), *(a.get('shortNames') or ())) if n}
     kinds = {n for a in neighbours for n in (a.get('kind'), a.get('listKind')) if n}
     status = crd.setdefault('status', {})
+    status['conditions'] = status.get('conditions') or []
     accepted: Obj = dict(status.get('acceptedNames') or {})
     before = dict(accepted)
     reason, message = '', ''
@@ -41,6 +44,10 @@ def accept(crd: Obj, others: Iterable[Obj], now: datetime) -> bool:
     accepted.setdefault('kind', '')
     status['acceptedNames'] = accepted
     changed = accepted != before
+    state, why = approval(crd)
+    if state:
+        conforms = str(state == 'ApprovedAnnotation')
+        changed |= set_condition(crd, 'KubernetesAPIApprovalPolicyConformant', conforms, now, reason=state, message=why)
     if reason:
         changed |= set_condition(crd, 'NamesAccepted', 'False', now, reason=reason, message=message)
         if get_condition(crd, 'Established') is None:
@@ -50,7 +57,8 @@ def accept(crd: Obj, others: Iterable[Obj], now: datetime) -> bool:
     changed |= set_condition(crd, 'NamesAccepted', 'True', now, reason='NoConflicts', message='no conflicts found')
     if not condition_is(crd, 'Established'):
         why = 'the initial names have been accepted'
-        changed |= set_condition(crd, 'Established', 'True', now, reason='InitialNamesAccepted', message=why)
+        reason = 'InitialNamesAccepted' if establish else 'Installing'
+        changed |= set_condition(crd, 'Established', str(establish), now, reason=reason, message=why)
     return changed
 
 

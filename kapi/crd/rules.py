@@ -1,32 +1,31 @@
-"""`x-kubernetes-validations`: CEL rules, checked with their definition and evaluated on every write.
+"""`x-kubernetes-validations`: CEL rules, evaluated on every write.
 
 Source: apiextensions-apiserver pkg/apiserver/schema/cel/{compilation,validation}.go.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable
 from dataclasses import dataclass, field
+from functools import cache, partial
 from typing import Any
 
 import orjson
 
-from kapi.cel.checker import BOOL, DYN, OPTIONAL, STRING, Checker, Type
 from kapi.cel.engine import Budget, OverBudget
 from kapi.cel.lexer import CompileError
 from kapi.cel.parser import parse
-from kapi.cel.schemas import to_cel, type_of_schema
+from kapi.cel.schemas import to_cel
 from kapi.cel.values import NONE, EvalError, Maybe, NoOverload
-from kapi.crd.values import MISSING, correlated, element_key
+from kapi.crd.paths import BadPath, follow
+from kapi.crd.values import MISSING, NO_FIELD, paired, step, unchanged
 from kapi.registry.strategy import Cause, Invalid
-from kapi.schemas.structural import LIST_TYPE, Props
+from kapi.schemas.structural import Props
 from kcore.meta.equality import equal
 
 RULES_WORD = 'x-kubernetes-validations'
 TOWARDS_RULES = frozenset({RULES_WORD, 'properties', 'additionalProperties', 'items'})
 """A schema without any of these has no rules in or below it."""
-EXPRESSION_CHARS_MAX = 10_000
-"""Longer rules are refused with the definition."""
 MESSAGE_CHARS_MAX = 5 * 1024
 """A longer result of a messageExpression is not used."""
 
@@ -64,34 +63,25 @@ class RuleNode:
     fields: dict[str, RuleNode] = field(default_factory=dict)
     values: RuleNode | None = None
     items: RuleNode | None = None
+    mentions_old: bool = False
+    """Whether any of them does."""
 
 
-def rule_mistakes(raw: dict[str, Any], props: Props, *, root: bool) -> Iterator[tuple[str, str]]:
-    """(field of the rule, complaint) for each of its expressions that does not compile against the schema."""
-    own = type_of_schema(props, root=root)
-    names = {'self': own, 'oldSelf': Type(OPTIONAL, (own,)) if raw.get('optionalOldSelf') else own}
-    for key, prefix, wanted in (('rule', '', BOOL), ('messageExpression', 'messageExpression ', STRING)):
-        source = raw.get(key) or ''
-        if len(source) > EXPRESSION_CHARS_MAX:
-            yield key, f'{prefix}compilation failed: the expression is longer than {EXPRESSION_CHARS_MAX} characters'
-        elif source:
-            checked = Checker(source, names)
-            if checked.mistakes:
-                yield key, f'{prefix}compilation failed: ' + '\n'.join(checked.mistakes)
-            elif checked.type not in {wanted, DYN}:
-                yield key, f'{prefix or "cel expression "}must evaluate to a {wanted}'
-
-
-def compile_rule(raw: dict[str, Any]) -> Rule:
+def _compile_rule(raw: Props, props: Props) -> Rule:
     """Checks no types, so that a stored definition stays served when the checker gets stricter. Raises RuleError."""
     source = str(raw.get('rule') or '').strip()
     try:
         mentions_old = parse(source).mentions('oldSelf')
     except CompileError as e:
         raise RuleError(f'compilation failed: {e}') from None
+    path = raw.get('fieldPath') or ''
+    try:
+        path = follow(path, props)[0]
+    except BadPath:  # stored before paths were checked
+        path = path.lstrip('.')
     return Rule(
         source, mentions_old, bool(raw.get('optionalOldSelf')), (raw.get('message') or '').strip(),
-        raw.get('messageExpression') or '', raw.get('reason') or '', raw.get('fieldPath') or '',
+        raw.get('messageExpression') or '', raw.get('reason') or '', path,
     )  # fmt: skip
 
 
@@ -108,7 +98,7 @@ def compile_tree(props: Props) -> RuleNode | None:
 def _compiled(props: Props) -> RuleNode | None:
     if TOWARDS_RULES.isdisjoint(props):
         return None
-    node = RuleNode(props, tuple(map(compile_rule, props.get(RULES_WORD) or ())))
+    node = RuleNode(props, tuple(_compile_rule(raw, props) for raw in props.get(RULES_WORD) or ()))
     for key, below in (props.get('properties') or {}).items():
         if (compiled := _compiled(below)) is not None:
             node.fields[key] = compiled
@@ -116,45 +106,62 @@ def _compiled(props: Props) -> RuleNode | None:
         node.values = _compiled(props['additionalProperties'])
     if isinstance(props.get('items'), dict):
         node.items = _compiled(props['items'])
-    return node if node.rules or node.fields or node.values or node.items else None
+    inner = [*node.fields.values(), *filter(None, (node.values, node.items))]
+    node.mentions_old = any(r.mentions_old for r in node.rules) or any(n.mentions_old for n in inner)
+    return node if node.rules or inner else None
 
 
 class Evaluation:
-    """The rules on one object, which share a cost budget."""
+    """The rules on one object, which share a cost budget.
 
-    def __init__(self) -> None:
+    ratchet:  a rule that fails on an unchanged value is `spared`.
+    sound:  the old object is known to keep all rules.
+    """
+
+    def __init__(self, *, ratchet: bool = False, sound: bool = False) -> None:
+        self._ratchet, self._sound = ratchet, sound
         self._budget = Budget()
         self._stopped = False
+        self._broken: list[Invalid] = []
+        self.spared: list[Invalid] = []
 
-    def run(self, node: RuleNode, new: Any, old: Any, at: str = '') -> Iterator[Invalid]:
+    def run(self, node: RuleNode, new: Any, old: Any, at: str = '') -> list[Invalid]:
         """Broken rules, outermost first. `old` is MISSING on create and where elements cannot be correlated."""
+        self._visit(node, new, old, at, bool)
+        return self._broken
+
+    def _visit(self, node: RuleNode, new: Any, old: Any, at: str, same: Callable[[], bool]) -> None:
+        """`same` tells whether the nearest value above that has an old one is unchanged."""
         if new is None or self._stopped:
             return
-        unchanged = bool(node.rules) and equal(old, new)
-        if rules := [rule for rule in node.rules if rule.mentions_old or not unchanged]:  # ratcheting
+        known = self._sound and equal(old, new)
+        if known and not node.mentions_old:
+            return
+        if self._ratchet and old is not MISSING:
+            same = cache(partial(unchanged, node.props, new, old))
+        if rules := [rule for rule in node.rules if rule.mentions_old or not known]:
             given = to_cel(node.props, new)
             before = NONE if old is MISSING or old is None else Maybe(to_cel(node.props, old))
             for rule in rules:
                 if not self._stopped and (before.present or not rule.transition):
                     names = {'self': given, 'oldSelf': before if rule.optional_old else before.value}
-                    yield from self._one(rule, names, at, node.props.get('type') or 'object')
+                    self._one(rule, names, at, node.props.get('type') or '', same)
         if isinstance(new, dict):
             for key, item in new.items():
-                below = node.fields.get(key) or node.values
-                if below is not None:
+                if (below := node.fields.get(key) or node.values) is not None:
                     previous = old.get(key, MISSING) if isinstance(old, dict) else MISSING
-                    yield from self.run(below, item, previous, f'{at}.{key}' if at else key)
+                    self._visit(below, item, previous, step(node.props, at, key), same)
         elif isinstance(new, list) and node.items is not None:
-            keyed = correlated(node.props, old)
-            for i, item in enumerate(new):
-                previous = keyed.get(element_key(node.props, item), MISSING)
-                yield from self.run(node.items, item, previous, f'{at}[{i}]')
+            for i, (item, previous) in enumerate(paired(node.props, new, old)):
+                self._visit(node.items, item, previous, f'{at}[{i}]', same)
 
-    def _one(self, rule: Rule, names: dict[str, Any], at: str, kind: str) -> Iterator[Invalid]:
+    def _one(self, rule: Rule, names: dict[str, Any], at: str, kind: str, same: Callable[[], bool]) -> None:
         shown = rule.message or rule.source
         try:
             if self._budget.evaluate(rule.source, names) is not True:
-                yield _refusal(rule, f'{at}{rule.field_path}'.lstrip('.') or '<nil>', kind, self._message(rule, names))
+                where = '.'.join(filter(None, (at, rule.field_path))) or NO_FIELD
+                found = self.spared if not rule.mentions_old and same() else self._broken
+                found.append(_refusal(rule, where, kind, self._message(rule, names)))
             return
         except OverBudget as e:
             self._stopped = True
@@ -165,7 +172,7 @@ class Evaluation:
             why += f' for rule: {shown}'
         except (EvalError, CompileError) as e:
             why = f'{e} evaluating rule: {shown}'
-        yield Invalid(at or '<nil>', f'Invalid value: "{kind}": {why}')
+        self._broken.append(Invalid(at or NO_FIELD, f'Invalid value: "{kind}": {why}'))
 
     def _message(self, rule: Rule, names: dict[str, Any]) -> str:
         """Falls back to the plain message, as upstream does. Raises OverBudget."""
@@ -189,8 +196,3 @@ def _refusal(rule: Rule, where: str, kind: str, text: str) -> Invalid:
         case _:
             cause, message = 'FieldValueInvalid', f'Invalid value: "{kind}": {text}'
     return Invalid(where, message, cause)
-
-
-def uncorrelatable(props: Props) -> bool:
-    """Whether elements of this list cannot be followed from one version of the object to the next."""
-    return props.get('type') == 'array' and props.get(LIST_TYPE) != 'map'

@@ -1,43 +1,58 @@
-"""What a custom resource does on a write: defaults, generation, schema, rules."""
+"""What a custom resource does on a write: defaults, generation, schema, rules.
+
+Source: apiextensions-apiserver pkg/registry/customresource/{strategy,status_strategy,validator}.go.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
+from functools import cached_property
 
+import orjson
+
+from kapi.crd.embedded import check_embedded
 from kapi.crd.rules import Evaluation, RuleNode
-from kapi.crd.values import MISSING, Values
+from kapi.crd.values import MISSING, NO_FIELD, Values
+from kapi.registry.broken import complaints, invalid
 from kapi.registry.metadata import STANDARD_FINALIZERS
 from kapi.registry.strategy import Invalid, Strategy
-from kapi.schemas.structural import Structural
+from kapi.schemas.structural import EMBEDDED, TYPE_META, Structural, mentions
+from kcore.meta import names
 from kcore.meta.equality import equal
 from kcore.meta.objects import Obj, get_path
 
 INT32_MAX = 2**31 - 1
-_NOT_COUNTED = frozenset({'metadata', 'apiVersion', 'kind'})
+SOUND_KEPT = 4_096
+"""Objects of one kind that are remembered to keep all rules."""
+_BLOCKING = frozenset(
+    {'FieldValueNotSupported', 'FieldValueRequired', 'FieldValueTooLong', 'FieldValueTooMany', 'FieldValueTypeInvalid'}
+)
+"""Rules rely on the absence of these."""
+_GO_TYPES = {str: 'string', int: 'int64', float: 'float64', bool: 'bool'}
+_NOT_CHECKED = invalid(
+    NO_FIELD, 'null',
+    'some validation rules were not checked because the object was invalid; correct the existing errors to complete validation',  # noqa: E501
+)  # fmt: skip
 
 
 class CustomStrategy(Strategy):
     """Of one version of one definition."""
 
     unconditional_update = False
+    status_keeps = ('*',)
 
-    def __init__(
-        self,
-        schema: Structural,
-        rules: RuleNode | None,
-        *,
-        has_status: bool,
-        replicas: tuple[str, ...] = (),
-        warning: str = '',
-    ) -> None:
+    def __init__(self, schema: Structural, rules: RuleNode | None, subresources: Mapping[str, Obj | None]) -> None:
         self._schema = schema
         self._values = Values(schema.props)
         self._rules = rules
-        self._has_status = has_status
-        self._replicas = replicas
-        """Paths of the numbers that /scale shows."""
-        self._warning = warning
-        """Of a deprecated version."""
+        self._has_status = subresources.get('status') is not None
+        self._scale = subresources.get('scale') or {}
+        self._sound: set[int] = set()
+        """Digests of contents that kept all rules. Their unchanged parts need no second evaluation."""
+
+    @cached_property
+    def _embeds(self) -> bool:
+        return mentions(self._schema.props, EMBEDDED)
 
     def default(self, obj: Obj) -> None:
         self._schema.default(obj)
@@ -48,26 +63,59 @@ class CustomStrategy(Strategy):
         if old is None:
             meta['generation'] = 1
             return
-        ignored = _NOT_COUNTED | {'status'} if self._has_status else _NOT_COUNTED
+        ignored = (*TYPE_META, 'status') if self._has_status else TYPE_META
         if not all(equal(new.get(k), old.get(k)) for k in new.keys() | old.keys() if k not in ignored):
             meta['generation'] = int(old['metadata'].get('generation') or 0) + 1
 
     def validate(self, new: Obj, old: Obj | None) -> Iterator[Invalid]:
         before = MISSING if old is None else old
-        broken = list(self._values.validate(new, before))
+        broken = [*_name(new['metadata'])] if old is None else []
+        broken += self._values.validate(new, before)
+        broken += self._scaled(new, 'specReplicasPath', 'statusReplicasPath', 'labelSelectorPath')
+        if self._embeds:
+            broken += check_embedded(self._schema.props, new, before)
+        return self._with_rules(broken, new, before)
+
+    def validate_status(self, new: Obj, old: Obj) -> Iterator[Invalid]:
+        broken = self._values.validate(new, old, only='status')
+        broken += self._scaled(new, 'statusReplicasPath', 'labelSelectorPath')
+        return self._with_rules(broken, new, old)
+
+    def _with_rules(self, broken: list[Invalid], new: Obj, old: Obj) -> Iterator[Invalid]:
+        broken += self._values.repetitions(new, old)
         yield from broken
-        if self._rules is not None and not broken:  # rules may rely on the types
-            yield from Evaluation().run(self._rules, new, before)
-        for path in self._replicas:
-            count = get_path(new, path)
-            if isinstance(count, int) and not 0 <= count <= INT32_MAX:
+        if self._rules is None:
+            return
+        if not new['metadata'].get('name') or any(error.cause in _BLOCKING for error in broken):
+            yield _NOT_CHECKED
+            return
+        evaluation = Evaluation(ratchet=True, sound=old is not MISSING and _digest(old) in self._sound)
+        yield from (found := evaluation.run(self._rules, new, old))
+        if not found and not evaluation.spared:
+            if len(self._sound) >= SOUND_KEPT:
+                self._sound.clear()
+            self._sound.add(_digest(new))
+
+    def _scaled(self, obj: Obj, *words: str) -> Iterator[Invalid]:
+        """The fields that /scale shows."""
+        for word in words:
+            path = self._scale.get(word)
+            if not path or (value := get_path(obj, path[1:])) is None:
+                continue
+            if word == 'labelSelectorPath':
+                if not isinstance(value, str):
+                    yield invalid(path, '', _mistyped(path, value, 'string'))
+            elif type(value) is not int:
+                yield invalid(path, 0, _mistyped(path, value, 'int64'))
+            elif not 0 <= value <= INT32_MAX:
                 most = f'should be less than or equal to {INT32_MAX}'
-                why = 'should be a non-negative integer' if count < 0 else most
-                yield Invalid(path, f'Invalid value: {count}: {why}')
+                yield invalid(path, value, 'should be a non-negative integer' if value < 0 else most)
 
     def warnings(self, new: Obj, old: Obj | None) -> Iterator[str]:
-        if self._warning:
-            yield self._warning
+        if self._rules is not None and old is not None and _digest(new) not in self._sound:
+            evaluation = Evaluation(ratchet=True)
+            evaluation.run(self._rules, new, old)
+            yield from (f'{error.field}: {error.message}' for error in evaluation.spared)
         known = (old or {'metadata': {}})['metadata'].get('finalizers') or ()
         for finalizer in sorted(set(new['metadata'].get('finalizers') or ()) - {*known, *STANDARD_FINALIZERS}):
             if '/' not in finalizer:
@@ -75,5 +123,21 @@ class CustomStrategy(Strategy):
                 why = f'prefer a domain-qualified finalizer name{path} to avoid accidental conflicts'
                 yield f'metadata.finalizers: "{finalizer}": {why} with other finalizer writers'
 
-    def validate_status(self, new: Obj, old: Obj) -> Iterator[Invalid]:
-        yield from self.validate(new, old)
+
+def _mistyped(path: str, value: object, wanted: str) -> str:
+    return (
+        f'{path} accessor error: {value} is of the type {_GO_TYPES.get(type(value), "interface {}")}, expected {wanted}'
+    )
+
+
+def _digest(obj: Obj) -> int:
+    """Of all that rules can see."""
+    meta = obj['metadata']
+    seen = obj | {'metadata': (meta.get('name'), meta.get('generateName'))}
+    return hash(orjson.dumps(seen, option=orjson.OPT_SORT_KEYS))
+
+
+def _name(meta: Obj) -> Iterator[Invalid]:
+    for key, check in (('generateName', names.generate_name(names.dns_subdomain)), ('name', names.dns_subdomain)):
+        if meta.get(key):
+            yield from complaints(f'metadata.{key}', meta[key], check(meta[key]))

@@ -7,25 +7,31 @@ pkg/apiserver/validation/{validation,ratcheting}.go, pkg/apiserver/schema/listty
 
 from __future__ import annotations
 
+import math
+from collections import Counter
 from collections.abc import Callable, Iterator
 from functools import cached_property, partial
 from typing import Any
 
 import orjson
 
-from kapi.registry.broken import duplicate, not_supported, shown, too_many
-from kapi.registry.strategy import Invalid
+from kapi.cel.library.conversions import text as go_text
+from kapi.registry.broken import duplicate, required, shown, too_long, too_many
+from kapi.registry.strategy import Cause, Invalid
 from kapi.schemas import patterns
-from kapi.schemas.formats import FORMATS
+from kapi.schemas.formats import format_check
 from kapi.schemas.structural import INT_OR_STRING, LIST_KEYS, LIST_TYPE, Props, child, children
 from kcore.meta.equality import equal
 
 MISSING: Any = object()
 """There is no old value, or none that can be told to be the same element."""
-_INT_RANGES = {'int32': (-(2**31), 2**31 - 1), 'int64': (-(2**63), 2**63 - 1)}
+NO_FIELD = '<nil>'
+"""The field of an error about the whole object."""
+_INT64, _EXACT_MAX = range(-(2**63), 2**63), 2**53 - 1
+_TYPE_NAMES = {type(None): 'null', bool: 'boolean', str: 'string', int: 'integer', float: 'number', list: 'array'}
 _KEPT_WORDS = (
-    'required', 'enum', 'minimum', 'maximum', 'exclusiveMinimum', 'exclusiveMaximum', 'multipleOf', 'minLength',
-    'maxLength', 'minItems', 'maxItems', 'minProperties', 'maxProperties', 'format',
+    'required', 'minimum', 'maximum', 'exclusiveMinimum', 'exclusiveMaximum', 'minLength', 'maxLength', 'minItems',
+    'maxItems', 'minProperties', 'maxProperties',
 )  # fmt: skip
 
 
@@ -43,18 +49,23 @@ class Values:
     def _validator(self) -> Any:
         import jsonschema_rs  # noqa: PLC0415 — compiled on first use
 
-        formats = dict(FORMATS)
-        schema = json_schema(self.props, formats)
-        return jsonschema_rs.Draft4Validator(
-            schema, formats=formats, validate_formats=True, ignore_unknown_formats=True
+        formats: dict[str, Callable[[str], bool]] = {}
+        return jsonschema_rs.Draft4Validator(json_schema(self.props, formats), formats=formats, validate_formats=True)
+
+    def validate(self, new: Any, old: Any = MISSING, *, only: str = '') -> list[Invalid]:
+        """Every broken rule of `new`, or of its field `only`; `old` is the stored object on an update."""
+        if self._validator.is_valid(new):
+            return []
+        if not only:
+            return Judge().errors(self.props, new, old)
+        return (
+            Judge(only).errors(child(self.props, only) or {}, new[only], old.get(only, MISSING)) if only in new else []
         )
 
-    def validate(self, new: Any, old: Any = MISSING) -> Iterator[Invalid]:
-        """Every broken rule of `new`; `old` is the stored object on an update."""
-        if not self._validator.is_valid(new):
-            yield from walk(self.props, new, old, '', root=True)
-        if self._unique_lists:
-            yield from repeated(self.props, new, old, '')
+    def repetitions(self, new: Any, old: Any = MISSING) -> list[Invalid]:
+        """Elements that a set or a keyed list has twice. One in the stored object excuses all."""
+        found = list(_repeated(self.props, new)) if self._unique_lists else []
+        return [] if found and any(_repeated(self.props, old)) else found
 
 
 def _has_unique_lists(props: Props) -> bool:
@@ -62,32 +73,51 @@ def _has_unique_lists(props: Props) -> bool:
 
 
 def json_schema(props: Props, formats: dict[str, Callable[[str], bool]]) -> dict[str, Any]:
-    """Draft 4 JSON schema of `props`. Patterns become `formats`, because the validator has another engine for them."""
+    """A draft 4 schema that accepts nothing which `Judge` refuses. Patterns and formats become checks in `formats`."""
     built: dict[str, Any] = {word: props[word] for word in _KEPT_WORDS if word in props}
-    if props.get('format') in _INT_RANGES and 'type' in props and props['type'] == 'integer':
-        low, high = _INT_RANGES[built.pop('format')]
-        built['allOf'] = [{'minimum': low, 'maximum': high}]
+    also: list[dict[str, Any]] = [json_schema(part, formats) for part in props.get('allOf') or ()]
+    checks = {f'format {props.get("format")}': format_check(props.get('format'))}
     if pattern := props.get('pattern'):
-        name = f'pattern {pattern}'
-        formats[name] = partial(_matches, pattern)
-        built['allOf'] = [*built.get('allOf', ()), {'format': name}]
-    if props.get(INT_OR_STRING):
-        built['type'] = ['integer', 'string']
-    elif props.get('type'):
-        built['type'] = [props['type']]
-    if props.get('nullable') and 'type' in built:
-        built['type'].append('null')
-        if 'enum' in built:
-            built['enum'] = [*built['enum'], None]
+        checks[f'pattern {pattern}'] = partial(_matches, pattern)
+    formats |= {name: check for name, check in checks.items() if check}
+    also += ({'format': name} for name, check in checks.items() if check)
+    if types := _types(props):
+        built['type'] = [*types, 'null'] if props.get('nullable') else types
+    if 'integer' in types:
+        also.append({'minimum': -_EXACT_MAX, 'maximum': _EXACT_MAX})
+    if props.get('enum'):
+        built['enum'] = [value for value in props['enum'] if value is not None] or [{}]
+    if _is_odd(props):
+        also.append({'not': {}})
     if 'properties' in props:
         built['properties'] = {k: json_schema(v, formats) for k, v in props['properties'].items()}
-    for word in ('additionalProperties', 'items', 'not'):
+    for word in ('additionalProperties', 'items'):
         if isinstance(props.get(word), dict):
             built[word] = json_schema(props[word], formats)
-    for word in ('allOf', 'anyOf', 'oneOf'):
-        if props.get(word):
-            built[word] = [*built.get(word, ()), *(json_schema(p, formats) for p in props[word])]
-    return built
+    if props.get('anyOf'):
+        built['anyOf'] = [json_schema(part, formats) for part in props['anyOf']]
+    if props.get('oneOf'):
+        built['oneOf'] = [json_schema(part, formats) for part in props['oneOf']]
+    if 'not' in props:
+        built['not'] = json_schema(props['not'], formats)
+    return built | {'allOf': also} if also else built
+
+
+def _is_odd(props: Props) -> bool:
+    """Whether the two validators might disagree, which leaves such a value to the walk."""
+    limits = [props[word] for word in ('minimum', 'maximum') if word in props]
+    negated = [props['not']] if 'not' in props else []
+    return (
+        'multipleOf' in props
+        or props.get('additionalProperties') is False
+        or any(limit % 1 for limit in limits)
+        or any(_has_odd(part) for part in (*(props.get('oneOf') or ()), *negated))
+    )
+
+
+def _has_odd(props: Props) -> bool:
+    inner = (*children(props), *(props.get('allOf') or ()), *(props.get('anyOf') or ()))
+    return _is_odd(props) or any(map(_has_odd, inner))
 
 
 def _matches(pattern: str, text: str) -> bool:
@@ -97,200 +127,209 @@ def _matches(pattern: str, text: str) -> bool:
         return True
 
 
-def _in_body(at: str, value: Any, detail: str) -> Invalid:
-    return Invalid(at or '<nil>', f'Invalid value: {shown(value)}: {f"{at} " if at else ""}in body {detail}')
+def _types(props: Props) -> list[str]:
+    return ['integer', 'string'] if props.get(INT_OR_STRING) else [props['type']] if props.get('type') else []
 
 
-def type_of(value: Any) -> str:
-    """The JSON type's name as schemas call it."""
-    match value:
-        case None:
-            return 'null'
-        case bool():
-            return 'boolean'
-        case str():
-            return 'string'
-        case int():
-            return 'integer'
-        case float():
-            return 'number'
-        case list():
-            return 'array'
-    return 'object'
+def _is_whole(number: float) -> bool:
+    return abs(number) <= _EXACT_MAX and math.isclose(number, round(number), rel_tol=1e-9)
 
 
-def _type_error(props: Props, value: Any) -> str:
-    """The type that was wanted, when `value` is of another."""
-    found = type_of(value)
-    if props.get('nullable') and value is None:
-        return ''
-    if props.get(INT_OR_STRING):
-        return '' if found in {'integer', 'string'} else 'integer,string'
-    wanted = props.get('type')
-    if not wanted or found == wanted or (wanted == 'number' and found == 'integer'):
-        return ''
-    if wanted == 'integer' and found == 'number' and float(value).is_integer():
-        return ''
-    return str(wanted)
+def _shown(value: Any) -> str:
+    return go_text(value) if isinstance(value, float) else '"null"' if value is None else shown(value)
 
 
-def walk(props: Props, value: Any, old: Any, at: str, *, root: bool = False) -> Iterator[Invalid]:
-    """Everything wrong with `value` below `at`."""
-    if equal(old, value):
-        return  # ratcheting: it was accepted once
-    if wanted := _type_error(props, value):
-        got = type_of(value)
-        where = f'{at} ' if at else ''
-        text = f'Invalid value: "{got}": {where}in body must be of type {wanted}: "{got}"'
-        yield Invalid(at or '<nil>', text, 'FieldValueTypeInvalid')
-        return
-    if value is None:
-        return
-    if 'enum' in props and value not in props['enum']:
-        supported = [e if isinstance(e, str) else shown(e) for e in props['enum']]
-        yield not_supported(at, value, supported) if isinstance(value, str) else Invalid(
-            at, f'Unsupported value: {shown(value)}: supported values: {", ".join(shown(e) for e in props["enum"])}',
-            'FieldValueNotSupported',
-        )  # fmt: skip
-    match value:
-        case bool():
-            pass
-        case str():
-            yield from _text(props, value, at)
-        case int() | float():
-            yield from _number(props, value, at)
-        case list():
-            yield from _list(props, value, old, at)
-        case dict():
-            yield from _object(props, value, old, at, root=root)
-    yield from _junctors(props, value, at)
+class Judge:
+    """The walk. `base` is the field at which it starts, which errors name but their texts leave out."""
+
+    def __init__(self, base: str = '') -> None:
+        self._base = base
+        self._visits = 0
+
+    def errors(self, props: Props, value: Any, old: Any = MISSING, at: str = '') -> list[Invalid]:
+        self._visits += 1
+        if type(value) is int and value not in _INT64:
+            value = float(value)
+        found = list(self._type(props, value, at))
+        if value is not None:
+            found += self._junctors(props, value, old, at)
+        match value:
+            case bool():
+                pass
+            case str():
+                found += self._text(props, value, at)
+            case int() | float():
+                found += self._number(props, value, at)
+            case list():
+                found += self._list(props, value, old, at)
+        if props.get('enum') and not any(_is_choice(value, choice) for choice in props['enum']):
+            choices = ', '.join(shown(e if isinstance(e, str) else shown(e)) for e in props['enum'])
+            why = f'Unsupported value: {_shown(value)}: supported values: {choices}'
+            found.append(Invalid(self._field(at), why, 'FieldValueNotSupported'))
+        if isinstance(value, dict):
+            found += self._object(props, value, old, at)
+        return [] if not found or unchanged(props, value, old) else list(dict.fromkeys(found))
+
+    def _field(self, at: str) -> str:
+        return '.'.join(filter(None, (self._base, at.removeprefix('.')))) or NO_FIELD
+
+    def _wrong(self, at: str, value: Any, detail: str, cause: Cause = 'FieldValueInvalid') -> Invalid:
+        return Invalid(self._field(at), f'Invalid value: {_shown(value)}: {at} in body {detail}', cause)
+
+    def _mistyped(self, at: str, wanted: str, given: str) -> Invalid:
+        return self._wrong(at, given, f'must be of type {wanted}: {shown(given)}', 'FieldValueTypeInvalid')
+
+    def _type(self, props: Props, value: Any, at: str) -> Iterator[Invalid]:
+        """A string with a format may also be a list, as upstream."""
+        wanted, given = _types(props), _TYPE_NAMES.get(type(value), 'object')
+        if not wanted or given in wanted or (value is None and props.get('nullable')):
+            return
+        if (given == 'integer' and 'number' in wanted) or (
+            given == 'number' and 'integer' in wanted and _is_whole(value)
+        ):
+            return
+        if value is not None and format_check(props.get('format')):
+            if given not in {'string', 'array'}:
+                yield self._mistyped(at, props['format'], {'integer': 'int64', 'number': 'float64'}.get(given, ''))
+                return
+            if {'integer', 'number'}.isdisjoint(wanted):
+                return
+        yield self._mistyped(at, ','.join(wanted), given)
+
+    def _text(self, props: Props, value: str, at: str) -> Iterator[Invalid]:
+        if len(value) > props.get('maxLength', math.inf):
+            yield too_long(self._field(at), props['maxLength'])
+        elif len(value) < props.get('minLength', 0):
+            yield self._wrong(at, value, f'should be at least {props["minLength"]} chars long')
+        elif props.get('pattern') and not _matches(props['pattern'], value):
+            yield self._wrong(at, value, f"should match '{props['pattern']}'")
+        if (check := format_check(props.get('format'))) and not check(value):
+            yield self._mistyped(at, props['format'], value)
+
+    def _number(self, props: Props, value: float, at: str) -> Iterator[Invalid]:
+        """The limits are cut to whole numbers for a whole number, as upstream."""
+        step, low, high = (type(value)(props[w]) if w in props else None for w in ('multipleOf', 'minimum', 'maximum'))
+        if step is not None and step <= 0:
+            why = f'factor MultipleOf declared for {at} must be positive: {_shown(step)}'
+            yield Invalid(self._field(at), f'Invalid value: {_shown(step)}: {why}')
+        elif step is not None and (value % step if isinstance(value, int) else not _is_whole(value / step)):
+            yield self._wrong(at, value, f'should be a multiple of {_shown(step)}')
+        for limit, sign, word, side in (
+            (low, 1, 'exclusiveMinimum', 'greater'),
+            (high, -1, 'exclusiveMaximum', 'less'),
+        ):
+            if limit is not None and (sign * value < sign * limit or (value == limit and props.get(word))):
+                equal_too = '' if props.get(word) else ' or equal to'
+                yield self._wrong(at, value, f'should be {side} than{equal_too} {_shown(limit)}')
+
+    def _list(self, props: Props, value: list[Any], old: Any, at: str) -> Iterator[Invalid]:
+        if isinstance(props.get('items'), dict):
+            for i, (item, before) in enumerate(paired(props, value, old)):
+                yield from self.errors(props['items'], item, before, f'{at}[{i}]')
+        yield from self._count(props, len(value), 'Items', at)
+
+    def _count(self, props: Props, count: int, what: str, at: str) -> Iterator[Invalid]:
+        if count < props.get(f'min{what}', 0):
+            yield self._wrong(at, count, f'should have at least {props[f"min{what}"]} {what.lower()}')
+        if count > props.get(f'max{what}', count):
+            yield too_many(self._field(at), count, props[f'max{what}'])
+
+    def _object(self, props: Props, value: dict[str, Any], old: Any, at: str) -> Iterator[Invalid]:
+        yield from self._count(props, len(value), 'Properties', at)
+        for key, item in value.items():
+            if (below := child(props, key)) is not None:
+                before = old.get(key, MISSING) if isinstance(old, dict) else MISSING
+                yield from self.errors(below, item, before, f'{at}.{key}' if at else key)
+            elif props.get('additionalProperties') is False:
+                yield Invalid(
+                    self._field(at), f'Invalid value: {shown(key)}: {at}.{key} in body is a forbidden property'
+                )
+        yield from (required(self._field(f'{at}.{key}')) for key in props.get('required') or () if key not in value)
+
+    def _junctors(self, props: Props, value: Any, old: Any, at: str) -> Iterator[Invalid]:
+        """Where no alternative fits, the errors of the one that reaches furthest into the value are shown."""
+
+        def complaint(rule: str) -> Invalid:
+            return Invalid(self._field(''), f'Invalid value: "": "{at}" {rule}')
+
+        for word in ('anyOf', 'oneOf'):
+            if not props.get(word):
+                continue
+            tried = [(judge := Judge(self._base), judge.errors(part, value, MISSING, at)) for part in props[word]]
+            fitting = sum(not found for _, found in tried)
+            if word == 'oneOf' and fitting != 1:
+                outcome = f'Found {fitting} valid alternatives' if fitting else 'Found none valid'
+                yield complaint(f'must validate one and only one schema (oneOf). {outcome}')
+            elif not fitting:
+                yield complaint('must validate at least one schema (anyOf)')
+            if not fitting:
+                yield from max(tried, key=lambda attempt: attempt[0]._visits)[1]
+        results = [self.errors(part, value, old, at) for part in props.get('allOf') or ()]
+        if any(results):
+            yield from (error for found in results for error in found)
+            yield complaint(f'must validate all the schemas (allOf){". None validated" if all(results) else ""}')
+        if 'not' in props and not Judge().errors(props['not'], value):
+            yield complaint('must not validate the schema (not)')
 
 
-def _text(props: Props, value: str, at: str) -> Iterator[Invalid]:
-    if len(value) < (props.get('minLength') or 0):
-        yield _in_body(at, value, f'should be at least {props["minLength"]} chars long')
-    if props.get('maxLength') is not None and len(value) > props['maxLength']:
-        yield Invalid(at, f'Too long: may not be more than {props["maxLength"]} bytes', 'FieldValueTooLong')
-    if props.get('pattern') and not _matches(props['pattern'], value):
-        yield _in_body(at, value, f"should match '{props['pattern']}'")
-    check = FORMATS.get(props.get('format') or '')
-    if check is not None and not check(value):
-        text = f'Invalid value: {shown(value)}: {at} in body must be of type {props["format"]}: {shown(value)}'
-        yield Invalid(at, text)
+def _is_choice(value: Any, choice: Any) -> bool:
+    return choice is not None and equal(int(value) if type(value) is float and type(choice) is int else value, choice)
 
 
-def _number(props: Props, value: float, at: str) -> Iterator[Invalid]:
-    low, high, step = props.get('minimum'), props.get('maximum'), props.get('multipleOf')
-    if props.get('type') == 'integer' and props.get('format') in _INT_RANGES:
-        least, most = _INT_RANGES[props['format']]
-        if not least <= value <= most:
-            yield _in_body(at, value, f'must be of type {props["format"]}: {shown(value)}')
-    if low is not None:
-        if props.get('exclusiveMinimum') and value <= low:
-            yield _in_body(at, value, f'should be greater than {shown(low)}')
-        elif value < low:
-            yield _in_body(at, value, f'should be greater than or equal to {shown(low)}')
-    if high is not None:
-        if props.get('exclusiveMaximum') and value >= high:
-            yield _in_body(at, value, f'should be less than {shown(high)}')
-        elif value > high:
-            yield _in_body(at, value, f'should be less than or equal to {shown(high)}')
-    if step and abs(value / step - round(value / step)) > 1e-9:
-        yield _in_body(at, value, f'should be a multiple of {shown(step)}')
+def unchanged(props: Props, new: Any, old: Any) -> bool:
+    """As upstream: the order of a keyed list does not count, and a field without a schema has always changed."""
+    if isinstance(new, dict) and isinstance(old, dict):
+        return new.keys() == old.keys() and all(
+            (below := child(props, key)) is not None and unchanged(below, item, old[key]) for key, item in new.items()
+        )
+    if isinstance(new, list) and isinstance(old, list) and props.get(LIST_TYPE) == 'map':
+        return len(new) == len(old) and all(unchanged(props['items'], *pair) for pair in paired(props, new, old))
+    return old is not MISSING and equal(old, new)
 
 
-def _list(props: Props, value: list[Any], old: Any, at: str) -> Iterator[Invalid]:
-    if len(value) < (props.get('minItems') or 0):
-        yield _in_body(at, len(value), f'should have at least {props["minItems"]} items')
-    if props.get('maxItems') is not None and len(value) > props['maxItems']:
-        yield too_many(at, len(value), props['maxItems'])
-    if isinstance(props.get('items'), dict):
-        before = correlated(props, old)
-        for i, item in enumerate(value):
-            yield from walk(props['items'], item, before.get(element_key(props, item), MISSING), f'{at}[{i}]')
+def _key(props: Props, item: Any) -> bytes:
+    """What tells an element of a set or of a keyed list from the others."""
+    if props[LIST_TYPE] == 'map':
+        item = {key: item[key] for key in props.get(LIST_KEYS) or () if key in item} if isinstance(item, dict) else {}
+    return orjson.dumps(item, option=orjson.OPT_SORT_KEYS)
 
 
-def _object(props: Props, value: dict[str, Any], old: Any, at: str, *, root: bool) -> Iterator[Invalid]:
-    for key in props.get('required') or ():
-        if key not in value:
-            yield Invalid(f'{at}.{key}' if at else key, 'Required value', 'FieldValueRequired')
-    if len(value) < (props.get('minProperties') or 0):
-        yield _in_body(at, len(value), f'should have at least {props["minProperties"]} properties')
-    if props.get('maxProperties') is not None and len(value) > props['maxProperties']:
-        yield too_many(at, len(value), props['maxProperties'])
-    for key, item in value.items():
-        below = child(props, key)
-        if below is None:
-            continue
-        before = old.get(key, MISSING) if isinstance(old, dict) else MISSING
-        if root and key == 'metadata':
-            before = MISSING
-        yield from walk(below, item, before, f'{at}.{key}' if at else key)
-
-
-def _junctors(props: Props, value: Any, at: str) -> Iterator[Invalid]:
-    """anyOf, oneOf, allOf and not, which only judge values."""
-    for part in props.get('allOf') or ():
-        yield from walk(part, value, MISSING, at)
-
-    def fits(part: Props) -> bool:
-        return next(walk(part, value, MISSING, at), None) is None
-
-    if props.get('anyOf') and not any(map(fits, props['anyOf'])):
-        yield _junction(at, value, 'must validate at least one schema (anyOf)')
-        yield from walk(props['anyOf'][0], value, MISSING, at)
-    if props.get('oneOf') and sum(map(fits, props['oneOf'])) != 1:
-        count = sum(map(fits, props['oneOf']))
-        found = '. Found none valid' if not count else f'. Found {count} valid alternatives'
-        yield _junction(at, value, f'must validate one and only one schema (oneOf){found}')
-    if props.get('not') and fits(props['not']):
-        yield _junction(at, value, 'must not validate the schema (not)')
-
-
-def _junction(at: str, value: Any, rule: str) -> Invalid:
-    return Invalid(at or '<nil>', f'Invalid value: {shown(value)}: "{at}" {rule}')
-
-
-def element_key(props: Props, item: Any) -> str:
-    """What tells one element of a keyed list from the others; empty when elements cannot be told apart."""
-    if props.get(LIST_TYPE) != 'map' or not isinstance(item, dict):
-        return ''
-    keys = {k: item.get(k, _key_default(props, k)) for k in props.get(LIST_KEYS) or ()}
-    return orjson.dumps(keys, option=orjson.OPT_SORT_KEYS).decode()
-
-
-def _key_default(props: Props, key: str) -> Any:
-    return ((props.get('items') or {}).get('properties') or {}).get(key, {}).get('default')
-
-
-def correlated(props: Props, old: Any) -> dict[str, Any]:
-    """Old elements by key; empty for lists whose elements have none."""
+def paired(props: Props, new: list[Any], old: Any) -> list[tuple[Any, Any]]:
+    """Each element with its old value. Only those of a keyed list have one."""
     if props.get(LIST_TYPE) != 'map' or not isinstance(old, list):
-        return {}
-    return {element_key(props, item): item for item in old if isinstance(item, dict)}
+        return [(item, MISSING) for item in new]
+    before = {_key(props, item): item for item in reversed(old)}
+    return [(item, before.get(_key(props, item), MISSING)) for item in new]
 
 
-def repeated(props: Props, value: Any, old: Any, at: str) -> Iterator[Invalid]:
-    """Elements that a set or a keyed list has twice."""
-    if equal(old, value):
-        return
+def step(props: Props, at: str, key: str) -> str:
+    """The path of a field, or of an entry of a map."""
+    return f'{at}[{key}]' if key not in (props.get('properties') or ()) else f'{at}.{key}' if at else key
+
+
+def places(props: Props, value: Any, at: str = '') -> Iterator[tuple[Props, Any, str]]:
+    """`value` and every list and map in it that has a schema."""
+    yield props, value, at
     if isinstance(value, dict):
         for key, item in value.items():
-            below = child(props, key)
-            if below is not None and isinstance(item, dict | list):
-                before = old.get(key, MISSING) if isinstance(old, dict) else MISSING
-                yield from repeated(below, item, before, f'{at}.{key}' if at else key)
-        return
-    if not isinstance(value, list) or not isinstance(props.get('items'), dict):
-        return
-    kind = props.get(LIST_TYPE)
-    before = correlated(props, old)
-    seen: set[str] = set()
-    for i, item in enumerate(value):
-        if kind in {'set', 'map'}:
-            key = element_key(props, item) or orjson.dumps(item, option=orjson.OPT_SORT_KEYS).decode()
-            if key in seen:
+            if isinstance(item, dict | list) and (below := child(props, key)) is not None:
+                yield from places(below, item, step(props, at, key))
+    elif isinstance(value, list) and isinstance(props.get('items'), dict):
+        for i, item in enumerate(value):
+            if isinstance(item, dict | list):
+                yield from places(props['items'], item, f'{at}[{i}]')
+
+
+def _repeated(root: Props, obj: Any) -> Iterator[Invalid]:
+    for props, value, at in places(root, obj):
+        if not isinstance(value, list) or props.get(LIST_TYPE) not in {'set', 'map'}:
+            continue
+        if props[LIST_TYPE] == 'map' and (odd := [i for i, v in enumerate(value) if not isinstance(v, dict | None)]):
+            why = 'must be an object for an array of list-type map'
+            yield Invalid(f'{at}[{odd[0]}]', f'Invalid value: {_shown(value[odd[0]])}: {why}')
+            continue
+        seen = Counter[bytes]()
+        for i, key in enumerate(map(partial(_key, props), value)):
+            seen[key] += 1
+            if seen[key] == 2:
                 yield duplicate(f'{at}[{i}]', orjson.loads(key))
-            seen.add(key)
-        if isinstance(item, dict | list):
-            yield from repeated(props['items'], item, before.get(element_key(props, item), MISSING), f'{at}[{i}]')

@@ -169,6 +169,9 @@ class Field:
     def unsupported(self, *supported: str) -> None:
         self.report(broken.not_supported(self.path, self.value or '', supported))
 
+    def internal_error(self, detail: str) -> None:
+        self.report(Invalid(self.path, f'Internal error: {detail}', 'InternalError'))
+
     def duplicate(self) -> None:
         self.report(broken.duplicate(self.path, self.value))
 

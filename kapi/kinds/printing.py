@@ -23,9 +23,6 @@ def age_of(obj: Obj, now: datetime) -> str:
 
 
 AGE = Col('Age', age_of, description='Time since the object was created.')
-CREATED_AT = Col(
-    'Created At', 'metadata.creationTimestamp', 'date', description='When the object was created, as an RFC 3339 time.'
-)
 
 
 def text(path: str, default: str = '') -> Cell:

@@ -7,6 +7,8 @@ Source: apiextensions-apiserver pkg/controller/{status,establish,finalizer}.
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Awaitable, Callable
+from functools import partial
 from typing import NoReturn
 
 import structlog
@@ -23,12 +25,14 @@ from kapi.registry.write import STATUS
 from kapi.storage.base import StorageError
 from kapi.storage.entries import Entry
 from kcore import tasks
-from kcore.meta.objects import Obj, condition_is, deleting, name_of, set_condition
+from kcore.meta.objects import Obj, condition_is, deleting, name_of, set_condition, uid_of
 
 log = structlog.get_logger('kapi.crd')
 
 RETRY_S = 0.5
 """Pause before what failed is tried again."""
+ESTABLISH_S = 0.02
+"""From accepted names to a served kind, about as long as upstream takes. A client that does not wait gets 404."""
 DELETES_AT_ONCE = 16
 """Custom resources that are deleted concurrently when their definition goes."""
 
@@ -42,9 +46,13 @@ class Definitions:
         self._done: dict[str, int] = {}
         """Key → version that needs nothing more."""
         self._emptying: set[str] = set()
+        self._installing: set[str] = set()
+        self._due: set[str] = set()
+        """These two hold uids: of definitions whose pause before `Established` has begun, and has ended."""
 
     async def run(self) -> NoReturn:
-        """Reacts to every change, for ever."""
+        """Reacts to every change, for ever. The definitions of add-ons, which exist by now, need no pause."""
+        self._due = {uid_of(entry.obj) for entry in self._own.cache.resource(PREFIX).entries.values()}
         async with asyncio.TaskGroup() as group:
             with Changes(self._own.cache, PREFIX) as changes:
                 while True:
@@ -57,6 +65,9 @@ class Definitions:
         """Look at every definition that changed. Returns whether something is to be tried again."""
         entries = self._own.cache.resource(PREFIX).entries
         self._done = {k: rv for k, rv in self._done.items() if k in entries}
+        uids = {uid_of(entry.obj) for entry in entries.values()}
+        self._installing &= uids
+        self._due &= uids
         again = False
         for key, entry in list(entries.items()):
             if self._done.get(key) == entry.rv:
@@ -65,7 +76,8 @@ class Definitions:
                 if deleting(entry.obj):
                     self._empty(group, key, entry)
                 else:
-                    await self._establish(entry)
+                    await self._settle(entry)
+                    self._install(group, entry)
             except (ApiError, StorageError) as e:
                 log.warning('a definition was not settled yet', crd=key.removeprefix(PREFIX), err=str(e))
                 again = True
@@ -74,13 +86,24 @@ class Definitions:
                 self._done[key] = entry.rv
         return again
 
-    async def _establish(self, entry: Entry) -> None:
+    async def _settle(self, entry: Entry) -> None:
         def settle(crd: Obj) -> bool:
             others = (e.obj for k, e in self._own.cache.resource(PREFIX).entries.items() if k != entry.key)
-            return accept(crd, others, self._own.clock.wall())
+            return accept(crd, others, self._own.clock.wall(), establish=uid_of(crd) in self._due)
 
         if settle(STATUS.draft(entry.obj)):
             await self._own.change_status(KIND, entry.obj, settle)
+
+    def _install(self, group: asyncio.TaskGroup, entry: Entry) -> None:
+        crd, uid = entry.obj, uid_of(entry.obj)
+        if condition_is(crd, 'NamesAccepted') and not condition_is(crd, 'Established') and uid not in self._installing:
+            self._installing.add(uid)
+            tasks.start(group, f'establish {entry.key}', self._establish(entry))
+
+    async def _establish(self, entry: Entry) -> None:
+        await asyncio.sleep(ESTABLISH_S)
+        self._due.add(uid_of(entry.obj))
+        await _until_done('establish', entry.obj, partial(self._settle, entry))
 
     # — deletion —
 
@@ -92,12 +115,7 @@ class Definitions:
 
     async def _empty_until_done(self, key: str, crd: Obj) -> None:
         try:
-            while True:
-                try:
-                    return await self._empty_once(crd)
-                except (ApiError, StorageError) as e:
-                    log.warning('custom resources were not deleted yet', crd=name_of(crd), err=str(e))
-                    await asyncio.sleep(RETRY_S)
+            await _until_done('delete its objects', crd, partial(self._empty_once, crd))
         finally:
             self._emptying.discard(key)
 
@@ -127,6 +145,15 @@ class Definitions:
         with Changes(cache, prefix) as changes:
             while cache.resource(prefix).keys:
                 await changes.wait()
+
+
+async def _until_done(step: str, crd: Obj, work: Callable[[], Awaitable[None]]) -> None:
+    while True:
+        try:
+            return await work()
+        except (ApiError, StorageError) as e:
+            log.warning('a step of a definition failed and is tried again', step=step, crd=name_of(crd), err=str(e))
+            await asyncio.sleep(RETRY_S)
 
 
 def _remove_finalizer(crd: Obj) -> None:

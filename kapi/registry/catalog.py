@@ -8,6 +8,16 @@ from kapi.registry.kind import Kind
 from kcore.meta.gvk import Resource
 
 
+def version_rank(version: str) -> tuple[int, int, int, str]:
+    """Sort key: v2 before v1 before v1beta1 before v1alpha1 before anything else."""
+    body = version[1:] if version.startswith('v') else ''
+    for rank, word in ((1, 'beta'), (2, 'alpha')):
+        major, found, minor = body.partition(word)
+        if found and major.isdecimal():
+            return (rank, -int(major), -int(minor or 0), version)
+    return (0, -int(body), 0, version) if body.isdecimal() else (3, 0, 0, version)
+
+
 def key_prefix(resource: Resource) -> str:
     """Where objects of this resource live in the store; independent of the version."""
     return f'/registry/{resource.group}/{resource.plural}/' if resource.group else f'/registry/{resource.plural}/'

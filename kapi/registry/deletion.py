@@ -47,6 +47,7 @@ def mark(kind: Kind, obj: Obj, options: DeleteOptions, now: datetime) -> Obj:
         metadata['deletionTimestamp'] = format_time(now)
         if added := kind.strategy.deletion_finalizers:
             metadata['finalizers'] = [*dict.fromkeys((*metadata.get('finalizers', ()), *added))]
+            kind.strategy.note_deletion(marked, now)
         if _is_namespace(kind):
             marked['status'] = status_of(obj) | {'phase': 'Terminating'}
     elif not metadata.get('deletionTimestamp'):

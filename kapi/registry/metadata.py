@@ -171,6 +171,22 @@ def validate_change(kind: Kind, new: Obj, old: Obj) -> Iterator[Invalid]:
     yield from _finalizers(kind, added)
 
 
+def validate_embedded(metadata: Obj) -> Iterator[Invalid]:
+    """Of an object inside a custom resource, which needs no name."""
+    for key, check in (
+        ('generateName', names.path_segment),
+        ('name', names.path_segment),
+        ('namespace', names.dns_label),
+    ):
+        if metadata.get(key):
+            yield from complaints(f'metadata.{key}', metadata[key], check(metadata[key]))
+    if (metadata.get('generation') or 0) < 0:
+        yield invalid('metadata.generation', metadata['generation'], 'must be greater than or equal to 0')
+    yield from _validate_common(metadata, {})
+    for finalizer in metadata.get('finalizers') or ():
+        yield from complaints('metadata.finalizers', finalizer, names.label_key(finalizer))
+
+
 def _validate_common(given: Obj, stored: Obj) -> Iterator[Invalid]:
     """What equals the stored value has passed before."""
     if (labels := given.get('labels')) and labels != stored.get('labels'):

@@ -161,7 +161,6 @@ class Registry:
         normalise(kind, obj)
         if strategy.generation:
             obj['metadata']['generation'] = 1
-        strategy.observe(obj)
         errors = chain(metadata.validate_new(kind, obj), strategy.validate(obj, None), write.view_errors(obj, None))
         _refuse(kind, obj, await self._off_loop(errors) if strategy.is_slow_to_validate(obj) else list(errors))
         write.warnings.extend(strategy.warnings(obj, None))

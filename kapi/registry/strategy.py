@@ -15,7 +15,7 @@ from kcore.meta.objects import Obj
 
 Cause = Literal[
     'FieldValueRequired', 'FieldValueInvalid', 'FieldValueNotSupported', 'FieldValueForbidden', 'FieldValueDuplicate',
-    'FieldValueTooLong', 'FieldValueTypeInvalid', 'FieldValueNotFound', 'FieldValueTooMany',
+    'FieldValueTooLong', 'FieldValueTypeInvalid', 'FieldValueNotFound', 'FieldValueTooMany', 'InternalError',
 ]  # fmt: skip
 
 
@@ -84,9 +84,6 @@ class Strategy:
     def stamp_status(self, new: Obj, old: Obj, now: Callable[[], datetime]) -> None:
         """Set the times that the server keeps in the status, for a write through a subresource."""
 
-    def observe(self, new: Obj) -> None:
-        """Note in the status what the server itself has seen to, in place; the generation is the new one already."""
-
     def is_slow_to_validate(self, obj: Obj) -> bool:
         """Whether `validate` would hold up other requests, and so runs in a thread."""
         return False
@@ -101,6 +98,9 @@ class Strategy:
     def warnings(self, new: Obj, old: Obj | None) -> Iterator[str]:
         """Texts for `Warning:` headers."""
         yield from ()
+
+    def note_deletion(self, marked: Obj, now: datetime) -> None:
+        """Runs when `deletion_finalizers` are added. `marked` shares all but its metadata with the stored object."""
 
     def deletion_refusal(self, obj: Obj) -> str:
         """Why this object may never be deleted; empty if it may."""

@@ -32,7 +32,7 @@ def definitions(kind: Kind) -> list[Obj]:
 
 
 def cells(kind: Kind, obj: Obj, now: datetime) -> list[Any]:
-    return [_cell(c, obj, now, plain_date=not kind.columns) for c in columns_of(kind)]
+    return [_cell(c, obj, now, plain_date=c is CREATED_AT) for c in columns_of(kind)]
 
 
 def _cell(column: Col, obj: Obj, now: datetime, *, plain_date: bool) -> Any:

@@ -59,7 +59,6 @@ class _Whole(Rules):
         normalise(kind, new)
         if kind.strategy.generation:
             metadata.bump_generation(new, old, kind.strategy.generation_metadata)
-        kind.strategy.observe(new)
         return kind.strategy.validate(new, old)
 
 

@@ -1,97 +1,146 @@
 """The `format` words that a custom resource's strings are checked against; any other word says nothing.
 
-Source: apiextensions-apiserver pkg/apiserver/schema/... supported formats, kube-openapi pkg/validation/strfmt.
+Source: apiextensions-apiserver pkg/apiserver/validation/formats.go, kube-openapi pkg/validation/strfmt.
 """
 
 from __future__ import annotations
 
-import base64
-import binascii
 import ipaddress
 import re
 from collections.abc import Callable, Mapping
 from datetime import date
-from urllib.parse import urlsplit
+from functools import partial
 
-from kcore.meta import names
-from kcore.meta.times import parse_time
+from kapi.schemas import patterns
 
 Check = Callable[[str], bool]
-_UUID = r'[0-9a-f]{8}-?[0-9a-f]{4}-?%s[0-9a-f]{3}-?%s[0-9a-f]{3}-?[0-9a-f]{12}'
-_DURATION = re.compile(r'[+-]?(\d+(\.\d*)?|\.\d+)(ns|us|µs|ms|s|m|h)')
-"""One part of a Go duration."""
-_WORDY = re.compile(
-    r'(\d+)\s*(ns|us|µs|ms|s|sec|secs|seconds?|m|min|mins|minutes?|h|hrs?|hours?|d|days?|w|wks?|weeks?)'
-)
+_UUID = r'(?i)[0-9a-f]{8}-?[0-9a-f]{4}-?%s[0-9a-f]{3}-?%s[0-9a-f]{3}-?[0-9a-f]{12}'
+_GO_DURATION = re.compile(r'[+-]?(?:0|(?:(?:[0-9]++(?:\.[0-9]*+)?|\.[0-9]++)(?:ns|us|µs|μs|ms|s|m|h))++)')
+_AMOUNT = re.compile(r'(?<![0-9])([0-9]{1,18})[ \t\n\f\r]*+([A-Za-zµ]++)')
+_UNITS = {
+    re.compile(words, re.IGNORECASE): unit
+    for words, unit in (
+        ('ns|nano.*', (1, 'ns')), ('us|µs|micro.*', (1, 'us')), ('ms|milli.*', (1, 'ms')), ('s|sec.*', (1, 's')),
+        ('m|min.*', (1, 'm')), ('h|hr|hour.*', (1, 'h')), ('d|day.*', (24, 'h')), ('w|wk|week.*', (168, 'h')),
+    )
+}  # fmt: skip
+_LETTER = r'a-zA-Z0-9\p{S}\p{L}'
+_HOSTNAME = rf'[{_LETTER}]-?[{_LETTER}]{{0,62}}|(?:[{_LETTER}](?:[{_LETTER}-]{{0,61}}[{_LETTER}])?\.)+\p{{L}}{{2,63}}'
+_ATOM = r'[^\x00-\x20\x7f()<>\[\]:;@\\,."]+'
+_DOTTED, _QUOTED = rf'{_ATOM}(?:\.{_ATOM})*', r'"(?:[^"\\\r\n]|\\.)+"'
+_ADDRESS = rf'(?:{_DOTTED}|{_QUOTED})@(?:{_DOTTED}|\[[0-9a-fA-F.:]+\])'
+_HOST_AND_PORT = r'(?:[^/?]*@)?(?:\[[^\]/?]*\]|[^\[/? \\^`{|}%]*?)(?::[0-9]*)?'
+_PATH = r'(?:[^%?]|%[0-9a-fA-F]{2})*'
+_OCTET = r'\s*(?:0|[1-9]\d?|1\d\d|2[0-4]\d|25[0-5])\s*'
+_CARDS = r'4\d{12}(?:\d{3})?|(?:5[1-5]\d\d|6011|65\d\d|3[47]\d|35\d\d)\d{12}|(?:30[0-5]|3[68]\d|2131|1800)\d{11}'
+_URI = re.compile(r'(?:[A-Za-z][A-Za-z0-9+.-]*:(?://(?P<host>[^/?]*)|[^/].*|$)?|(?=/)|\*$)(?P<path>[^?]*)', re.DOTALL)
 
 
 def _pattern(text: str) -> Check:
-    compiled = re.compile(text, re.IGNORECASE)
-    return lambda value: compiled.fullmatch(value) is not None
-
-
-def _parses(parse: Callable[[str], object]) -> Check:
-    def check(value: str) -> bool:
-        try:
-            parse(value)
-        except (ValueError, binascii.Error):
-            return False
-        return True
-
-    return check
-
-
-def is_duration(value: str) -> bool:
-    """`1h30m`, `-5s`, `0`, and the long words that upstream takes (`2 days`)."""
-    if value == '0' or _WORDY.fullmatch(value):
-        return True
-    return bool(value) and re.fullmatch(rf'[+-]?(?:{_DURATION.pattern[5:]})+', value) is not None
+    return partial(patterns.matches, f'^(?:{text})$')
 
 
 def go_duration(value: str) -> str:
-    """A duration in Go's units: `2 days` is `48h`."""
-    if (found := _WORDY.fullmatch(value)) is None:
+    """A duration in Go's units: `2 days` is `48h`. Text around the amounts is ignored. Empty if there is none."""
+    if _GO_DURATION.fullmatch(value):
         return value
-    count, unit = int(found[1]), found[2]
-    if hours := {'d': 24, 'w': 168}.get(unit[0]):
-        return f'{count * hours}h'
-    return f'{count}{unit if unit[1:] == "s" else unit[0]}'
+    return ''.join(
+        f'{int(count) * factor}{unit}'
+        for count, word in _AMOUNT.findall(value)
+        for words, (factor, unit) in _UNITS.items()
+        if words.fullmatch(word)
+    )
 
 
 def _uri(value: str) -> bool:
+    found = _URI.match(value)
+    if found is None or re.search(r'[\x00-\x1f\x7f]', value) or not _pattern(_PATH)(found['path']):
+        return False
+    host = (found['host'] or '').rpartition('@')[2].rpartition(']')[2]
+    return _pattern(_HOST_AND_PORT)(found['host'] or '') and (':' not in host or _pattern('.*:[0-9]*')(host))
+
+
+def _ip_bits(value: str, *, zeros: bool) -> int:
+    """32 or 128; 0 if it is no address. `zeros`: numbers may have leading zeros."""
     try:
-        parts = urlsplit(value)
+        address = ipaddress.ip_address(re.sub(r'(?<![^.:])0+(?=[0-9a-fA-F])', '', value) if zeros else value)
+    except ValueError:
+        return 0
+    return 0 if '%' in value else address.max_prefixlen
+
+
+def _cidr(value: str) -> bool:
+    address, _, length = value.partition('/')
+    bits = _ip_bits(address, zeros=True)
+    return bool(bits and re.fullmatch('[0-9]{1,9}', length)) and int(length) <= bits
+
+
+def _date(value: str) -> bool:
+    try:
+        return bool(re.fullmatch(r'\d{4}-\d\d-\d\d', value) and date.fromisoformat(value.replace('0000-', '2000-')))
     except ValueError:
         return False
-    return bool(parts.scheme) or value.startswith('/')
 
 
+def _date_time(value: str) -> bool:
+    day, time, *_ = f'{value.lower()}t'.split('t', 2)
+    return _date(day) and _pattern(r'(?:[01]\d|2[0-3]):[0-5]\d:[0-5]\d(?:.\d+)?(?:z|[+-]\d\d:\d\d)')(time)
+
+
+def _isbn(value: str, syntax: str, weights: range | tuple[int, ...], modulus: int) -> bool:
+    digits = re.sub(r'[\s-]', '', value)
+    if not _pattern(syntax)(digits):
+        return False
+    return sum(w * (10 if d == 'X' else int(d)) for w, d in zip(weights, digits, strict=True)) % modulus == 0
+
+
+def _credit_card(value: str) -> bool:
+    digits = re.sub('[^0-9]', '', value)
+    return (
+        _pattern(_CARDS)(digits) and not sum(sum(divmod(int(d) << i % 2, 10)) for i, d in enumerate(digits[::-1])) % 10
+    )
+
+
+def _mac(value: str) -> bool:
+    """Of 6, 8 or 20 bytes."""
+    groups = _pattern(r'(?i)[0-9a-f]{2}(?:(?::[0-9a-f]{2})+|(?:-[0-9a-f]{2})+)|[0-9a-f]{4}(?:\.[0-9a-f]{4})+')(value)
+    return groups and len(re.sub('[:.-]', '', value)) in {12, 16, 40}
+
+
+_isbn10 = partial(_isbn, syntax=r'\d{9}[\dX]', weights=range(1, 11), modulus=11)
+_isbn13 = partial(_isbn, syntax=r'\d{13}', weights=(*(1, 3) * 6, 1), modulus=10)
 FORMATS: Mapping[str, Check] = {
-    'bsonobjectid': _pattern(r'[0-9a-f]{24}'),
+    'bsonobjectid': _pattern(r'(?i)[0-9a-f]{24}'),
     'uri': _uri,
-    'email': _pattern(r'[^@\s<>]+@[^@\s<>]+'),
-    'hostname': lambda value: not names.dns_subdomain(value.lower().rstrip('.')),
-    'ipv4': _parses(ipaddress.IPv4Address),
-    'ipv6': _parses(ipaddress.IPv6Address),
-    'ip': _parses(ipaddress.ip_address),
-    'cidr': lambda value: '/' in value and _parses(lambda v: ipaddress.ip_network(v, strict=False))(value),
-    'mac': _pattern(r'([0-9a-f]{2}[:-]){5}[0-9a-f]{2}|([0-9a-f]{4}\.){2}[0-9a-f]{4}'),
+    'email': _pattern(
+        rf'[ \t]*(?:{_ADDRESS}|(?:(?:{_ATOM}|{_QUOTED}|[. \t])*)<{_ADDRESS}>)[ \t]*(?:\([^()]*\)[ \t]*)*'
+    ),
+    'hostname': lambda v: (
+        _pattern(_HOSTNAME)(v) and len(v.encode()) < 256 and max(map(len, v.encode().split(b'.'))) < 64
+    ),
+    'ipv4': lambda value: '.' in value and bool(_ip_bits(value, zeros=True)),
+    'ipv6': lambda value: _ip_bits(value, zeros=False) == 128,
+    'cidr': _cidr,
+    'mac': _mac,
     'uuid': _pattern(_UUID % ('[0-9a-f]', '[0-9a-f]')),
     'uuid3': _pattern(_UUID % ('3', '[0-9a-f]')),
     'uuid4': _pattern(_UUID % ('4', '[89ab]')),
     'uuid5': _pattern(_UUID % ('5', '[89ab]')),
-    'isbn': _pattern(r'(\d[- ]?){9}[\dx]|(\d[- ]?){12}\d'),
-    'isbn10': _pattern(r'(\d[- ]?){9}[\dx]'),
-    'isbn13': _pattern(r'(\d[- ]?){12}\d'),
-    'creditcard': _pattern(r'(\d[- ]?){12,18}\d'),
-    'ssn': _pattern(r'\d{3}[- ]?\d{2}[- ]?\d{4}'),
-    'hexcolor': _pattern(r'#?([0-9a-f]{3}|[0-9a-f]{6})'),
-    'rgbcolor': _pattern(r'rgb\(\s*(\d{1,3}\s*,\s*){2}\d{1,3}\s*\)'),
-    'byte': _parses(lambda value: base64.b64decode(value, validate=True)),
-    'date': _parses(date.fromisoformat),
-    'duration': is_duration,
-    'datetime': _parses(parse_time),
-    'date-time': _parses(parse_time),
-    'k8s-short-name': lambda value: not names.dns_label(value),
-    'k8s-long-name': lambda value: not names.dns_subdomain(value),
+    'isbn': lambda value: _isbn10(value) or _isbn13(value),
+    'isbn10': _isbn10,
+    'isbn13': _isbn13,
+    'creditcard': _credit_card,
+    'ssn': _pattern(r'\d{3}[- ]\d{2}[- ]\d{4}'),
+    'hexcolor': _pattern(r'(?i)#?(?:[0-9a-f]{3}|[0-9a-f]{6})'),
+    'rgbcolor': _pattern(rf'rgb\({_OCTET},{_OCTET},{_OCTET}\)'),
+    'byte': lambda value: len(value) % 4 == 0 and _pattern('[A-Za-z0-9+/]{2,}={0,2}')(value),
+    'password': lambda _: True,
+    'date': _date,
+    'duration': lambda value: bool(go_duration(value)),
+    'datetime': _date_time,
 }
+
+
+def format_check(word: str | None) -> Check | None:
+    """Hyphens in the word do not count."""
+    return FORMATS.get(word.replace('-', '')) if word else None

@@ -7,6 +7,7 @@ descent finds it. Source: apiextensions-apiserver pkg/apiserver/schema/{pruning,
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator
 from functools import cache, cached_property
 from itertools import islice
@@ -30,7 +31,7 @@ LIST_TYPE = 'x-kubernetes-list-type'
 LIST_KEYS = 'x-kubernetes-list-map-keys'
 MAP_TYPE = 'x-kubernetes-map-type'
 OBJECT_META = 'io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta'
-_TYPE_META = ('apiVersion', 'kind', 'metadata')
+TYPE_META = ('apiVersion', 'kind', 'metadata')
 _NESTED = frozenset({dict, list, Pairs})
 _SCALARS: dict[str, NodeType] = {'string': 'string', 'boolean': 'boolean', 'integer': 'int64', 'number': 'number'}
 
@@ -57,6 +58,14 @@ class Structural:
     def _shape(self) -> Shape:
         return Shape(self.props, root=True)
 
+    @cached_property
+    def _written(self) -> Shape:
+        """The schema for requests. Objects that were stored with more than it allows are still read whole."""
+        text = orjson.dumps(self.props)
+        if not re.search(b'"additionalProperties":[tf]', text):
+            return self._shape
+        return Shape(_closed(orjson.loads(text)), root=True)
+
     def conform(self, obj: Obj, validation: Validation, strict_error: str = '') -> tuple[Obj, list[str]]:
         """The object without unknown fields and out-of-place nulls, and warnings for its sender.
 
@@ -68,7 +77,7 @@ class Structural:
         try:
             metadata = obj.get('metadata')
             if object_meta().sift(metadata):
-                if not strict and self._shape.is_clean(obj):
+                if not strict and self._written.is_clean(obj):
                     return obj, []
             elif isinstance(metadata, dict):
                 found = object_meta().inspect(metadata)
@@ -77,16 +86,18 @@ class Structural:
                         self._cannot(found.type_error.replace('field ', f'field {self.kind}.metadata.', 1))
                     )
                 strict += [_below('metadata', text) for text in found.strict]
-            strict += islice(unknown(self.props, obj, '', root=True), STRICT_ERRORS_MAX)
+            strict += islice(unknown(self._written.props, obj, '', root=True), STRICT_ERRORS_MAX)
             if strict and validation == 'Strict':
                 raise StrictError(self._cannot(f'strict decoding error: {", ".join(strict)}'), strict)
             plain: Obj = orjson.loads(orjson.dumps(obj)) if isinstance(obj, Pairs) else obj
             if isinstance(plain.get('metadata'), dict):
                 object_meta().prune(plain['metadata'])
                 object_meta().sift(plain['metadata'])
+            if why := next(_malformed(self.props, plain, ''), None):
+                raise DecodeError(self._cannot(why))
             if strict:
-                self.prune(plain)
-            drop_nulls(self.props, plain)
+                prune(self._written.props, plain, root=True)
+            tidy(self.props, plain)
         except RecursionError:
             raise DecodeError(self._cannot('json: exceeded max depth')) from None
         return plain, strict if validation == 'Warn' else []
@@ -105,7 +116,7 @@ class Structural:
             return obj
         copied: Obj = orjson.loads(orjson.dumps(obj))
         self.prune(copied)
-        drop_nulls(self.props, copied)
+        tidy(self.props, copied)
         self.default(copied)
         return obj if copied == obj else copied
 
@@ -117,16 +128,16 @@ class Shape:
     """One level of a schema, indexed for the walks that every object takes. Deeper levels are made on first use."""
 
     def __init__(self, props: Props, *, root: bool = False) -> None:
-        self._props, self._root = props, root
+        self.props, self._root = props, root
         fields = {key: p for key, p in (props.get('properties') or {}).items() if isinstance(p, dict)}
         self._properties = fields
-        self._known = {*fields, *(_TYPE_META if root or props.get(EMBEDDED) else ())}
-        self._open = bool(props.get('additionalProperties') or props.get(PRESERVE))
+        self._known = {*fields, *(TYPE_META if root or props.get(EMBEDDED) else ())}
+        self._open = 'additionalProperties' in props or bool(props.get(PRESERVE))
         self._defaults = {k: orjson.dumps(p['default']) for k, p in fields.items() if p.get('default') is not None}
 
     @cached_property
     def has_defaults(self) -> bool:
-        return _mentions(self._props, 'default')
+        return mentions(self.props, 'default')
 
     @cached_property
     def _fields(self) -> dict[str, Shape]:
@@ -134,28 +145,28 @@ class Shape:
 
     @cached_property
     def _values(self) -> Shape | None:
-        return Shape(props) if isinstance(props := self._props.get('additionalProperties'), dict) else None
+        return Shape(props) if isinstance(props := self.props.get('additionalProperties'), dict) else None
 
     @cached_property
     def _items(self) -> Shape | None:
-        return Shape(props) if isinstance(props := self._props.get('items'), dict) else None
+        return None if (props := items_of(self.props)) is None else Shape(props)
 
     def is_clean(self, value: Any, *, defaulted: bool = False) -> bool:
-        """True if `unknown`, `drop_nulls` and, if asked, `default` have nothing to do. False means that they may."""
+        """True if `unknown`, `tidy` and, if asked, `default` have nothing to do. False means that they may."""
         if type(value) is list:
             items = self._items
             return items is None or all(items.is_clean(item, defaulted=defaulted) for item in value)
         if type(value) is not dict:
-            return not isinstance(value, Pairs)
+            return value is not None and not isinstance(value, Pairs) and not _is_whole_float(value)
+        if self.props.get(EMBEDDED) and not self._root:
+            return False
         if not (self._open or self._known.issuperset(value)) or (defaulted and self._defaults.keys() - value.keys()):
             return False
         for key, item in value.items():
-            if item is None:
+            if item is None or (type(item) is float and item.is_integer()):
                 return False
             if type(item) not in _NESTED or (self._root and key == 'metadata'):
                 continue
-            if key == 'metadata' and self._props.get(EMBEDDED):
-                return False
             below = self._fields.get(key) or self._values
             if below is not None and not below.is_clean(item, defaulted=defaulted):
                 return False
@@ -181,9 +192,9 @@ def _below(prefix: str, text: str) -> str:
     return text.replace('"', f'"{prefix}.', 1)
 
 
-def _mentions(props: Any, word: str) -> bool:
+def mentions(props: Any, word: str) -> bool:
     """Whether a schema below `props` has the keyword `word`."""
-    return isinstance(props, dict) and (word in props or any(_mentions(c, word) for c in children(props)))
+    return isinstance(props, dict) and (word in props or any(mentions(c, word) for c in children(props)))
 
 
 def children(props: Props) -> Iterator[Props]:
@@ -203,13 +214,28 @@ def child(props: Props, key: str) -> Props | None:
     return more if isinstance(more, dict) else None
 
 
+def items_of(props: Props) -> Props | None:
+    """The schema by which the elements of a list are pruned; None if they are kept whole."""
+    items = props['items'] if isinstance(props.get('items'), dict) else None
+    return (items and items | {PRESERVE: True}) if props.get(PRESERVE) else items or {}
+
+
+def _closed(props: Props) -> Props:
+    """A boolean `additionalProperties` keeps a field, but no fields inside it. Changes `props`."""
+    if isinstance(props.get('additionalProperties'), bool):
+        props['additionalProperties'] = {'nullable': True}
+    for below in children(props):
+        _closed(below)
+    return props
+
+
 def allowed(props: Props, key: str, *, root: bool) -> bool:
     """Whether pruning leaves `key` alone. Absent `properties` allow nothing, as upstream."""
     return (
         key in (props.get('properties') or {})
-        or bool(props.get('additionalProperties'))
+        or 'additionalProperties' in props
         or bool(props.get(PRESERVE))
-        or ((root or bool(props.get(EMBEDDED))) and key in _TYPE_META)
+        or ((root or bool(props.get(EMBEDDED))) and key in TYPE_META)
     )
 
 
@@ -231,10 +257,10 @@ def unknown(props: Props | None, value: Any, at: str, *, root: bool = False) -> 
             elif isinstance(item, dict | list):
                 yield from unknown(child(props, key) if props is not None else None, item, where)
     elif isinstance(value, list):
-        items = props.get('items') if props is not None else None
+        items = None if props is None else items_of(props)
         for i, item in enumerate(value):
             if isinstance(item, dict | list):
-                yield from unknown(items if isinstance(items, dict) else None, item, f'{at}[{i}]')
+                yield from unknown(items, item, f'{at}[{i}]')
 
 
 def prune(props: Props, value: Any, *, root: bool = False) -> None:
@@ -250,29 +276,58 @@ def prune(props: Props, value: Any, *, root: bool = False) -> None:
             below = child(props, key)
             if below is not None and isinstance(item, dict | list):
                 prune(below, item)
-    elif isinstance(value, list) and isinstance(props.get('items'), dict):
+    elif isinstance(value, list) and (items := items_of(props)) is not None:
         for item in value:
-            prune(props['items'], item)
+            prune(items, item)
 
 
-def drop_nulls(props: Props, value: Any) -> None:
-    """Remove nulls of fields that are not nullable, in place; a default may then take their place."""
+def _malformed(props: Props, value: Any, at: str) -> Iterator[str]:
+    """What cannot be decoded in the apiVersion, kind and metadata of embedded objects."""
     if isinstance(value, dict):
-        gone = [k for k, v in value.items() if v is None and (c := child(props, k)) is not None and not nullable(c)]
-        for key in gone:
-            del value[key]
         for key, item in value.items():
-            below = child(props, key)
-            if below is not None and isinstance(item, dict | list):
-                drop_nulls(below, item)
+            where = f'{at}.{key}' if at else key
+            if not (at and props.get(EMBEDDED) and key in TYPE_META):
+                if isinstance(item, dict | list) and (below := child(props, key)) is not None:
+                    yield from _malformed(below, item, where)
+            elif key != 'metadata' and not isinstance(item, str):
+                yield f'{where}: Invalid value: {orjson.dumps(item).decode()}: must be a string'
+            elif key == 'metadata' and item is not None and (why := object_meta().inspect(item).type_error):
+                yield f'{where}: Invalid value: {why}'
     elif isinstance(value, list) and isinstance(props.get('items'), dict):
-        for item in value:
-            drop_nulls(props['items'], item)
+        for i, item in enumerate(value):
+            yield from _malformed(props['items'], item, f'{at}[{i}]')
 
 
-def nullable(props: Props) -> bool:
-    """Whether a null may stay: it is allowed, or nothing is said about the type."""
-    return bool(props.get('nullable')) or not (props.get('type') or props.get(INT_OR_STRING))
+def _is_whole_float(value: Any) -> bool:
+    return type(value) is float and value.is_integer() and abs(value) < 2**53
+
+
+def tidy(props: Props, value: Any, *, root: bool = True) -> None:
+    """In place: a null that is not allowed becomes the default or goes, and the integer 1.0 becomes 1."""
+    if isinstance(value, dict):
+        if props.get(EMBEDDED) and not root and 'metadata' in value:
+            value['metadata'] = value['metadata'] or {}
+            if object_meta().sift(value['metadata']) and not value['metadata'].get('creationTimestamp'):
+                value['metadata'].pop('creationTimestamp', None)
+        entries: list[tuple[Any, Props | None]] = [
+            (key, child(props, key)) for key in value if not (root and key == 'metadata')
+        ]
+    elif isinstance(value, list):
+        entries = [(i, props.get('items')) for i in range(len(value))]
+    else:
+        return
+    for key, below in entries:
+        if below is None:
+            continue
+        if _is_whole_float(value[key]) and (below.get('type') == 'integer' or below.get(INT_OR_STRING)):
+            value[key] = int(value[key])
+        elif value[key] is not None:
+            tidy(below, value[key], root=False)
+        elif not below.get('nullable'):
+            if below.get('default') is not None:
+                value[key] = orjson.loads(orjson.dumps(below['default']))
+            elif isinstance(value, dict):
+                del value[key]
 
 
 def node_of(props: Props, *, root: bool = False) -> Node:

@@ -14,7 +14,7 @@ from typing import Protocol
 import orjson
 
 from kapi.aggregation.aggregator import Aggregator
-from kapi.registry.catalog import Catalog
+from kapi.registry.catalog import Catalog, version_rank
 from kapi.registry.kind import Kind
 from kapi.server.negotiation import clauses
 from kcore.meta.gvk import Resource
@@ -27,16 +27,6 @@ GROUP_PRIORITY = (
     'coordination.k8s.io', 'node.k8s.io', 'discovery.k8s.io', 'flowcontrol.apiserver.k8s.io',
 )  # fmt: skip
 """Order in which clients resolve a short name that several groups have; unlisted groups follow by name."""
-
-
-def version_rank(version: str) -> tuple[int, int, int, str]:
-    """Sort key: v2 before v1 before v1beta1 before v1alpha1 before anything else."""
-    body = version[1:] if version.startswith('v') else ''
-    for rank, word in ((1, 'beta'), (2, 'alpha')):
-        major, found, minor = body.partition(word)
-        if found and major.isdecimal():
-            return (rank, -int(major), -int(minor or 0), version)
-    return (0, -int(body), 0, version) if body.isdecimal() else (3, 0, 0, version)
 
 
 def groups_of(kinds: Iterable[Kind]) -> dict[str, dict[str, list[Kind]]]:

@@ -55,6 +55,8 @@ def _resource_handler(ctx: Context, kind: Kind) -> Handler:
     info = ctx.info
     _check_scope(ctx, kind)
     if info.verb not in kind.verbs:
+        if kind.edition and info.verb == 'create':
+            raise MethodNotAllowed('create not allowed while custom resource definition is terminating')
         raise MethodNotAllowed
     return COMPUTED.get((info.group, info.plural), VERBS)[info.verb]
 

@@ -31,6 +31,7 @@ from kcontrol.controllers.nodeipam import reconcile as nodeipam
 from kcontrol.controllers.nodelifecycle import reconcile as nodelifecycle
 from kcontrol.controllers.nodettl import reconcile as nodettl
 from kcontrol.controllers.podgc import reconcile as podgc
+from kcontrol.controllers.policystatus import reconcile as policystatus
 from kcontrol.controllers.replicaset import reconcile as replicaset
 from kcontrol.controllers.replicationcontroller import reconcile as replicationcontroller
 from kcontrol.controllers.resourcequota import reconcile as resourcequota
@@ -92,6 +93,7 @@ CONTROLLERS: tuple[Controller | Loop, ...] = (
     bootstrap.clean,
     gatewayclass.reconcile,
     nodettl.reconcile,
+    policystatus.reconcile,
     podgc.run,
     gc.run,
 )

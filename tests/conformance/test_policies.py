@@ -22,8 +22,8 @@ async def enforce(api: Any, validations: list[Obj], variables: Sequence[Obj] = (
     spec = {'matchConstraints': {'resourceRules': [RULE]}, 'validations': validations, 'variables': variables}
     made = await api.post(f'{GROUP}/validatingadmissionpolicies', {'metadata': {'name': 'p'}, 'spec': spec})
     assert made.status == 201, made.text
-    status = made.json['status']
-    assert status['observedGeneration'] == 1  # a client waits for it before it goes on
+    observed = {'status': {'observedGeneration': 1, 'typeChecking': {}}}  # as the controller writes it
+    status = (await api.patch(f'{GROUP}/validatingadmissionpolicies/p/status', observed)).json['status']
     assert [w['fieldRef'] for w in status['typeChecking'].get('expressionWarnings', ())] == list(warned)
     bound = {'policyName': 'p', 'validationActions': ['Deny'], 'matchResources': MARKED}
     made = await api.post(f'{GROUP}/validatingadmissionpolicybindings', {'metadata': {'name': 'b'}, 'spec': bound})

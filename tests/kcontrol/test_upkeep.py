@@ -15,6 +15,7 @@ from cryptography.x509.oid import NameOID
 from kclient.errors import AlreadyExists
 from kcontrol.controllers.attachdetach.plan import attachment_name
 from kcontrol.controllers.bootstrap.reconcile import detached_signature
+from kcontrol.controllers.policystatus.reconcile import POLICIES
 from kcontrol.kinds import CERTIFICATESIGNINGREQUESTS, CLUSTERROLES, STORAGECLASSES, VOLUMEATTACHMENTS
 from kcontrol.scheduler.cycle import run_scheduler
 from kcore.meta.gvk import (
@@ -276,6 +277,22 @@ async def test_an_aggregated_role_has_the_rules_of_its_parts(admin, controllers,
     await until(lambda: rules([rule]))
     await admin.delete(CLUSTERROLES, 'part')
     await until(lambda: rules([]))
+
+
+async def test_each_generation_of_a_policy_is_type_checked(admin, controllers, until):
+    await controllers('validatingadmissionpolicy-status')
+    rule = {'operations': ['*'], 'apiGroups': [''], 'apiVersions': ['v1'], 'resources': ['pods']}
+    spec = {'matchConstraints': {'resourceRules': [rule]}, 'validations': [{'expression': 'has(object.nope)'}]}
+    await admin.create(POLICIES, {'metadata': {'name': 'p'}, 'spec': spec})
+
+    async def checked(generation: int, warnings: int) -> bool:
+        status = (await admin.get(POLICIES, 'p'))['status']
+        found = status.get('typeChecking', {}).get('expressionWarnings', ())
+        return (status.get('observedGeneration'), len(found)) == (generation, warnings)
+
+    await until(lambda: checked(1, 1))
+    await admin.patch(POLICIES, 'p', {'spec': {'validations': [{'expression': 'true'}]}})
+    await until(lambda: checked(2, 0))
 
 
 async def test_a_token_secret_is_filled_and_goes_with_its_account(admin, controllers, until, exists):

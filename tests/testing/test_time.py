@@ -11,9 +11,10 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from kclient.errors import NotFound
-from kcore.meta.gvk import CONFIGMAPS
+from kcore.meta.gvk import CONFIGMAPS, CRDS, Resource
 from kcore.meta.times import parse_time
 from kctl.testing import Cluster, UsageError, run
+from tests.kapi.crd.conftest import definition
 from tests.testing.day import day
 from tests.testing.objects import AUTOSCALER, REQUESTS, deployment, obj, pod, set_load
 
@@ -39,6 +40,16 @@ async def test_seeds_decide_names_and_uids():
             found.append({made['metadata']['name'], (await cluster.get('ns/kube-system'))['metadata']['uid']})
     assert found[0] == found[2]
     assert found[0].isdisjoint(found[1])
+
+
+async def test_a_custom_resource_is_served_only_once_its_definition_is_established(cluster):
+    crontabs = Resource('stable.example.com', 'v1', 'crontabs', 'CronTab')
+    assert (await cluster.client.create(CRDS, definition()))['status']['conditions'] is None
+    await cluster.clock.advance(0.01)
+    with pytest.raises(NotFound):
+        await cluster.client.list(crontabs)
+    await cluster.eventually(f'crd/{crontabs.qualified}', 'Established')
+    assert (await cluster.client.list(crontabs)).items == []
 
 
 async def test_an_idle_month_costs_few_timers_and_leaves_nodes_ready(cluster, monkeypatch):

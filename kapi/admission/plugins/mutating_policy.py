@@ -74,6 +74,8 @@ class MutatingPolicies(Plugin):
         before = clone(a.obj)
         try:
             for scope in self._policies.scopes(a, bound, decisions):
+                if isinstance(scope, CelError):
+                    raise scope
                 for mutation in bound.rules.get('mutations') or ():
                     self._mutate(a, mutation, scope)
         except (CelError, NotApplicable, Undecided) as e:
@@ -81,7 +83,7 @@ class MutatingPolicies(Plugin):
             a.obj.update(before)
             if isinstance(e, Undecided):
                 raise
-            if bound.rules.get('failurePolicy') == 'Ignore':
+            if bound.may_fail:
                 return False
             raise denial(a, f"policy '{bound.name}' with binding '{bound.binding['metadata']['name']}' "
                             f'denied request: {e}', 'Invalid') from None  # fmt: skip

@@ -103,26 +103,17 @@ class _Webhooks(Plugin):
         return seen if await decisions.during(partial(self._conditions, hook, seen, decisions)) else None
 
     def _conditions(self, hook: Hook, a: Attributes, decisions: Decisions) -> bool:
-        """All must hold; one that is false wins over one that fails."""
-        failed: CelError | None = None
         scope = Scope({'object': a.obj, 'oldObject': a.old, 'request': cel_request(a)}, decisions)
-        for condition in hook.spec['matchConditions']:
-            try:
-                if not scope.truth(condition.get('expression') or ''):
-                    return False
-            except CelError as e:
-                failed = failed or e
-        if failed is not None:
+        try:
+            return scope.holds(hook.spec['matchConditions'])
+        except CelError as e:
             if hook.may_fail:
                 return False
-            raise Forbidden.on(a.asked.resource, a.name, f'webhook "{hook.name}": match condition: {failed}')
-        return True
+            raise Forbidden.on(a.asked.resource, a.name, str(e)) from None
 
     async def ask(self, hook: Hook, a: Attributes, round_: int = 0) -> Obj | None:
         """The response of a webhook that allows; None when it failed and may. Raises what refuses."""
-        # As from Go, where an empty text is absent: kopf takes an empty subresource for one.
-        told = {k: v for k, v in cel_request(a).items() if v != ''}
-        request = {'uid': self._env.new_uid(), **told, 'object': a.obj, 'oldObject': a.old}
+        request = {'uid': self._env.new_uid(), **cel_request(a), 'object': a.obj, 'oldObject': a.old}
         try:
             response = await self._client.call(hook.spec, request)
         except CallFailed as e:

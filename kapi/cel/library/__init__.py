@@ -1,51 +1,83 @@
-"""The functions and operators of CEL in Kubernetes 1.33. Source: apiserver pkg/cel/environment/base.go.
+"""The functions and operators of CEL in Kubernetes, by library; `kapi.cel.releases` says which may be used.
 
-Each module has a table from signature to implementation, which serves the evaluator, the type checker and the cost
-estimate. `string.split(string) list` is a method, `ip/isCanonical(string) bool` is the function `ip.isCanonical`.
-`a|b` accepts either type, `dyn` accepts all, `a?` may be left out, and `...` is any number of arguments.
+Each library is a table from signature to implementation, which serves the evaluator, the type checker and the cost
+estimate. `string.split(string) list<string>` is a method, `ip/isCanonical(string) bool` is the function
+`ip.isCanonical`. `a|b` accepts either type, a capital letter any one type, `a?` may be left out, and `...` is any
+number of arguments.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from functools import lru_cache
+from functools import cache, lru_cache
+from itertools import product
 from typing import Any
 
 from kapi.cel.library import authorizer, conversions, extras, formats, lists, network, operators, strings, times, units
+from kapi.cel.library.table import Table
+from kapi.cel.types import DYN, Type
 from kapi.cel.values import NoOverload, type_name
 
-_SIGNATURE = re.compile(r'(?:(?P<receiver>[\w.|]+)\.)?(?P<name>[^(]+)\((?P<parameters>.*)\) (?P<result>\S+)')
+_SIGNATURE = re.compile(r'(?:(?P<receiver>[\w.|<,>]+)\.)?(?P<name>[^(]+)\((?P<parameters>.*)\) (?P<result>\S+)')
+LIBRARIES: Mapping[str, Table] = {
+    'standard': {**operators.STANDARD, **conversions.STANDARD, **strings.STANDARD, **times.STANDARD},
+    'optionals': operators.OPTIONALS, 'two variables': operators.TWO_VARIABLES,
+    'strings': strings.STRINGS, 'regex': strings.REGEX, 'patches': strings.PATCHES,
+    'formatting': conversions.FORMATTING,
+    'lists': lists.LISTS, 'sets': lists.SETS,
+    'quantities': units.QUANTITIES, 'semver': units.SEMVER,
+    'addresses': network.ADDRESSES, 'urls': network.URLS,
+    'formats': formats.FORMATS_BY_NAME,
+    'authorizer': authorizer.AUTHORIZER, 'selectors': authorizer.SELECTORS,
+    'extras': extras.EXTRAS,
+}  # fmt: skip
 
 
 @dataclass(frozen=True, slots=True)
 class Overload:
+    library: str
     method: bool
-    parameters: tuple[str, ...]
-    """A receiver comes first."""
-    result: str
+    parameters: tuple[Type, ...] | None
+    """A receiver comes first. None: any."""
+    result: Type
     call: Callable[..., Any]
 
-    def accepts(self, types: Sequence[str]) -> bool:
-        if self.parameters == ('...',):
-            return True
-        needed = sum(not p.endswith('?') for p in self.parameters)
-        return needed <= len(types) <= len(self.parameters) and all(
-            'dyn' in (given, wanted) or given in wanted.rstrip('?').split('|')
-            for given, wanted in zip(types, self.parameters, strict=False)
+    def accepts(self, names: Sequence[str]) -> bool:
+        """At run time, when the elements of a list or a map are not looked at."""
+        return self.parameters is None or (
+            len(names) == len(self.parameters)
+            and all(p.name == name or p.variable or p == DYN for p, name in zip(self.parameters, names, strict=True))
         )
+
+
+@cache
+def _type(text: str) -> Type:
+    """A map is the only type with two parameters, and its key has none."""
+    name, _, inner = text.removesuffix('>').partition('<')
+    return Type(name, tuple(map(_type, inner.split(',', name == 'map'))) if inner else ())
+
+
+def _parameter_lists(written: list[str]) -> Iterator[tuple[Type, ...] | None]:
+    if written == ['...']:
+        yield None
+        return
+    for count in range(sum(not p.endswith('?') for p in written), len(written) + 1):
+        yield from product(*(map(_type, p.rstrip('?').split('|')) for p in written[:count]))
 
 
 def _collect() -> Mapping[str, Sequence[Overload]]:
     functions: dict[str, list[Overload]] = {}
-    for module in (operators, conversions, strings, lists, times, units, network, formats, authorizer, extras):
-        for signature, call in module.TABLE.items():
+    for library, table in LIBRARIES.items():
+        for signature, call in table.items():
             parts = _SIGNATURE.fullmatch(signature)
             assert parts is not None, signature
-            parameters = tuple(filter(None, (parts['receiver'], *parts['parameters'].split(', '))))
-            name = re.sub('(?<=[a-z0-9])/', '.', parts['name'])
-            functions.setdefault(name, []).append(Overload(bool(parts['receiver']), parameters, parts['result'], call))
+            written = list(filter(None, (parts['receiver'], *parts['parameters'].split(', '))))
+            functions.setdefault(re.sub('(?<=[a-z0-9])/', '.', parts['name']), []).extend(
+                Overload(library, bool(parts['receiver']), parameters, _type(parts['result']), call)
+                for parameters in _parameter_lists(written)
+            )
     return functions
 
 
@@ -53,16 +85,10 @@ FUNCTIONS = _collect()
 
 
 @lru_cache(4_096)
-def implementation(name: str, *types: type) -> Callable[..., Any]:
-    """The function for arguments of these Python types. Raises NoOverload."""
+def implementation(name: str, *types: type) -> Overload:
+    """The one for arguments of these Python types. Raises NoOverload."""
     names = [type_name(t) for t in types]
     for overload in FUNCTIONS.get(name, ()):
         if overload.accepts(names):
-            return overload.call
+            return overload
     raise NoOverload
-
-
-def result_type(name: str, types: Sequence[str], *, method: bool) -> str | None:
-    """`dyn` when it depends on the values; None when no overload fits."""
-    results = {o.result for o in FUNCTIONS.get(name, ()) if o.method == method and o.accepts(types)}
-    return 'dyn' if len(results) > 1 else next(iter(results), None)

@@ -9,10 +9,15 @@ from kapi.cel.library.table import Table
 from kapi.cel.values import EvalError
 from kcore.meta.selectors import SelectorError, parse_field_selector
 
+_AUTHORIZER, _PATH, _GROUP, _RESOURCE, _DECISION = (
+    f'kubernetes.authorization.{name}'
+    for name in ('Authorizer', 'PathCheck', 'GroupCheck', 'ResourceCheck', 'Decision')
+)
+
 
 @dataclass(frozen=True, slots=True)
 class Decision:
-    cel_type = 'Decision'
+    cel_type = _DECISION
     allowed: bool
     reason: str = ''
     error: str = ''
@@ -36,19 +41,19 @@ class Check:
 
 
 class Authorizer(Check):
-    cel_type = 'Authorizer'
+    cel_type = _AUTHORIZER
 
 
 class PathCheck(Check):
-    cel_type = 'PathCheck'
+    cel_type = _PATH
 
 
 class GroupCheck(Check):
-    cel_type = 'GroupCheck'
+    cel_type = _GROUP
 
 
 class ResourceCheck(Check):
-    cel_type = 'ResourceCheck'
+    cel_type = _RESOURCE
 
 
 def _path(authorizer: Check, path: str) -> PathCheck:
@@ -71,19 +76,21 @@ def _field_selector(check: Check, text: str) -> Check:
     return replace(check, field_selector=text)
 
 
-TABLE: Table = {
-    'Authorizer.serviceAccount(string, string) Authorizer': lambda a, *account: replace(a, account=account),
-    'Authorizer.path(string) PathCheck': _path,
-    'Authorizer.group(string) GroupCheck': lambda a, group: GroupCheck(a.decide, a.account, group=group),
-    'GroupCheck.resource(string) ResourceCheck': _resource,
-    'ResourceCheck.subresource(string) ResourceCheck': lambda check, text: replace(check, subresource=text),
-    'ResourceCheck.namespace(string) ResourceCheck': lambda check, text: replace(check, namespace=text),
-    'ResourceCheck.name(string) ResourceCheck': lambda check, text: replace(check, name=text),
-    'ResourceCheck.fieldSelector(string) ResourceCheck': _field_selector,
-    'ResourceCheck.labelSelector(string) ResourceCheck': lambda check, _: check,  # no authorizer here reads labels
-    'ResourceCheck|PathCheck.check(string) Decision': lambda check, verb: check.decide(check, verb),
-    'Decision.allowed() bool': lambda decision: decision.allowed,
-    'Decision.reason() string': lambda decision: decision.reason,
-    'Decision.errored() bool': lambda decision: bool(decision.error),
-    'Decision.error() string': lambda decision: decision.error,
+AUTHORIZER: Table = {
+    f'{_AUTHORIZER}.serviceAccount(string, string) {_AUTHORIZER}': lambda a, *account: replace(a, account=account),
+    f'{_AUTHORIZER}.path(string) {_PATH}': _path,
+    f'{_AUTHORIZER}.group(string) {_GROUP}': lambda a, group: GroupCheck(a.decide, a.account, group=group),
+    f'{_GROUP}.resource(string) {_RESOURCE}': _resource,
+    f'{_RESOURCE}.subresource(string) {_RESOURCE}': lambda check, text: replace(check, subresource=text),
+    f'{_RESOURCE}.namespace(string) {_RESOURCE}': lambda check, text: replace(check, namespace=text),
+    f'{_RESOURCE}.name(string) {_RESOURCE}': lambda check, text: replace(check, name=text),
+    f'{_RESOURCE}|{_PATH}.check(string) {_DECISION}': lambda check, verb: check.decide(check, verb),
+    f'{_DECISION}.allowed() bool': lambda decision: decision.allowed,
+    f'{_DECISION}.reason() string': lambda decision: decision.reason,
+    f'{_DECISION}.errored() bool': lambda decision: bool(decision.error),
+    f'{_DECISION}.error() string': lambda decision: decision.error,
+}
+SELECTORS: Table = {
+    f'{_RESOURCE}.fieldSelector(string) {_RESOURCE}': _field_selector,
+    f'{_RESOURCE}.labelSelector(string) {_RESOURCE}': lambda check, _: check,  # no authorizer here reads labels
 }

@@ -7,16 +7,44 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from decimal import Decimal
 from math import isfinite
 from typing import Any
 
 from kapi.cel.library.table import Table
 from kapi.cel.library.times import Duration, Timestamp
-from kapi.cel.values import INT_MIN, UINT_MAX, EvalError, NoOverload, TypeValue, int64, uint64
+from kapi.cel.values import (
+    INT_MIN,
+    PROTOBUF_NAMES,
+    UINT_MAX,
+    EvalError,
+    NoOverload,
+    TypeValue,
+    int64,
+    type_name,
+    uint64,
+)
 
-_FORMAT = re.compile(r'%(?:\.([0-9]{1,3}))?(.?)')
+_CLAUSE = re.compile(r'%(?:\.(?P<digits>[0-9]{0,3}))?(?P<verb>.?)', re.DOTALL)
+_WHOLE = ('int', 'uint')
+_VERBS: Mapping[str, tuple[tuple[str, ...], str]] = {
+    's': (
+        (*_WHOLE, 'string', 'bool', 'bytes', 'double', 'map', 'list', 'type', 'duration', 'timestamp', 'null_type'),
+        'string clause can only be used on strings, bools, bytes, ints, doubles, maps, lists, types, durations, and timestamps',  # noqa: E501
+    ),
+    'd': (_WHOLE, 'decimal clause can only be used on integers'),
+    'f': (('double', 'string'), 'fixed-point clause can only be used on doubles'),
+    'e': (('double', 'string'), 'scientific clause can only be used on doubles'),
+    'b': ((*_WHOLE, 'bool'), 'only integers and bools can be formatted as binary'),
+    'o': (_WHOLE, 'octal clause can only be used on integers'),
+    **dict.fromkeys(
+        'xX', ((*_WHOLE, 'string', 'bytes'), 'only integers, byte buffers, and strings can be formatted as hex')
+    ),
+}
+"""The types that each verb of `format` takes, and its complaint about others."""
+_RAISED = str.maketrans('-0123456789', '⁻⁰¹²³⁴⁵⁶⁷⁸⁹', '+')
+_QUOTED = str.maketrans({c: f'\\{e}' for c, e in zip('\a\b\f\n\r\t\v\\"', 'abfnrtv\\"', strict=True)})
 _BOOLS = {
     **dict.fromkeys(('1', 't', 'T', 'true', 'True', 'TRUE'), True),
     **dict.fromkeys(('0', 'f', 'F', 'false', 'False', 'FALSE'), False),
@@ -86,37 +114,61 @@ def _truncated(value: float) -> int:
     return int(value)
 
 
+def clauses(template: str, count: int) -> Iterator[re.Match[str]]:
+    """The clauses of a format string, for `count` arguments. Raises EvalError."""
+    for index, found in enumerate(c for c in _CLAUSE.finditer(template) if c[0] != '%%'):
+        if found[0] == '%':
+            raise EvalError('unexpected end of string')
+        if index >= count:
+            raise EvalError(f'index {index} out of range')
+        if found['digits'] == '' or not found['verb']:
+            raise EvalError('could not parse formatting clause: error while parsing precision')
+        if found['verb'] not in _VERBS:
+            raise EvalError(f'could not parse formatting clause: unrecognized formatting clause "{found["verb"]}"')
+        yield found
+
+
+def check_clause(verb: str, given: str) -> None:
+    """Raises EvalError unless the verb takes a value of the type `given`."""
+    types, complaint = _VERBS[verb]
+    if given not in types:
+        raise EvalError(f'error during formatting: {complaint}, was given {PROTOBUF_NAMES.get(given, given)}')
+
+
 def format_text(template: str, values: list[Any]) -> str:
     """`template.format(values)`."""
-    left = list(values)
-
-    def one(found: re.Match[str]) -> str:
-        digits, verb = found.groups()
-        if verb == '%':
-            return '%'
-        if not left:
-            raise EvalError('index out of range of format arguments')
-        return _clause(verb, digits or '6', left.pop(0))
-
-    return _FORMAT.sub(one, template)
+    filled = iter(
+        [_clause(c['verb'], c['digits'] or '6', values[i]) for i, c in enumerate(clauses(template, len(values)))]
+    )
+    return _CLAUSE.sub(lambda found: '%' if found[0] == '%%' else next(filled), template)
 
 
 def _clause(verb: str, digits: str, value: Any) -> str:
-    whole = isinstance(value, int) and not isinstance(value, bool)
-    match verb:
-        case 's':
+    check_clause(verb, type_name(type(value)))
+    match verb, value:
+        case 's', _:
             return _shown(value)
-        case 'f' | 'e' if isinstance(value, int | float) and not isinstance(value, bool):
-            return format(float(value), f'.{digits}{verb}')
-        case 'b' if isinstance(value, bool):
-            return str(int(value))
-        case 'x' | 'X' if isinstance(value, str | bytes):
+        case 'f' | 'e', _:
+            return _real(value, int(digits), scientific=verb == 'e')
+        case 'x' | 'X', str() | bytes():
             found = (value.encode() if isinstance(value, str) else value).hex()
             return found.upper() if verb == 'X' else found
-        case 'd' | 'b' | 'o' | 'x' | 'X' if whole:
-            return format(value, verb)
-        case _:
-            raise NoOverload
+    return format(int(value), verb)
+
+
+def _real(value: float | str, digits: int, *, scientific: bool) -> str:
+    """In the American way. The precision of the scientific form sets its width instead, as upstream."""
+    if isinstance(value, str) and value not in {'NaN', 'Infinity', '-Infinity'}:
+        raise EvalError('error during formatting: the clause can only be used on doubles, was given string')
+    number = float(value)
+    if not isfinite(number):
+        shown = {'inf': '∞', '-inf': '-∞'}.get(str(number), 'NaN')
+    elif scientific:
+        mantissa, _, exponent = f'{number:e}'.partition('e')
+        shown = f'{mantissa}\N{MULTIPLICATION SIGN}10{exponent.translate(_RAISED)}'
+    else:
+        shown = f'{number:,.{digits}f}'
+    return shown.rjust(digits) if scientific else shown
 
 
 def _shown(value: Any) -> str:
@@ -148,9 +200,12 @@ def _literal(value: Any) -> str:
             return _shown(value)
 
 
-TABLE: Table = {
-    'string(string|bool|int|uint|double|bytes|timestamp|duration|type) string': text,
-    'string.format(list) string': format_text,
+FORMATTING: Table = {
+    'string.format(list<dyn>) string': format_text,
+    'strings/quote(string) string': lambda text: f'"{text.translate(_QUOTED)}"',
+}
+STANDARD: Table = {
+    'string(string|bool|int|uint|double|bytes|timestamp|duration) string': text,
     'int(int|uint) int': int64,
     'int(double) int': lambda value: int64(_truncated(value)),
     'int(string) int': lambda value: int64(int(_matching(_INT, value, 'int'))),

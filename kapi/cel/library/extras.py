@@ -1,4 +1,4 @@
-"""Functions that Kubernetes 1.33 does not enable. Rules and policies stored by Kubeling 0.1 may call them.
+"""Functions that Kubernetes 1.33 does not enable. Rules and policies stored by Kubeling 0.1 and 0.2 may call them.
 
 Source: cel-go ext/{math,encoders,lists}.go.
 """
@@ -15,6 +15,7 @@ from typing import Any
 from kapi.cel.library.lists import comparable, extreme, total
 from kapi.cel.library.operators import NUMBER, has_key, in_list
 from kapi.cel.library.table import Table
+from kapi.cel.library.times import Duration
 from kapi.cel.library.units import compare
 from kapi.cel.values import INT_MIN, UINT_MAX, EvalError, UInt, identity, int64
 
@@ -58,7 +59,7 @@ def _slice(items: list[Any], start: int, end: int) -> list[Any]:
     return items[start:end]
 
 
-TABLE: Table = {
+EXTRAS: Table = {
     **dict.fromkeys(('math/greatest(...) dyn', 'max(...) dyn'), _spread(partial(extreme, max))),
     **dict.fromkeys(('math/least(...) dyn', 'min(...) dyn'), _spread(partial(extreme, min))),
     'sum(...) dyn': _spread(total),
@@ -81,13 +82,16 @@ TABLE: Table = {
     'base64/encode(bytes) string': lambda data: base64.b64encode(data).decode(),
     'base64/encode(string) string': lambda text: base64.b64encode(text.encode()).decode(),
     'base64/decode(string) bytes': _decode,
-    'lists/range(int) list': lambda count: list(range(count)),
-    'string|list.reverse() dyn': lambda items: items[::-1],
-    'list.contains(dyn) bool': lambda items, item: in_list(item, items),
-    'map.contains(dyn) bool': lambda mapping, key: has_key(key, mapping),
-    'list.distinct() list': lambda items: list({identity(item): item for item in items}.values()),
-    'list.flatten(int?) list': _flatten,
-    'list.slice(int, int) list': _slice,
-    'list.sort() list': lambda items: sorted(comparable(items)),
+    'lists/range(int) list<int>': lambda count: list(range(count)),
+    'string|list<T>.reverse() dyn': lambda items: items[::-1],
+    'list<T>.contains(dyn) bool': lambda items, item: in_list(item, items),
+    'map<K,V>.contains(dyn) bool': lambda mapping, key: has_key(key, mapping),
+    'list<T>.distinct() list<T>': lambda items: list({identity(item): item for item in items}.values()),
+    'list<T>.flatten(int?) list<dyn>': _flatten,
+    'list<T>.slice(int, int) list<T>': _slice,
+    'list<T>.sort() list<T>': lambda items: sorted(comparable(items)),
+    'kubernetes.Quantity.sign() int': lambda q: compare(q.amount, 0),
+    'string(type<T>) string': lambda t: t.name,
+    '-_(duration) duration': lambda d: Duration(-d.ns),
     'net.CIDR.family() int': lambda cidr: cidr.ip.address.version,
 }

@@ -41,8 +41,10 @@ class Format:
         return Maybe(complaints) if complaints else NONE
 
 
-TABLE: Table = {
+FORMATS_BY_NAME: Table = {
     **{f'format/{name}() kubernetes.NamedFormat': partial(Format, name) for name in _CHECKS},
-    'format/named(string) optional_type': lambda name: Maybe(Format(name)) if name in _CHECKS else NONE,
-    'kubernetes.NamedFormat.validate(string) optional_type': Format.validate,
+    'format/named(string) optional_type<kubernetes.NamedFormat>': lambda name: (
+        Maybe(Format(name)) if name in _CHECKS else NONE
+    ),
+    'kubernetes.NamedFormat.validate(string) optional_type<list<string>>': Format.validate,
 }

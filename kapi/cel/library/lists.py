@@ -40,6 +40,10 @@ def total(items: list[Any]) -> Any:
     raise NoOverload
 
 
+def _is_sorted(items: list[Any]) -> bool:
+    return all(a <= b for a, b in pairwise(comparable(items)))
+
+
 def _position(items: list[Any], wanted: Any, order: Iterable[int]) -> int:
     return next((i for i in order if equal(items[i], wanted)), -1)
 
@@ -48,14 +52,17 @@ def _set(items: list[Any]) -> set[Hashable]:
     return set(map(identity, items))
 
 
-TABLE: Table = {
-    'list.isSorted() bool': lambda items: all(a <= b for a, b in pairwise(comparable(items))),
-    'list.sum() dyn': total,
-    'list.min() dyn': partial(extreme, min),
-    'list.max() dyn': partial(extreme, max),
-    'list.indexOf(dyn) int': lambda items, wanted: _position(items, wanted, range(len(items))),
-    'list.lastIndexOf(dyn) int': lambda items, wanted: _position(items, wanted, reversed(range(len(items)))),
-    'sets/contains(list, list) bool': lambda a, b: _set(a) >= _set(b),
-    'sets/equivalent(list, list) bool': lambda a, b: _set(a) == _set(b),
-    'sets/intersects(list, list) bool': lambda a, b: not _set(a).isdisjoint(_set(b)),
+_SUMMABLE = ('int', 'uint', 'double', 'duration')
+_COMPARABLE = (*_SUMMABLE, 'bool', 'timestamp', 'string', 'bytes')
+LISTS: Table = {
+    **{f'list<{t}>.isSorted() bool': _is_sorted for t in _COMPARABLE},
+    **{f'list<{t}>.sum() {t}': total for t in _SUMMABLE},
+    **{f'list<{t}>.{pick.__name__}() {t}': partial(extreme, pick) for pick in (min, max) for t in _COMPARABLE},
+    'list<T>.indexOf(T) int': lambda items, wanted: _position(items, wanted, range(len(items))),
+    'list<T>.lastIndexOf(T) int': lambda items, wanted: _position(items, wanted, reversed(range(len(items)))),
+}
+SETS: Table = {
+    'sets/contains(list<T>, list<T>) bool': lambda a, b: _set(a) >= _set(b),
+    'sets/equivalent(list<T>, list<T>) bool': lambda a, b: _set(a) == _set(b),
+    'sets/intersects(list<T>, list<T>) bool': lambda a, b: not _set(a).isdisjoint(_set(b)),
 }

@@ -99,7 +99,7 @@ def url(text: str) -> Url:
     return Url(text, scheme.lower(), host, v6 or name, port, path, query)
 
 
-TABLE: Table = {
+ADDRESSES: Table = {
     'ip(string) net.IP': _ip,
     'isIP(string) bool': succeeds(_ip),
     'ip/isCanonical(string) bool': lambda text: str(_ip(text).address) == text,
@@ -120,6 +120,8 @@ TABLE: Table = {
     'net.CIDR.ip() net.IP': lambda cidr: cidr.ip,
     'net.CIDR.masked() net.CIDR': Cidr.masked,
     'net.CIDR.prefixLength() int': lambda cidr: cidr.bits,
+}
+URLS: Table = {
     'url(string) kubernetes.URL': url,
     'isURL(string) bool': succeeds(url),
     'kubernetes.URL.getScheme() string': lambda u: u.scheme,
@@ -127,5 +129,5 @@ TABLE: Table = {
     'kubernetes.URL.getHostname() string': lambda u: u.hostname,
     'kubernetes.URL.getPort() string': lambda u: u.port,
     'kubernetes.URL.getEscapedPath() string': lambda u: u.path,
-    'kubernetes.URL.getQuery() map': lambda u: parse_qs(u.query, keep_blank_values=True),
+    'kubernetes.URL.getQuery() map<string,list<string>>': lambda u: parse_qs(u.query, keep_blank_values=True),
 }

@@ -50,33 +50,54 @@ def _unwrap(items: list[Any]) -> list[Any]:
     return [item.value for item in items if item.present]
 
 
+def _syntax(*_: Any) -> Any:
+    """Stands for what the evaluator does itself, so that the checker has a signature."""
+    raise NoOverload
+
+
 _WHOLE = {'+': operator.add, '-': operator.sub, '*': operator.mul, '/': quotient, '%': _remainder}
-TABLE: Table = {
+STANDARD: Table = {
     **{f'_{sign}_({t}, {t}) bool': compare for sign, compare in _COMPARISONS.items() for t in ORDERED},
+    **{f'_+_({t}, {t}) {t}': operator.add for t in ('bytes', 'double', 'list<T>', 'string')},
     **{f'_{sign}_(int, int) int': _checked(int64, compute) for sign, compute in _WHOLE.items()},
     **{f'_{sign}_(uint, uint) uint': _checked(uint64, compute) for sign, compute in _WHOLE.items()},
-    **{f'_+_({t}, {t}) {t}': operator.add for t in ('double', 'string', 'bytes', 'list')},
     '_-_(double, double) double': operator.sub,
     '_*_(double, double) double': operator.mul,
     '_/_(double, double) double': _divide,
-    '-_(int) int': lambda a: int64(-a),
     '-_(double) double': operator.neg,
+    '-_(int) int': lambda a: int64(-a),
     '!_(bool) bool': operator.not_,
-    '_==_(dyn, dyn) bool': equal,
-    '_!=_(dyn, dyn) bool': lambda a, b: not equal(a, b),
-    '@in(dyn, list) bool': in_list,
-    '@in(dyn, map) bool': has_key,
-    'size(string|bytes|list|map) int': len,
-    'string|bytes|list|map.size() int': len,
-    'type(dyn) type': lambda value: TypeValue(type_name(type(value))),
-    'dyn(dyn) dyn': lambda value: value,
-    'optional/of(dyn) optional_type': Maybe,
-    'optional/ofNonZeroValue(dyn) optional_type': lambda value: Maybe(value) if value else NONE,
-    'optional/none() optional_type': lambda: NONE,
-    'optional/unwrap(list) list': _unwrap,
-    'list.unwrapOpt() list': _unwrap,
-    'list.first() optional_type': lambda items: Maybe(items[0]) if items else NONE,
-    'list.last() optional_type': lambda items: Maybe(items[-1]) if items else NONE,
-    'optional_type.hasValue() bool': lambda maybe: maybe.present,
-    'optional_type.value() dyn': _value,
+    '_==_(T, T) bool': equal,
+    '_!=_(T, T) bool': lambda a, b: not equal(a, b),
+    '@in(T, list<T>) bool': in_list,
+    '@in(K, map<K,V>) bool': has_key,
+    'size(bytes|list<T>|map<K,V>|string) int': len,
+    'bytes|list<T>|map<K,V>|string.size() int': len,
+    'type(T) type<T>': lambda value: TypeValue(type_name(type(value))),
+    'dyn(T) dyn': lambda value: value,
+    '_?_:_(bool, T, T) T': _syntax,
+    '_[_](list<T>, int) T': _syntax,
+    '_[_](map<K,V>, K) V': _syntax,
+    '@not_strictly_false(bool) bool': _syntax,
+}
+OPTIONALS: Table = {
+    'optional/of(T) optional_type<T>': Maybe,
+    'optional/ofNonZeroValue(T) optional_type<T>': lambda value: Maybe(value) if value else NONE,
+    'optional/none() optional_type<T>': lambda: NONE,
+    'optional/unwrap(list<optional_type<T>>) list<T>': _unwrap,
+    'list<optional_type<T>>.unwrapOpt() list<T>': _unwrap,
+    'list<T>.first() optional_type<T>': lambda items: Maybe(items[0]) if items else NONE,
+    'list<T>.last() optional_type<T>': lambda items: Maybe(items[-1]) if items else NONE,
+    'optional_type<T>.hasValue() bool': lambda maybe: maybe.present,
+    'optional_type<T>.value() T': _value,
+    'optional_type<T>.or(optional_type<T>) optional_type<T>': _syntax,
+    'optional_type<T>.orValue(T) T': _syntax,
+    '_[_](optional_type<list<T>>, int) optional_type<T>': _syntax,
+    '_[_](optional_type<map<K,V>>, K) optional_type<V>': _syntax,
+    '_[?_](list<T>|optional_type<list<T>>, int) optional_type<T>': _syntax,
+    '_[?_](map<K,V>|optional_type<map<K,V>>, K) optional_type<V>': _syntax,
+}
+TWO_VARIABLES: Table = {
+    'cel/@mapInsert(map<K,V>, K, V) map<K,V>': _syntax,
+    'cel/@mapInsert(map<K,V>, map<K,V>) map<K,V>': _syntax,
 }

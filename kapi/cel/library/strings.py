@@ -9,7 +9,6 @@ from kapi.cel.library.table import Table
 from kapi.cel.values import EvalError, NoOverload
 from kapi.schemas import patterns
 
-_QUOTED = str.maketrans({c: f'\\{e}' for c, e in zip('\a\b\f\n\r\t\v\\"', 'abfnrtv\\"', strict=True)})
 _SPACES = '\t\n\v\f\r \x85\xa0\u1680\u2028\u2029\u202f\u205f\u3000' + ''.join(map(chr, range(0x2000, 0x200B)))
 
 
@@ -64,10 +63,14 @@ def _find_all(text: str, pattern: str, count: int = -1) -> list[str]:
     return list(islice(patterns.find_all(regex(pattern), text), None if count < 0 else count))
 
 
-TABLE: Table = {
+STANDARD: Table = {
+    'matches(string, string) bool': _matches,
+    'string.matches(string) bool': _matches,
     'string.contains(string) bool': str.__contains__,
     'string.startsWith(string) bool': str.startswith,
     'string.endsWith(string) bool': str.endswith,
+}
+STRINGS: Table = {
     'string.charAt(int) string': lambda text, index: text[_within(text, index) : index + 1],
     'string.indexOf(string, int?) int': _index_of,
     'string.lastIndexOf(string) int': str.rfind,
@@ -75,14 +78,15 @@ TABLE: Table = {
     'string.lowerAscii() string': lambda text: text.encode().lower().decode(),
     'string.upperAscii() string': lambda text: text.encode().upper().decode(),
     'string.replace(string, string, int?) string': str.replace,
-    'string.split(string, int?) list': _split,
+    'string.split(string, int?) list<string>': _split,
     'string.substring(int, int?) string': _substring,
     'string.trim() string': lambda text: text.strip(_SPACES),
-    'list.join(string?) string': _join,
-    'strings/quote(string) string': lambda text: f'"{text.translate(_QUOTED)}"',
-    'matches(string, string) bool': _matches,
-    'string.matches(string) bool': _matches,
+    'list<string>.join(string?) string': _join,
+}
+REGEX: Table = {
     'string.find(string) string': lambda text, pattern: ''.join(_find_all(text, pattern, 1)),
-    'string.findAll(string, int?) list': _find_all,
+    'string.findAll(string, int?) list<string>': _find_all,
+}
+PATCHES: Table = {
     'jsonpatch/escapeKey(string) string': lambda key: key.replace('~', '~0').replace('/', '~1'),
 }

@@ -120,7 +120,7 @@ _PARTS: Mapping[str, Callable[[datetime], int]] = {
     'Seconds': lambda t: t.second,
     'Milliseconds': lambda t: t.microsecond // 1_000,
 }
-TABLE: Table = {
+STANDARD: Table = {
     **{f'timestamp.get{name}(string?) int': partial(_get, part) for name, part in _PARTS.items()},
     'duration.getHours() int': lambda d: quotient(d.ns, _UNITS['h']),
     'duration.getMinutes() int': lambda d: quotient(d.ns, _UNITS['m']),
@@ -140,5 +140,4 @@ TABLE: Table = {
     '_-_(timestamp, duration) timestamp': lambda t, d: Timestamp(t.ns - d.ns, t.zone),
     '_-_(timestamp, timestamp) duration': lambda a, b: Duration(a.ns - b.ns),
     '_-_(duration, duration) duration': lambda a, b: Duration(a.ns - b.ns),
-    '-_(duration) duration': lambda d: Duration(-d.ns),
 }

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import operator
 import re
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from fractions import Fraction
+from functools import partial
 from typing import Any
 
 from kapi.cel.library.table import Table, succeeds
@@ -15,6 +16,7 @@ from kcore.meta.quantity import QuantityError, parse
 _NUMBER = '0|[1-9][0-9]{0,18}'
 _PRE = f'(?:{_NUMBER}|[0-9]*+[A-Za-z-][0-9A-Za-z-]*+)'
 _BUILD = '[0-9A-Za-z-]++'
+_QUANTITY = re.compile(r'[+-]?0*+([0-9]*+)\.?([0-9]*+)([KMGTPE]i|[numkMGTPE]|[eE][+-]?[0-9]{1,9})?')
 _SEMVER = re.compile(rf'({_NUMBER})\.({_NUMBER})\.({_NUMBER})(?:-({_PRE}(?:\.{_PRE})*))?(?:\+{_BUILD}(?:\.{_BUILD})*)?')
 
 
@@ -22,6 +24,8 @@ _SEMVER = re.compile(rf'({_NUMBER})\.({_NUMBER})\.({_NUMBER})(?:-({_PRE}(?:\.{_P
 class Quantity:
     cel_type = 'kubernetes.Quantity'
     amount: Fraction
+    whole: bool = field(compare=False)
+    """Upstream holds it as an integer, which depends on how it was written: `1000m` and `1.5Gi` are none."""
 
 
 @dataclass(frozen=True, slots=True, order=True)
@@ -38,13 +42,28 @@ class Semver:
 
 def _quantity(text: str) -> Quantity:
     try:
-        return Quantity(Fraction(parse(text)))
+        return Quantity(Fraction(parse(text)), _is_whole(text))
     except QuantityError as e:
         raise EvalError(str(e)) from None
 
 
+def _is_whole(text: str) -> bool:
+    parts = _QUANTITY.fullmatch(text)
+    digits, fraction, suffix = parts.groups('') if parts else ('', '', '')
+    length = max(len(digits), 1)
+    if suffix.endswith('i'):
+        return not fraction and length + 3 * ' KMGTPE'.index(suffix[0]) < 15
+    exponent = int(suffix[1:]) if len(suffix) > 1 else 3 * ('num kMGTPE'.index(suffix or ' ') - 3)
+    return length + len(fraction) <= 18 and len(fraction) <= exponent
+
+
+def _sum(sign: int, a: Quantity, b: Quantity | int) -> Quantity:
+    b = Quantity(Fraction(b), whole=True) if isinstance(b, int) else b
+    return Quantity(a.amount + sign * b.amount, all(q.whole or not q.amount for q in (a, b)))
+
+
 def _as_integer(q: Quantity) -> int:
-    if q.amount.denominator != 1 or abs(q.amount) >= INT_MAX:  # parsing caps larger amounts at INT_MAX
+    if not q.whole or abs(q.amount) >= INT_MAX:  # parsing caps larger amounts at INT_MAX
         raise EvalError('cannot convert value to integer')
     return int(q.amount)
 
@@ -65,22 +84,28 @@ def compare(a: Any, b: Any) -> int:
     return int(a > b) - int(a < b)
 
 
+def _ordering(t: str) -> Table:
+    return {
+        f'{t}.isGreaterThan({t}) bool': operator.gt,
+        f'{t}.isLessThan({t}) bool': operator.lt,
+        f'{t}.compareTo({t}) int': compare,
+    }
+
+
 _Q, _V = Quantity.cel_type, Semver.cel_type
-TABLE: Table = {
-    **{f'{t}.isGreaterThan({t}) bool': operator.gt for t in (_Q, _V)},
-    **{f'{t}.isLessThan({t}) bool': operator.lt for t in (_Q, _V)},
-    **{f'{t}.compareTo({t}) int': compare for t in (_Q, _V)},
+QUANTITIES: Table = {
+    **_ordering(_Q),
     f'quantity(string) {_Q}': _quantity,
     'isQuantity(string) bool': succeeds(_quantity),
     f'sign({_Q}) int': lambda q: compare(q.amount, 0),
-    f'{_Q}.sign() int': lambda q: compare(q.amount, 0),
     f'{_Q}.isInteger() bool': succeeds(_as_integer),
     f'{_Q}.asInteger() int': _as_integer,
     f'{_Q}.asApproximateFloat() double': lambda q: float(q.amount),
-    f'{_Q}.add({_Q}) {_Q}': lambda a, b: Quantity(a.amount + b.amount),
-    f'{_Q}.add(int) {_Q}': lambda a, b: Quantity(a.amount + b),
-    f'{_Q}.sub({_Q}) {_Q}': lambda a, b: Quantity(a.amount - b.amount),
-    f'{_Q}.sub(int) {_Q}': lambda a, b: Quantity(a.amount - b),
+    f'{_Q}.add({_Q}|int) {_Q}': partial(_sum, 1),
+    f'{_Q}.sub({_Q}|int) {_Q}': partial(_sum, -1),
+}
+SEMVER: Table = {
+    **_ordering(_V),
     f'semver(string, bool?) {_V}': _semver,
     'isSemver(string, bool?) bool': succeeds(_semver),
     **{f'{_V}.{part}() int': operator.attrgetter(part) for part in ('major', 'minor', 'patch')},

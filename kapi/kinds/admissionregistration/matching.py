@@ -60,16 +60,3 @@ def _resources(resources: Field) -> None:
         resources.invalid("if '*/*' is present, must not specify other resources")
     if '*' in seen and last_plain != '*':
         resources.invalid("if '*' is present, must not specify other resources without subresources")
-
-
-def check_match_conditions(conditions: Field) -> None:
-    conditions.max_items(64)
-    unique(conditions, 'name')
-    for condition in conditions:
-        condition['name'].name(names.label_key)
-        require_expression(condition['expression'])
-
-
-def require_expression(expression: Field) -> None:
-    """Admission compiles it."""
-    expression.holding(expression.text.strip()).require(f'{expression.key} is not specified')

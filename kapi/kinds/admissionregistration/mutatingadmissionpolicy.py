@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from kapi.kinds.admissionregistration.matching import require_expression
-from kapi.kinds.admissionregistration.policies import PolicyStrategy
+from kapi.kinds.admissionregistration.expressions import Expressions
+from kapi.kinds.admissionregistration.policies import PolicyStrategy, not_yet
 from kapi.kinds.admissionregistration.validatingadmissionpolicy import param_kind
 from kapi.kinds.admissionregistration.webhooks import GROUP
 from kapi.kinds.base import put_defaults
@@ -24,7 +24,8 @@ class MutatingAdmissionPolicyStrategy(PolicyStrategy):
         put_defaults(obj['spec'], reinvocationPolicy='Never')
 
     def check(self, obj: Field) -> None:
-        super().check(obj)
+        expressions = Expressions(obj, lenient=True)
+        self.check_shared(obj, expressions)
         spec = obj['spec']
         spec['reinvocationPolicy'].choice('IfNeeded', 'Never')
         spec['mutations'].require('mutations must contain at least one item')
@@ -33,7 +34,7 @@ class MutatingAdmissionPolicyStrategy(PolicyStrategy):
             kind.choice(*PATCHES)
             for name, key in PATCHES.items():
                 if name == kind.value:
-                    require_expression(mutation[key]['expression'])
+                    expressions.require(mutation[key]['expression'])
                 elif kind.value in PATCHES and key in mutation:
                     mutation[key].invalid(f'must not be specified when patchType is {kind.value}')
 
@@ -41,6 +42,7 @@ class MutatingAdmissionPolicyStrategy(PolicyStrategy):
 KIND = Kind(
     resource=Resource(GROUP, 'v1', 'mutatingadmissionpolicies', 'MutatingAdmissionPolicy', namespaced=False),
     strategy=MutatingAdmissionPolicyStrategy(),
+    deprecation=not_yet('MutatingAdmissionPolicy'),
     categories=('api-extensions',),
     columns=(
         Col('Mutations', count_of('spec.mutations'), 'integer', description='Number of changes.'),

@@ -2,22 +2,14 @@
 
 from __future__ import annotations
 
-from kapi.kinds.admissionregistration.matching import (
-    check_match,
-    check_match_conditions,
-    default_match,
-    require_expression,
-)
+from kapi.cel.names import RESERVED
+from kapi.kinds.admissionregistration.expressions import Expressions
+from kapi.kinds.admissionregistration.matching import check_match, default_match
 from kapi.kinds.base import BuiltinStrategy, ensure_spec, put_defaults
 from kapi.kinds.field import Field
 from kapi.kinds.rules import check_selector
 from kcore.meta import names
 from kcore.meta.objects import Obj, get_path
-
-_CEL_RESERVED = frozenset({
-    'as', 'break', 'const', 'continue', 'else', 'false', 'for', 'function', 'if', 'import', 'in', 'let', 'loop',
-    'namespace', 'null', 'package', 'return', 'true', 'var', 'void', 'while',
-})  # fmt: skip
 
 
 class PolicyStrategy(BuiltinStrategy):
@@ -29,19 +21,22 @@ class PolicyStrategy(BuiltinStrategy):
         put_defaults(spec, failurePolicy='Fail')
         default_match(spec.get('matchConstraints'))
 
-    def check(self, obj: Field) -> None:
+    def check_shared(self, obj: Field, expressions: Expressions) -> None:
         spec, match = obj['spec'], obj['spec']['matchConstraints']
-        spec['failurePolicy'].choice('Fail', 'Ignore')
+        spec['failurePolicy'].one_of('Fail', 'Ignore')
         for kind in spec.present('paramKind'):
             kind['apiVersion'].name(_api_version)
             kind['kind'].name(lambda text: names.dns_1035_label(text.lower()))
-        if match.require():
+        if not match.given:
+            match.required()
+        else:
             match['resourceRules'].require()
             check_match(match, deletes=self.matches_deletes)
-        check_match_conditions(spec['matchConditions'])
+        expressions.conditions(spec['matchConditions'])
+        expressions.declare(spec['variables'])
         for variable in spec['variables']:
-            variable['name'].name(_identifier)
-            require_expression(variable['expression'])
+            if variable['name'].holding(variable['name'].text.strip()).require('name is not specified'):
+                variable['name'].matches(_identifier)
 
 
 class PolicyBindingStrategy(BuiltinStrategy):
@@ -58,11 +53,17 @@ class PolicyBindingStrategy(BuiltinStrategy):
         for ref in spec.present('paramRef'):
             ref['name'].optional(names.path_segment)
             check_selector(ref['selector'])
-            if ref['name']:
-                ref['selector'].forbid('name and selector are mutually exclusive')
-            elif 'selector' not in ref:
+            if ref['name'] and ref['selector'].given:
+                for key in ('name', 'selector'):
+                    ref[key].forbidden('name and selector are mutually exclusive')
+            elif not ref['name'] and not ref['selector'].given:
                 ref.required('one of name or selector must be specified')
             ref['parameterNotFoundAction'].choice('Allow', 'Deny')
+
+
+def not_yet(kind: str) -> str:
+    """The warning for the kinds of mutating policies."""
+    return f'admissionregistration.k8s.io/v1 {kind} is not served by Kubernetes 1.33; it is available in v1.36+'
 
 
 def _api_version(text: str) -> names.Complaints:
@@ -71,5 +72,5 @@ def _api_version(text: str) -> names.Complaints:
 
 
 def _identifier(name: str) -> names.Complaints:
-    valid = name.isascii() and name.isidentifier() and name not in _CEL_RESERVED
+    valid = name.isascii() and name.isidentifier() and name not in RESERVED
     return () if valid else ('name is not a valid CEL identifier',)

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from datetime import datetime
 
-from kapi.kinds.admissionregistration.matching import require_expression
+from kapi.cel.types import BOOL, NULL, STRING
+from kapi.kinds.admissionregistration.expressions import Expressions
 from kapi.kinds.admissionregistration.policies import PolicyStrategy
 from kapi.kinds.admissionregistration.webhooks import GROUP
-from kapi.kinds.field import Field, unique
+from kapi.kinds.field import Field, repeated
 from kapi.kinds.printing import AGE, UNSET, count_of
 from kapi.kinds.rules import check_conditions
 from kapi.registry.kind import Col, Kind, Status
@@ -15,41 +16,59 @@ from kcore.meta import names
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, get_path, name_of
 
+ANNOTATIONS_MAX = 20
+VALUE_EXPRESSION_BYTES_MAX = 5 * 1024
+
 
 class ValidatingAdmissionPolicyStrategy(PolicyStrategy):
     status_keeps = ('*',)
 
-    def observe(self, new: Obj) -> None:
-        """Admission has compiled and checked the expressions; clients wait for this before they rely on the policy."""
-        status = new.setdefault('status', {})
-        status['observedGeneration'] = new['metadata']['generation']
-        status.setdefault('typeChecking', {})
-
     def check(self, obj: Field) -> None:
-        super().check(obj)
+        expressions = Expressions(obj)
+        self.check_shared(obj, expressions)
         validations, notes = obj['spec']['validations'], obj['spec']['auditAnnotations']
-        if not notes:
-            validations.require('validations or auditAnnotations must contain at least one item')
+        for field in () if validations or notes else (validations, notes):
+            field.required('validations or auditAnnotations must contain at least one item')
         for validation in validations:
-            require_expression(validation['expression'])
-            validation['reason'].one_of('Forbidden', 'Invalid', 'RequestEntityTooLarge')
-            for message in validation.filled('message', 'messageExpression'):
-                if message.text.isspace():
-                    message.invalid('must be non-empty if specified')
-            if {'\n', '\r'} & set(validation['message'].text.strip()):
-                validation['message'].invalid('message must not contain line breaks')
-        notes.max_items(20)
-        unique(notes, 'key')
+            _validation(validation, expressions)
+        if len(notes) > ANNOTATIONS_MAX:
+            notes.invalid(f'must not have more than {ANNOTATIONS_MAX} auditAnnotations')
         for note in notes:
-            note['key'].holding(f'{name_of(obj.value)}/{note["key"].text}').matches(names.label_key)
-            require_expression(note['valueExpression'])
-            note['valueExpression'].max_bytes(5 * 1024)
+            _annotation(note, name_of(obj.value), expressions)
+        for note in repeated(notes, 'key'):
+            note['key'].duplicate()
 
     def check_status(self, status: Field) -> None:
         check_conditions(status['conditions'])
         for warning in status['typeChecking']['expressionWarnings']:
             warning['fieldRef'].require()
             warning['warning'].require()
+
+
+def _validation(validation: Field, expressions: Expressions) -> None:
+    expressions.require(validation['expression'], BOOL)
+    computed, message = validation['messageExpression'], validation['message']
+    if computed.text.isspace():
+        computed.invalid('must be non-empty if specified')
+    elif computed:
+        expressions.compile(computed, STRING, more={})
+    if message.text.isspace():
+        message.invalid('message must be non-empty if specified')
+    elif {'\n', '\r'} & set(message.text.strip()):
+        message.invalid('message must not contain line breaks')
+    validation['reason'].one_of('Forbidden', 'Invalid', 'RequestEntityTooLarge')
+
+
+def _annotation(note: Field, policy: str, expressions: Expressions) -> None:
+    if policy:
+        note['key'].holding(f'{policy}/{note["key"].text}').matches(names.label_key)
+    else:
+        note['key'].invalid('requires metadata.name be non-empty')
+    value = note['valueExpression']
+    if len(value.text.strip().encode()) > VALUE_EXPRESSION_BYTES_MAX:
+        value.required(f'must not exceed {VALUE_EXPRESSION_BYTES_MAX} bytes in length')
+    else:
+        expressions.require(value, STRING, NULL)
 
 
 def param_kind(obj: Obj, _now: datetime) -> str:

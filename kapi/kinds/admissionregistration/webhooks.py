@@ -4,11 +4,13 @@ from __future__ import annotations
 
 from urllib.parse import urlsplit
 
-from kapi.kinds.admissionregistration.matching import check_match, check_match_conditions, default_match
+from kapi.kinds.admissionregistration.expressions import Expressions
+from kapi.kinds.admissionregistration.matching import check_match, default_match
 from kapi.kinds.base import BuiltinStrategy, put_defaults
 from kapi.kinds.field import Field, repeated, unique
 from kapi.kinds.printing import AGE, count_of
 from kapi.registry.kind import Col
+from kapi.schemas.formats import FORMATS
 from kcore.meta import names
 from kcore.meta.objects import Obj
 
@@ -35,25 +37,31 @@ class WebhooksStrategy(BuiltinStrategy):
 
     def check(self, obj: Field) -> None:
         unique(obj['webhooks'], 'name')
+        expressions = Expressions(obj)
         for hook in obj['webhooks']:
-            hook['name'].name()
-            if hook['name'] and hook['name'].text.count('.') < 2:
-                hook['name'].invalid('should be a domain with at least three segments separated by dots')
-            if hook['sideEffects'].require('must specify one of None, NoneOnDryRun'):
-                hook['sideEffects'].one_of('None', 'NoneOnDryRun')
+            hook['name'].name(_hook_name)
+            if not hook['sideEffects'].given:
+                hook['sideEffects'].required('must specify one of None, NoneOnDryRun')
+            hook['sideEffects'].one_of('None', 'NoneOnDryRun')
             hook['failurePolicy'].one_of('Fail', 'Ignore')
             hook['reinvocationPolicy'].one_of('IfNeeded', 'Never')
             hook['timeoutSeconds'].between(
                 1, MAX_TIMEOUT_S, f'the timeout value must be between 1 and {MAX_TIMEOUT_S} seconds'
             )
             check_match(hook)
-            check_match_conditions(hook['matchConditions'])
-            _review_versions(hook['admissionReviewVersions'])
-            _client(hook['clientConfig'])
+            expressions.conditions(hook['matchConditions'])
+            check_review_versions(hook['admissionReviewVersions'], missing='must specify one of v1, v1beta1')
+            check_client(hook['clientConfig'])
 
 
-def _review_versions(versions: Field) -> None:
-    if versions.require('must specify one of v1, v1beta1') and not {'v1', 'v1beta1'} & set(versions.value):
+def _hook_name(name: str) -> names.Complaints:
+    if found := names.dns_subdomain(name):
+        return (','.join(found),)
+    return () if name.count('.') > 1 else ('should be a domain with at least three segments separated by dots',)
+
+
+def check_review_versions(versions: Field, *, missing: str) -> None:
+    if versions.require(missing) and not {'v1', 'v1beta1'} & set(versions.value):
         versions.invalid('must include at least one of v1, v1beta1')
     for version in versions:
         version.matches(names.dns_1035_label)
@@ -61,36 +69,39 @@ def _review_versions(versions: Field) -> None:
         version.invalid('duplicate version')
 
 
-def _client(config: Field) -> None:
+def check_client(config: Field) -> None:
     """Source: apiserver pkg/util/webhook/validation.go."""
     if ('url' in config) == ('service' in config):
         config.required('exactly one of url or service is required')
     elif 'url' in config:
-        config['url'].matches(_url)
+        _url(config['url'])
     else:
-        check_service_reference(config['service'])
-        config['service']['path'].optional(_service_path)
+        service = config['service']
+        for key, read in (('name', 'namespace'), ('namespace', 'name')):  # upstream swaps the two
+            service[key].holding(service.get(read)).require(f'service {key} is required')
+        service['port'].between(1, 2**16 - 1, f'port is not valid: {names.PORT_RANGE}')
+        service['path'].optional(_service_path)
 
 
-def check_service_reference(service: Field) -> None:
-    service['namespace'].require()
-    service['name'].require()
-    service['port'].port()
-
-
-def _url(text: str) -> names.Complaints:
+def _url(field: Field) -> None:
+    form = '; desired format: https://host[/path]'
     try:
-        url = urlsplit(text)
-    except ValueError as error:
-        return (f'url must be a valid URL: {error}',)
-    problems = {
-        "'https' is the only allowed URL scheme; desired format: https://host[/path]": url.scheme != 'https',
-        'host must be specified; desired format: https://host[/path]': not url.netloc,
-        'user information is not permitted in the URL': '@' in url.netloc,
-        'fragments are not permitted in the URL': url.fragment,
-        'query parameters are not permitted in the URL': url.query,
-    }
-    return tuple(complaint for complaint, found in problems.items() if found)
+        url = urlsplit(field.text)
+    except ValueError:
+        url = None
+    text = field.text.partition('#')[0]
+    if url is None or not FORMATS['uri'](text if url.scheme or text.startswith(('/', ':')) else f'/{text}'):
+        field.required(f'url must be a valid URL: parse "{field.text}": invalid URL{form}')
+        return
+    for part, wrong, complaint in (
+        (url.scheme, url.scheme != 'https', f"'https' is the only allowed URL scheme{form}"),
+        ('', not url.netloc.rpartition('@')[2], f'host must be specified{form}'),
+        (url.netloc.rpartition('@')[0], '@' in url.netloc, 'user information is not permitted in the URL'),
+        (url.fragment, url.fragment, 'fragments are not permitted in the URL'),
+        (url.query, url.query, 'query parameters are not permitted in the URL'),
+    ):
+        if wrong:
+            field.holding(part).invalid(complaint)
 
 
 def _service_path(path: str) -> names.Complaints:

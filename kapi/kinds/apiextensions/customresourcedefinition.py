@@ -3,24 +3,25 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Any
+from copy import deepcopy
+from datetime import datetime
 
 import orjson
 
-from kapi.crd.budget import check_costs
-from kapi.crd.checks import check_columns, check_conversion, check_schema, check_selectable, check_subresources
+from kapi.crd.approval import ANNOTATION, approval
+from kapi.crd.embedded import kind_complaints
+from kapi.kinds.admissionregistration.webhooks import check_client, check_review_versions
+from kapi.kinds.apiextensions.versions import check_versions, joined_label, schema_errors
 from kapi.kinds.base import BuiltinStrategy, ensure_spec
-from kapi.kinds.field import IMMUTABLE, Field
-from kapi.kinds.printing import CREATED_AT
-from kapi.registry.broken import complaints, duplicate, invalid, required
+from kapi.kinds.field import Field
+from kapi.registry.broken import invalid
 from kapi.registry.kind import Kind, Status
 from kapi.registry.strategy import Invalid
 from kcore.meta import names
 from kcore.meta.gvk import Resource
-from kcore.meta.objects import Obj, condition_is, get_path, spec_of, status_of
+from kcore.meta.objects import Obj, condition_is, get_path, set_condition, spec_of, status_of
 
 FINALIZER = 'customresourcecleanup.apiextensions.k8s.io'
-APPROVED = 'api-approved.kubernetes.io'
 QUICK_BYTES_MAX = 128 * 1024
 """A spec of this size takes some ten milliseconds to validate."""
 NO_SCHEMA_PRESERVE = (
@@ -50,126 +51,113 @@ class CustomResourceDefinitionStrategy(BuiltinStrategy):
         stored = [v.get('name') for v in ensure_spec(new).get('versions') or () if v.get('storage')][:1]
         if old is None:
             accepted = {'plural': '', 'kind': ''}
-            new['status'] = {'conditions': [], 'acceptedNames': accepted, 'storedVersions': stored}
+            new['status'] = {'conditions': None, 'acceptedNames': accepted, 'storedVersions': stored or None}
             return
         status = new.setdefault('status', {})
         known = status.get('storedVersions') or []
         if stored and stored[0] not in known:
             status['storedVersions'] = [*known, *stored]
 
+    def note_deletion(self, marked: Obj, now: datetime) -> None:
+        marked['status'] = status_of(marked) | {'conditions': deepcopy(status_of(marked).get('conditions') or [])}
+        why = 'CustomResourceDefinition marked for deletion; CustomResource deletion will begin soon'
+        set_condition(marked, 'Terminating', 'True', now, reason='InstanceDeletionPending', message=why)
+
     def is_slow_to_validate(self, obj: Obj) -> bool:
         return len(orjson.dumps(spec_of(obj))) > QUICK_BYTES_MAX
 
     def check(self, obj: Field) -> None:
-        obj['spec']['scope'].choice('Cluster', 'Namespaced')
+        spec = obj['spec']
+        if spec['group'].require():
+            spec['group'].matches(_group)
+        spec['scope'].choice('Cluster', 'Namespaced')
+        check_versions(spec)
+        for key in ('plural', 'singular', 'kind', 'listKind'):
+            spec['names'][key].require()
+        _names(spec['names'])
+        if spec['preserveUnknownFields']:
+            spec['preserveUnknownFields'].invalid(NO_SCHEMA_PRESERVE)
+        _conversion(spec['conversion'])
+        reason, why = approval(obj.value)
+        if reason == 'MissingAnnotation':
+            obj['metadata']['annotations'].entry(ANNOTATION).required(why)
+        elif reason == 'InvalidAnnotation':
+            obj['metadata']['annotations'].entry(ANNOTATION).invalid(why)
+
+    def check_create(self, obj: Field) -> None:
+        wanted = f'{obj["spec"]["names"]["plural"].text}.{obj["spec"]["group"].text}'
+        for name in obj['metadata'].filled('generateName', 'name'):
+            if name.value != wanted:
+                name.invalid('must be spec.names.plural+"."+spec.group')
+
+    def check_update(self, obj: Field) -> None:
+        spec = obj['spec']
+        spec.immutable('group')
+        spec['names'].immutable('plural')
+        if condition_is(obj.old, 'Established'):
+            spec.immutable('scope')
+            spec['names'].immutable('kind')
+
+    def check_status(self, status: Field) -> None:
+        _names(status['acceptedNames'])
 
     def validate(self, new: Obj, old: Obj | None) -> Iterator[Invalid]:
+        yield from schema_errors(spec_of(new).get('versions') or [], spec_of(old or {}).get('versions') or [])
         yield from super().validate(new, old)
-        spec, name = spec_of(new), new['metadata'].get('name') or ''
-        group, plural = spec.get('group') or '', get_path(spec, 'names.plural') or ''
-        if name != f'{plural}.{group}':
-            yield invalid('metadata.name', name, 'must be spec.names.plural+"."+spec.group')
-        yield from _group(group, new['metadata'].get('annotations') or {})
-        yield from _names(spec.get('names') or {})
-        if spec.get('preserveUnknownFields'):
-            yield invalid('spec.preserveUnknownFields', True, NO_SCHEMA_PRESERVE)
-        yield from check_conversion(spec.get('conversion'))
-        yield from _versions(spec.get('versions') or [], get_path(old or {}, 'spec.versions') or [])
-        if old is not None:
-            yield from _unchanged(spec, old)
-            yield from _stored(new)
-
-    def validate_status(self, new: Obj, old: Obj) -> Iterator[Invalid]:
         yield from _stored(new)
 
 
-def _group(group: str, annotations: dict[str, Any]) -> Iterator[Invalid]:
-    if not group:
-        yield required('spec.group')
+def _group(group: str) -> names.Complaints:
+    if found := names.dns_subdomain(group):
+        return (','.join(found),)
+    return () if '.' in group else ('should be a domain with at least one dot',)
+
+
+def _names(found: Field) -> None:
+    for name in found.filled('plural', 'singular'):
+        name.matches(joined_label)
+    for name in found.filled('kind', 'listKind'):
+        name.matches(kind_complaints)
+    for name in found.each('shortNames', 'categories'):
+        name.matches(joined_label)
+    if found['kind'] and found['kind'].value == found['listKind'].value:
+        found['listKind'].invalid('kind and listKind may not be the same')
+
+
+def _conversion(conversion: Field) -> None:
+    """Errors have the paths of upstream's internal form."""
+    conversion['strategy'].choice('None', 'Webhook')
+    config = conversion['webhookClientConfig'].holding(conversion['webhook'].get('clientConfig'))
+    versions = conversion['conversionReviewVersions'].holding(
+        conversion['webhook'].get('conversionReviewVersions') or None
+    )
+    if conversion['strategy'].value != 'Webhook':
+        for field in (config, versions):
+            field.forbid('should not be set when strategy is not set to Webhook')
         return
-    if '.' not in group:
-        yield invalid('spec.group', group, 'should be a domain with at least one dot')
+    if config.given:
+        check_client(config)
     else:
-        yield from complaints('spec.group', group, names.dns_subdomain(group))
-    protected = group.endswith(('.k8s.io', '.kubernetes.io'))
-    approval = annotations.get(APPROVED, '')
-    if protected and not approval.startswith(('https://', 'unapproved')):
-        why = (
-            f'protected groups must have approval annotation "{APPROVED}", '
-            'see https://github.com/kubernetes/enhancements/pull/1111'
-        )
-        yield required(f'metadata.annotations[{APPROVED}]', why)
-
-
-def _names(found: Obj) -> Iterator[Invalid]:
-    for field in ('plural', 'singular', 'kind', 'listKind'):
-        value = found.get(field) or ''
-        if not value:
-            yield required(f'spec.names.{field}')
-        else:
-            yield from complaints(f'spec.names.{field}', value, names.dns_1035_label(value.lower()))
-    for field in ('shortNames', 'categories'):
-        for i, value in enumerate(found.get(field) or ()):
-            yield from complaints(f'spec.names.{field}[{i}]', value, names.dns_1035_label(value))
-    if found.get('kind') and found.get('kind') == found.get('listKind'):
-        yield invalid('spec.names.listKind', found['listKind'], 'kind and listKind may not be the same')
-
-
-def _unchanged(spec: Obj, old: Obj) -> Iterator[Invalid]:
-    """The identity of an established definition stays."""
-    if not condition_is(old, 'Established'):
-        return
-    before = spec_of(old)
-    for field in ('group', 'scope', 'names.plural', 'names.kind'):
-        if get_path(spec, field) != get_path(before, field):
-            yield invalid(f'spec.{field}', get_path(spec, field), IMMUTABLE)
+        config.required('required when strategy is set to Webhook')
+    check_review_versions(versions, missing='')
 
 
 def _stored(new: Obj) -> Iterator[Invalid]:
-    status, spec = status_of(new), spec_of(new)
-    listed = [v.get('name') for v in spec.get('versions') or ()]
-    stored = status.get('storedVersions') or []
-    for i, name in enumerate(stored):
-        if name not in listed:
-            yield invalid(f'status.storedVersions[{i}]', name, 'must appear in spec.versions')
-    storage = next((v.get('name') for v in spec.get('versions') or () if v.get('storage')), None)
-    if storage is not None and storage not in stored:
-        yield invalid('status.storedVersions', stored, f'must have the storage version {storage}')
-
-
-def _versions(versions: list[Obj], before: list[Obj]) -> Iterator[Invalid]:
-    """`before` of an update: a schema that did not change is not checked again."""
-    one_storage = 'must have exactly one version marked as storage version'
-    if not versions:
-        yield required('spec.versions', one_storage)
+    versions, stored = spec_of(new).get('versions') or (), status_of(new).get('storedVersions')
+    if not stored:
+        yield invalid('status.storedVersions', [], 'must have at least one stored version')
         return
-    if sum(bool(v.get('storage')) for v in versions) != 1:
-        yield invalid('spec.versions', [v.get('name') for v in versions], one_storage)
-    schemas = [get_path(v, 'schema.openAPIV3Schema') for v in versions]
-    shared = all(s == schemas[0] for s in schemas)
-    known = [(v.get('name'), get_path(v, 'schema.openAPIV3Schema')) for v in before]
-    seen: set[str] = set()
-    broken: list[Invalid] = []
-    for i, version in enumerate(versions):
-        at, name = f'spec.versions[{i}]', version.get('name') or ''
-        yield from complaints(f'{at}.name', name, names.dns_1035_label(name))
-        if name in seen:
-            yield duplicate(f'{at}.name', name)
-        seen.add(name)
-        if schemas[i] is None:
-            yield required(f'{at}.schema.openAPIV3Schema', 'schemas are required')
-            continue
-        # Like upstream, whose internal form has one schema when all versions agree.
-        where = 'spec.validation.openAPIV3Schema' if shared else f'{at}.schema.openAPIV3Schema'
-        if (not shared or i == 0) and (name, schemas[i]) not in known:
-            broken = list(check_schema(schemas[i], where))
-            yield from broken
-            if not broken:
-                yield from check_costs(schemas[i], where)
-        yield from check_columns(version.get('additionalPrinterColumns'), f'{at}.additionalPrinterColumns')
-        yield from check_subresources(version.get('subresources'), f'{at}.subresources')
-        if not broken:
-            yield from check_selectable(version.get('selectableFields'), schemas[i], f'{at}.selectableFields')
+    for version in versions:
+        if version.get('storage') and version.get('name') not in stored:
+            yield invalid('status.storedVersions', stored, f'must have the storage version {version.get("name")}')
+    for i, name in enumerate(stored):
+        if all(version.get('name') != name for version in versions):
+            why = (
+                f'missing from spec.versions; {name} was previously a storage version, and must remain in '
+                f'spec.versions until a storage migration ensures no data remains persisted in {name} and removes '
+                f'{name} from status.storedVersions'
+            )
+            yield invalid(f'status.storedVersions[{i}]', name, why)
 
 
 KIND = Kind(
@@ -180,5 +168,4 @@ KIND = Kind(
     short=('crd', 'crds'),
     categories=('api-extensions',),
     subresources=(Status(),),
-    columns=(CREATED_AT,),
 )

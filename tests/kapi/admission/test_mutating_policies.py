@@ -38,6 +38,11 @@ def configmap(name: str = 'c', **data: str) -> Obj:
     return {'metadata': {'name': name, 'labels': {'a': 'b'}}, 'data': data or {'k': 'v'}}
 
 
+async def test_a_request_for_these_kinds_names_the_release_that_has_them(api: Any):
+    for plural in ('mutatingadmissionpolicies', 'mutatingadmissionpolicybindings'):
+        assert 'available in v1.36+' in (await api.get(f'{GROUP}/{plural}')).headers['Warning']
+
+
 async def test_an_apply_configuration_is_merged_by_the_schema(api: Any):
     sidecar = """Object{spec: Object.spec{
         initContainers: [Object.spec.initContainers{

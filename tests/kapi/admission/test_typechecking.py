@@ -6,15 +6,13 @@ from typing import Any
 
 import pytest
 
-from kapi.admission.typechecking import UNTYPED
-from kapi.cel.checker import Checker, type_of
+from kapi.admission.typechecking import TypeChecking
+from kapi.kinds.apps import deployment
 from kapi.server.schemas import Schemas
-from kcore.meta.gvk import DEPLOYMENTS
 from tests.kapi.crd.conftest import Custom, acting, definition
 
 GROUP = '/apis/admissionregistration.k8s.io/v1/validatingadmissionpolicies'
-DEPLOYMENT = type_of(Schemas().node(DEPLOYMENTS))
-NAMES = {**UNTYPED, 'object': DEPLOYMENT, 'oldObject': DEPLOYMENT}
+CHECKING = TypeChecking(lambda *_: deployment.KIND, Schemas().node)
 
 GOOD = [
     'object.spec.replicas > 1', "object.metadata.labels['a'] == 'b'",
@@ -43,7 +41,7 @@ BAD = [
     ("object.spec.replicas > '1'", 22, "found no matching overload for '_>_' applied to '(int, string)'"),
     ('object.spec.replicas == "1"', 22, "found no matching overload for '_==_' applied to '(int, string)'"),
     ("object.spec.replicas + 'a' == 'b'", 22, "found no matching overload for '_+_' applied to '(int, string)'"),
-    ('object.spec.replicas && true', 22, "found no matching overload for '_&&_' applied to '(int, bool)'"),
+    ('object.spec.replicas && true', 12, "expected type 'bool' but found 'int'"),
     ('!object.metadata.name', 1, "found no matching overload for '!_' applied to '(string)'"),
     ('objct.spec.replicas > 1', 1, "undeclared reference to 'objct' (in container '')"),
     ('foo(object.spec.replicas)', 4, "undeclared reference to 'foo' (in container '')"),
@@ -60,13 +58,16 @@ BAD = [
     ("object.spec.replicas ? 'a' : 'b'", 22,
      "found no matching overload for '_?_:_' applied to '(int, string, string)'"),
     ('request.usrInfo', 8, "undefined field 'usrInfo'"), ('variables.unknown == 1', 10, "undefined field 'unknown'"),
-    ('variables.known && true', 17, "found no matching overload for '_&&_' applied to '(int, bool)'"),
+    ('variables.known && true', 10, "expected type 'bool' but found 'int'"),
 ]  # fmt: skip
 
 
 def mistakes(text: str) -> list[str]:
-    known = Checker('object.spec.replicas', NAMES).type
-    return Checker(text, NAMES, {'known': known}).mistakes
+    variables = [{'name': 'known', 'expression': 'object.spec.replicas'}]
+    status = CHECKING.status(policy(text, variables=variables, paramKind={'apiVersion': 'a.example/v1', 'kind': 'Any'}))
+    return [
+        w['warning'].removeprefix('apps/v1, Kind=Deployment: ').strip() for w in status.get('expressionWarnings', ())
+    ]
 
 
 @pytest.mark.parametrize('text', GOOD)
@@ -87,17 +88,23 @@ def policy(*expressions: str, **spec: Any) -> dict[str, Any]:
     return {'metadata': {'name': 'p'}, 'spec': {'matchConstraints': constraints, 'validations': validations, **spec}}
 
 
+async def observed(api: Any, generation: int) -> dict[str, Any]:
+    """The status after the write of the controller."""
+    status = {'observedGeneration': generation, 'typeChecking': {}}
+    return (await api.patch(f'{GROUP}/p/status', {'status': status})).json['status']
+
+
 async def test_a_policy_says_what_does_not_suit_the_kinds_that_it_is_about(api: Any) -> None:
     variables = [{'name': 'n', 'expression': 'object.spec.replicas'}]
     body = policy('object.spec.replicas > 1', "object.spec.paused || variables.n == 'x'", variables=variables)
-    status = (await api.post(GROUP, body)).json['status']
-    (told,) = status['typeChecking']['expressionWarnings']
+    assert (await api.post(GROUP, body)).json['status'] == {}
+    (told,) = (await observed(api, 1))['typeChecking']['expressionWarnings']
     assert told['fieldRef'] == 'spec.validations[1].expression'
     wrong = "found no matching overload for '_==_' applied to '(int, string)'"
     assert told['warning'].startswith(f'apps/v1, Kind=Deployment: ERROR: <input>:1:35: {wrong}\n | object.spec.paused')
     assert "\n\napps/v1, Kind=ReplicaSet: ERROR: <input>:1:12: undefined field 'paused'" in told['warning']
-    mended = await api.patch(f'{GROUP}/p', {'spec': {'validations': [{'expression': 'object.spec.replicas > 1'}]}})
-    assert mended.json['status'] == {'observedGeneration': 2, 'typeChecking': {}}
+    await api.patch(f'{GROUP}/p', {'spec': {'validations': [{'expression': 'object.spec.replicas > 1'}]}})
+    assert await observed(api, 2) == {'observedGeneration': 2, 'typeChecking': {}}
 
 
 async def test_custom_resources_have_types_too(world: Any, api: Any) -> None:
@@ -107,14 +114,16 @@ async def test_custom_resources_have_types_too(world: Any, api: Any) -> None:
     body['spec']['matchConstraints']['resourceRules'][0] |= {
         'apiGroups': ['stable.example.com'], 'resources': ['crontabs']
     }  # fmt: skip
-    (told,) = (await api.post(GROUP, body)).json['status']['typeChecking']['expressionWarnings']
+    await api.post(GROUP, body)
+    (told,) = (await observed(api, 1))['typeChecking']['expressionWarnings']
     assert "stable.example.com/v1, Kind=CronTab: ERROR: <input>:1:12: undefined field 'seize'" in told['warning']
 
 
 @pytest.mark.parametrize(('text', 'why'), [
     ('objct.spec', "undeclared reference to 'objct'"), ('nope(object)', "undeclared reference to 'nope'"),
     ("1 + 'a' == 2", "found no matching overload for '_+_' applied to '(int, string)'"),
-    ('request.nme == ""', "undefined field 'nme'"), ('variables.x', "undefined field 'x'"),
+    ('request.nme == ""', "undefined field 'nme'"), ('variables.x', "undeclared reference to 'variables'"),
+    ('params == null', "undeclared reference to 'params'"), ('namespaceObject.metadata.uid', "undefined field 'uid'"),
 ])  # fmt: skip
 async def test_what_is_wrong_whatever_is_judged_is_refused_with_the_policy(api: Any, text: str, why: str) -> None:
     refused = await api.post(GROUP, policy(text))

@@ -284,6 +284,26 @@ async def test_a_policy_may_only_warn_and_reads_its_parameters(api: Any) -> None
     assert 'too many' in made.headers['Warning']
 
 
+FAILING, ASKING = "object.data.nope == ''", "authorizer.path('/').check('get').allowed()"
+
+
+@pytest.mark.parametrize(('sources', 'more', 'action', 'outcome'), [
+    ([FAILING, 'false'], {'failurePolicy': 'Ignore'}, 'Deny', (422, 'failed expression: false')),
+    (['false'], {'matchConditions': [{'name': 'a', 'expression': FAILING}, {'name': 'b', 'expression': 'false'}]},
+     'Deny', (201, '')),
+    (["request.subResource == ''"], {}, 'Deny', (422, 'no such key: subResource')),
+    ([' && '.join([ASKING] * 3)], {}, 'Deny', (422, 'cost limit exceeded')),
+    (['true'], {'paramKind': {'apiVersion': 'v1', 'kind': 'Nothing'}}, 'Warn', (422, 'failed to configure policy')),
+    (["!object.data.contains('x')"], {}, 'Deny', (201, 'Kubernetes 1.33 fails on this use of contains()')),
+])  # fmt: skip
+async def test_a_policy_handles_errors_as_upstream(
+    api: Any, sources: Any, more: Any, action: str, outcome: Any
+) -> None:
+    await enforce(api, policy(validations=[{'expression': source} for source in sources], **more), binding(action))
+    answer = await api.post(f'{CORE}/configmaps', configmap())
+    assert (answer.status, outcome[1] in answer.text + answer.headers.get('Warning', '')) == (outcome[0], True)
+
+
 async def test_an_expression_that_fails_follows_the_failure_policy(api: Any) -> None:
     rules = [{'expression': 'object.data.missing == "x"'}]
     await enforce(api, policy(validations=rules), binding('Deny'))

@@ -60,8 +60,8 @@ def test_conversions_of_times_and_formats(expression, expected):
     ('expression', 'why'),
     [
         ('string(null)', 'no such overload'), ('string([1])', 'no such overload'), ('int(true)', 'no such overload'),
-        ("string(b'\\000\\xff')", 'invalid UTF-8'), ("'%d'.format(['x'])", 'no such overload'),
-        (f"{AT}.getDate('Nowhere')", 'unknown time zone Nowhere'), ("'%s'.format([])", 'index out of range'),
+        ("string(b'\\000\\xff')", 'invalid UTF-8'), ("'%d'.format(['x'])", 'decimal clause'),
+        (f"{AT}.getDate('Nowhere')", 'unknown time zone Nowhere'), ("'%s'.format([])", 'index 0 out of range'),
         ('timestamp(true)', 'no such overload'), ('duration(true)', 'no such overload'),
     ],
 )  # fmt: skip

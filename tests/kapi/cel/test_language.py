@@ -1,18 +1,20 @@
-"""The language and each library of Kubernetes 1.33: every expression passes the checker and the estimate, and holds."""
+"""The language and each library of Kubernetes 1.33: every expression passes the checker, and holds."""
 
 from __future__ import annotations
 
 from contextlib import suppress
 from itertools import product
+from random import Random
 
 import pytest
 
-from kapi.cel.checker import DYN, Checker
-from kapi.cel.cost import estimate
-from kapi.cel.decls import STRING
+from kapi.cel.compiler import check
 from kapi.cel.engine import Budget, OverBudget
+from kapi.cel.lexer import CompileError
 from kapi.cel.library import FUNCTIONS
 from kapi.cel.prices import PRICES
+from kapi.cel.releases import NEW, STORED, for_new_expressions
+from kapi.cel.types import DYN
 from kapi.cel.values import EvalError, type_name
 
 NAMES = {'o': {'a': {'b': 1}, 'list': [3, 4]}}
@@ -39,6 +41,8 @@ duration('1ns') > duration('0') && string(timestamp(0) + duration('1ns')) == '19
 quantity('1k') == quantity('1000') && quantity('1Ki') in [quantity('1024')] && sign(quantity('-1m')) == -1
 quantity('1').add(quantity('500m')).sub(1).asApproximateFloat() == 0.5 && !quantity('99E').isInteger()
 quantity('2').compareTo(quantity('3')) == -1 && quantity('1k').asInteger() == 1000 && !isQuantity('1K')
+quantity('1.5k').isInteger() && !quantity('1000m').isInteger() && !quantity('1.5Gi').add(1).isInteger()
+'%.1f %e'.format([1234.5, 0.02]) == '1,234.5 2.000000\u00d710⁻⁰²' && '%f'.format([1.0 / 0.0]) == '∞'
 semver('1.0.0-a.2').isLessThan(semver('1.0.0-a.10')) && semver('1.0.0').isGreaterThan(semver('1.0.0-z'))
 semver('v01.2', true) == semver('1.2.0+b') && !isSemver('1.2') && semver('1.2.3').major() == 1
 semver('1.2.3').minor() == 2 && semver('1.2.3').patch() == 3 && !isSemver('1.0.0-01')
@@ -60,8 +64,7 @@ math.greatest(1, 2) == 2 && math.bitNot(0) == -1 && math.round(-0.5) == -1.0 && 
 
 @pytest.mark.parametrize('source', TRUE)
 def test_holds(source):
-    assert Checker(source, {'o': DYN}).mistakes == []
-    assert estimate(source, STRING) > 0
+    assert check(source, {'o': DYN}, STORED).type.name == 'bool'
     assert Budget().evaluate(source, NAMES) is True
 
 
@@ -81,10 +84,51 @@ def test_fails(source, why):
     ('has(o)', 'invalid argument to has'), ('[1].all(1, true)', 'simple name'), ('Pod{}', 'undeclared reference'),
     ("'a'.matches('(')", 'invalid matches argument'), ("duration('1d')", 'invalid duration argument'),
     ("quantity('1') < quantity('2')", 'no matching overload'), ('(' * 999, 'recursion limit exceeded: 250'),
+    ("'a' != null", 'no matching overload'), ('[1].join()', 'no matching overload'),
+    ('[1]' + '.map(x, {x: x})' * 30, 'more than 1000 parts'), ('o' + '.a' * 4000, 'recursion limit'),
 ])  # fmt: skip
 def test_does_not_compile(source, why):
-    [mistake] = Checker(source, {'o': DYN}).mistakes
-    assert why in mistake
+    with pytest.raises(CompileError, match=why):
+        check(source, {'o': DYN}, NEW)
+
+
+@pytest.mark.parametrize(('source', 'why'), [
+    ('[2, 1].sort()', "undeclared reference to 'sort'"), ('math.abs(1)', "undeclared reference to 'math'"),
+    ('[1].contains(1)', 'no matching overload'), ("isSemver('1.2.3')", 'undeclared reference'),
+    ("[1, 'a']", "expected type 'int' but found 'string'"), ("{'a': 1, 'b': o}", "found 'dyn'"),
+    ('o.`a`', 'unsupported'),
+    ('[1].existsOne(n, true)', 'undeclared reference'), ('[1].all(var, true)', 'reserved identifier'),
+    ("'%d'.format(['a'])", 'decimal clause'), ("''.format([1])", 'too many arguments'), ('Object{}', 'undeclared'),
+    ("jsonpatch.escapeKey('a')", 'undeclared reference'), ("quantity('1').sign()", 'no matching overload'),
+])  # fmt: skip
+def test_only_a_stored_expression_may_go_beyond_upstream(source, why):
+    check(source, {'o': DYN}, STORED)
+    with pytest.raises(CompileError, match=why):
+        check(source, {'o': DYN}, NEW)
+
+
+def test_a_library_is_accepted_from_the_release_after_its_first():
+    assert check("isSemver('1.2.3')", {}, for_new_expressions(34)).type.name == 'bool'
+    with pytest.raises(CompileError, match="undeclared reference to 'all'"):
+        check('[1].all(i, n, true)', {}, for_new_expressions(32))
+
+
+@pytest.mark.parametrize(('source', 'found'), [
+    ("'a'.split('')[0]", 'string'), ('[[], [1]]', 'list(list(int))'), ('[1].map(n, {n: o})', 'list(map(int, dyn))'),
+    ('[1.0].max()', 'double'), ('o + o', 'dyn'), ('o + 1', 'int'),
+    ("{'a': 1}.?a.optMap(n, [n])", 'optional_type(list(int))'),
+])  # fmt: skip
+def test_the_types_of_elements_are_inferred(source, found):
+    assert str(check(source, {'o': DYN}, NEW).type) == found
+
+
+def test_random_text_compiles_or_is_refused():
+    words = "o 1 'a' null [] {} [ ] ( ) , . ? : + == && ! .? .map(x, .optMap(x, x .format( .a int( has( .sum()".split()  # noqa: SIM905
+    rng, accepted = Random(0), 0
+    for _ in range(3_000):
+        with suppress(CompileError):
+            accepted += bool(check(' '.join(rng.choices(words, k=rng.randint(1, 5))), {'o': DYN}, NEW))
+    assert accepted > 100
 
 
 @pytest.mark.parametrize('source', [

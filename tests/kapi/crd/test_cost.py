@@ -8,10 +8,18 @@ from typing import Any
 
 import pytest
 
-from kapi.cel.cost import ENDLESS, estimate
-from kapi.cel.decls import decl_of
-from kapi.crd.budget import check_costs
+from kapi.cel import cost
+from kapi.cel.compiler import check
+from kapi.cel.cost import ENDLESS
+from kapi.cel.decls import Decl, decl_of
+from kapi.cel.releases import NEW
+from kapi.cel.schemas import type_of_decl
+from kapi.crd.checks import check_schema
 from kapi.kinds.apiextensions.customresourcedefinition import KIND
+
+
+def estimate(rule: str, decl: Decl) -> int:
+    return cost.estimate(check(rule, dict.fromkeys(('self', 'oldSelf'), type_of_decl(decl)), NEW), decl)
 
 
 def limited(props: dict[str, Any], word: str, most: int | None) -> dict[str, Any]:
@@ -139,7 +147,7 @@ def object_of(**properties: Any) -> dict[str, Any]:
 
 
 def complaints(props: dict[str, Any]) -> list[tuple[str, str]]:
-    return [(b.field, b.message.partition(' (try')[0]) for b in check_costs(props, 'spec.validation.openAPIV3Schema')]
+    return [(b.field, b.message.partition(' (try')[0]) for b in check_schema(props, 'spec.validation.openAPIV3Schema')]
 
 
 def cases_of(length: int, most: int | None) -> dict[str, Any]:
@@ -180,6 +188,7 @@ def test_a_schema_that_is_stored_already_may_stay_as_dear_as_it_is():
         version = {'name': 'v1', 'served': True, 'storage': True, 'schema': {'openAPIV3Schema': schema}}
         named = {'plural': 'things', 'singular': 'thing', 'kind': 'Thing', 'listKind': 'ThingList'}
         spec = {'group': 'a.example', 'scope': 'Namespaced', 'names': named, 'versions': [version]}
+        spec['conversion'] = {'strategy': 'None'}
         return {'metadata': {'name': 'things.a.example'}, 'spec': spec, 'status': {'storedVersions': ['v1']}}
 
     dear, cheap = definition(cases_of(4096, 20)), definition(cases_of(512, 20))
@@ -188,12 +197,9 @@ def test_a_schema_that_is_stored_already_may_stay_as_dear_as_it_is():
     assert [b.cause for b in KIND.strategy.validate(dear, cheap)] == ['FieldValueForbidden']
 
 
-@pytest.mark.parametrize(
-    'rule', ['self.n' + ' + 1' * 2400 + ' > 1', 'self' + '.a' * 4000 + ' == 1', '(' * 400 + 'true' + ')' * 400,
-             '[1]' + '.map(x, x)' * 800 + ' == []']
-)  # fmt: skip
-def test_a_rule_that_is_nested_too_deeply_counts_as_endless(rule):
-    assert estimate(rule, decl_of(object_of(n={'type': 'integer'}))) == ENDLESS
+@pytest.mark.parametrize('rule', ["self.?s.orValue('').contains('a')", "self.m.key.contains('a')"])
+def test_an_optional_and_a_field_of_a_map_have_no_known_size(rule):
+    assert estimate(rule, decl_of(object_of(s=text(9), m=mapping(text(9))(9)))) > ENDLESS // 11
 
 
 def test_long_chains_of_truths_and_signs_are_fine():

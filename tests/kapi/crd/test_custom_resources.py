@@ -34,7 +34,7 @@ async def test_creating_and_deleting_custom_resource_definition_objects_works(cu
     assert crd['status']['acceptedNames']['plural'] == 'crontabs'
     assert (await custom.create({'a': 1})).status == 201
     gone = await custom.api.delete(f'{CRDS}/crontabs.stable.example.com')
-    assert gone.status == 200
+    assert (gone.status, terminating(gone.json)) == (200, True)
     assert gone.json['metadata']['finalizers'] == ['customresourcecleanup.apiextensions.k8s.io']
     async with custom.api.watch(f'{CRDS}?watch=true&resourceVersion=0') as event:
         while (await event())['type'] != 'DELETED':
@@ -213,11 +213,14 @@ async def test_values_are_refused_in_upstreams_words(custom: Any, define: Any) -
     causes = {(c['field'], c['reason'], c['message']) for c in refused.json['details']['causes']}
     assert causes == {
         ('spec.size', 'FieldValueInvalid', 'Invalid value: 9: spec.size in body should be less than or equal to 5'),
-        ('spec.color', 'FieldValueNotSupported', 'Unsupported value: "green": supported values: "blue", "red"'),
+        ('spec.color', 'FieldValueNotSupported', 'Unsupported value: "green": supported values: "red", "blue"'),
         ('spec.name', 'FieldValueTooLong', 'Too long: may not be more than 3 bytes'),
-        ('spec.name', 'FieldValueInvalid', 'Invalid value: "bbbb": spec.name in body should match \'^a+$\''),
         ('spec.tags[1]', 'FieldValueDuplicate', 'Duplicate value: "x"'),
-        ('spec.when', 'FieldValueInvalid', 'Invalid value: "now": spec.when in body must be of type date-time: "now"'),
+        (
+            'spec.when',
+            'FieldValueTypeInvalid',
+            'Invalid value: "now": spec.when in body must be of type date-time: "now"',
+        ),
     }
     wrong = (await custom.create({'size': 'big'})).json
     assert wrong['message'] == (

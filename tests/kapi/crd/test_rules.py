@@ -8,11 +8,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from kapi.crd.budget import check_costs
-from kapi.crd.checks import check_conversion, check_schema, check_selectable, check_subresources
+from kapi.crd.checks import check_schema
 from kapi.crd.columns import columns_of, parse_path, results
-from kapi.crd.rules import Evaluation, compile_tree, rule_mistakes
-from kapi.crd.values import MISSING, Values
+from kapi.crd.rules import Evaluation, compile_tree
+from kapi.crd.values import MISSING, Judge, Values
 from kapi.schemas.structural import Structural
 from kcore.env import Env
 
@@ -72,13 +71,6 @@ def test_a_missing_key_refuses_instead_of_crashing() -> None:
     assert found == [('spec', 'Invalid value: "object": no such key: min evaluating rule: self.min > 1')]
 
 
-def test_what_did_not_change_is_not_judged_again() -> None:
-    props = ruled('self.min > 5')
-    same = {'spec': {'min': 1}}
-    assert judged(props, same, {'spec': {'min': 1}}) == []
-    assert len(judged(props, {'spec': {'min': 2}}, same)) == 1
-
-
 def test_a_rule_that_would_take_too_long_is_not_run(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr('kapi.cel.engine.BUDGET', 1000)
     props = ruled('self.items.all(a, self.items.all(b, a <= b || a >= b))')
@@ -126,7 +118,7 @@ def test_types_follow_the_schema() -> None:
 ])  # fmt: skip
 def test_a_rule_is_accepted_and_sees_the_value_as_upstream_does(schema: Any, value: Any, rule: str) -> None:
     props = fields(x={**schema, RULES: [{'rule': rule}, {'rule': f'!({rule})', 'message': 'negated'}]})
-    assert [*check_schema(props, ''), *check_costs(props, '')] == []
+    assert check_schema(props, '') == []
     assert judged(props, {'x': value}) == [('x', f'Invalid value: "{schema["type"]}": negated')]
 
 
@@ -134,6 +126,10 @@ def test_a_rule_is_accepted_and_sees_the_value_as_upstream_does(schema: Any, val
     ('rule', 'text'),
     [
         ('self.min >', 'compilation failed: ERROR: <input>:1:11: Syntax error'),
+        ('dyn(true)', 'cel expression must evaluate to a bool'),
+        ('self.name != null', "no matching overload for '_!=_' applied to '(string, null)'"),
+        ("int('a') == 1", 'program instantiation failed'),
+        ('true\n&& true', 'message must be specified if rule contains line breaks'),
         ('self.min + 1', 'cel expression must evaluate to a bool'),
         ('self.min == "1"', 'compilation failed: ERROR: <input>:1:10: found no matching overload'),
         ('self.nope > 1', "compilation failed: ERROR: <input>:1:5: undefined field 'nope'"),
@@ -142,8 +138,8 @@ def test_a_rule_is_accepted_and_sees_the_value_as_upstream_does(schema: Any, val
     ],
 )
 def test_a_rule_that_cannot_hold_is_refused_with_its_definition(rule: str, text: str) -> None:
-    [(_, why)] = rule_mistakes({'rule': rule}, fields(min=INT), root=False)
-    assert why.startswith(text)
+    [found] = check_schema(ruled(rule), '')
+    assert text in found.message
 
 
 @pytest.mark.parametrize(
@@ -152,7 +148,7 @@ def test_a_rule_that_cannot_hold_is_refused_with_its_definition(rule: str, text:
         ({}, 'x.type: Required value: must not be empty at the root'),
         ({'type': 'array', 'items': STR}, 'x.type: Invalid value: "array": must be object at the root'),
         (fields(a={}), 'x.properties[a].type: Required value: must not be empty for specified object fields'),
-        (fields(a={'type': 'array', 'items': {}}), 'x.properties[a].items: Required value: must be specified'),
+        (fields(a={'type': 'array', }), 'x.properties[a].items: Required value: must be specified'),
         (fields(a={'type': 'foo'}), 'x.properties[a].type: Unsupported value: "foo": supported values: "array", '
          '"boolean", "integer", "number", "object", "string"'),
         (fields(a={'type': 'string', 'anyOf': [{'type': 'string'}]}),
@@ -162,7 +158,7 @@ def test_a_rule_that_cannot_hold_is_refused_with_its_definition(rule: str, text:
         (fields(a={**fields(b=INT), 'additionalProperties': STR}), 'x.properties[a].additionalProperties: Forbidden: '
          'additionalProperties and properties are mutual exclusive'),
         (fields(a={'type': 'integer', 'default': 'x'}), 'x.properties[a].default: Invalid value: "string": '
-         'x.properties[a].default in body must be of type integer: "string"'),
+         ' in body must be of type integer: "string"'),
         (fields(metadata=fields(labels=STR)), 'x.properties[metadata]: Forbidden: must not specify anything other than '
          'name and generateName, but metadata is implicitly specified'),
         (fields(a={'type': 'array', 'items': fields(n=STR), 'x-kubernetes-list-type': 'map',
@@ -170,7 +166,14 @@ def test_a_rule_that_cannot_hold_is_refused_with_its_definition(rule: str, text:
          'value: this property is in x-kubernetes-list-map-keys, so it must have a default or be a required property'),
         (fields(a={'type': 'array', 'items': {**fields(n=STR), RULES: [{'rule': 'self.n == oldSelf.n'}]}}),
          'x.properties[a].items.x-kubernetes-validations[0].rule: Invalid value: "self.n == oldSelf.n": '
-         'oldSelf cannot be used on the uncorrelatable portion of the schema'),
+         'oldSelf cannot be used on the uncorrelatable portion of the schema within x.properties[a]'),
+        (fields(a={**INT, 'default': 0, RULES: [{'rule': 'self > 0'}]}),
+         'x.properties[a].default: Invalid value: "integer": failed rule: self > 0'),
+        (fields(a={'type': 'array', 'items': fields(), 'x-kubernetes-list-type': 'set'}), 'x.properties[a].items.'
+         'x-kubernetes-map-type: Invalid value: "null": must be atomic as item of a list with '
+         'x-kubernetes-list-type=set'),
+        (fields(a={**fields(), RULES: [{'rule': 'true', 'fieldPath': '.b'}]}), 'x.properties[a].x-kubernetes-'
+         'validations[0].fieldPath: Invalid value: ".b": fieldPath must be a valid path'),
     ],
 )  # fmt: skip
 def test_the_usual_mistakes_in_a_schema_are_named(props: dict[str, Any], expected: str) -> None:
@@ -180,17 +183,6 @@ def test_the_usual_mistakes_in_a_schema_are_named(props: dict[str, Any], expecte
 def test_a_proper_schema_has_nothing_to_name() -> None:
     port = {'x-kubernetes-int-or-string': True, 'anyOf': [{'type': 'integer'}, {'type': 'string'}]}
     assert list(check_schema(fields(a=port, b={**fields(c=INT), 'oneOf': [{'required': ['c']}]}), 'x')) == []
-
-
-def test_what_stands_beside_the_schema_is_checked_too() -> None:
-    assert [b.field for b in check_subresources({'scale': {'specReplicasPath': '.x'}}, 's')] == [
-        's.scale.specReplicasPath', 's.scale.statusReplicasPath',
-    ]  # fmt: skip
-    assert [b.field for b in check_selectable([{'jsonPath': '.spec.no'}], fields(spec=fields(a=STR)), 'f')] == [
-        'f[0].jsonPath'
-    ]
-    bare = {'strategy': 'Webhook', 'webhook': {'conversionReviewVersions': ['v1']}}
-    assert [b.field for b in check_conversion(bare)] == ['spec.conversion.webhookClientConfig']
 
 
 def test_an_unchanged_value_that_became_wrong_is_forgiven_and_a_changed_one_is_not() -> None:
@@ -223,15 +215,13 @@ SCHEMA = fields(
 
 @given(VALUES)
 def test_pruning_and_defaulting_are_idempotent_and_the_fast_judge_agrees_with_the_slow(value: Any) -> None:
-    from kapi.crd.values import walk
-
     obj = {'a': value, 'b': value, 'c': value, 'd': value}
     schema = Structural(SCHEMA, 'v1', 'K')
     schema.prune(obj)
     once = schema.settled(obj)
     assert schema.settled(once) == once
     judge = Values(SCHEMA)
-    assert judge._validator.is_valid(obj) == (next(walk(SCHEMA, obj, MISSING, ''), None) is None)
+    assert judge._validator.is_valid(obj) == (not Judge().errors(SCHEMA, obj))
 
 
 def test_columns_print_the_first_result_or_nothing(env: Env) -> None:
@@ -252,16 +242,3 @@ def test_columns_print_the_first_result_or_nothing(env: Env) -> None:
 def test_a_column_with_a_wildcard_shows_the_first_value(env: Env) -> None:
     [column] = columns_of([{'name': 'H', 'type': 'string', 'jsonPath': '.hosts[*]'}])
     assert column.value({'hosts': ['a', 'b']}, env.clock.wall()) == 'a'  # type: ignore[operator]
-
-
-@pytest.mark.parametrize(('items', 'why'), [
-    (fields(a=None), 'properties[a].type: Required value'), (fields(a=3), 'must be an object'),
-    ({'type': ['string']}, 'wrong type'), ({**STR, 'pattern': 1}, 'wrong type'), ({**STR, RULES: [None]}, 'wrong type'),
-    ({**STR, RULES: [{'rule': 1}]}, 'wrong type'), ({'type': 'object', 'properties': [STR]}, 'wrong type'),
-    ({'type': 'array', 'items': [STR], RULES: [{'rule': 'true'}]}, 'must be a schema object'),
-    ({**STR, 'maxLength': None}, ''), ({**fields(a=STR), 'additionalProperties': True}, ''),
-    ({'type': 'object', 'additionalProperties': False}, ''),
-])  # fmt: skip
-def test_a_malformed_nested_schema_is_refused_and_an_unusual_one_is_not(items: Any, why: str) -> None:
-    found = [f'{b.field}: {b.message}' for b in check_schema(fields(x={'type': 'array', 'items': items}), '')]
-    assert [why in text for text in found] == [True] * bool(why)

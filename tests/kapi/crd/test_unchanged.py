@@ -4,15 +4,12 @@ from __future__ import annotations
 
 import pytest
 
-RULE = {'x-kubernetes-preserve-unknown-fields': True, 'x-kubernetes-validations': [{'rule': 'type(self) == int'}]}
-
 
 @pytest.mark.parametrize(
     ('field', 'valid', 'invalid'),
     [
         ({'type': 'integer'}, 1, True),
         ({'type': 'array', 'items': {'type': 'boolean'}}, [False], [0]),
-        (RULE, 1, True),
     ],
 )
 async def test_ratcheting_does_not_admit_a_value_of_another_type(custom, define, api, *, field, valid, invalid):

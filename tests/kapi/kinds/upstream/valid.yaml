@@ -55,9 +55,9 @@ validatingwebhookconfigurations: &hooks
     clientConfig: {url: 'https://a.example'}
     rules: &rules [{operations: [CREATE], apiGroups: [''], apiVersions: [v1], resources: [pods]}]
 mutatingwebhookconfigurations: *hooks
-validatingadmissionpolicies: {spec: {matchConstraints: {resourceRules: *rules}, validations: [{expression: e}]}}
+validatingadmissionpolicies: {spec: {matchConstraints: {resourceRules: *rules}, validations: [{expression: 'true'}]}}
 mutatingadmissionpolicies:
-  spec: {matchConstraints: {resourceRules: *rules}, mutations: [{patchType: JSONPatch, jsonPatch: {expression: e}}]}
+  spec: {matchConstraints: {resourceRules: *rules}, mutations: [{patchType: JSONPatch, jsonPatch: {expression: 'true'}}]}
 validatingadmissionpolicybindings: {spec: {policyName: p, validationActions: [Deny]}}
 mutatingadmissionpolicybindings: {spec: {policyName: p}}
 flowschemas:

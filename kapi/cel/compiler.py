@@ -1,0 +1,42 @@
+"""Whether an expression is accepted: its syntax, its types and its constants."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from kapi.cel import literals
+from kapi.cel.checker import Checker, Typed
+from kapi.cel.lexer import CompileError, located
+from kapi.cel.parser import TooDeep, parse
+from kapi.cel.types import Type
+from kapi.cel.values import EvalError
+
+MISTAKES_MAX = 100
+"""Of one expression that are reported; cel-go's figure."""
+
+
+def check(source: str, names: Mapping[str, Type], libraries: frozenset[str]) -> Typed:
+    """The tree with its types. `libraries` are those of `kapi.cel.releases`. Raises CompileError."""
+    lenient = 'extras' in libraries
+    try:
+        checker = Checker(parse(source, strict=not lenient), names, libraries)
+        mistakes = checker.mistakes
+        if not mistakes and not lenient:
+            mistakes += literals.mixed(checker.tree)
+            if 'checked literals' in libraries:
+                mistakes += literals.malformed(checker.tree)
+    except RecursionError:
+        raise TooDeep from None
+    if mistakes:
+        found = sorted(dict.fromkeys(mistakes[:MISTAKES_MAX]), key=lambda mistake: mistake[0])
+        raise CompileError('\n'.join(located(source, *mistake) for mistake in found))
+    return checker.tree
+
+
+def instantiation_error(tree: Typed) -> str:
+    """Why a checked expression can never run; empty if it can."""
+    try:
+        literals.fold(tree)
+    except EvalError as error:
+        return f'instantiation failed: {error}'
+    return ''

@@ -1,0 +1,56 @@
+"""The apiVersion, kind and metadata of objects inside a custom resource (`x-kubernetes-embedded-resource`).
+
+Source: apiextensions-apiserver pkg/apiserver/schema/objectmeta/validation.go.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import replace
+from typing import Any
+
+from kapi.crd.values import MISSING, places
+from kapi.registry.broken import complaints, invalid, required
+from kapi.registry.metadata import validate_embedded
+from kapi.registry.strategy import Invalid
+from kapi.schemas.structural import EMBEDDED, TYPE_META, Props, object_meta
+from kcore.meta import names
+from kcore.meta.objects import Obj
+
+
+def check_embedded(props: Props, new: Any, old: Any, at: str = '') -> Iterator[Invalid]:
+    """Errors that the stored object has too are spared: earlier releases did not look for them."""
+    found = list(_errors(props, new, at))
+    stored = set(_errors(props, old, at)) if found and old is not MISSING else ()
+    return (error for error in found if error not in stored)
+
+
+def _errors(props: Props, obj: Any, at: str) -> Iterator[Invalid]:
+    for below, value, where in places(props, obj, at):
+        if where and below.get(EMBEDDED) and isinstance(value, dict):
+            yield from (replace(error, field=f'{where}.{error.field}') for error in _resource(value))
+
+
+def kind_complaints(kind: str) -> names.Complaints:
+    found = names.dns_1035_label(kind.lower())
+    return (f'may have mixed case, but should otherwise match: {",".join(found)}',) if found else ()
+
+
+def _resource(obj: Obj) -> Iterator[Invalid]:
+    for key in TYPE_META[:2]:
+        text = obj.get(key)
+        if key not in obj:
+            yield required(key, 'must not be empty')
+        elif not isinstance(text, str):
+            yield invalid(key, text, 'must be a string')
+        elif not text:
+            yield invalid(key, text, 'must not be empty')
+        elif key == 'kind':
+            yield from complaints(key, text, kind_complaints(text))
+        elif text.count('/') > 1:
+            yield invalid(key, text, f'unexpected GroupVersion string: {text}')
+    if obj.get('metadata') is not None:
+        if why := object_meta().inspect(obj['metadata']).type_error:
+            yield invalid('metadata', obj['metadata'], why)
+        else:
+            yield from validate_embedded(obj['metadata'])

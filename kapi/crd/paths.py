@@ -1,0 +1,44 @@
+"""Paths to a field of a schema, as a rule's `fieldPath` and `selectableFields` spell them.
+
+Source: apiextensions-apiserver pkg/apiserver/schema/cel/validation.go.
+"""
+
+from __future__ import annotations
+
+import re
+
+from kapi.schemas.structural import Props
+
+_TOKEN = re.compile(r"'.*?(?<!\\)'|'.*|[.\[\]]|[^.\[\]]+", re.DOTALL)
+_ESCAPES = dict(zip("abfnrtv'\\", "\a\b\f\n\r\t\v'\\", strict=True))
+
+
+class BadPath(ValueError):
+    """The text is upstream's."""
+
+
+def follow(path: str, props: Props, *, brackets: bool = True) -> tuple[str, Props]:
+    """The path as errors show it, and the schema that it leads to. Raises BadPath."""
+    tokens, shown = (found[0] for found in _TOKEN.finditer(path)), ''
+    for mark in tokens:
+        if mark not in {'.', '['}:
+            raise BadPath(f'expected [ or . but got: {mark}')
+        if mark == '[' and not brackets:
+            raise BadPath('array notation is not allowed')
+        if (name := next(tokens, None)) is None:
+            raise BadPath('unexpected end of JSON path')
+        if mark == '[':
+            name = _unquoted(name, next(tokens, ''))
+        if name in (props.get('properties') or ()):
+            shown, props = f'{shown}.{name}' if shown else name, props['properties'][name]
+        elif not props.get('properties') and isinstance(props.get('additionalProperties'), dict):
+            shown, props = f'{shown}[{name}]', props['additionalProperties']
+        else:
+            raise BadPath('does not refer to a valid field')
+    return shown, props
+
+
+def _unquoted(quoted: str, closing: str) -> str:
+    if closing != ']' or not re.fullmatch(r"'(?:[^\\]|\\[abfnrtv'\\])*'", quoted):
+        raise BadPath(f'expected single quoted string but got {quoted}')
+    return re.sub(r'\\(.)', lambda found: _ESCAPES[found[1]], quoted[1:-1])

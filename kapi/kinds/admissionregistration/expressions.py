@@ -1,0 +1,86 @@
+"""Compiles the expressions of policies and of webhooks' match conditions.
+
+Source: pkg/apis/admissionregistration/validation/validation.go, apiserver pkg/admission/plugin/cel/compile.go.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from typing import Any
+
+from kapi.cel.admission import ALWAYS, AUTHORIZER, variables_type
+from kapi.cel.compiler import check, instantiation_error
+from kapi.cel.lexer import CompileError
+from kapi.cel.releases import NEW, STORED
+from kapi.cel.types import BOOL, DYN, Type
+from kapi.cel.values import PROTOBUF_NAMES
+from kapi.kinds.field import Field, unique
+from kcore.meta import names
+
+EXPRESSION_BYTES_MAX = 16 * 1024
+CONDITIONS_MAX = 64
+
+
+class Expressions:
+    """Those of one object. One that the stored object has may use what earlier releases accepted.
+
+    lenient:  so may every other.
+    """
+
+    def __init__(self, obj: Field, *, lenient: bool = False) -> None:
+        self._stored, self._lenient = set(_texts(obj.old)), lenient
+        self._changed = obj['spec']['paramKind'].changed or obj['spec']['variables'].changed
+        """Only then can an update break a stored expression."""
+        self._names = {**ALWAYS, **({'params': DYN} if obj['spec']['paramKind'].given else {})}
+        if lenient:
+            self._names |= {'params': DYN, 'variables': DYN}
+
+    def conditions(self, conditions: Field) -> None:
+        conditions.max_items(CONDITIONS_MAX)
+        unique(conditions, 'name')
+        for condition in conditions:
+            condition['name'].name(names.label_key)
+            self.require(condition['expression'], BOOL, missing='')
+
+    def declare(self, variables: Field) -> None:
+        """Each variable can use those before it."""
+        declared: dict[str, Type] = {}
+        if variables:
+            self._names['variables'] = variables_type(declared)
+        for variable in variables:
+            declared[variable['name'].text] = self.require(variable['expression'])
+
+    def require(self, field: Field, *wanted: Type, missing: str | None = None) -> Type:
+        detail = f'{field.key} is not specified' if missing is None else missing
+        return self.compile(field, *wanted) if field.holding(field.text.strip()).require(detail) else DYN
+
+    def compile(self, field: Field, *wanted: Type, more: Mapping[str, Type] = AUTHORIZER) -> Type:
+        """Without `wanted`, a result of any type is accepted."""
+        lenient = self._lenient or field.text in self._stored
+        try:
+            if len(field.text.encode()) > EXPRESSION_BYTES_MAX:
+                raise CompileError(f'the expression exceeds {EXPRESSION_BYTES_MAX} bytes')
+            tree = check(field.text, {**self._names, **more}, STORED if lenient else NEW)
+        except CompileError as e:
+            if field.text not in self._stored or self._changed:
+                field.invalid(f'compilation failed: {e}')
+            return DYN
+        if wanted and tree.type not in wanted and not (lenient and tree.type == DYN):
+            shown = f'one of [{" ".join(map(_full_name, wanted))}]' if len(wanted) > 1 else wanted[0]
+            field.invalid(f'must evaluate to {shown} but got {_full_name(tree.type)}')
+        elif why := instantiation_error(tree):
+            field.internal_error(f'program {why}')
+        return tree.type
+
+
+def _full_name(t: Type) -> str:
+    name = PROTOBUF_NAMES.get(t.name, t.name)
+    return f'{name}({", ".join(map(_full_name, t.of))})' if t.of else name
+
+
+def _texts(value: Any) -> Iterator[str]:
+    for key, item in value.items() if isinstance(value, dict) else enumerate(value if isinstance(value, list) else ()):
+        if isinstance(item, str) and key in {'expression', 'messageExpression', 'valueExpression'}:
+            yield item
+        else:
+            yield from _texts(item)

@@ -1,0 +1,39 @@
+"""Short forms of schemas, definitions and their objects."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from kcore.meta.objects import Obj
+
+INT, STR = {'type': 'integer'}, {'type': 'string'}
+RULES, PRESERVE = 'x-kubernetes-validations', 'x-kubernetes-preserve-unknown-fields'
+EMBEDDED, INT_OR_STRING = 'x-kubernetes-embedded-resource', 'x-kubernetes-int-or-string'
+LIST_TYPE, KEYS = 'x-kubernetes-list-type', 'x-kubernetes-list-map-keys'
+
+
+def fields(**properties: Any) -> Obj:
+    return {'type': 'object', 'properties': properties}
+
+
+def array(items: Any, **more: Any) -> Obj:
+    return {'type': 'array', 'items': items, **more}
+
+
+def ruled(schema: Obj, rule: str, **more: Any) -> Obj:
+    return {**schema, RULES: [{'rule': rule, **more}]}
+
+
+def definition(kind: str, root: Obj, group: str = 'edge.example.com', **version: Any) -> Obj:
+    plural = f'{kind.lower()}s'
+    first = {'name': 'v1', 'served': True, 'storage': True, 'schema': {'openAPIV3Schema': root}, **version}
+    return {
+        'apiVersion': 'apiextensions.k8s.io/v1',
+        'kind': 'CustomResourceDefinition',
+        'metadata': {'name': f'{plural}.{group}'},
+        'spec': {'group': group, 'scope': 'Cluster', 'names': {'plural': plural, 'kind': kind}, 'versions': [first]},
+    }
+
+
+def instance(kind: str, name: str = 'a', **content: Any) -> Obj:
+    return {'apiVersion': 'edge.example.com/v1', 'kind': kind, 'metadata': {'name': name}, **content}

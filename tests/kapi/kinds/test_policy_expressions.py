@@ -1,0 +1,26 @@
+"""Which expressions a policy may have, when it is new and when it was stored."""
+
+from __future__ import annotations
+
+import pytest
+
+from kapi.kinds.admissionregistration.validatingadmissionpolicy import KIND
+from kcore.meta.objects import Obj
+
+RULE = {'operations': ['*'], 'apiGroups': [''], 'apiVersions': ['v1'], 'resources': ['pods']}
+
+
+def policy(*sources: str) -> Obj:
+    spec = {'matchConstraints': {'resourceRules': [RULE]}, 'validations': [{'expression': text} for text in sources]}
+    return {'metadata': {'name': 'p'}, 'spec': spec}
+
+
+@pytest.mark.parametrize(('source', 'why'), [
+    ('object.spec.hostNetwork', 'must evaluate to bool but got dyn'), ("isSemver('1.2.3')", 'undeclared reference'),
+    ('object.a.sort() == []', 'undeclared reference'), ('params == null', 'undeclared reference'),
+    ('request.name != null', 'no matching overload'), ("request.uid != ''", 'undefined field'),
+])  # fmt: skip
+def test_a_stored_expression_survives_an_update_that_moves_it_and_a_new_one_is_refused(source: str, why: str) -> None:
+    assert list(KIND.strategy.validate(policy('true', source), policy(source))) == []
+    [error] = KIND.strategy.validate(policy('true', source), policy('true'))
+    assert (error.field, why in error.message) == ('spec.validations[1].expression', True)
