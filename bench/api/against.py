@@ -1,56 +1,72 @@
 """`python -m bench.api.against CHECKOUT`: the API server's CPU time in this tree and in another checkout.
 
-Both servers run side by side, with their storage in memory, and get the same requests in alternating rounds. Each ratio
+Both servers run on one core, with their storage in memory, and get the same requests at the same time. Each ratio
 is the median of the rounds' ratios, this tree over the other. Both use this tree's interpreter and client.
 """
 
 from __future__ import annotations
 
 import argparse
-import itertools
+import asyncio
+import os
 import statistics
 import tempfile
 from collections import defaultdict
+from collections.abc import Sequence
 from pathlib import Path
 
 import uvloop
 
 from bench.api import ACCOUNTS, watches
-from bench.api.harness import PODS, Server, create_all, load, pod, request, serving
+from bench.api.harness import PODS, Connection, Server, connected, create_all, pod, request, serving
 
-CLIENTS, WATCHERS = 8, 100
+WATCHERS = 100
+STEP = 5
+"""After so many requests each server waits for the other, so that both meet the same state of the machine."""
 STARTS = 3
 """Fresh pairs of servers: two processes of the same code can differ by a percent or two."""
 
 
-async def one_round(server: Server, prefix: str, count: int) -> dict[str, float]:
+async def one_round(server: Server, prefix: str, count: int, together: asyncio.Barrier) -> dict[str, float]:
     """Microseconds for each request or event. A watch event includes its share of the patch that caused it."""
     names, change = [f'{prefix}-{n}' for n in range(count)], b'{"metadata":{"annotations":{"turn":"%d"}}}'
 
     def patches(turn: int) -> list[bytes]:
         return [request('PATCH', f'{PODS}/{name}', change % turn, 'application/merge-patch+json') for name in names]
 
-    requests = {
-        'create': [request('POST', PODS, pod(name)) for name in names],
-        'get': [request('GET', f'{PODS}/{name}') for name in names] * 4,
-        'patch': patches(1),
-    }
-    found = {verb: (await load(server, CLIENTS, iter(sent))).median('cpu_us') for verb, sent in requests.items()}
+    async def cpu_us(connection: Connection, requests: list[bytes], watching: Sequence[watches.Watching] = ()) -> float:
+        before = server.cpu_s()
+        for number, data in enumerate(requests):
+            if number % STEP == 0:
+                await together.wait()
+            status, body = await connection.call(data)
+            if status >= 300:
+                raise RuntimeError(f'{status}: {body[:300]!r}')
+        await watches.delivered(watching, len(requests))
+        return (server.cpu_s() - before) / len(requests) / max(len(watching), 1) * 1e6
+
     from_now = f'{PODS}?watch=true&resourceVersionMatch=NotOlderThan&sendInitialEvents=false'
-    async with watches.watching(server, [from_now] * WATCHERS) as opened:
-        before, written = server.cpu_s(), patches(2)[: count // 4]
-        await load(server, 1, iter(written))
-        await watches.delivered(opened, len(written))
-        found['watch event'] = (server.cpu_s() - before) / len(written) / WATCHERS * 1e6
-    return found
+    async with connected(server, 1) as [client]:
+        await client.call(request('GET', '/livez'))
+        found = {
+            'create': await cpu_us(client, [request('POST', PODS, pod(name)) for name in names]),
+            'get': await cpu_us(client, [request('GET', f'{PODS}/{name}') for name in names] * 2),
+            'patch': await cpu_us(client, patches(1)),
+        }
+        async with watches.watching(server, [from_now] * WATCHERS) as opened:
+            return found | {'watch event': await cpu_us(client, patches(2)[: count // 4], opened)}
 
 
-async def rounds(servers: tuple[Server, Server], number: int, count: int) -> list[list[dict[str, float]]]:
+async def rounds(servers: Sequence[Server], number: int, count: int) -> list[list[dict[str, float]]]:
+    """Without the first, which warms the servers."""
+    together, core = asyncio.Barrier(len(servers)), max(os.sched_getaffinity(0))
     for server in servers:
+        os.sched_setaffinity(server.pid, {core})
         await create_all(server, ACCOUNTS, [b'{"metadata":{"name":"default"}}'])
-        await one_round(server, 'warm', count)
-    orders = itertools.islice(itertools.cycle((1, -1)), number)
-    return [[await one_round(s, f'r{n}', count) for s in servers[::order]][::order] for n, order in enumerate(orders)]
+    return [
+        await asyncio.gather(*(one_round(server, f'r{n}', count, together) for server in servers))
+        for n in range(number + 1)
+    ][1:]
 
 
 def main() -> None:
