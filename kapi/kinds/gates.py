@@ -179,11 +179,11 @@ def _tree(kind: str) -> Tree:
 
 
 def _touches(value: Any, tree: Tree, old: Obj) -> bool:
-    """Whether the value has a path of the tree. A part that it shares with `old` is skipped."""
+    """Whether the value has a path of the tree. A part that `old` has too is skipped."""
     for holder in value if isinstance(value, list) else (value,):
         for key, below in tree.items():
             part = holder.get(key)
-            if part is not None and part is not old.get(key) and (not below or (part and _touches(part, below, {}))):
+            if part is not None and part != old.get(key) and (not below or (part and _touches(part, below, {}))):
                 return True
     return False
 

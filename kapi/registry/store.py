@@ -122,7 +122,7 @@ class Registry:
     async def create(self, kind: Kind, namespace: str, obj: Obj, write: Write) -> Entry:
         """Raises AlreadyExists, InvalidObject, and what admission raises. `obj` is changed."""
         meta = metadata.place(kind, obj, namespace)
-        if meta.get('resourceVersion') not in {None, '', '0'}:
+        if (meta.get('resourceVersion') or '').lstrip('0').isdecimal():  # upstream ignores one that is no number
             raise BadRequest('resourceVersion should not be set on objects to be created')
         metadata.wipe(meta)
         if kind.has_status and not kind.strategy.status_on_create:

@@ -12,6 +12,7 @@ from collections.abc import Iterator
 from kapi.admission.chain import Attributes, Operation, Plugin, look_up
 from kapi.registry.metadata import generated_name
 from kapi.storage.cache import Cache
+from kapi.storage.codec import clone
 from kcore.env import Env
 from kcore.meta.objects import Obj, annotations_of, get_path, name_of
 from kcore.meta.podrefs import named_in
@@ -21,6 +22,19 @@ MOUNT_PATH = '/var/run/secrets/kubernetes.io/serviceaccount'
 VOLUME_PREFIX = 'kube-api-access-'
 TOKEN_LIFETIME_S = 3_607
 """An hour and an odd rest, by which auditors tell tokens mounted by default (upstream's figure)."""
+TOKEN_PROJECTION: Obj = {
+    'sources': [
+        {'serviceAccountToken': {'expirationSeconds': TOKEN_LIFETIME_S, 'path': 'token'}},
+        {'configMap': {'name': 'kube-root-ca.crt', 'items': [{'key': 'ca.crt', 'path': 'ca.crt'}]}},
+        {
+            'downwardAPI': {
+                'items': [{'path': 'namespace', 'fieldRef': {'apiVersion': 'v1', 'fieldPath': 'metadata.namespace'}}]
+            }
+        },
+    ],
+    'defaultMode': 0o644,
+}
+"""Nearly every pod has it, so validation recognises it and does not check it again."""
 MIRROR = 'kubernetes.io/config.mirror'
 ENFORCE_SECRETS = 'kubernetes.io/enforce-mountable-secrets'
 
@@ -81,7 +95,7 @@ class ServiceAccount(Plugin):
         volumes = spec.setdefault('volumes', [])
         volume = next((v for v in volumes if v.get('name', '').startswith(VOLUME_PREFIX)), None)
         if volume is None:
-            volume = _token_volume(generated_name(VOLUME_PREFIX, self._env.rng))
+            volume = {'name': generated_name(VOLUME_PREFIX, self._env.rng), 'projected': clone(TOKEN_PROJECTION)}
             volumes.append(volume)
         mount = {'name': volume['name'], 'mountPath': MOUNT_PATH, 'readOnly': True}
         for container in bare:
@@ -140,16 +154,3 @@ def _wants_token(spec: Obj, account: Obj) -> bool:
         if source.get('automountServiceAccountToken') is not None:
             return bool(source['automountServiceAccountToken'])
     return True
-
-
-def _token_volume(name: str) -> Obj:
-    sources: list[Obj] = [
-        {'serviceAccountToken': {'expirationSeconds': TOKEN_LIFETIME_S, 'path': 'token'}},
-        {'configMap': {'name': 'kube-root-ca.crt', 'items': [{'key': 'ca.crt', 'path': 'ca.crt'}]}},
-        {
-            'downwardAPI': {
-                'items': [{'path': 'namespace', 'fieldRef': {'apiVersion': 'v1', 'fieldPath': 'metadata.namespace'}}]
-            }
-        },
-    ]
-    return {'name': name, 'projected': {'defaultMode': 0o644, 'sources': sources}}

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from kapi.admission.plugins.service_account import TOKEN_PROJECTION
 from kapi.kinds import formats
 from kapi.kinds.compare import without
 from kapi.kinds.core.claim_spec import check_claim_spec
@@ -32,7 +33,8 @@ def check_volumes(volumes: Field) -> dict[str, Obj]:
 def _source(source: Field) -> None:
     match source.key:
         case 'projected':
-            _projected(source)
+            if source.value != TOKEN_PROJECTION:
+                _projected(source)
         case 'secret' | 'configMap' | 'downwardAPI':
             _mode(source, 'defaultMode')
             _files(source, 'secretName' if source.key == 'secret' else 'name')

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Hashable, Iterable, Iterator, Sequence
 
+from kapi.admission.plugins.service_account import TOKEN_PROJECTION
 from kapi.kinds.core.claim_spec import warn_claim_spec
 from kapi.kinds.core.storage_sources import warn_storage_source
 from kapi.kinds.field import Field, Root, repeated
@@ -63,7 +64,7 @@ def warn_pod(pod: Field) -> None:
     if annotations_of(pod.value or {}):
         _annotations(pod, containers)
     for volume in spec['volumes']:
-        if pod.reported < _WARNINGS_MAX:
+        if volume.get('projected') != TOKEN_PROJECTION and pod.reported < _WARNINGS_MAX:
             _volume(volume)
     if spec.present('hostAliases', 'imagePullSecrets', 'dnsConfig', 'overhead'):
         _lists(spec)
@@ -119,8 +120,7 @@ def _lists(spec: Field) -> None:
 
 
 def _volume(volume: Field) -> None:
-    if _FILE_SOURCES.keys().isdisjoint(volume.value):
-        warn_storage_source(volume)
+    warn_storage_source(volume)
     if 'ephemeral' in volume.value:
         warn_claim_spec(volume['ephemeral']['volumeClaimTemplate']['spec'])
     for source in volume.present(*_FILE_SOURCES):

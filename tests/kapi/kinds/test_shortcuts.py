@@ -4,8 +4,10 @@ from __future__ import annotations
 
 from itertools import product
 
+from kapi.admission.plugins.service_account import TOKEN_PROJECTION
 from kapi.kinds import formats, resources
 from kapi.kinds.field import Root
+from kapi.kinds.podspec import volumes, warnings
 
 
 def test_ordinary_resources_have_no_error(monkeypatch):
@@ -22,6 +24,13 @@ def test_ordinary_resources_have_no_error(monkeypatch):
     quick = list(errors())
     monkeypatch.setattr(resources, '_is_ordinary', lambda *_: False)
     assert quick == list(errors())
+
+
+def test_the_projection_of_a_pods_token_has_no_error_and_no_warning():
+    root = Root({'name': 'v', 'projected': TOKEN_PROJECTION})
+    volumes._projected(root['projected'])
+    warnings._volume(root)
+    assert root.errors == []
 
 
 def test_the_pattern_for_ipv4_agrees_with_the_parser():
