@@ -118,7 +118,7 @@ def _without_scheduling(template: Obj) -> Obj:
 
 
 _STATES = (('Complete', 'Complete'), ('Failed', 'Failed'), ('', 'Terminating'), ('Suspended', 'Suspended'),
-           ('FailureTarget', 'FailureTarget'), ('SuccessCriteriaMet', 'SuccessCriteriaMet'))  # fmt: skip
+           ('FailureTarget', 'FailureTarget'))  # fmt: skip
 
 
 def _status(job: Obj, _now: datetime) -> str:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from itertools import combinations
 from typing import Any
 
 from kcore.meta.objects import Obj
@@ -84,6 +85,52 @@ def a_pod_is_resized(api: Session) -> None:
             api.patch(
                 pod, {'spec': {'containers': [{'name': 'c', 'resources': change}]}}, 'strategic', sub, dryRun='All'
             )
+
+
+def ephemeral_containers(api: Session) -> None:
+    pod, debugger = api.given(_pod()), {'name': 'e', 'image': 'i'}
+    api.patch(pod, {'spec': {'ephemeralContainers': [debugger]}}, sub='ephemeralcontainers')
+    for change in (
+        {'image': 'j'},
+        {'name': 'c'},
+        {'name': 'f', 'targetContainerName': 'e'},
+        {'name': 'f', 'lifecycle': {}, 'resources': {'limits': {'cpu': '1'}}},
+        {'name': 'f', 'lifecycle': {'stopSignal': 'SIGINT'}},
+    ):
+        for sub in ('', 'ephemeralcontainers'):
+            api.patch(pod, {'spec': {'ephemeralContainers': [debugger | change]}}, 'strategic', sub, dryRun='All')
+
+
+def _job(**spec: Any) -> Obj:
+    template = {'metadata': {'labels': {'a': 'b'}}, 'spec': {'restartPolicy': 'Never', 'containers': [_CONTAINER]}}
+    return {'apiVersion': 'batch/v1', 'kind': 'Job', 'metadata': {'name': 'j'}, 'spec': {'template': template, **spec}}
+
+
+def a_job_is_created_and_changed(api: Session) -> None:
+    api.create(_job() | {'metadata': {'name': 'j' * 64}})
+    api.create(_job() | {'metadata': {'name': 'j', 'labels': {'a': 'b'}}}, dryRun='All')
+    api.create(job := _job(suspend=True, completionMode='Indexed', completions=2, parallelism=2))
+    for spec in (
+        {'completions': 3},
+        {'completions': 3, 'parallelism': 3},
+        {'template': {'spec': {'nodeSelector': {'a': 'b'}, 'affinity': {'nodeAffinity': {}}}}},
+        {'template': {'spec': {'affinity': {'podAffinity': {}}}}},
+        {'template': {'metadata': {'labels': {'job-name': None}}}},
+    ):
+        api.patch(job, {'spec': spec}, dryRun='All')
+
+
+def a_job_ends(api: Session) -> None:
+    job = api.given(_job(completionMode='Indexed', completions=4, backoffLimitPerIndex=1))
+    early, late = '2020-01-01T00:00:00Z', '2020-01-02T00:00:00Z'
+    api.patch(job, {'status': {'startTime': late, 'failed': 1, 'completedIndexes': '0-1'}}, sub='status')
+    for size in range(3):
+        for kinds in combinations(('Complete', 'SuccessCriteriaMet', 'Failed', 'FailureTarget'), size):
+            conditions = [{'type': kind, 'status': 'True'} for kind in kinds]
+            for rest in ({}, {'completionTime': late}, {'completionTime': early, 'active': 1}, {'startTime': None}):
+                api.patch(job, {'status': {'conditions': conditions, **rest}}, sub='status', dryRun='All')
+    for indexes in ('1', '2,2', '3-2', '2-3-4', '4', 'a', '', '2-3'):
+        api.patch(job, {'status': {'failedIndexes': indexes}}, sub='status', dryRun='All')
 
 
 def a_gated_pod_is_narrowed(api: Session) -> None:
