@@ -160,7 +160,10 @@ class Chain:
 
     def mutates(self, a: Attributes) -> bool:
         """Whether `mutate` may change the object of an update."""
-        return any((needed is None or needed.entries) and p.may_change(a) for p, needed in self._steps('mutate', a))
+        for plugin, needed in self._steps('mutate', a):  # a generator would cost 1 % of a patch
+            if (needed is None or needed.entries) and plugin.may_change(a):
+                return True
+        return False
 
     async def mutate(self, a: Attributes) -> None:
         for plugin, needed in self._steps('mutate', a):

@@ -5,7 +5,7 @@ Source: plugin/pkg/admission/priority/admission.go.
 
 from __future__ import annotations
 
-from kapi.admission.chain import Attributes, Operation, Plugin, look_up
+from kapi.admission.chain import Attributes, Concern, Operation, Phase, Plugin, look_up
 from kapi.storage.cache import Cache
 from kcore.meta.objects import Obj, name_of, spec_of
 
@@ -26,15 +26,19 @@ class Priority(Plugin):
         self._global: Obj | None = None
         self._changes = -1
 
+    def concerns(self, phase: Phase, a: Attributes) -> Concern:
+        """It mutates pods and validates classes."""
+        return super().concerns(phase, a) if (phase == 'mutate') == a.is_for('', 'pods') else 'never'
+
     def may_change(self, a: Attributes) -> bool:
-        return bool(_left_out(a))
+        return not spec_of(a.obj or {}).keys() >= _COMPUTED.keys()
 
     async def mutate(self, a: Attributes) -> None:
-        if a.obj is None or not a.is_for('', 'pods'):
+        if a.obj is None:
             return
         spec = a.obj['spec']
         if a.old is not None:
-            spec |= _left_out(a)
+            spec |= {key: a.old['spec'][key] for key in _COMPUTED if key in a.old['spec'] and key not in spec}
             return
         name = spec.get('priorityClassName')
         found = await look_up(self._cache, PREFIX + name) if name else self._default()
@@ -59,12 +63,6 @@ class Priority(Plugin):
             found = [e.obj for e in self._classes.select(PREFIX) if e.obj.get('globalDefault')]
             self._global, self._changes = min(found, key=lambda c: c['value'], default=None), self._classes.changes
         return self._global
-
-
-def _left_out(a: Attributes) -> Obj:
-    """The computed fields that the stored pod has and its update lacks."""
-    new, old = spec_of(a.obj or {}), spec_of(a.old or {})
-    return {key: old[key] for key in _COMPUTED if key in old and key not in new}
 
 
 def _compute(a: Attributes, spec: Obj, key: str, value: object) -> None:

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from kapi.admission.chain import Attributes, Operation, Plugin, look_up
+from kapi.admission.chain import Attributes, Concern, Operation, Phase, Plugin, look_up
 from kapi.registry.metadata import generated_name
 from kapi.storage.cache import Cache
 from kapi.storage.codec import clone
@@ -50,11 +50,14 @@ class ServiceAccount(Plugin):
         self._cache = cache
         self._env = env
 
-    def may_change(self, a: Attributes) -> bool:
-        return False
+    def concerns(self, phase: Phase, a: Attributes) -> Concern:
+        """Of updates, it validates only those that add ephemeral containers."""
+        if a.operation == 'UPDATE' and (phase == 'mutate' or not a.subresource):
+            return 'never'
+        return super().concerns(phase, a)
 
     async def mutate(self, a: Attributes) -> None:
-        if a.obj is None or a.old is not None:
+        if a.obj is None:
             return
         spec = a.obj['spec']
         if _mirror(a.obj):
@@ -69,11 +72,14 @@ class ServiceAccount(Plugin):
         _check_secrets(a, spec, account)
 
     async def validate(self, a: Attributes) -> None:
-        if a.obj is None or (a.old is not None and not a.subresource):
+        if a.obj is None:
             return
         spec = a.obj['spec']
         if a.old is None and _mirror(a.obj):
             _check_mirror(a, spec)
+        elif spec.get('serviceAccountName') == DEFAULT:  # it may be missing, and `mutate` has waited for the cache
+            entry = self._cache.peek(f'/registry/serviceaccounts/{a.namespace}/{DEFAULT}')
+            _check_secrets(a, spec, entry.obj if entry is not None else {})
         else:
             _check_secrets(a, spec, await self._account(a, spec))
 

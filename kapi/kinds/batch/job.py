@@ -66,9 +66,11 @@ class JobStrategy(BuiltinStrategy):
     def check(self, obj: Field) -> None:
         spec = obj['spec']
         check_job_spec(spec)
-        check_workload_selector(spec, 'job')
+        well_formed = check_workload_selector(spec, 'job')
         if not spec['manualSelector'] and spec['selector'].given:
-            _generated_selector(spec, _generated_labels(obj.value))
+            _check_generated_labels(spec, generated := _generated_labels(obj.value))
+            if well_formed and misses(spec['selector'], generated):
+                spec['selector'].invalid('`selector` not auto-generated')
         last_host = f'{name_of(obj.value)}-{spec["completions"].number - 1}'
         if spec.get('completionMode') == 'Indexed' and spec['completions'].number > 0 and names.dns_label(last_host):
             obj['metadata']['name'].invalid(f'will not able to create pod with invalid DNS label: {last_host}')
@@ -100,15 +102,13 @@ def _generated_labels(job: Obj) -> dict[str, str]:
     return {UID_LABEL: uid_of(job), OLD_UID_LABEL: uid_of(job), NAME_LABEL: name_of(job), OLD_NAME_LABEL: name_of(job)}
 
 
-def _generated_selector(spec: Field, generated: dict[str, str]) -> None:
+def _check_generated_labels(spec: Field, generated: dict[str, str]) -> None:
     labels = spec['template']['metadata']['labels']
     for key, value in generated.items():
         if not (label := labels.entry(key)).given:
             label.required(f"must be '{value}'")
         elif label.value != value:
             label.holding(labels.value).invalid(f"must be '{value}'")
-    if misses(spec['selector'], generated):
-        spec['selector'].invalid('`selector` not auto-generated')
 
 
 def _without_scheduling(template: Obj) -> Obj:
