@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import ssl
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from typing import cast
 
@@ -243,13 +243,14 @@ async def _answer(duplex: Duplex) -> Answer:
     return Answer(int(status[:3]), headers, duplex)
 
 
-async def join(a: Duplex, b: Duplex) -> None:
-    """Pass bytes between two connections until either ends, then close both."""
+async def join(a: Duplex, b: Duplex, *, split: Callable[[bytes], Iterable[bytes]] | None = None) -> None:
+    """Pass bytes between two connections until either ends, then close both. `split` cuts the writes to `a`."""
 
     async def pump(source: Duplex, sink: Duplex) -> None:
         try:
             while data := await source.receive():
-                await sink.send(data)
+                for piece in split(data) if split and sink is a else (data,):
+                    await sink.send(piece)
         except ConnectionError:
             return
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import ssl
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 
 from aiohttp import web
 from yarl import URL
@@ -72,7 +72,8 @@ async def _pass_on(
             return await _refusal(answer)
         audit.started(ctx, answer.status)
         client = await upgrade.take_over(ctx.raw, answer.headers.items())
-        await upgrade.join(client, answer.connection)
+        framed = answer.headers.get('Upgrade', '').lower() == 'websocket'
+        await upgrade.join(client, answer.connection, split=Frames().split if framed else None)
     finally:
         answer.connection.close()
     return upgrade.Upgraded()
@@ -85,3 +86,43 @@ async def _refusal(answer: upgrade.Answer) -> web.Response:
             body = await answer.body(REFUSAL_BYTES_MAX)
     kept = {k: v for k, v in answer.headers.items() if k.lower() not in HOP_BY_HOP}
     return web.Response(status=answer.status, body=body, headers=kept)
+
+
+class Frames:
+    """Cuts a WebSocket's bytes where frames end, so that no TLS record holds two.
+
+    The official Python client reads one frame and then polls its socket. It would not see the rest of a record.
+    """
+
+    def __init__(self) -> None:
+        self._head = b''
+        self._left = 0
+        """Bytes of the present frame's payload that are still to come."""
+
+    def split(self, data: bytes) -> Iterator[bytes]:
+        start = at = 0
+        while at < len(data):
+            if not self._left:
+                self._head += data[at : at + 1]
+                at += 1
+                if (size := _payload_size(self._head)) is None:
+                    continue
+                self._head, self._left = b'', size
+            step = min(self._left, len(data) - at)
+            at, self._left = at + step, self._left - step
+            if not self._left:
+                yield data[start:at]
+                start = at
+        if start < len(data):
+            yield data[start:]
+
+
+def _payload_size(head: bytes) -> int | None:
+    """None while the head is incomplete. A server's frames have no mask."""
+    if len(head) < 2:
+        return None
+    size = head[1] & 0x7F
+    extra = {126: 2, 127: 8}.get(size, 0)
+    if len(head) < 2 + extra:
+        return None
+    return int.from_bytes(head[2:]) if extra else size

@@ -15,9 +15,7 @@ from pathlib import Path
 
 from knode.images.ending import end_at
 
-PAGE = b'<!DOCTYPE html><html><head><title>Welcome</title></head><body><h1>Welcome</h1><p>It works.</p></body></html>\n'
-
-
+PAGE = b'<!DOCTYPE html><html><head><title>Welcome</title></head><body><h1>Welcome to nginx!</h1></body></html>\n'
 ROOTS = ('/usr/share/nginx/html', '/usr/local/apache2/htdocs')
 
 
