@@ -82,6 +82,12 @@ class MethodNotAllowed(ApiError):
     def __init__(self, message: str = 'the server does not allow this method on the requested resource') -> None:
         super().__init__(message, details={})
 
+    @classmethod
+    def on(cls, resource: Resource, verb: str) -> MethodNotAllowed:
+        e = cls(f'{verb} is not supported on resources of kind "{resource.qualified}"')
+        e.details = _details(resource, '')
+        return e
+
 
 class NotAcceptable(ApiError):
     pass
@@ -93,9 +99,12 @@ class UnsupportedMediaType(ApiError):
 
 class AlreadyExists(ApiError):
     @classmethod
-    def of(cls, resource: Resource, name: str, *, deleting: bool = False) -> AlreadyExists:
-        text = f'{resource.qualified} "{name}" already exists'
-        return cls(f'object is being deleted: {text}' if deleting else text, details=_details(resource, name))
+    def of(cls, resource: Resource, name: str, *, deleting: bool = False, generated: bool = False) -> AlreadyExists:
+        text, details = f'{resource.qualified} "{name}" already exists', _details(resource, name)
+        if generated:
+            text += ', the server was not able to generate a unique name for the object'
+            details['retryAfterSeconds'] = 1
+        return cls(f'object is being deleted: {text}' if deleting else text, details=details)
 
 
 class Conflict(ApiError):

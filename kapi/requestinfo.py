@@ -94,6 +94,6 @@ def parse(method: str, path: str, query: Mapping[str, Sequence[str]]) -> Request
 
 def _read_verb(name: str, query: Mapping[str, Sequence[str]], *, watch_path: bool) -> str:
     values = query.get('watch')
-    if watch_path or (values and values[0].lower() not in {'0', 'false'}):
+    if watch_path or (not name and values and values[0].lower() not in {'0', 'false'}):
         return 'watch'
     return 'get' if name else 'list'

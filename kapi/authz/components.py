@@ -6,7 +6,7 @@ lists: upstream's bootstrap policy (plugin/pkg/auth/authorizer/rbac/bootstrappol
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
 from kapi.authz.masters import ALLOW
@@ -69,15 +69,25 @@ class Components:
 
     async def decide(self, a: Attributes) -> Decision:
         if a.path:
-            known = 'system:authenticated' in a.user.groups
-            open_to_all = a.verb in {'get', 'head'} and _below(a.path, PUBLIC_PATHS)
-            readable = known and a.verb in {'get', 'head'} and _below(a.path, DISCOVERY_PATHS)
-            manager = a.user.name == 'system:kube-controller-manager'
-            return ALLOW if open_to_all or readable or manager else NO_OPINION
-        rules = USERS.get(a.user.name, ())
-        for group in a.user.groups:
-            rules = rules + GROUPS.get(group, ())
-        for rule in rules:
-            if (a.verb in rule.verbs or '*' in rule.verbs) and _covers(rule, a):
-                return ALLOW
-        return NO_OPINION
+            return ALLOW if a.user.name == 'system:kube-controller-manager' else NO_OPINION
+        return _decision(USERS.get(a.user.name, ()), a)
+
+
+class Everyone:
+    """What default bindings give to all users, in case they are damaged. RBAC is asked first, for its reason."""
+
+    name = 'everyone'
+
+    async def decide(self, a: Attributes) -> Decision:
+        if not a.path:
+            return _decision([rule for group in a.user.groups for rule in GROUPS.get(group, ())], a)
+        known = 'system:authenticated' in a.user.groups
+        is_open = _below(a.path, PUBLIC_PATHS) or (known and _below(a.path, DISCOVERY_PATHS))
+        return ALLOW if is_open and a.verb in {'get', 'head'} else NO_OPINION
+
+
+def _decision(rules: Iterable[Allow], a: Attributes) -> Decision:
+    for rule in rules:
+        if (a.verb in rule.verbs or '*' in rule.verbs) and _covers(rule, a):
+            return ALLOW
+    return NO_OPINION

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import lru_cache
-from itertools import product
+from itertools import islice, product
 from sys import getsizeof
 
 from kapi.authn.user import User
@@ -25,6 +25,7 @@ ROLES, CLUSTER_ROLES = f'{_GROUP}roles/', f'{_GROUP}clusterroles/'
 BINDINGS, CLUSTER_BINDINGS = f'{_GROUP}rolebindings/', f'{_GROUP}clusterrolebindings/'
 _ALL = (ROLES, CLUSTER_ROLES, BINDINGS, CLUSTER_BINDINGS)
 EVERYWHERE = ''
+MISSING_ROLES_MAX = 10
 TARGETS_KEPT = 256
 """Combinations of verb, group and resource whose names one escalation check remembers."""
 
@@ -124,7 +125,22 @@ class Rbac:
         if verdict is None:
             verdict = self._evaluate(a)
             self._verdicts.keep(key, verdict, value_bytes=getsizeof(verdict))
-        return verdict if isinstance(verdict, Decision) else verdict.get(a.name, NO_OPINION)
+        return verdict if isinstance(verdict, Decision) else verdict.get(a.name) or self._refusal(a)
+
+    def _refusal(self, a: Attributes) -> Decision:
+        """Its reason names the missing roles that the user is bound to."""
+        dangling = (g.binding for g in self._grants_for(a.user, a.namespace) if not g.rules)
+        missing = {
+            f'{b["roleRef"]["kind"].lower()}.rbac.authorization.k8s.io "{b["roleRef"]["name"]}" not found': None
+            for b in islice(dangling, MISSING_ROLES_MAX)
+            if self._compiled(b['roleRef'], b['metadata'].get('namespace') or EVERYWHERE) is None
+        }
+        listed = ', '.join(missing)
+        return (
+            Decision('no opinion', f'RBAC: [{listed}]' if len(missing) > 1 else f'RBAC: {listed}')
+            if missing
+            else NO_OPINION
+        )
 
     def _evaluate(self, a: Attributes) -> Verdict:
         names: dict[str, Decision] = {}

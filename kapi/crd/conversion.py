@@ -41,7 +41,7 @@ class VersionView:
         self, api_version: str, storage_version: str, schemas: Mapping[str, Structural], converter: Converter
     ) -> None:
         self._api_version = api_version
-        self._storage_version = storage_version
+        self.storage_version = storage_version
         self._schemas = schemas
         """By apiVersion."""
         self._converter = converter
@@ -76,7 +76,7 @@ class VersionView:
 
     async def stored(self, obj: Obj) -> Obj:
         """What to store for an object of this version."""
-        return await self.converted(obj, self._storage_version)
+        return await self.converted(obj, self.storage_version)
 
     async def converted(self, obj: Obj, api_version: str) -> Obj:
         """An object of this version in another one."""

@@ -12,6 +12,9 @@ from kcore.meta.objects import Obj
 class Conversion(Protocol):
     """How objects that are stored in one version are seen in another (custom resources)."""
 
+    storage_version: str
+    """As an apiVersion."""
+
     @property
     def simple(self) -> bool:
         """Whether `seen` always knows."""

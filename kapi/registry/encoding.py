@@ -33,6 +33,16 @@ async def encoded(kind: Kind, obj: Obj, write: Write) -> bytes:
     return bare
 
 
+def unstored(obj: Obj, kept: str) -> bytes:
+    """The value that a dry run shows. It still has the field `kept` of the metadata, which only storing removes."""
+    value = encode(obj)
+    if not obj['metadata'].get(kept):
+        return value
+    shown = orjson.loads(value)
+    shown['metadata'][kept] = obj['metadata'][kept]
+    return orjson.dumps(shown)
+
+
 def unless_same(value: bytes, stored: bytes, new: Obj, old: Obj) -> bytes:
     """`stored` where `value` says the same in another order, as a protobuf client's does: that is no change.
 

@@ -137,9 +137,9 @@ async def _cached(asked: _Range, rv: int, *, after: str, limit: int) -> Listed:
         if count % SELECT_ITEMS == 0:
             await asyncio.sleep(0)
         if matches(entry):
-            if limit and len(picked) == limit:
-                return Listed(picked, rv, _token(rv, picked[-1].key, scope))
             picked.append(entry)
+            if len(picked) == limit and count < len(taken):  # the next page may be empty
+                return Listed(picked, rv, _token(rv, entry.key, scope))
     return Listed(picked, rv)
 
 

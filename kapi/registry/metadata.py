@@ -13,8 +13,8 @@ import orjson
 
 from kapi.errors import MODIFIED, BadRequest, Conflict, InvalidObject
 from kapi.registry.broken import complaints, forbidden, invalid, too_long
-from kapi.registry.catalog import key_prefix
 from kapi.registry.kind import Kind
+from kapi.registry.options import FIELD_MANAGER_CHARS_MAX
 from kapi.registry.strategy import Invalid
 from kcore.meta import names
 from kcore.meta.fields import are_entries
@@ -26,6 +26,7 @@ STANDARD_FINALIZERS = frozenset({'kubernetes', 'orphan', 'foregroundDeletion'})
 EXTENDING_GROUPS = frozenset({'admissionregistration.k8s.io', 'apiextensions.k8s.io'})
 SUFFIX_LETTERS = 'bcdfghjklmnpqrstvwxz2456789'
 SUFFIX_LENGTH = 5
+_ENTRY_CHARS_MAX = (('manager', FIELD_MANAGER_CHARS_MAX), ('subresource', 256))
 GENERATED_BASE_CHARS_MAX = 63 - SUFFIX_LENGTH
 """`generateName` is cut so that the result still is a label."""
 
@@ -55,9 +56,12 @@ def check_name(obj: Obj, name: str) -> None:
         raise BadRequest(f'the name of the object ({given}) does not match the name on the URL ({name})')
 
 
-def wipe(metadata: Obj) -> None:
-    """Remove the system fields from the body of a create."""
-    for field in ('uid', 'creationTimestamp', 'deletionTimestamp', 'deletionGracePeriodSeconds', 'resourceVersion'):
+def wipe(metadata: Obj, *, dry_run: bool) -> None:
+    """Remove the system fields from the body of a create. Raises BadRequest if it names a version."""
+    version = metadata.get('resourceVersion') or ''
+    if version.isdecimal() and version.strip('0') and not dry_run:
+        raise BadRequest('resourceVersion should not be set on objects to be created')
+    for field in ('uid', 'creationTimestamp', 'deletionTimestamp', 'deletionGracePeriodSeconds', 'selfLink'):
         metadata.pop(field, None)
 
 
@@ -115,7 +119,7 @@ def check_uid(resource: Resource, wanted: Obj, stored: Obj | None) -> None:
     """The uid in the body of a PUT or a Binding is a precondition. Raises Conflict."""
     metadata, uid = wanted['metadata'], uid_of(stored) if stored else ''
     if metadata.get('uid') and metadata['uid'] != uid:
-        key = key_prefix(resource) + key_of(stored or wanted)
+        key = f'/{resource.plural}/{key_of(stored or wanted)}'
         why = (
             f'StorageError: invalid object, Code: 4, Key: {key}, ResourceVersion: 0, AdditionalErrorMsg: '
             f'Precondition failed: UID in precondition: {metadata["uid"]}, UID in object meta: {uid}'
@@ -141,21 +145,27 @@ def carry_over(new: Obj, old: Obj) -> None:
 
 def validate_new(kind: Kind, obj: Obj) -> Iterator[Invalid]:
     metadata = obj['metadata']
-    name = metadata.get('name')
-    if not name:
+    if not metadata.get('name'):
         yield Invalid('metadata.name', 'Required value: name or generateName is required', 'FieldValueRequired')
-    elif unsafe := names.path_segment(name):
-        yield from complaints('metadata.name', name, unsafe)
     if (generation := metadata.get('generation') or 0) < 0:
         yield invalid('metadata.generation', generation, 'must be greater than or equal to 0')
-    yield from _validate_common(metadata, {})
+    yield from validate_common(metadata, {})
     if finalizers := metadata.get('finalizers'):
         yield from _finalizers(kind, finalizers)
 
 
+def unsafe_names(metadata: Obj) -> list[Invalid]:
+    """What no kind allows, because a name is a part of a path. Most kinds have stricter rules, which come first."""
+    name, prefix = metadata.get('name') or '', metadata.get('generateName')
+    found = complaints('metadata.name', name, names.path_segment(name))
+    return complaints('metadata.generateName', prefix, names.path_segment(f'{prefix}a')) + found if prefix else found
+
+
 def validate_change(kind: Kind, new: Obj, old: Obj) -> Iterator[Invalid]:
     given, stored = new['metadata'], old['metadata']
-    yield from _validate_common(given, stored)
+    yield from validate_common(given, stored)
+    if given.get('generateName') != stored.get('generateName'):
+        yield from unsafe_names(given)
     for field in _IMMUTABLE:
         if given.get(field) != stored.get(field):
             yield invalid(f'metadata.{field}', given.get(field), 'field is immutable')
@@ -182,12 +192,12 @@ def validate_embedded(metadata: Obj) -> Iterator[Invalid]:
             yield from complaints(f'metadata.{key}', metadata[key], check(metadata[key]))
     if (metadata.get('generation') or 0) < 0:
         yield invalid('metadata.generation', metadata['generation'], 'must be greater than or equal to 0')
-    yield from _validate_common(metadata, {})
+    yield from validate_common(metadata, {})
     for finalizer in metadata.get('finalizers') or ():
         yield from complaints('metadata.finalizers', finalizer, names.label_key(finalizer))
 
 
-def _validate_common(given: Obj, stored: Obj) -> Iterator[Invalid]:
+def validate_common(given: Obj, stored: Obj) -> Iterator[Invalid]:
     """What equals the stored value has passed before."""
     if (labels := given.get('labels')) and labels != stored.get('labels'):
         for offender, why in names.labels(labels):
@@ -196,6 +206,10 @@ def _validate_common(given: Obj, stored: Obj) -> Iterator[Invalid]:
         yield from _annotations(annotations)
     if (owners := given.get('ownerReferences')) and owners != stored.get('ownerReferences'):
         yield from _owners(owners)
+    for i, entry in enumerate(given.get('managedFields') or ()):
+        for key, limit in _ENTRY_CHARS_MAX:
+            if len(entry.get(key, '')) > limit:
+                yield too_long(f'metadata.managedFields[{i}].{key}', limit)
 
 
 def _annotations(annotations: Obj) -> Iterator[Invalid]:
@@ -214,7 +228,7 @@ def _owners(owners: Sequence[Obj]) -> Iterator[Invalid]:
     for owner in owners:
         api_version, kind = owner.get('apiVersion') or '', owner.get('kind') or ''
         parts = {
-            'version': api_version.rpartition('/')[2],
+            'version': api_version.rpartition('/')[2] if api_version.count('/') < 2 else '',
             'kind': kind,
             'name': owner.get('name'),
             'uid': owner.get('uid'),

@@ -235,7 +235,10 @@ def _list_rules(o: ListOptions) -> Iterator[Invalid]:
     given = o.resource_version
     if given and (not _UNSIGNED.fullmatch(given) or o.version >= 2**64):
         why = 'value out of range' if _UNSIGNED.fullmatch(given) else 'invalid syntax'
-        yield Invalid('resourceVersion', f'Invalid value: "{given}": strconv.ParseUint: parsing "{given}": {why}')
+        wrong = invalid('resourceVersion', given, f'strconv.ParseUint: parsing "{given}": {why}')
+        if not o.watch:
+            raise BadRequest(f'invalid resource version: resourceVersion: {wrong.message}')
+        yield wrong
         return
     if o.watch:
         yield from _watch_rules(o)

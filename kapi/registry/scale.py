@@ -6,8 +6,9 @@ from dataclasses import replace
 from typing import Any
 
 from kapi.errors import InvalidObject
+from kapi.registry.broken import invalid
 from kapi.registry.kind import Col, Kind, Scale
-from kapi.registry.strategy import Invalid
+from kapi.registry.metadata import validate_common
 from kcore.meta import fields, fieldsets
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, get_path, spec_of
@@ -53,13 +54,17 @@ def _selector_text(selector: Any) -> str:
         return ''
 
 
-def apply_scale(scale: Scale, wanted: Obj, obj: Obj) -> Obj:
-    """`obj` with the replicas and the version of the Scale. Raises InvalidObject for a negative number."""
+def apply_scale(kind: Kind, scale: Scale, wanted: Obj, obj: Obj) -> Obj:
+    """`obj` with the replicas and the version of the Scale. Raises InvalidObject.
+
+    A custom resource validates the number itself.
+    """
     replicas = spec_of(wanted).get('replicas') or 0
-    name = obj['metadata']['name']
-    if not isinstance(replicas, int) or replicas < 0:
-        why = f'Invalid value: {replicas}: must be greater than or equal to 0'
-        raise InvalidObject('Scale', 'autoscaling', name, [Invalid('spec.replicas', why)])
+    broken = list(validate_common(wanted['metadata'], {}))
+    if replicas < 0:
+        broken.append(invalid('spec.replicas', replicas, 'must be greater than or equal to 0'))
+    if broken and not kind.edition:
+        raise InvalidObject('Scale', 'autoscaling', obj['metadata']['name'], broken)
     target = obj
     *parents, leaf = scale.replicas.split('.')
     for part in parents:

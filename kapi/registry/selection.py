@@ -82,6 +82,8 @@ def _own_labels(kind: Kind) -> bool:
 
 
 def _unsupported(kind: Kind, field: str) -> str:
+    if kind.resource.qualified == 'jobs.batch':
+        return f'field label "{field}" not supported for Job'
     if _own_labels(kind):
         return f'field label not supported: {field}'
     return f'"{field}" is not a known field selector: only "metadata.name", "metadata.namespace"'

@@ -18,10 +18,10 @@ from typing import Protocol
 import orjson
 
 from kapi.admission.chain import Attributes, Chain, Operation
-from kapi.errors import AlreadyExists, BadRequest, Conflict, Forbidden, InvalidObject, NotFound
+from kapi.errors import AlreadyExists, Conflict, Forbidden, InvalidObject, NotFound
 from kapi.registry import deletion, metadata
 from kapi.registry.catalog import Catalog, key_prefix
-from kapi.registry.encoding import encoded, unless_same
+from kapi.registry.encoding import encoded, unless_same, unstored
 from kapi.registry.kind import Kind
 from kapi.registry.normal import normalise
 from kapi.registry.options import DeleteOptions
@@ -121,10 +121,7 @@ class Registry:
 
     async def create(self, kind: Kind, namespace: str, obj: Obj, write: Write) -> Entry:
         """Raises AlreadyExists, InvalidObject, and what admission raises. `obj` is changed."""
-        meta = metadata.place(kind, obj, namespace)
-        if (meta.get('resourceVersion') or '').lstrip('0').isdecimal():  # upstream ignores one that is no number
-            raise BadRequest('resourceVersion should not be set on objects to be created')
-        metadata.wipe(meta)
+        metadata.wipe(metadata.place(kind, obj, namespace), dry_run=write.options.dry_run)
         if kind.has_status and not kind.strategy.status_on_create:
             obj.pop('status', None)
         kind.strategy.default(obj)
@@ -163,6 +160,7 @@ class Registry:
             obj['metadata']['generation'] = 1
         errors = chain(metadata.validate_new(kind, obj), strategy.validate(obj, None), write.view_errors(obj, None))
         _refuse(kind, obj, await self._off_loop(errors) if strategy.is_slow_to_validate(obj) else list(errors))
+        _refuse(kind, obj, metadata.unsafe_names(obj['metadata']))
         write.warnings.extend(strategy.warnings(obj, None))
         await self.admission.validate(attributes)
         name = obj['metadata']['name']
@@ -173,7 +171,7 @@ class Registry:
             if write.options.dry_run:
                 if self.cache.peek(key) is not None:
                     raise KeyExists(key)
-                return Entry(key, encode(obj), 0)
+                return Entry(key, unstored(obj, 'resourceVersion'), 0)
             value = await encoded(kind, obj, write)
             stored = await self.cache.create(key, value, ttl_s=self.ttl_s.get(kind.resource.qualified, 0))
         except BaseException as e:
@@ -183,7 +181,8 @@ class Registry:
             if isinstance(e, KeyExists):
                 other = self.cache.peek(key)
                 deleting = other is not None and bool(other.glance()['metadata'].get('deletionTimestamp'))
-                raise AlreadyExists.of(kind.resource, name, deleting=deleting) from e
+                generated = bool(obj['metadata'].get('generateName'))
+                raise AlreadyExists.of(kind.resource, name, deleting=deleting, generated=generated) from e
             raise
         return await self._seen(kind, Entry(key, stored.value, stored.rv))
 
@@ -207,7 +206,7 @@ class Registry:
                     claims.extend(await hooks.claim(new, old, dry_run=write.options.dry_run))  # noqa: B023
                     before[:] = hooks.held(old)  # noqa: B023
                 if write.options.dry_run:
-                    return encode(new)
+                    return unstored(new, 'selfLink')
                 return unless_same(await encoded(kind, new, write), current.value, new, old)
 
             try:
@@ -335,7 +334,7 @@ class Registry:
             if not options.dry_run:
                 rv = (await self.cache.delete(key, check=_unmoved(rv), origin=current)).rv
                 await self._released(kind, old)
-            last = encode(marked) if kind.strategy.graceful else current.value
+            last = encode(marked) if meta.get('deletionGracePeriodSeconds') else current.value
             return await self._seen(kind, Entry(key, last, rv)), True
         value = encode(marked)
         if options.dry_run or value == current.value:

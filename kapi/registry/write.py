@@ -95,7 +95,7 @@ class Part(Rules):
     counts_generation: bool = True
     """A change of the spec raises `metadata.generation`."""
     fields: Obj = field(default_factory=dict)
-    """What `copy` copies, as FieldsV1 with `*` for any item of a list."""
+    """All that an apply can own, as FieldsV1 with `*` for any item of a list. Empty: everything."""
 
     def endpoint(self, kind: Kind) -> Endpoint:
         return Endpoint(only=self.fields)

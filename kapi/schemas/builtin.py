@@ -107,7 +107,7 @@ class Definitions:
             return Node('array', items=TEXT, go_type=go_type)
         if shape in 'RABS':
             either = None if shape == 'R' else self.node(JSON_SCHEMA)
-            return Node('any', preserve_unknown=True, either=either, go_type=go_type)
+            return Node('any', preserve_unknown=True, atomic=shape == 'R', either=either, go_type=go_type)
         kind = schema['format'] if shape == 'v' else _TYPES[shape]
         return Node(kind, enum=tuple(schema.get('enum', ())), default=schema.get('default'), go_type=go_type)
 

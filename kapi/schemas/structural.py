@@ -344,7 +344,7 @@ def node_of(props: Props, *, root: bool = False) -> Node:
         node.atomic = props.get(MAP_TYPE) == 'atomic'
     else:
         node = Node(_SCALARS.get(str(kind), 'any'))
-        node.preserve_unknown = node.type == 'any'
+        node.preserve_unknown, node.default = node.type == 'any', props.get('default')
     node.nullable = bool(props.get('nullable'))
     return node
 

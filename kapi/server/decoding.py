@@ -79,6 +79,8 @@ def conform(
 
     Raises BadRequest; InvalidObject for unknown fields that came in by a patch, as upstream does.
     """
+    if type(meta := obj.get('metadata')) is dict and meta.get('managedFields') == []:
+        meta['managedFields'] = [{}]  # the same request for a reset, in a form that normalising keeps
     fine, warnings = ctx.server.schemas.conform(
         kind.resource, obj, validation, patched=patched, partial=partial, strict_error=strict_error
     )

@@ -14,6 +14,7 @@ from typing import Protocol
 import orjson
 
 from kapi.aggregation.aggregator import Aggregator
+from kapi.errors import ApiError, NotFound, UnknownPath
 from kapi.registry.catalog import Catalog, version_rank
 from kapi.registry.kind import Kind
 from kapi.server.negotiation import clauses
@@ -27,6 +28,16 @@ GROUP_PRIORITY = (
     'coordination.k8s.io', 'node.k8s.io', 'discovery.k8s.io', 'flowcontrol.apiserver.k8s.io',
 )  # fmt: skip
 """Order in which clients resolve a short name that several groups have; unlisted groups follow by name."""
+_CUSTOM_VERBS = ('delete', 'deletecollection', 'get', 'list', 'patch', 'create', 'update', 'watch')
+_HASHED_VERSIONS = dict.fromkeys(('customresourcedefinitions', 'ipaddresses', 'servicecidrs'), 'v1beta1')
+"""Built-in resources that upstream stores in another version than it serves."""
+
+
+def unknown_path(path: str) -> ApiError:
+    """Below a built-in group the 404 is a Status, elsewhere it is text."""
+    root, group, *_ = (*path.strip('/').split('/'), '')
+    built_in = root == 'api' or (root == 'apis' and group in GROUP_PRIORITY)
+    return NotFound.route() if built_in else UnknownPath(path)
 
 
 def groups_of(kinds: Iterable[Kind]) -> dict[str, dict[str, list[Kind]]]:
@@ -56,10 +67,19 @@ class Advertised(Protocol):
 SubresourcesOf = Callable[[Kind], Sequence[Advertised]]
 
 
-def _subresource_type(kind: Kind, sub: Advertised) -> tuple[str, str, str]:
-    """(group, version, kind) of a subresource's body."""
-    body = sub.body or kind.resource
-    return body.group, body.version, body.kind
+def _verbs(kind: Kind) -> list[str]:
+    return sorted(kind.verbs, key=_CUSTOM_VERBS.index if kind.edition else None)
+
+
+def _in_order(kind: Kind, subresources: Sequence[Advertised]) -> Sequence[Advertised]:
+    return subresources if kind.edition else sorted(subresources, key=lambda sub: sub.name)
+
+
+def _response_kind(kind: Kind, body: Resource) -> Obj:
+    """A built-in resource leaves out its own group and version."""
+    if not kind.edition and body.api_version == kind.resource.api_version:
+        return {'group': '', 'version': '', 'kind': body.kind}
+    return {'group': body.group, 'version': body.version, 'kind': body.kind}
 
 
 class Discovery:
@@ -153,7 +173,7 @@ def _resource_list(group_version: str, kinds: Iterable[Kind], subresources_of: S
         r = kind.resource
         entry: Obj = {
             'name': r.plural, 'singularName': kind.singular or r.kind.lower(), 'namespaced': r.namespaced,
-            'kind': r.kind, 'verbs': sorted(kind.verbs),
+            'kind': r.kind, 'verbs': _verbs(kind),
         }  # fmt: skip
         if kind.short:
             entry['shortNames'] = list(kind.short)
@@ -162,46 +182,51 @@ def _resource_list(group_version: str, kinds: Iterable[Kind], subresources_of: S
         if 'create' in kind.verbs and 'get' in kind.verbs:
             entry['storageVersionHash'] = _storage_hash(kind)
         resources.append(entry)
-        for sub in subresources_of(kind):
-            group, version, name = _subresource_type(kind, sub)
+        for sub in _in_order(kind, subresources_of(kind)):
+            body = sub.body or r
             found: Obj = {
-                'name': f'{r.plural}/{sub.name}', 'singularName': '', 'namespaced': r.namespaced, 'kind': name,
+                'name': f'{r.plural}/{sub.name}', 'singularName': '', 'namespaced': r.namespaced, 'kind': body.kind,
                 'verbs': sorted(sub.verbs),
             }  # fmt: skip
-            if (group, version) != (r.group, r.version):
-                found['group'], found['version'] = group, version
+            if body.api_version != r.api_version:
+                found['group'], found['version'] = body.group, body.version
             resources.append(found)
-    return {'kind': 'APIResourceList', 'apiVersion': 'v1', 'groupVersion': group_version, 'resources': resources}
+    versioned = {'apiVersion': 'v1'} if '/' in group_version else {}
+    return {'kind': 'APIResourceList', **versioned, 'groupVersion': group_version, 'resources': resources}
 
 
 def _storage_hash(kind: Kind) -> str:
     r = kind.storage or kind.resource
-    return base64.b64encode(hashlib.sha256(f'{r.group}/{r.version}/{r.kind}'.encode()).digest()[:8]).decode()
+    version = (
+        kind.conversion.storage_version.partition('/')[2]
+        if kind.conversion
+        else _HASHED_VERSIONS.get(r.plural, r.version)
+    )
+    return base64.b64encode(hashlib.sha256(f'{r.group}/{version}/{r.kind}'.encode()).digest()[:8]).decode()
 
 
 def _aggregated_resource(kind: Kind, subresources: Sequence[Advertised]) -> Obj:
     r = kind.resource
     entry: Obj = {
         'resource': r.plural,
-        'responseKind': {'group': r.group, 'version': r.version, 'kind': r.kind},
+        'responseKind': _response_kind(kind, r),
         'scope': 'Namespaced' if r.namespaced else 'Cluster',
         'singularResource': kind.singular or r.kind.lower(),
-        'verbs': sorted(kind.verbs),
+        'verbs': _verbs(kind),
     }
     if kind.short:
         entry['shortNames'] = list(kind.short)
     if kind.categories:
         entry['categories'] = list(kind.categories)
     if subresources:
-        entry['subresources'] = [_aggregated_subresource(kind, s) for s in subresources]
+        entry['subresources'] = [_aggregated_subresource(kind, s) for s in _in_order(kind, subresources)]
     return entry
 
 
 def _aggregated_subresource(kind: Kind, sub: Advertised) -> Obj:
-    group, version, name = _subresource_type(kind, sub)
     return {
         'subresource': sub.name,
-        'responseKind': {'group': group, 'version': version, 'kind': name},
+        'responseKind': _response_kind(kind, sub.body or kind.resource),
         'verbs': sorted(sub.verbs),
     }
 

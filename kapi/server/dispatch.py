@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from kapi.errors import BadRequest, MethodNotAllowed, UnknownPath
+from kapi.errors import BadRequest, MethodNotAllowed, NotFound
 from kapi.registry.kind import Kind
 from kapi.server.context import Context, Handler
+from kapi.server.discovery import unknown_path
 from kapi.server.handlers import history
 from kapi.server.handlers.aggregated import proxy
 from kapi.server.negotiation import PROTOBUF
@@ -12,6 +13,7 @@ from kapi.server.nonresource import nonresource
 from kapi.server.respond import narrow_form
 from kapi.server.routes import COMPUTED, VERBS, subresource_of
 from kcore.logql.model import API as LOKI_API
+from kcore.meta.names import path_segment
 
 
 async def dispatch(ctx: Context) -> None:
@@ -41,23 +43,31 @@ async def dispatch(ctx: Context) -> None:
         await server.custom.settle()
         kind = server.catalog.find(info.group, info.version, info.plural)
     if kind is None:
-        raise UnknownPath(info.path)
+        raise unknown_path(info.path)
     ctx.kind = kind
     if ctx.form.media == PROTOBUF:
         narrow_form(ctx, kind)
     if kind.deprecation:
         ctx.warnings.append(kind.deprecation)
     handler = _subresource_handler(ctx, kind) if info.subresource else _resource_handler(ctx, kind)
+    if info.name and (unsafe := path_segment(info.name)):
+        raise BadRequest(f'Name parameter invalid: "{info.name}": {";".join(unsafe)}')
     ctx.reply = await (history.as_of if past else handler)(ctx, kind)
+
+
+def _unsupported(kind: Kind, verb: str) -> MethodNotAllowed:
+    return MethodNotAllowed.on(kind.resource, verb) if kind.edition or verb == 'watch' else MethodNotAllowed()
 
 
 def _resource_handler(ctx: Context, kind: Kind) -> Handler:
     info = ctx.info
+    if info.name and 'get' not in kind.verbs:
+        raise unknown_path(info.path)
     _check_scope(ctx, kind)
     if info.verb not in kind.verbs:
         if kind.edition and info.verb == 'create':
             raise MethodNotAllowed('create not allowed while custom resource definition is terminating')
-        raise MethodNotAllowed
+        raise _unsupported(kind, info.verb)
     return COMPUTED.get((info.group, info.plural), VERBS)[info.verb]
 
 
@@ -65,9 +75,9 @@ def _check_scope(ctx: Context, kind: Kind) -> None:
     info = ctx.info
     if not kind.resource.namespaced:
         if info.namespace and info.plural != 'namespaces':
-            raise UnknownPath(info.path)
+            raise unknown_path(info.path)
     elif not info.namespace and (info.name or info.verb not in {'list', 'watch'}):
-        raise MethodNotAllowed if not info.name else UnknownPath(info.path)
+        raise MethodNotAllowed if not info.name else unknown_path(info.path)
     if (info.name and info.verb == 'create') or (not info.name and info.verb in {'update', 'patch'}):
         raise MethodNotAllowed
 
@@ -77,8 +87,8 @@ def _subresource_handler(ctx: Context, kind: Kind) -> Handler:
     info = ctx.info
     found = subresource_of(kind, info.subresource)
     if found is None or (info.rest and not found.is_proxy):
-        raise UnknownPath(info.path)
+        raise NotFound.of(kind.resource, info.name) if kind.edition else NotFound.route()
     if info.verb not in found.verbs and not (found.is_proxy and info.verb == 'options'):
-        raise MethodNotAllowed
+        raise _unsupported(kind, info.verb)
     ctx.rules = found.rules
     return found.handler

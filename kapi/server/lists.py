@@ -31,7 +31,7 @@ CHUNK_BYTES = 128 * 1024
 
 async def list_reply(ctx: Context, kind: Kind, listed: Listed) -> Reply:
     meta: Obj = {'resourceVersion': str(listed.rv)}
-    if listed.continue_:
+    if listed.continue_ or (kind.edition and not ctx.form.transform):
         meta['continue'] = listed.continue_
     if listed.remaining:
         meta['remainingItemCount'] = listed.remaining
@@ -97,6 +97,8 @@ async def _reply(ctx: Context, kind: Kind, items: Sequence[T], obj_of: Callable[
     if ctx.form.transform == 'Table' and (order := kind.row_order) is not None:
         items = await _sorted(ctx, items, lambda item: order(obj_of(item)))
     if not items:
+        if ctx.form.transform == PARTIAL_LIST:
+            empty['items'] = None
         return Reply(dump(empty, ctx.form), content_type=ctx.form.content_type)
     body = _Rendering(ctx, _fragments(ctx.form, empty, (show(obj_of(item)) for item in items)))
     await body.fill(_whole_bytes_max(ctx))

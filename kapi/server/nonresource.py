@@ -13,7 +13,7 @@ from kapi.flow import dump
 from kapi.registry.options import text
 from kapi.server import members, openapiv2, openid
 from kapi.server.context import Context, Reply
-from kapi.server.discovery import asked_version
+from kapi.server.discovery import asked_version, unknown_path
 from kapi.server.health import health
 from kapi.server.negotiation import JSON, PLAIN, negotiate
 from kcore import KUBERNETES
@@ -47,7 +47,7 @@ async def nonresource(ctx: Context) -> Reply | web.StreamResponse:
     """Raises UnknownPath, MethodNotAllowed, NotAcceptable."""
     path = ctx.info.path.rstrip('/') or '/'
     if ctx.raw.method not in {'GET', 'HEAD'}:
-        raise MethodNotAllowed if _known(ctx, path) else UnknownPath(path)
+        raise MethodNotAllowed if _known(ctx, path) else unknown_path(path)
     if path == '/version':
         return Reply(orjson.dumps(VERSION, option=orjson.OPT_INDENT_2))
     if path.startswith(HEALTH):
@@ -72,7 +72,7 @@ async def nonresource(ctx: Context) -> Reply | web.StreamResponse:
         return Reply(document)
     if path == '/':
         return Reply(orjson.dumps({'paths': _paths(ctx)}))
-    raise UnknownPath(path)
+    raise unknown_path(path)
 
 
 def _dump(ctx: Context, what: str) -> Reply:

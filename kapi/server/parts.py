@@ -30,10 +30,11 @@ def _copy_resources(wanted: Obj, pod: Obj) -> None:
 
 
 def _copy_finalizers(wanted: Obj, namespace: Obj) -> None:
-    namespace.setdefault('spec', {})['finalizers'] = list(spec_of(wanted).get('finalizers') or ())
+    namespace['metadata'] = wanted['metadata']
+    namespace['spec'] = {'finalizers': list(names)} if (names := spec_of(wanted).get('finalizers')) else {}
 
 
-EPHEMERAL_CONTAINERS = Part(_copy_ephemeral, pod_ephemeral, fields={'f:spec': {'f:ephemeralContainers': {}}})
+EPHEMERAL_CONTAINERS = Part(_copy_ephemeral, pod_ephemeral)
 _RESIZED: Obj = {'*': {'f:resources': {}, 'f:resizePolicy': {}}}
 CONTAINER_RESOURCES = Part(
     _copy_resources, pod_resize, fields={'f:spec': {'f:containers': _RESIZED, 'f:initContainers': _RESIZED}}

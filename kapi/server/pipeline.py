@@ -57,7 +57,7 @@ def go_duration(value: str) -> float:
     try:
         seconds = parse_duration(value).total_seconds()
     except ValueError as e:
-        raise BadRequest(f'invalid timeout specified in the request URL - timeout: {e}') from None
+        raise BadRequest(f'invalid timeout specified in the request URL - {e}') from None
     return max(0.0, seconds)
 
 

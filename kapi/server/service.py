@@ -16,7 +16,7 @@ from kapi.aggregation.aggregator import Aggregator
 from kapi.audit.audit import Rotation, audit_log
 from kapi.authn.build import build as authentication
 from kapi.authn.remote import from_kubeconfig
-from kapi.authz.components import Components
+from kapi.authz.components import Components, Everyone
 from kapi.authz.masters import Masters
 from kapi.authz.node import NodeAuthorizer
 from kapi.authz.rbac import Rbac
@@ -80,7 +80,7 @@ class ApiServer(Services):
         access = config.authorization_webhook_config_file
         self._access = from_kubeconfig(access, env) if access is not None else None
         webhook = (WebhookAuthorizer(self._access, env),) if self._access is not None else ()
-        self.authz = Authorizers((Masters(), NodeAuthorizer(self.cache), Components(), self.rbac, *webhook))
+        self.authz = Authorizers((Masters(), NodeAuthorizer(self.cache), Components(), self.rbac, Everyone(), *webhook))
         self.authentication = authentication(
             config, env, self.cache, lambda secret: note_use(self.own, secret), self.metrics.certificate_expiry.add
         )

@@ -14,6 +14,8 @@ from datetime import datetime
 from functools import lru_cache
 from typing import Any, Literal
 
+import orjson
+
 from kcore.meta import lastapplied
 from kcore.meta.equality import equal
 from kcore.meta.fieldsets import (
@@ -99,6 +101,8 @@ class Endpoint:
 
 
 _PLAIN = Endpoint()
+_UNKEYED = b'\\":null'
+"""In the JSON of a set, the mark of a list item that lacks a key."""
 _METADATA: Obj = {'f:metadata': {}}
 _recent_manager = lru_cache(maxsize=1024)(Manager)
 
@@ -319,7 +323,7 @@ def record_update(
 ) -> list[Obj]:  # fmt: skip
     """managedFields after `who` turned `live` (None: nothing) into `new`; neither is changed.
 
-    A live object without managers gets none until its first apply.
+    A live object without managers gets none until its first apply. A list item without its key ends all ownership.
     """
     entries = (live.get('metadata', {}).get('managedFields') or []) if live else []
     if not who.subresource:
@@ -329,6 +333,8 @@ def record_update(
     old = endpoint.zero if live is None else live
     reset = _reset_field(who.subresource, has_status=has_status)
     changed, removed = own = _changes(old, new, schema, reset, endpoint)
+    if changed and _UNKEYED in orjson.dumps(changed):
+        return []
     if not entries:
         return [_entry(who, format_time(now), changed)] if changed else []
     if not changed and not removed:

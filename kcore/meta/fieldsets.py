@@ -215,8 +215,14 @@ def item_element(item: Any, node: Node) -> str:
     fields = item if isinstance(item, dict) else {}
     keys = {}
     for key in sorted(node.keys) if len(node.keys) > 1 else node.keys:
-        keys[key] = fields[key] if key in fields else KEY_DEFAULTS.get(key)
+        keys[key] = fields[key] if key in fields else key_default(node, key)
     return f'k:{orjson.dumps(keys).decode()}'
+
+
+def key_default(node: Node, key: str) -> Any:
+    """What stands for a key field that an item of the list `node` lacks."""
+    field = node.items.fields.get(key) if node.items else None
+    return KEY_DEFAULTS.get(key) if field is None or field.default is None else field.default
 
 
 def _value_element(item: Any) -> str:

@@ -232,10 +232,13 @@ def ip_address(value: str) -> Complaints:
 
 
 def generate_name(check: NameCheck) -> NameCheck:
-    """The check for a `generateName`: a trailing dash is fine, because a suffix follows it."""
+    """The check for a `generateName`: a trailing dash is fine, because a suffix follows it.
+
+    Upstream also skips the character before the dash. The check of the generated name finds that one.
+    """
 
     def masked(value: str) -> Complaints:
-        return check(value[:-1] + 'a' if value.endswith('-') else value)
+        return check(value[:-2] + 'a' if len(value) > 1 and value.endswith('-') else value)
 
     return masked
 

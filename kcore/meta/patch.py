@@ -92,7 +92,7 @@ class _Document:
                 case 'remove':
                     self._remove(path)
                 case 'replace' if not path and path is not None:
-                    self.root = value
+                    self.root = value if isinstance(value, _NESTED) else self.root
                 case 'replace':
                     parent, key = self._place(path)
                     parent[key] = value

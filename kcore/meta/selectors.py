@@ -162,7 +162,7 @@ class _Parser:
         if not _is_word(tok):
             raise SelectorError(f"found '{tok}', expected: identifier")
         if complaints := names.label_key(tok):
-            raise SelectorError(f'key: Invalid value: "{tok}": {"; ".join(complaints)}')
+            raise SelectorError(f'<nil>: Invalid value: "{tok}": {"; ".join(complaints)}')
         return tok
 
     def _exact_value(self) -> str:
@@ -175,7 +175,7 @@ class _Parser:
 
     def _values(self) -> tuple[str, ...]:
         if (tok := self._next()) != '(':
-            raise SelectorError(f"found '{tok}', expected: '('")
+            raise SelectorError(f"found '{tok}' expected: '('")
         values: list[str] = []
         expect_value = True
         while (tok := self._next()) != ')':
@@ -187,7 +187,7 @@ class _Parser:
                 values.append(tok)
                 expect_value = False
             else:
-                raise SelectorError(f"found '{tok}', expected: ',', or ')'")
+                raise SelectorError(f"found '{tok}', expected: ',' or ')'")
         if expect_value and values:
             values.append('')
         return tuple(values) or ('',)
@@ -310,7 +310,7 @@ def parse_field_selector(text: str) -> FieldSelector:
         if split is None:
             raise SelectorError(f"invalid selector: '{text}'; can't understand '{term}'")
         value = _unescape(term[split.end() :])
-        found.append(FieldRequirement(term[: split.start()].strip(), '!=' if split.group() == '!=' else '=', value))
+        found.append(FieldRequirement(term[: split.start()], '!=' if split.group() == '!=' else '=', value))
     return FieldSelector(tuple(found))
 
 
@@ -324,7 +324,7 @@ def _unescape(value: str) -> str:
                 raise SelectorError(f'invalid field selector: invalid escape sequence: \\{following}')
             out.append(following)
         elif c in {',', '='}:
-            raise SelectorError(f'invalid field selector: unescaped character in value: {c}')
+            raise SelectorError(f'invalid field selector: unescaped character in value: {ord(c)}')
         else:
             out.append(c)
     return ''.join(out)

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Any
 
-from kcore.meta.fieldsets import KEY_DEFAULTS, element_of, show
+from kcore.meta.fieldsets import element_of, key_default, show
 from kcore.meta.schema import ANY, Node
 
 _NUMERIC = frozenset(('int32', 'int64', 'number'))
@@ -20,6 +20,17 @@ _GO_TYPES = {str: 'string', bool: 'bool', int: 'int64', float: 'float64'}
 def misfits(obj: Any, schema: Node) -> list[str]:
     """One sentence per value that the schema has no place for; none when `obj` may be merged."""
     return list(_walk(obj, schema))
+
+
+def wrapped(value: Any, node: Node) -> Any:
+    """A copy with its numbers as Go converts an unstructured object: a large one wraps around in an int32 field."""
+    if isinstance(value, dict):
+        return {key: wrapped(item, node.child(key) or ANY) for key, item in value.items()}
+    if isinstance(value, list):
+        return [wrapped(item, node.items or ANY) for item in value]
+    if type(value) is float and value.is_integer() and node.type in {'int32', 'int64'} and abs(value) < 2**63:
+        value = int(value)
+    return (value + 2**31) % 2**32 - 2**31 if type(value) is int and node.type == 'int32' else value
 
 
 def joined(errors: list[str]) -> str:
@@ -79,12 +90,10 @@ def _unkeyed(item: Any, node: Node) -> str:
         return "associative list without keys has an element that's a map type" if isinstance(item, dict) else ''
     if not isinstance(item, dict):
         return 'associative list with keys may not have non-map elements'
-    if node.keys and all(item.get(key, KEY_DEFAULTS.get(key)) is None for key in node.keys):
-        keys = ' '.join(f'"{key}"' for key in node.keys)
-        return (
-            f'associative list with keys has an element that omits all key fields [{keys}] '
-            "(and doesn't have default values for any key fields)"
-        )
+    for key in node.keys:
+        if key not in item and key_default(node, key) is None:
+            what = f'associative list with keys has an element that omits key field "{key}"'
+            return f"{what} (and doesn't have default value)"
     return ''
 
 

@@ -6,6 +6,7 @@ Source: pkg/registry/rbac/escalation_check.go.
 
 from __future__ import annotations
 
+from dataclasses import replace
 from itertools import islice
 
 from kapi.admission.chain import Attributes, Operation, Plugin
@@ -54,7 +55,7 @@ class RbacEscalation(Plugin):
             if not await self._may(a, 'bind', role, name):
                 rules = self._rbac.role_rules(ref, a.namespace)
                 if rules is None:
-                    raise NotFound.of(role, name)  # whoever makes it later may give it more
+                    raise NotFound.of(r, name)  # it could be created later, with any rules
                 self._check(a, rules)
 
     async def _may(self, a: Attributes, verb: str, on: Resource, name: str) -> bool:
@@ -66,7 +67,10 @@ class RbacEscalation(Plugin):
         if not missing:
             return
         groups = ' '.join(f'"{g}"' for g in a.user.groups)
-        listed = '\n'.join(sorted(_show(rule) for rule in missing))
+        verbs: dict[Rule, list[str]] = {}
+        for rule in missing:  # upstream joins the verbs of plain resources
+            verbs.setdefault(rule if rule.names or rule.paths else replace(rule, verbs=()), []).append(rule.verbs[0])
+        listed = '\n'.join(sorted(_show(rule, '" "'.join(verbs[rule])) for rule in verbs))
         why = (
             f'user "{a.user.name}" (groups=[{groups}]) is attempting to grant RBAC permissions not currently held:\n'
             f'{listed}'
@@ -84,8 +88,8 @@ def _kept(obj: Obj) -> Obj:
     return {**obj, 'metadata': meta}
 
 
-def _show(rule: Rule) -> str:
+def _show(rule: Rule, verbs: str) -> str:
     if rule.paths:
-        return f'{{NonResourceURLs:["{rule.paths[0]}"], Verbs:["{rule.verbs[0]}"]}}'
+        return f'{{NonResourceURLs:["{rule.paths[0]}"], Verbs:["{verbs}"]}}'
     names = f', ResourceNames:["{rule.names[0]}"]' if rule.names else ''
-    return f'{{APIGroups:["{rule.groups[0]}"], Resources:["{rule.resources[0]}"]{names}, Verbs:["{rule.verbs[0]}"]}}'
+    return f'{{APIGroups:["{rule.groups[0]}"], Resources:["{rule.resources[0]}"]{names}, Verbs:["{verbs}"]}}'

@@ -41,5 +41,4 @@ KIND = Kind(
         IMAGES,
         SELECTOR,
     ),
-    selectable={'status.replicas': 'status.replicas'},
 )

@@ -16,7 +16,7 @@ from kapi.server.negotiation import YAML
 from kapi.server.respond import entry_reply
 from kapi.storage.codec import clone
 from kcore.meta.objects import Obj
-from kcore.meta.typed import joined, misfits
+from kcore.meta.typed import joined, misfits, wrapped
 
 CREATE_RACES_MAX = 5
 """Times that the object may appear and vanish between the two attempts before the request fails."""
@@ -33,7 +33,7 @@ async def apply(ctx: Context, kind: Kind) -> Reply:
 
     async def transform(old: Obj | None) -> Obj:
         merged = registry.ownership.apply(kind, old and to_served(kind, old), config, write)
-        return to_stored(kind, conform(ctx, kind, clone(merged), 'Ignore'))
+        return to_stored(kind, decoded(ctx, kind, merged))
 
     for _ in range(CREATE_RACES_MAX):
         try:
@@ -74,8 +74,19 @@ async def read_config(ctx: Context, kind: Kind, options: WriteOptions) -> Obj:
     if strict_error and options.field_validation == 'Strict':
         raise BadRequest(f'error strict decoding YAML: error converting YAML to JSON: {strict_error}')
     if strict_error and options.field_validation == 'Warn':
-        ctx.warnings.append(f'error converting YAML to JSON: {strict_error}')
+        ctx.warnings += strict_error.split('\n  ')[1:]
     return config
+
+
+def decoded(ctx: Context, kind: Kind, merged: Obj) -> Obj:
+    """A copy that is fit for the registry. A custom resource keeps its nulls, which validation may refuse."""
+    if kind.edition:
+        new = clone(merged)
+        return new | conform(ctx, kind, {key: new[key] for key in ('apiVersion', 'kind', 'metadata')}, 'Ignore')
+    try:
+        return conform(ctx, kind, clone(merged), 'Ignore')
+    except BadRequest:
+        return conform(ctx, kind, wrapped(merged, ctx.server.schemas.node(kind.resource)), 'Ignore')
 
 
 def _check_fit(ctx: Context, kind: Kind, config: Obj) -> None:

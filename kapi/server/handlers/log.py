@@ -5,9 +5,10 @@ from __future__ import annotations
 import aiohttp
 from aiohttp import web
 
-from kapi.errors import BadRequest, InternalError, NotFound, Unavailable
+from kapi.errors import BadRequest, InternalError, InvalidObject, NotFound, Unavailable
+from kapi.registry.broken import forbidden, invalid
 from kapi.registry.kind import Kind
-from kapi.registry.options import Query, flag, text
+from kapi.registry.options import Query, flag, number, text
 from kapi.server import websockets
 from kapi.server.context import Context, Reply
 from kapi.server.kubelet import url_of
@@ -58,6 +59,19 @@ def check_ready(pod: Obj, container: str, *, previous: bool) -> None:
         raise BadRequest(f'container "{container}" in pod "{name}" is waiting to start: {reason}')
 
 
+def _check_options(name: str, query: Query) -> None:
+    """Raises InvalidObject, BadRequest."""
+    broken = [
+        invalid(key, value, 'must be greater than 0' if least else 'must be greater than or equal to 0')
+        for key, least in (('tailLines', 0), ('limitBytes', 1), ('sinceSeconds', 1))
+        if (value := number(query, key)) is not None and value < least
+    ]
+    if text(query, 'sinceSeconds') and text(query, 'sinceTime'):
+        broken.append(forbidden('[]', 'at most one of `sinceTime` or `sinceSeconds` may be specified'))
+    if broken:
+        raise InvalidObject('PodLogOptions', '', name, broken)
+
+
 async def node_url(ctx: Context, pod: Obj) -> str | None:
     """Where the agent of the pod's node listens; None while the pod has no node. Raises NotFound, InternalError."""
     name = spec_of(pod).get('nodeName')
@@ -71,11 +85,12 @@ async def node_url(ctx: Context, pod: Obj) -> str | None:
 async def log(ctx: Context, kind: Kind) -> Reply | web.StreamResponse:
     """Raises NotFound, BadRequest; InternalError when the node cannot be reached."""
     query = ctx.info.query
+    _check_options(ctx.info.name, query)
     pod = (await ctx.server.registry.get(kind, ctx.info.namespace, ctx.info.name)).obj
     container = pick_container(pod, query)
     base = await node_url(ctx, pod)
     if base is None:
-        return Reply(b'', content_type='text/plain')
+        return Reply(b'', 204, content_type='text/plain')
     check_ready(pod, container, previous=flag(query, 'previous'))
     url = f'{base}/containerLogs/{ctx.info.namespace}/{ctx.info.name}/{container}'
     params = {k: text(query, k) for k in PASSED if k in query}

@@ -7,6 +7,8 @@ different fields never lose each other.
 from __future__ import annotations
 
 from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import dataclass
 from typing import Any
 
 import orjson
@@ -15,22 +17,28 @@ from kapi.errors import BadRequest, InvalidObject, TooLarge, UnsupportedMediaTyp
 from kapi.registry.alias import stored_kind, to_served, to_stored
 from kapi.registry.broken import invalid
 from kapi.registry.kind import Kind
-from kapi.registry.options import WriteOptions, cannot_unmarshal, write_options
-from kapi.server.bodies import parse_json, read_body
+from kapi.registry.options import Validation, WriteOptions, cannot_unmarshal, write_options
+from kapi.schemas import decode
+from kapi.schemas.schema import STRICT_ERRORS_MAX, Pairs, Schema
+from kapi.server.bodies import read_body
 from kapi.server.context import Context, Reply
 from kapi.server.decoding import check_type, conform
 from kapi.server.handlers.apply import apply
 from kapi.server.handlers.get import namespace_of
 from kapi.server.respond import entry_reply
 from kcore.meta import patch as patches
-from kcore.meta.objects import Obj
-from kcore.meta.typed import go_value
+from kcore.meta.gvk import SECRETS
+from kcore.meta.objects import Obj, name_of
+from kcore.meta.schema import ANY
+from kcore.meta.typed import go_value, wrapped
 
 JSON_PATCH = 'application/json-patch+json'
 MERGE_PATCH = 'application/merge-patch+json'
 STRATEGIC = 'application/strategic-merge-patch+json'
 APPLY = 'application/apply-patch+yaml'
 BUILT_IN = (JSON_PATCH, MERGE_PATCH, STRATEGIC, APPLY)
+_UNDECODED = 'error decoding patch: '
+_ANYTHING = Schema(ANY, '', '')
 
 
 async def patch(ctx: Context, kind: Kind) -> Reply:
@@ -66,62 +74,103 @@ async def read_patch(
         raise UnsupportedMediaType(
             f'the body of the request was in an unknown format - accepted media types include: {listed}'
         )
-    data = await read_body(ctx)
+    return _Patch(ctx, target, media, await read_body(ctx), options.field_validation).apply
 
-    def change(old: Obj) -> Obj:
-        body = parse_json(data)  # anew for each attempt, because the result shares parts with it
-        strict = _operations(body) if media == JSON_PATCH else _fields(body, media)
+
+@dataclass(slots=True)
+class _Patch:
+    ctx: Context
+    kind: Kind
+    media: str
+    data: bytes
+    validation: Validation
+
+    def apply(self, old: Obj) -> Obj:
+        """The body is parsed anew for each attempt, because the result shares parts with it."""
+        body, strict = _operations(self.data) if self.media == JSON_PATCH else _fields(self.data, self.media)
+        if self.validation == 'Warn':
+            self.ctx.warnings += strict
+        new = self._patched(old, body)
         try:
-            if media == JSON_PATCH:
-                new = patches.json_patch(old, body or [])
-            elif media == MERGE_PATCH:
-                new = patches.merge_patch(old, body)
-            else:
-                new = patches.strategic_merge_patch(old, body or {}, ctx.server.schemas.node(target.resource))
+            return self._decoded(old, new, strict)
+        except BadRequest as e:
+            why = str(e).partition(f'cannot be handled as a {self.kind.resource.kind}: ')[2] or str(e)
+        body = orjson.loads(self.data)
+        if self.media == STRATEGIC:
+            with suppress(BadRequest):
+                node = self.ctx.server.schemas.node(self.kind.resource)
+                return self._decoded(old, self._patched(old, wrapped(body, node)), strict)
+        shown = go_value(body) if self.media == STRATEGIC else orjson.dumps(new, option=orjson.OPT_SORT_KEYS).decode()
+        is_secret = self.kind.resource == SECRETS  # a Status reaches the audit log and the history
+        raise InvalidObject('', '', '', [invalid('patch', '<redacted>' if is_secret else shown, why)])
+
+    def _patched(self, old: Obj, body: Any) -> Obj:
+        try:
+            if self.media == JSON_PATCH:
+                return patches.json_patch(old, body)
+            if self.media == MERGE_PATCH:
+                return dict(patches.merge_patch(old, body))
+            new = patches.strategic_merge_patch(old, body, self.ctx.server.schemas.node(self.kind.resource))
         except patches.PatchTooLarge as e:
             raise TooLarge(f'Request entity too large: {e}') from e
         except patches.PatchFailed as e:
             raise InvalidObject.plain(patches.REJECTED) from e
         except patches.PatchError as e:
             raise BadRequest(str(e)) from e
+        new['apiVersion'], new['kind'] = old['apiVersion'], old['kind']
+        return new
+
+    def _decoded(self, old: Obj, new: Obj, strict: list[str]) -> Obj:
+        """Raises BadRequest."""
+        r = self.kind.resource
+        if not new.get('apiVersion') or (self.kind.edition and not new.get('kind')):
+            if self.kind.edition:
+                raise BadRequest("Object 'Kind' is missing")
+            return {'metadata': {}}  # upstream decodes nothing, and then misses the name
+        own = {'apiVersion': r.api_version, 'kind': r.kind}
+        if self.kind.edition and (wrong := [invalid(k, new[k], f'must be {v}') for k, v in own.items() if new[k] != v]):
+            raise InvalidObject(r.kind, r.group, name_of(old), wrong)
+        check_type(self.kind, new)
         # Merge patches share what they leave alone, and that has passed the schema before.
         kept = {k: new[k] for k in ('spec', 'status') if old.get(k) and new.get(k) is old[k]}
-        try:
-            check_type(target, new)
-            fine = conform(ctx, target, new | {k: {} for k in kept}, options.field_validation, strict_error=strict)
-        except BadRequest as e:
-            why = str(e).partition(f'cannot be handled as a {target.resource.kind}: ')[2] or str(e)
-            shown = go_value(parse_json(data)) if media == STRATEGIC else orjson.dumps(new).decode()
-            raise InvalidObject('', '', '', [invalid('patch', shown, why)]) from e
-        return fine | kept
-
-    return change
+        refused = ', '.join(strict) if self.validation == 'Strict' else ''
+        return conform(self.ctx, self.kind, new | {k: {} for k in kept}, self.validation, strict_error=refused) | kept
 
 
-def _operations(body: Any) -> str:
-    """What a strict decoder says of the fields of a JSON patch. Raises BadRequest for a wrong type."""
-    if body is not None and not isinstance(body, list):
-        raise BadRequest(_cannot(body, 'value of type []handlers.jsonPatchOp'))
+def _operations(data: bytes) -> tuple[list[Any], list[str]]:
+    """A JSON patch, and what a strict decoder says of its fields. Raises BadRequest."""
+    body = _parsed(data, list, '[]handlers.jsonPatchOp', _UNDECODED) or []
     unknown = []
-    for i, operation in enumerate(body or ()):
-        if operation is not None and not isinstance(operation, dict):
-            raise BadRequest(_cannot(operation, 'value of type handlers.jsonPatchOp'))
+    for i, operation in enumerate(body):
+        if not isinstance(operation, dict | None):
+            raise BadRequest(_UNDECODED + cannot_unmarshal(operation, 'value of type handlers.jsonPatchOp'))
         for key, value in (operation or {}).items():
             if key not in {'op', 'path', 'from', 'value'}:
                 unknown.append(f'json patch unknown field "[{i}].{key}"')
             elif key != 'value' and not isinstance(value, str | None):
-                raise BadRequest(_cannot(value, f'struct field jsonPatchOp.{key} of type string'))
-    return ', '.join(unknown)
+                raise BadRequest(_UNDECODED + cannot_unmarshal(value, f'struct field jsonPatchOp.{key} of type string'))
+    return body, unknown[:STRICT_ERRORS_MAX]
 
 
-def _fields(body: Any, media: str) -> str:
-    if body is None and media == MERGE_PATCH:
-        raise BadRequest('Invalid JSON Patch')
-    if body is not None and not isinstance(body, dict):
-        text = _cannot(body, 'value of type map[string]interface {}')
-        raise BadRequest(text if media == MERGE_PATCH else text.partition(': ')[2])
-    return ''
+def _fields(data: bytes, media: str) -> tuple[Obj, list[str]]:
+    """A merge patch, and what a strict decoder says of its repeated keys. Raises BadRequest."""
+    try:
+        body = decode.parse_json(data)
+    except decode.DecodeError as e:
+        if _parsed(data, dict, 'map[string]interface {}', _UNDECODED if media == MERGE_PATCH else '') is not None:
+            raise BadRequest(str(e)) from e
+        if media == MERGE_PATCH:
+            raise BadRequest('Invalid JSON Patch') from e
+        return {}, []
+    return (orjson.loads(data), _ANYTHING.inspect(body).strict) if isinstance(body, Pairs) else (body, [])
 
 
-def _cannot(value: Any, target: str) -> str:
-    return f'error decoding patch: {cannot_unmarshal(value, target)}'
+def _parsed(data: bytes, form: type, go_type: str, prefix: str) -> Any:
+    """A value of that form, or None. Raises BadRequest."""
+    try:
+        body = orjson.loads(data)
+    except orjson.JSONDecodeError as e:
+        raise BadRequest(prefix + ('unexpected end of JSON input' if e.pos >= len(data) else str(e))) from None
+    if body is not None and not isinstance(body, form):
+        raise BadRequest(prefix + cannot_unmarshal(body, f'value of type {go_type}'))
+    return body

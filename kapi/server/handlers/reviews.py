@@ -126,4 +126,5 @@ async def review(ctx: Context, kind: Kind) -> Reply:
     metadata.place(kind, body, ctx.info.namespace)
     if errors := list(kind.strategy.validate(body, None)):
         raise InvalidObject('', kind.resource.group, '', errors)
+    ctx.server.registry.ownership.record(kind, body, None, ctx.write(options))
     return await REVIEWS[kind.resource.group, kind.resource.plural](ctx, body)

@@ -10,9 +10,9 @@ from kapi.registry.options import write_options
 from kapi.registry.scale import SCALES, apply_scale, scale_of, take_managers, with_managers
 from kapi.registry.write import Write
 from kapi.server.context import Context, Reply
-from kapi.server.decoding import conform, read_object
+from kapi.server.decoding import read_object
 from kapi.server.handlers.admit import admit
-from kapi.server.handlers.apply import apply_options, read_config
+from kapi.server.handlers.apply import apply_options, decoded, read_config
 from kapi.server.handlers.get import namespace_of
 from kapi.server.handlers.patch import APPLY, media_of, read_patch
 from kapi.server.respond import obj_reply, served_obj
@@ -50,7 +50,7 @@ async def patch(ctx: Context, kind: Kind, scale: Scale) -> Reply:
     config = await read_config(ctx, SCALES, write.options)
 
     def applied(before: Obj) -> Obj:
-        return conform(ctx, SCALES, clone(ctx.server.registry.ownership.apply(SCALES, before, config, write)), 'Ignore')
+        return decoded(ctx, SCALES, ctx.server.registry.ownership.apply(SCALES, before, config, write))
 
     return await _written(ctx, kind, scale, write, applied)
 
@@ -68,7 +68,7 @@ async def _written(ctx: Context, kind: Kind, scale: Scale, write: Write, change:
         registry.ownership.record(SCALES, wanted, before, write)
         await admit(ctx, kind, SCALES.resource, wanted, old=before, operation='UPDATE', options=write.options)
         take_managers(scale, wanted, obj)
-        return apply_scale(scale, wanted, obj)
+        return apply_scale(kind, scale, wanted, obj)
 
     parent = Write(ctx.user, write.options, ctx.warnings, subresource='scale', recorded=True, admitted=True)
     return _reply(ctx, kind, scale, await registry.update(kind, namespace, ctx.info.name, transform, parent))

@@ -29,12 +29,12 @@ _PASSED = frozenset(
 
 async def stream(ctx: Context, kind: Kind) -> web.StreamResponse:
     """Raises BadRequest without a request for an upgrade; InternalError when the agent cannot be reached."""
-    if not tunnel.wanted(ctx.raw):
-        raise BadRequest('Upgrade request required')
     pod = (await ctx.server.registry.get(kind, ctx.info.namespace, ctx.info.name)).obj
     base = await node_url(ctx, pod)
     if base is None:
         raise BadRequest(f'pod {ctx.info.name} does not have a host assigned')
+    if not tunnel.wanted(ctx.raw):
+        raise BadRequest('Upgrade request required')
     path = f'/{_ENDPOINTS[ctx.info.subresource]}/{quote(ctx.info.namespace)}/{quote(ctx.info.name)}'
     if ctx.info.subresource != 'portforward':
         path += f'/{quote(pick_container(pod, ctx.info.query))}'

@@ -8,9 +8,10 @@ import orjson
 
 from kapi.authn.tokens import Bound
 from kapi.errors import BadRequest, Conflict, InvalidObject
+from kapi.registry.broken import invalid
 from kapi.registry.kind import Kind
+from kapi.registry.metadata import place
 from kapi.registry.options import write_options
-from kapi.registry.strategy import Invalid
 from kapi.server.context import Context, Reply
 from kapi.server.decoding import read_object
 from kapi.server.handlers.admit import admit
@@ -31,13 +32,14 @@ async def token(ctx: Context, kind: Kind) -> Reply:
     request = await read_object(ctx, kind, options, what=TOKEN_REQUESTS)
     namespace, name = ctx.info.namespace, ctx.info.name
     meta = request['metadata']
-    for field, wanted in (('name', name), ('namespace', namespace)):
-        if meta.get(field) not in {None, '', wanted}:
-            raise BadRequest(f'metadata.{field} of the TokenRequest must be {wanted}')
+    place(kind, request, namespace)
+    if meta.get('name') not in {None, '', name}:
+        broken = invalid('metadata.name', meta['name'], 'must match the service account name if specified')
+        raise InvalidObject('TokenRequest', 'authentication.k8s.io', name, [broken])
     account = (await ctx.server.registry.get(kind, namespace, name)).obj
     spec = request.setdefault('spec', {})
     lifetime_s = spec['expirationSeconds'] = spec.get('expirationSeconds') or LIFETIME_S
-    _check_lifetime(name, lifetime_s)
+    _check_lifetime(lifetime_s)
     await admit(ctx, kind, TOKEN_REQUESTS.resource, request, options=options)
     spec['audiences'] = spec.get('audiences') or list(ctx.server.tokens.audiences)
     bound = await _bound(ctx, namespace, name, spec.get('boundObjectRef'))
@@ -52,15 +54,16 @@ async def token(ctx: Context, kind: Kind) -> Reply:
     return Reply(orjson.dumps(request), 201)
 
 
-def _check_lifetime(name: str, lifetime_s: int) -> None:
+def _check_lifetime(lifetime_s: int) -> None:
     why = ''
     if lifetime_s < LIFETIME_S_MIN:
         why = 'may not specify a duration less than 10 minutes'
     elif lifetime_s > LIFETIME_S_MAX:
         why = 'may not specify a duration larger than 2^32 seconds'
     if why:
-        broken = Invalid('spec.expirationSeconds', f'Invalid value: {lifetime_s}: {why}')
-        raise InvalidObject('TokenRequest', 'authentication.k8s.io', name, [broken])
+        raise InvalidObject(
+            'TokenRequest', 'authentication.k8s.io', '', [invalid('spec.expirationSeconds', lifetime_s, why)]
+        )
 
 
 async def _bound(ctx: Context, namespace: str, account: str, ref: Obj | None) -> tuple[Bound, ...]:
@@ -70,8 +73,8 @@ async def _bound(ctx: Context, namespace: str, account: str, ref: Obj | None) ->
     kind_name, name, uid = str(ref.get('kind')), str(ref.get('name') or ''), str(ref.get('uid') or '')
     resource = _BINDABLE.get((ref.get('apiVersion') or 'v1', kind_name))
     if resource is None:
-        what = f'{ref.get("apiVersion")}, Kind={kind_name}'
-        raise BadRequest(f'cannot bind token for serviceaccount "{account}" to object of type {what}')
+        group, _, version = str(ref.get('apiVersion') or '').rpartition('/')
+        raise BadRequest(f'cannot bind token to object of type {group}/{version}, Kind={kind_name}')
     kind = ctx.server.catalog.find('', 'v1', resource.plural)
     assert kind is not None, 'pods, secrets and nodes are built in'
     # The account was read a moment ago: what the cache holds since then is new enough for the rest.

@@ -10,7 +10,7 @@ import pytest
 
 from kapi.loops import repair
 from kapi.loops.repair import AddressRepair, Findings, compare
-from kapi.registry.addresses import IPS, PORTS
+from kapi.registry.addresses import IPS, PORTS, SHOWN_IPS
 from kapi.registry.own import OwnWrites
 
 SERVICES = '/api/v1/namespaces/default/services'
@@ -96,6 +96,14 @@ async def test_two_services_with_one_address_are_told_of_once_and_left_alone(sho
     events = (await shop.api.get('/api/v1/namespaces/default/events')).json['items']
     assert [(e['reason'], e['involvedObject']['name']) for e in events] == [('ClusterIPAlreadyAllocated', 'web')]
     assert (await shop.api.get(f'{SERVICES}/second')).json['metadata'] == second['metadata']
+
+
+async def test_a_service_of_an_earlier_release_gets_its_ip_address_without_an_event(shop: Shop) -> None:
+    key = SHOWN_IPS + (await shop.service('web'))['spec']['clusterIP']
+    await shop.cache.delete(key)
+    await shop.repair()
+    assert shop.cache.peek(key).obj['spec']['parentRef']['name'] == 'web'
+    assert await shop.reasons() == []
 
 
 async def test_a_healthy_cluster_is_not_written_to(shop: Shop) -> None:

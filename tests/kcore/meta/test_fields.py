@@ -215,6 +215,10 @@ def test_a_creator_owns_the_maps_that_it_adds_but_not_what_go_always_writes():
     }
 
 
+def test_a_list_item_without_its_key_ends_all_ownership():
+    assert record_update(applied(None, thing({'replicas': 1})), thing({'containers': [{}]}), SCHEMA, U, NOW) == []
+
+
 def test_an_object_without_managers_gets_none_from_an_update():
     assert record_update(thing({'replicas': 1}), thing({'replicas': 2}), SCHEMA, U, NOW) == []
 

@@ -45,7 +45,7 @@ def test_a_label_selector_matches_as_kubernetes_does(text, labels, matches):
 @pytest.mark.parametrize(
     ('text', 'error'),
     [
-        ('a in x', "unable to parse requirement: found 'x', expected: '('"),
+        ('a in x', "unable to parse requirement: found 'x' expected: '('"),
         ('a=b,', "found '', expected: identifier after ','"),
         ('=b', "found '=', expected: !, identifier, or 'end of string'"),
         ('a b', "unable to parse requirement: found 'b', expected: in, notin, =, ==, !=, gt, lt"),

@@ -40,8 +40,8 @@ SCHEMA = Node('object', fields={
         ({'named': [{'name': 'x', 'foo': 1}]}, ['.named[name="x"].foo: field not declared in schema']),
         ({'named': ['x']}, ['.named: element 0: associative list with keys may not have non-map elements']),
         ({'named': [{}]}, [
-            '.named: element 0: associative list with keys has an element that omits all key fields ["name"] '
-            "(and doesn't have default values for any key fields)"
+            '.named: element 0: associative list with keys has an element that omits key field "name" '
+            "(and doesn't have default value)"
         ]),
         ({'set': ['a', 'a']}, ['.set: duplicate entries for key [="a"]']),
     ],
