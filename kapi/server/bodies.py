@@ -30,14 +30,15 @@ async def read_body(ctx: Context) -> bytes:
 
 
 async def _read(request: web.BaseRequest) -> bytes:
+    content = request.content
+    if content.is_eof() and content.exception() is None and content.total_bytes <= BODY_BYTES_MAX:
+        return content.read_nowait()  # the usual body, which came with its head
     if (request.content_length or 0) > BODY_BYTES_MAX:
         raise TooLarge(f'Request entity too large: limit is {BODY_BYTES_MAX}')
-    if not request.can_read_body:
-        return b''
     chunks: list[bytes] = []
     size = 0
     try:
-        async for chunk in request.content.iter_any():
+        async for chunk in content.iter_any():
             size += len(chunk)
             if size > BODY_BYTES_MAX:
                 raise TooLarge(f'Request entity too large: limit is {BODY_BYTES_MAX}')

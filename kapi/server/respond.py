@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import zlib
 from collections.abc import Iterable
 from http import HTTPStatus
@@ -163,12 +164,13 @@ async def finish(ctx: Context, reply: Reply) -> Answer:
 
 
 def _transcode(ctx: Context, reply: Reply, body: bytes) -> None:
-    """Handlers write a Status or a review as JSON, whatever was asked for."""
+    """Handlers write a Status or a review as JSON, whatever was asked for. What cannot be converted stays JSON."""
     form = error_form(ctx.raw.headers.get('Accept', '')) if reply.status >= HTTPStatus.BAD_REQUEST else ctx.form
     if form.media != JSON and body:
         obj = orjson.loads(body)
         if protoencode.can_encode(obj.get('apiVersion', ''), obj.get('kind', '')):
-            reply.body, reply.content_type = dump(obj, form), form.media
+            with contextlib.suppress(AttributeError, TypeError, ValueError):  # a webhook's details of wrong types
+                reply.body, reply.content_type = dump(obj, form), form.media
 
 
 def _takes_gzip(ctx: Context) -> bool:

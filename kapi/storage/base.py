@@ -60,7 +60,7 @@ class ValueTooLarge(StorageError):
     """The value exceeds what the store takes in one write."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)  # these three are made for each write, and a frozen one takes three times as long
 class Versioned:
     """A value and the revision that wrote it (for a deletion: the revision that removed it)."""
 
@@ -69,7 +69,7 @@ class Versioned:
     rv: int
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class Event:
     """One change. A deletion carries the last value; `prev` is the value before a put, None when it created."""
 
@@ -80,7 +80,7 @@ class Event:
     deleted: bool = False
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class Batch:
     """Everything up to `rv` has been delivered, `events` included; no events means progress only."""
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import orjson
 import pytest
 
-from kapi.errors import NotAcceptable
+from kapi.errors import Denied, NotAcceptable
 from kapi.schemas import protoencode
 from kapi.schemas.protobuf import decode
 from kapi.server.negotiation import JSON, PROTOBUF, YAML, error_form, negotiate
@@ -72,6 +72,14 @@ async def test_objects_lists_reviews_and_statuses_say_what_json_says(api):
     assert decode((await ask(api, f'{CM}/a', method='DELETE'))[2])['status'] == 'Success'
     status, media, body = await ask(api, f'{CM}/a')
     assert (status, media, decode(body)) == (404, PROTOBUF, (await api.get(f'{CM}/a')).json)
+
+
+async def test_a_refusal_with_details_of_wrong_types_stays_json(world, api):
+    def refuse(_):
+        raise Denied('no', reason='', details={'name': 1, 'causes': 'x'}, code=403)
+
+    world.server.on_request = refuse
+    assert (await ask(api, CM))[:2] == (403, JSON)
 
 
 async def test_a_change_is_encoded_once_for_all_watchers(api, monkeypatch):
