@@ -20,7 +20,7 @@ from kapi.flow.turns import Reads
 log = structlog.get_logger('kapi.listener')
 
 Answer = web.StreamResponse | bytes
-"""Bytes are a whole HTTP response, after which the connection stays open."""
+"""Bytes are a whole response, after which the connection stays open. On HTTP/2 they are empty: it has been sent."""
 Serve = Callable[[web.BaseRequest], Awaitable[Answer]]
 
 HEAD_BYTES_MAX = 1 << 20

@@ -109,9 +109,9 @@ class Http2Connection(ServerConnection):
             response = await self.shared.serve(request)
         except web.HTTPException as e:
             response = e
-        assert not isinstance(response, bytes), 'bytes are for HTTP/1.1'
-        await response.prepare(request)
-        await response.write_eof()
+        if not isinstance(response, bytes):
+            await response.prepare(request)
+            await response.write_eof()
         if exchange.stream.unsent:
             async with asyncio.timeout(self.shared.idle_s):
                 await exchange.stream.drain()

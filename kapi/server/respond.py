@@ -23,6 +23,7 @@ from kapi.schemas import protoencode
 from kapi.server import websockets
 from kapi.server.connection import Answer, Connection
 from kapi.server.context import Context, Parts, Reply
+from kapi.server.http2 import Exchange
 from kapi.server.negotiation import JSON, PARTIAL, PARTIAL_LIST, PROTOBUF, YAML, Form, Protobuf, error_form, negotiate
 from kapi.storage.entries import Entry
 from kcore import goyaml
@@ -39,7 +40,9 @@ WARNINGS_CHARS_MAX, WARNING_CHARS_MAX = 4_096, 256
 """All warnings of an answer, and one of them when all would be more (upstream's figures)."""
 _GZIP_WINDOW = 31
 _USUAL_STARTS = {
-    code: f'HTTP/1.1 {code} {HTTPStatus(code).phrase}\r\nContent-Type: {JSON}\r\n' for code in (200, 201, 404, 409)
+    (code, media): f'HTTP/1.1 {code} {HTTPStatus(code).phrase}\r\nContent-Type: {media}\r\n'
+    for code in (200, 201, 404, 409)
+    for media in (JSON, PROTOBUF)
 }
 
 
@@ -155,8 +158,8 @@ async def finish(ctx: Context, reply: Reply) -> Answer:
     zipped = len(body) > GZIP_BYTES_MIN and _takes_gzip(ctx)
     if 0 < len(body) <= PRETTY_BYTES_MAX and reply.content_type == JSON and wants_indentation(ctx):
         body = await ctx.server.env.disk.offload(_indented, body)
-    if not zipped and isinstance(ctx.raw.protocol, Connection) and (head := _usual_head(ctx, reply, len(body))):
-        return head + body
+    if not zipped and (answer := _usual(ctx, reply, body)) is not None:
+        return answer
     response = web.Response(status=reply.status)
     _head(ctx, reply, response, zipped=zipped)
     response.body = await ctx.server.env.disk.offload(_gzip, body) if zipped else body
@@ -177,25 +180,32 @@ def _takes_gzip(ctx: Context) -> bool:
     return 'gzip' in ctx.raw.headers.get('Accept-Encoding', '')
 
 
-def _usual_head(ctx: Context, reply: Reply, size: int) -> bytes | None:
-    """The head that aiohttp would write for JSON on a persistent connection. None for any other response."""
-    raw, start = ctx.raw, _USUAL_STARTS.get(reply.status)
-    if start is None or reply.content_type != JSON or reply.headers or ctx.warnings or not ctx.audit_id.isprintable():
+def _usual(ctx: Context, reply: Reply, body: bytes) -> bytes | None:
+    """A shortcut past aiohttp's response. On HTTP/2 it is sent at once. None for an unusual response."""
+    raw, start = ctx.raw, _USUAL_STARTS.get((reply.status, reply.content_type))
+    if start is None or reply.headers or ctx.warnings or not ctx.audit_id.isprintable():
         return None
-    if (
-        raw.method in {'HEAD', 'CONNECT'}
-        or raw.version != HttpVersion11
-        or 'Upgrade' in raw.headers
-        or not raw.keep_alive
-    ):
+    if raw.method in {'HEAD', 'CONNECT'} or raw.version != HttpVersion11 or 'Upgrade' in raw.headers:
         return None
-    more = ''
-    for name, value in ctx.answer_headers.items():
-        more += f'{name}: {value}\r\n'
-    return (
-        f'{start}Audit-Id: {ctx.audit_id}\r\nCache-Control: no-cache, private\r\n{more}Content-Length: {size}\r\n'
-        f'Date: {rfc822_formatted_time()}\r\nServer: {SERVER_SOFTWARE}\r\n\r\n'
-    ).encode()
+    protocol: object = raw.protocol
+    if isinstance(protocol, Connection) and raw.keep_alive:
+        more = ''
+        for name, value in ctx.answer_headers.items():
+            more += f'{name}: {value}\r\n'
+        return (
+            f'{start}Audit-Id: {ctx.audit_id}\r\nCache-Control: no-cache, private\r\n{more}Content-Length: {len(body)}'
+            f'\r\nDate: {rfc822_formatted_time()}\r\nServer: {SERVER_SOFTWARE}\r\n\r\n'
+        ).encode() + body
+    if not isinstance(protocol, Exchange):
+        return None
+    protocol.stream.begin([
+        (b':status', b'%d' % reply.status), (b'content-type', reply.content_type.encode()),
+        (b'audit-id', ctx.audit_id.strip().encode()), (b'cache-control', b'no-cache, private'),
+        *[(name.lower().encode(), value.encode()) for name, value in ctx.answer_headers.items()],
+        (b'content-length', b'%d' % len(body)), (b'date', rfc822_formatted_time().encode()),
+    ])  # fmt: skip
+    protocol.stream.end(body)
+    return b''
 
 
 async def _send(ctx: Context, reply: Reply, body: Parts, *, zipped: bool) -> web.StreamResponse:

@@ -79,6 +79,8 @@ async def test_one_connection_serves_a_watch_and_every_kind_of_request_beside_it
         assert (made.http_version, made.status_code, made.json()['data']) == ('HTTP/2', 201, big['data'])
         assert made.headers['warning'] == '299 - "unknown field \\"more\\""'
         assert orjson.loads(await anext(watch.aiter_lines()))['object'] == made.json()
+        plain = await client.get(f'{CM}/big', headers={'Accept-Encoding': 'identity', 'Audit-Id': 'a'})
+        assert (plain.json(), plain.headers['audit-id']) == (made.json(), 'a')
         listed = await client.get(CM)
         assert (listed.headers['content-encoding'], listed.json()['items']) == ('gzip', [made.json()])
         assert (await client.head('/version')).content == b''

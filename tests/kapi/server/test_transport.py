@@ -118,7 +118,7 @@ async def test_pipelined_requests_get_the_bytes_that_aiohttp_would_write(world, 
             return re.sub(rb'Date: .*', b'Date', await reader.read())
 
     ours = await answers()
-    monkeypatch.setattr('kapi.server.respond._usual_head', lambda *_: None)
+    monkeypatch.setattr('kapi.server.respond._usual', lambda *_: None)
     assert ours == await answers()
     assert ours.count(b'Audit-Id') == len(asked)
 
