@@ -25,6 +25,8 @@ T = TypeVar('T')
 
 SLICE_ITEMS = 20
 """Items that are rendered in one event-loop iteration: about half a millisecond."""
+ITEM_BYTES = 2048
+"""A larger item counts as several when it is encoded as protobuf."""
 CHUNK_BYTES = 128 * 1024
 """About this much of a long list is joined and sent in one event-loop iteration."""
 
@@ -83,8 +85,13 @@ async def _protobuf_reply(
     meta_field, item_field = (2, 1) if empty['apiVersion'] == 'meta.k8s.io/v1beta1' else (1, 2)
     raw_meta = protoencode.list_meta(meta)
     parts = [protoencode.field_start(meta_field, len(raw_meta)), raw_meta]
-    for raw in await _computed(ctx, items, message):
+    work = 0
+    for raw in map(message, items):
         parts += protoencode.field_start(item_field, len(raw)), raw
+        work += 1 + len(raw) // ITEM_BYTES
+        if work >= SLICE_ITEMS:
+            await ctx.server.fairness.turns.pieces.turn()
+            work = 0
     size = sum(map(len, parts))
     head, tail = protoencode.envelope_start(empty['apiVersion'], empty['kind'], size), protoencode.ENVELOPE_END
     if size <= CHUNK_BYTES:
@@ -106,17 +113,12 @@ async def _reply(ctx: Context, kind: Kind, items: Sequence[T], obj_of: Callable[
 
 
 async def _sorted(ctx: Context, items: Sequence[T], key: Callable[[T], Any]) -> list[T]:
-    keys = await _computed(ctx, items, key)
-    return [items[i] for i in sorted(range(len(items)), key=keys.__getitem__)]
-
-
-async def _computed(ctx: Context, items: Sequence[T], compute: Callable[[T], Any]) -> list[Any]:
-    """Each result may need to decode an object, so other requests run in between."""
-    results: list[Any] = []
+    """Computing a key may decode an object, so other requests run in between."""
+    keys: list[Any] = []
     for at in range(0, len(items), SLICE_ITEMS):
         await ctx.server.fairness.turns.pieces.turn()
-        results += map(compute, items[at : at + SLICE_ITEMS])
-    return results
+        keys += map(key, items[at : at + SLICE_ITEMS])
+    return [items[i] for i in sorted(range(len(items)), key=keys.__getitem__)]
 
 
 def _layout(ctx: Context, kind: Kind, meta: Obj) -> tuple[Obj, Callable[[Obj], Obj]]:
