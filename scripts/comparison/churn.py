@@ -23,8 +23,9 @@ from kclient.errors import ApiError, NotFound
 from kclient.kubeconfig import load
 from kcore.env import Env
 from kctl.local.components import MANAGER, SCHEDULER
-from kctl.local.pki import kubeconfig
+from kctl.local.pki import Leaf, kubeconfig
 from scripts.comparison.scenarios import play, stage
+from scripts.comparison.scenarios.metrics import serving
 from scripts.comparison.sides import Side, both
 
 PROGRAMS = {'kube-controller-manager': MANAGER, 'kube-scheduler': SCHEDULER}
@@ -32,10 +33,13 @@ AT_ONCE = 4
 LOOK_S = 1.0
 _LINE = re.compile(r'[EF]\d{4} [\d:.]+ +\d+ (\S+)\] (.*)')
 _VARYING = re.compile(r'\\?"[^" ]*\\?"|\S*(?:\d|twin-)\S*')
-_RACES = re.compile(
-    r'the object has been modified|\\" not found|\\" already exists|because it is being terminated|Precondition failed'
-)
-"""A controller has acted on an old view. In which controller that happens is chance."""
+_RACES = {
+    'changed': 'the object has been modified',
+    'made': r'\\" already exists',
+    'deleted': r'\\" not found|Precondition failed: UID',
+    'terminating': 'is being (terminated|deleted)|has just been deleted',
+}
+"""A controller has met an object that another has just changed. In which controller that happens is chance."""
 
 
 def main(arguments: list[str]) -> int:
@@ -57,7 +61,7 @@ def main(arguments: list[str]) -> int:
         print(f'{len(lines)} here, {len(there.get(kind, ()))} there: {lines[0][:600]}')
     for (name, where, why), count in stalled.items():
         print(f'{count} x {name} did not reach its end {where}: {why}')
-    new = [kind for kind in here if kind not in there and not (args.short and _RACES.fullmatch(kind))]
+    new = [kind for kind in here if kind not in there and not (args.short and kind in _RACES)]
     print(f'{played} scenarios; {len(there)} kinds of error there, {len(here)} here, {len(new)} only here')
     return int(bool(new) or any(where == 'here' for _, where, _ in stalled))
 
@@ -66,8 +70,8 @@ def errors(log: str) -> dict[str, list[str]]:
     """The lines of errors by their kind: the place in the source, and the text without names and numbers."""
     found: dict[str, list[str]] = {}
     for line in filter(None, map(_LINE.match, log.splitlines())):
-        race = _RACES.search(line[2])
-        found.setdefault(race[0] if race else f'{line[1]} {_VARYING.sub("", line[2])}', []).append(line[0])
+        race = next((name for name, pattern in _RACES.items() if re.search(pattern, line[2])), '')
+        found.setdefault(race or f'{line[1]} {_VARYING.sub("", line[2])}', []).append(line[0])
     return found
 
 
@@ -106,6 +110,8 @@ async def _churn(
     async with contextlib.AsyncExitStack() as stack:
         clients = (Client(load(side.kubeconfig, env), env, user_agent='twin') for side in sides)
         clusters = [play.Side(await stack.enter_async_context(client)) for client in clients]
+        for side, cluster in zip(sides, clusters, strict=True):
+            await stack.enter_async_context(serving(cluster.client, *side.authority.ensure(Leaf('metrics', 'metrics'))))
         await stack.enter_async_context(stage.running(clusters))
         await asyncio.gather(*(stage.add_nodes(cluster, stage.SHARED) for cluster in clusters))
         end = time.monotonic() + seconds
