@@ -67,8 +67,7 @@ async def test_a_restore_keeps_the_data_that_it_replaces_and_leaves_those_that_i
     done = await restore(file, 'secret', layout.data, Wishes(), env)
     [kept] = layout.data.glob('persistent-volumes/.replaced/*')
     assert (value.read_text(), (kept / 'data/value').read_text()) == ('saved', 'newer')
-    [said] = (note for note in done.notes if 'owners' not in note)  # `write` packs outside of a user namespace
-    assert str(kept) in said
+    assert f'The earlier data of v (a/b) are kept in {kept}.' in done.notes
     assert sorted(os.listdir(layout.data / 'persistent-volumes')) == ['.id', '.replaced', 'v']
 
 
