@@ -97,7 +97,7 @@ class Network(Protocol):
 
 class RealServer:
     def __init__(self, server: asyncio.Server) -> None:
-        self._server = server
+        self._server: asyncio.AbstractServer = server
         self._address: tuple[str, int] = server.sockets[0].getsockname()[:2]
 
     @property
@@ -105,7 +105,16 @@ class RealServer:
         return self._address
 
     def close(self) -> None:
-        self._server.close()
+        if not isinstance(self._server, asyncio.Server):  # uvloop's
+            self._server.close()
+            return
+        # asyncio abandons a connection that it has accepted if its server closes before the next turn of the loop.
+        loop = self._server.get_loop()
+        for sock in self._server.sockets:
+            if loop.remove_reader(sock):
+                with contextlib.suppress(OSError):  # macOS cannot shut a listener down
+                    sock.shutdown(socket.SHUT_RD)  # refuses new connections from now on
+        loop.call_soon(self._server.close)
 
 
 class _RealIncoming:

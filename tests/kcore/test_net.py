@@ -1,7 +1,9 @@
-"""Connections to a machine that falls silent."""
+"""The real network: a machine that falls silent, and a server that closes."""
 
 from __future__ import annotations
 
+import asyncio
+import contextlib
 import socket
 
 import aiohttp
@@ -30,3 +32,21 @@ async def test_a_request_without_a_deadline_fails_after_the_cable_is_pulled(tmp_
             async with http.session(Env.real(), trace_configs=[trace]) as session:
                 with pytest.raises((aiohttp.ClientError, OSError), match='timed out'):
                     await session.post(f'http://{machine.address}/')
+
+
+@pytest.mark.parametrize('turns', range(5))
+async def test_a_server_that_closes_leaves_no_connection_without_an_owner(turns):
+    class Refusing(asyncio.Protocol):
+        def connection_made(self, transport):
+            transport.abort()
+
+    server = await net.RealNetwork().listen(Refusing, '127.0.0.1', 0)
+    with socket.create_connection(server.address) as client:
+        for _ in range(turns):
+            await asyncio.sleep(0)
+        server.close()
+        with pytest.raises(ConnectionRefusedError):
+            socket.create_connection(server.address)
+        client.setblocking(False)
+        with contextlib.suppress(ConnectionResetError):
+            assert await asyncio.get_running_loop().sock_recv(client, 1) == b''
