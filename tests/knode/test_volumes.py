@@ -114,10 +114,17 @@ def mounted(pod):
     return pod
 
 
-@pytest.mark.parametrize(('medium', 'mode'), [('', 0o2777), ('Memory', 0o3777)])
-async def test_an_empty_directory_is_sticky_if_it_is_in_memory(volumes, make_pod, medium, mode):
+@pytest.mark.parametrize(
+    ('medium', 'security', 'mode'),
+    [
+        ('', {}, 0o777),
+        ('Memory', {}, 0o1777),
+        pytest.param('Memory', {'fsGroup': 2000}, 0o3777, marks=pytest.mark.needs('root')),
+    ],
+)
+async def test_an_empty_directory_is_sticky_if_it_is_in_memory(volumes, make_pod, *, medium, security, mode):
     listed = [{'name': 'v', 'emptyDir': {'medium': medium}}]
-    await volumes.set_up(make_pod(volumes=listed, securityContext={'fsGroup': os.getegid()}))
+    await volumes.set_up(make_pod(volumes=listed, securityContext=security))
     assert volumes.path('v').stat().st_mode & 0o7777 == mode
 
 
