@@ -126,11 +126,11 @@ class Resolver:
         if entry is None:
             raise EndpointUnknown(f'service "{name}" not found in namespace "{namespace}"')
         spec = spec_of(entry.obj)
+        if spec.get('type') == 'ExternalName':
+            return Endpoint(str(spec.get('externalName')), port)
         wanted = next((p for p in spec.get('ports') or () if p.get('port') == port), None)
         if wanted is None:
             raise EndpointUnknown(f'no service port {port} found for service "{name}"')
-        if spec.get('type') == 'ExternalName':
-            return Endpoint(str(spec.get('externalName')), port)
         ready = [found for found in self._ready(namespace, name, wanted) if not is_simulated_address(found.host)]
         if not ready:
             raise EndpointUnknown(f'no endpoints available for service "{name}"')
