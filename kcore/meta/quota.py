@@ -7,11 +7,16 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from decimal import Decimal
+from typing import Any
+
+import orjson
 
 from kcore.meta.objects import Obj, is_pod_finished, spec_of, status_of
 from kcore.meta.podresources import exactly, pod_total
 
 Amounts = dict[str, Decimal]
+PENDING = 'quota.kubeling.dev/pending'
+"""The annotation in which admission keeps its reservations."""
 ONE = Decimal(1)
 STORAGE_CLASS = '.storageclass.storage.k8s.io/'
 _LEGACY_CLASS = 'volume.beta.kubernetes.io/storage-class'
@@ -77,6 +82,18 @@ def _pod(obj: Obj) -> Amounts:
         if name in _STANDARD:
             used[f'limits.{name}'] = amount
     return used
+
+
+def pending_of(quota: Obj) -> list[list[Any]]:
+    """[key, revision, deadline, amounts] of each reservation under way."""
+    text = (quota['metadata'].get('annotations') or {}).get(PENDING)
+    if not text:
+        return []
+    try:
+        found = orjson.loads(text)
+        return [p for p in found if isinstance(p, list) and [*map(type, p)] == [str, int, float, dict]]
+    except ValueError:
+        return []
 
 
 def sum_up(parts: Iterable[Amounts]) -> Amounts:

@@ -26,10 +26,9 @@ from kcore.env import Env
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, spec_of, status_of
 from kcore.meta.quantity import QuantityError, format, format_of, parse
-from kcore.meta.quota import Amounts, in_scope, sum_up, usage_of
+from kcore.meta.quota import PENDING, Amounts, in_scope, pending_of, sum_up, usage_of
 
 QUOTAS = '/registry/resourcequotas/'
-PENDING = 'quota.kubeling.dev/pending'
 UNDER_WAY_S = 75.0
 """No create can still be under way after this long: the longest request plus the longest store write."""
 PENDING_MAX = 1_000
@@ -159,18 +158,6 @@ def _safe_usage(resource: Resource, obj: Obj) -> Amounts:
 def _prefix(key: str) -> str:
     parts = key.split('/')
     return '/'.join(parts[:-2]) + '/'
-
-
-def pending_of(quota: Obj) -> list[list[Any]]:
-    """[key, revision, deadline, amounts] of each reservation under way."""
-    text = (quota['metadata'].get('annotations') or {}).get(PENDING)
-    if not text:
-        return []
-    try:
-        found = orjson.loads(text)
-        return [p for p in found if isinstance(p, list) and len(p) == 4]
-    except ValueError:
-        return []
 
 
 def _amounts(entry: list[Any]) -> Amounts:

@@ -9,8 +9,8 @@ from collections.abc import Iterable, Mapping
 from decimal import Decimal
 
 from kcore.meta import quantity
-from kcore.meta.objects import Obj, spec_of
-from kcore.meta.quota import PLAIN, STORAGE_CLASS, Amounts, in_scope, usage_of
+from kcore.meta.objects import Obj, name_of, spec_of
+from kcore.meta.quota import PLAIN, STORAGE_CLASS, Amounts, in_scope, pending_of, usage_of
 
 Counted = Mapping[str, Iterable[Obj]]
 """`pods`, `services`, `deployments.apps`, … → the namespace's objects."""
@@ -55,3 +55,13 @@ def _format_in(obj: Obj, name: str) -> quantity.Format:
     parts = (spec, *(spec.get('containers') or ()), *(spec.get('initContainers') or ()))
     written = (((part.get('resources') or {}).get(side) or {}).get(asked) for part in parts)
     return quantity.format_of(next(filter(None, written), '0'))
+
+
+def all_stored(quota: Obj, counted: Counted) -> bool:
+    """Whether each of admission's reservations has become one of these objects."""
+    versions = {
+        (resource.partition('.')[0], name_of(obj)): int(obj['metadata']['resourceVersion'])
+        for resource, objects in counted.items()
+        for obj in objects
+    }
+    return all(versions.get(tuple(key.split('/')[-3::2]), 0) > revision for key, revision, *_ in pending_of(quota))

@@ -7,11 +7,12 @@ from functools import partial
 
 from kclient.discovery import discover
 from kcontrol.controller import Ctx, Result, Watching, controller
-from kcontrol.controllers.resourcequota.plan import resource_of, used
+from kcontrol.controllers.resourcequota.plan import all_stored, resource_of, used
 from kcontrol.kinds import RESOURCEQUOTAS
 from kcore.meta.gvk import PODS, Resource
-from kcore.meta.objects import Obj, is_pod_finished, key_of, namespace_of, spec_of, status_of
+from kcore.meta.objects import Obj, annotations_of, is_pod_finished, key_of, namespace_of, spec_of, status_of
 from kcore.meta.podresources import long_running
+from kcore.meta.quota import PENDING
 
 RECOUNT_S = 300.0
 """Usage is fully recounted after this, regardless of events."""
@@ -48,6 +49,8 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
             counted[name] = c.in_namespace(resource, namespace_of(quota))
     c.pace(key, sum(map(len, counted.values())), weight=2)
     status = {'hard': dict(hard), 'used': used(quota, counted)}
+    if PENDING in annotations_of(quota) and all_stored(quota, counted):
+        quota = await c.patch(RESOURCEQUOTAS, quota, {'metadata': {'annotations': {PENDING: None}}})
     await c.patch_status(RESOURCEQUOTAS, quota, status)
     return Result(RECOUNT_S)
 
