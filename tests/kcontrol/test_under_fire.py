@@ -69,7 +69,7 @@ class Ledger:
         if serves(new) and not serves(old):
             self._owed = max(0, self._owed - 1)
         elif serves(old) and not serves(new):
-            if new is not None and deleting(new):  # controllers delete with grace, a crash does not
+            if new and new['metadata'].get('deletionGracePeriodSeconds'):  # controllers give grace, a crash does not
                 self.chosen.append(name_of(new))
             else:
                 self._owed, self.suffered = self._owed + 1, self.suffered + 1
