@@ -8,13 +8,11 @@ from functools import partial
 from kcontrol.controller import Ctx
 from kcontrol.scheduler.terms import IN_NAMESPACE, SelectorIndex
 from kcore.meta.gvk import Resource
-from kcore.meta.objects import Obj, key_of, labels_of, namespace_of
+from kcore.meta.objects import Obj, key_of, labels_of, namespace_of, split_key
 from kcore.meta.selectors import LabelSelector
 
 LABEL_INDEX = 'label'
 SelectorOf = Callable[[Obj], LabelSelector]
-_Selectors = SelectorIndex[str, tuple[str, LabelSelector]]
-"""By key: the namespace and the selector."""
 
 
 def selected(c: Ctx, r: Resource, namespace: str, selector: LabelSelector) -> list[Obj]:
@@ -37,20 +35,31 @@ def _terms(namespace: str, labels: Iterable[tuple[str, str]]) -> list[str]:
     return [f'{namespace}/{key}={value}' for key, value in labels]
 
 
+class Selectors:
+    """The selectors of objects, by the objects' keys."""
+
+    def __init__(self) -> None:
+        self._index: SelectorIndex[str, tuple[str, LabelSelector]] = SelectorIndex()
+
+    def put(self, key: str, selector: LabelSelector | None) -> None:
+        self._index.discard(key)
+        if selector is not None and not selector.nothing:
+            namespace = split_key(key)[0]
+            self._index.put(key, [*selector.needs, (IN_NAMESPACE, namespace)], (namespace, selector))
+
+    def selecting(self, objects: Iterable[Obj | None]) -> Iterator[str]:
+        """Keys of those that select one of `objects` in their namespace. A key may repeat."""
+        for obj in filter(None, objects):
+            namespace, labels = namespace_of(obj), labels_of(obj)
+            for key, (home, selector) in self._index.candidates({**labels, IN_NAMESPACE: namespace}):
+                if home == namespace and selector.matches(labels):
+                    yield key
+
+
 def selecting(c: Ctx, r: Resource, selector_of: SelectorOf, *objects: Obj | None) -> Iterator[str]:
     """Keys of the objects of `r` that select one of `objects` in their namespace. A key may repeat."""
-    indexes: dict[Resource, _Selectors] = c.state.setdefault('selectors', {})
-    if (index := indexes.get(r)) is None:
-        index = indexes[r] = SelectorIndex()
-        c.informer(r).on_change(partial(_file, index, selector_of))
-    for obj in filter(None, objects):
-        namespace, labels = namespace_of(obj), labels_of(obj)
-        for key, (home, selector) in index.candidates({**labels, IN_NAMESPACE: namespace}):
-            if home == namespace and selector.matches(labels):
-                yield key
-
-
-def _file(index: _Selectors, selector_of: SelectorOf, old: Obj | None, new: Obj | None) -> None:
-    index.discard(key := key_of(new or old or {}))
-    if new is not None and not (selector := selector_of(new)).nothing:
-        index.put(key, [*selector.needs, (IN_NAMESPACE, namespace_of(new))], (namespace_of(new), selector))
+    indexes: dict[Resource, Selectors] = c.state.setdefault('selectors', {})
+    if r not in indexes:
+        index = indexes[r] = Selectors()
+        c.informer(r).on_change(lambda old, new: index.put(key_of(new or old or {}), selector_of(new) if new else None))
+    return indexes[r].selecting(objects)

@@ -359,7 +359,9 @@ class Scheduler:
             'message': f'{pod.scheduler}: preempting to accommodate a higher priority pod',
             'lastProbeTime': None, 'lastTransitionTime': format_time(self._env.clock.wall()),
         }  # fmt: skip
-        status = {'status': {'conditions': [condition]}, 'metadata': {'uid': victim.uid}}
+        kinds = [*(c['type'] for c in status_of(victim.obj).get('conditions') or ()), condition['type']]
+        order = {'$setElementOrder/conditions': [{'type': kind} for kind in dict.fromkeys(kinds)]}  # the new one last
+        status = {'status': {'conditions': [condition], **order}, 'metadata': {'uid': victim.uid}}
         try:
             await self._client.patch(
                 PODS, victim.name, status, victim.namespace, kind='strategic', subresource='status'

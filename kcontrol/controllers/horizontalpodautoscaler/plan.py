@@ -116,6 +116,8 @@ def _result(
     status: Obj = {
         'currentReplicas': current, 'desiredReplicas': desired, 'conditions': holder['status']['conditions'],
     }  # fmt: skip
+    if not current:
+        del status['currentReplicas']
     if metrics:
         status['currentMetrics'] = metrics
     if old.get('lastScaleTime'):

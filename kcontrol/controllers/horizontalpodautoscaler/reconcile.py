@@ -19,11 +19,11 @@ from kcontrol.controllers.horizontalpodautoscaler.plan import (
 from kcontrol.controllers.horizontalpodautoscaler.replicas import TOLERANCE, Tolerances
 from kcontrol.figures import HPA_PASS_S, HPA_PASSES
 from kcontrol.kinds import HORIZONTALPODAUTOSCALERS
-from kcontrol.selecting import selected
+from kcontrol.selecting import Selectors, selected
 from kcore.meta import quantity
 from kcore.meta.gvk import PODS, Resource
-from kcore.meta.objects import Obj, key_of, labels_of, name_of, namespace_of, spec_of, status_of
-from kcore.meta.selectors import LabelSelector, parse_label_selector
+from kcore.meta.objects import Obj, key_of, namespace_of, spec_of, status_of
+from kcore.meta.selectors import parse_label_selector
 
 SETTLE_S = 90.0
 """By then the nodes report a changed usage."""
@@ -44,8 +44,9 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
     pasts: dict[str, Past] = c.state.setdefault('past', {})
     due: dict[str, float] = c.state.setdefault('due', {})
     if hpa is None:
-        for memory in c.state.get('selectors', {}), pasts, due:
-            memory.pop(key, None)
+        pasts.pop(key, None)
+        due.pop(key, None)
+        _targets(c).put(key, None)
         return None
     now, past = c.env.clock.monotonic(), pasts.setdefault(key, Past())
     if now < due.setdefault(key, now):  # our own status write: the metrics are not newer than a moment ago
@@ -99,15 +100,16 @@ def _selector_faults(c: Ctx, hpa: Obj, target: Target) -> list[Answer]:
     """No metric is asked for if the target has no selector, or if another autoscaler has selected one of its pods."""
     if not target.selector:
         return [Answer('', None, None, 'selector is required', NO_SELECTOR)]
-    selectors: dict[str, LabelSelector] = c.state.setdefault('selectors', {})
-    selectors[key_of(hpa)] = parse_label_selector(target.selector)
-    rivals = [
-        f'{{{name_of(other)} {target.namespace}}}'
-        for other in sorted(c.in_namespace(HORIZONTALPODAUTOSCALERS, target.namespace), key=name_of)
-        if (known := selectors.get(key_of(other))) and any(known.matches(labels_of(pod)) for pod in target.pods)
-    ]
+    _targets(c).put(key_of(hpa), parse_label_selector(target.selector))
+    rivals = sorted(set(_targets(c).selecting(target.pods)))
     text = f'pods by selector {target.selector} are controlled by multiple HPAs: [{" ".join(rivals)}]'
     return [Answer('', None, None, text, AMBIGUOUS)] if len(rivals) > 1 else []
+
+
+def _targets(c: Ctx) -> Selectors:
+    """The selector of each autoscaler's target."""
+    selectors: Selectors = c.state.setdefault('targets', Selectors())
+    return selectors
 
 
 def _count(c: Ctx, began: float, action: str, error: str) -> None:

@@ -160,13 +160,15 @@ async def _keep_claims(c: Ctx, owner: Obj, ordinal: int, pod: Obj) -> bool:
         claim = c.get(PERSISTENTVOLUMECLAIMS, f'{namespace_of(owner)}/{claim_name(template, owner, ordinal)}')
         if claim is None:
             continue
-        if any(retention(owner)) and has_other_controller(owner, claim):
+        owners = claim_owners(owner, claim, pod, condemned=ordinal not in wanted(owner))
+        starting = status_of(pod).get('phase') == 'Pending'
+        if (starting or owners is not None) and any(retention(owner)) and has_other_controller(owner, claim):
             text = (
                 f'PersistentVolumeClaim {name_of(claim)} has a conflicting OwnerReference that acts as a manging '
                 'controller, the retention policy is ignored for this claim'
             )
             c.event(owner, 'Warning', 'ConflictingController', text)
-        if (owners := claim_owners(owner, claim, pod, condemned=ordinal not in wanted(owner))) is not None:
+        if owners is not None:
             with contextlib.suppress(NotFound):
                 await c.patch(PERSISTENTVOLUMECLAIMS, claim, {'metadata': {'ownerReferences': owners or None}})
                 changed = True

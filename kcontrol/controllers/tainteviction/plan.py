@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from datetime import datetime
 
-from kcore.meta.objects import Obj, spec_of
+from kcore.meta.objects import Obj, get_condition, spec_of
 from kcore.meta.times import format_micro, parse_time
 from kcore.meta.tolerations import tolerates
 
@@ -49,5 +49,8 @@ def evict_in_s(pod: Obj, taints: Iterable[Obj], now: datetime) -> float | None:
         limits = [float(t['tolerationSeconds']) for t in matching if t.get('tolerationSeconds') is not None]
         if limits:
             added = parse_time(taint['timeAdded']) if taint.get('timeAdded') else now
+            placed = (get_condition(pod, 'PodScheduled') or {}).get('lastTransitionTime')
+            if placed and added < parse_time(placed) <= now:  # it came to a node that was already tainted
+                added = parse_time(placed)
             waits.append(max(0.0, min(limits) - (now - added).total_seconds()))
     return min(waits, default=None)

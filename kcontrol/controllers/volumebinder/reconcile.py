@@ -12,6 +12,7 @@ from kcontrol.kinds import STORAGECLASSES
 from kcontrol.volumes import (
     BY_CONTROLLER,
     COMPLETED,
+    DELAYED,
     FREE,
     SELECTED_NODE,
     by_reservation,
@@ -25,6 +26,7 @@ from kcore.meta.objects import Obj, annotations_of, get_path, is_pod_finished, k
 
 RETRY_S = 15.0
 """Claims that wait are looked at again after this, as upstream's resync does."""
+BYPASSED = 'The pod sets nodeName itself. Kubernetes leaves this claim pending; use a nodeSelector instead.'
 
 
 def claims_for_volume(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
@@ -46,8 +48,8 @@ def claims_of_class(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
 
 
 def claims_of_pod(_: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
-    """The claims of a pod that waits for a node, or has just been given one."""
-    if new is None or (old is not None and get_path(old, 'spec.nodeName')):
+    """The claims of a pod that has just been given a node."""
+    if new is None or not get_path(new, 'spec.nodeName') or (old is not None and get_path(old, 'spec.nodeName')):
         return ()
     return by_used_claim(new)
 
@@ -87,6 +89,8 @@ async def bind_claims(c: Ctx, key: str) -> Result | None:
         if given:
             await _give_class(c, claim, given)
             return None
+    if step.node or (step.bind is not None and _bypasses_scheduler(claim, storage, step.bind)):
+        c.event(claim, 'Warning', 'SchedulerBypassed', BYPASSED)
     if step.note is not None and not (step.phase == 'Lost' == get_path(claim, 'status.phase')):  # report a loss once
         kind, reason, message = step.note
         c.event(claim, 'Normal' if kind == 'Normal' else 'Warning', reason, message)
@@ -98,6 +102,11 @@ async def bind_claims(c: Ctx, key: str) -> Result | None:
         claim = await _bind(c, claim, step.bind)
     await c.patch_status(PERSISTENTVOLUMECLAIMS, claim, p.claim_status(claim, step.bind, step.phase))
     return None if step.phase in ('Bound', 'Lost') else Result(RETRY_S)
+
+
+def _bypasses_scheduler(claim: Obj, storage: Obj | None, volume: Obj) -> bool:
+    delayed = storage is not None and storage.get('volumeBindingMode') == DELAYED
+    return delayed and not get_path(claim, 'spec.volumeName') and not get_path(volume, 'spec.claimRef')
 
 
 def _candidates(c: Ctx, claim: Obj) -> Iterable[Obj]:
