@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from kcontrol.kinds import DAEMONSETS
 from kcore.meta.objects import get_path
 from kctl.testing import Cluster
 from kctl.testing.runner import run
@@ -18,6 +19,7 @@ from scripts.comparison.scenarios.stage import perform
 TRIGGERED = {'endpoints.kubernetes.io/last-change-trigger-time': 'TIME'}
 SET = {'apiVersion': 'apps/v1', 'kind': 'StatefulSet', 'name': 'db', 'uid': 'UID'}
 SET |= {'controller': True, 'blockOwnerDeletion': True}
+OTHER = {'apiVersion': 'v1', 'kind': 'ConfigMap', 'name': 'other', 'uid': 'UID', 'controller': True}
 NO_SUCH_KIND = 'no matches for kind "Thing" in group "apps"'
 ANSWERS = {
     'deployment_reports_a_refused_replica_set': [('Event ReplicaSetCreateError of Deployment web', 'type', 'Warning')],
@@ -30,12 +32,12 @@ ANSWERS = {
         ('ControllerRevision db-HASH1', 'metadata.labels', {'app': 'db', 'controller.kubernetes.io/hash': 'HASH1'}),
         ('Pod db-0', 'metadata.generateName', 'db-'),
         ('PersistentVolumeClaim data-db-0', 'metadata.ownerReferences', [SET]),
-        ('Event ConflictingController of StatefulSet db', 'type', 'Warning'),
+        ('PersistentVolumeClaim data-db-1', 'metadata.ownerReferences', [OTHER]),
     ],
     'stateful_set_repairs_a_label_and_ignores_a_stranger': [('Pod stranger', 'metadata.ownerReferences', None)],
     'daemon_set_replaces_pods_that_end': [('Event SucceededDaemonPod of DaemonSet agent', 'type', 'Normal')],
     'daemon_set_waits_for_a_terminating_pod': [('DaemonSet agent', 'status.numberReady', 1)],
-    'job_replaces_a_deleted_pod': [('Job work', 'status.active', None)],
+    'job_replaces_a_deleted_pod': [('Answer backed off', 'value', True)],
     'job_has_too_many_failed_indexes': [('Job work', 'status.failedIndexes', '0,1')],
     'job_with_a_long_name_keeps_its_indexes': [(f'Pod {"a" * 55}-0-*', 'status.phase', 'Running')],
     'cron_job_does_not_count_a_job_made_by_hand': [('Event UnexpectedJob of CronJob tick', 'type', 'Warning')],
@@ -47,10 +49,11 @@ ANSWERS = {
     'endpoints_are_mirrored': [('EndpointSlice web-*', 'metadata.annotations', {'note': 'second'})],
     'quota_counts_what_pods_request': [('ResourceQuota limits', 'status.used', {
         'count/pods': '2', 'limits.memory': '32Mi', 'pods': '2', 'requests.cpu': '20m',
-    })],
+    }), ('ResourceQuota limits', 'metadata.annotations', None)],
     'collector_deletes_what_has_no_owner_in_its_namespace': [
         ('Event OwnerRefInvalidNamespace of ConfigMap stray', 'source.component', 'garbage-collector-controller'),
     ],
+    'taint_evicts_pods_that_do_not_tolerate_it': [('Answer tolerated', 'value', True)],
     'node_conditions_become_taints': [
         ('Node NS-1', 'metadata.labels', {
             'beta.kubernetes.io/os': 'linux', 'kubernetes.io/os': 'linux', 'kubernetes.io/hostname': 'NS-1',
@@ -64,10 +67,10 @@ ANSWERS = {
 """By scenario: (title, path, value) that the real control plane shows at one of the looks."""
 
 
-def play(names, faults=(), seed=1):
+def play(names, faults=()):
     async def main():
         settings = {'api': {'addons': False}, 'manager': {'node_monitor_grace_period_s': 15}}
-        async with Cluster(nodes=0, seed=seed, settings=settings) as cluster:
+        async with Cluster(nodes=0, seed=1, settings=settings) as cluster:
             for fault in faults:
                 cluster.faults.add(**fault)
             return await perform([cluster.client], [s for s in SCENARIOS if s.name in names])
@@ -99,6 +102,41 @@ def test_the_scheduler_writes_a_refused_verdict_again():
     refusal = {'verb': 'patch', 'resource': 'pods/status', 'status': 500, 'count': 1}
     (outcome,) = play(['pod_asks_for_more_than_a_node_has'], [refusal]).values()
     assert outcome.failures == []
+
+
+async def test_a_revision_is_served_in_the_bytes_that_kubectl_compares(admin, controllers, until):
+    pod = {'containers': [{'name': 'c', 'image': 'x', 'command': ['a && b']}]}
+    template = {'spec': pod, 'metadata': {'labels': {'app': 'x'}}}
+    spec = {'selector': {'matchLabels': {'app': 'x'}}, 'template': template}
+    await controllers('daemonset')
+    await admin.create(DAEMONSETS, {'metadata': {'name': 'agent', 'namespace': 'default'}, 'spec': spec})
+
+    async def served():
+        body = await (await admin.request('GET', '/apis/apps/v1/controllerrevisions')).read()
+        return body.partition(b'"data":')[2]
+
+    assert (await until(served)).startswith(
+        b'{"spec":{"template":{"$patch":"replace","metadata":{"creationTimestamp":null,"labels":{"app":"x"}},'
+        b'"spec":{"containers":[{"command":["a \\u0026\\u0026 b"],"image":"x","imagePullPolicy":"Always","name":"c",'
+        b'"resources":{},'
+    )
+
+
+@pytest.mark.kubeling
+async def test_a_claim_that_is_bound_without_the_scheduler_gets_a_warning():
+    async with Cluster(nodes=1) as cluster:
+        claim = {'accessModes': ['ReadWriteOnce'], 'resources': {'requests': {'storage': '1Mi'}}}
+        for name, placed in (('scheduled', {}), ('placed', {'nodeName': 'node-1'})):
+            volumes = [{'name': 'data', 'persistentVolumeClaim': {'claimName': name}}]
+            pod = {'containers': [{'name': 'c', 'image': 'x'}], 'volumes': volumes, **placed}
+            for kind, spec in (('PersistentVolumeClaim', claim), ('Pod', pod)):
+                await cluster.apply({'apiVersion': 'v1', 'kind': kind, 'metadata': {'name': name}, 'spec': spec})
+        await cluster.eventually('pvc', 'Bound')
+        await cluster.clock.advance(1)
+        warned = [
+            e['involvedObject']['name'] for e in await cluster.list('events') if e['reason'] == 'SchedulerBypassed'
+        ]
+        assert warned == ['placed']
 
 
 def test_records_differ_in_content_and_number_but_not_in_generated_names():

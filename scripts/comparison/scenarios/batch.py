@@ -142,10 +142,10 @@ async def job_waits_for_a_terminating_pod(p: Play) -> None:
 @scenario(slow=True)
 async def job_replaces_a_deleted_pod(p: Play) -> None:
     await job(p, 'app')
-    await p.delete(f'Pod/{name_of((await p.running(1))[0])}')
-    await p.status(JOB, failed=1)
-    await p.look()
-    await p.status(JOB, ready=1)
+    (pod,), deleted = await p.running(1), p.now()
+    await p.delete(f'Pod/{name_of(pod)}')
+    await p.status(JOB, failed=1, ready=1)
+    p.note('backed off', p.now() - deleted > timedelta(seconds=8))
 
 
 @scenario()
@@ -184,13 +184,13 @@ async def cron(p: Play, image: str, **spec: Any) -> None:
     """Suspended, and last scheduled a week ago."""
     template = {'metadata': {'labels': {'from': 'cron'}}, 'spec': job_spec(p, image, backoffLimit=0)}
     await p.create(CRON, {'schedule': '@yearly', 'suspend': True, 'jobTemplate': template, **spec})
-    week_ago = p.client.env.clock.wall() - timedelta(days=7)
+    week_ago = p.now() - timedelta(days=7)
     await p.patch(CRON, 'status', status={'lastScheduleTime': format_time(week_ago)})
 
 
 async def make_due(p: Play, days_ago: int) -> None:
     """A missed time starts a Job at once, so no scenario waits for the next minute."""
-    day = p.client.env.clock.wall() - timedelta(days=days_ago)
+    day = p.now() - timedelta(days=days_ago)
     await p.patch(CRON, spec={'schedule': f'0 0 {day.day} {day.month} *', 'suspend': True})
     await p.patch(CRON, spec={'suspend': False})
 

@@ -101,7 +101,7 @@ async def collector_ends_a_deleted_pod_without_a_node(p: Play) -> None:
 async def namespace_waits_for_finalizers(p: Play) -> None:
     namespace = f'Namespace/{p.namespace}'
     await p.create('ConfigMap/held', meta=HELD)
-    await p.pod('web')
+    await p.pod('web', terminationGracePeriodSeconds=2)
     await p.running(1)
     await p.look()
     await p.delete(namespace)
@@ -115,7 +115,7 @@ async def namespace_waits_for_finalizers(p: Play) -> None:
 @scenario(slow=True)
 async def namespace_waits_for_pods_first(p: Play) -> None:
     await p.create('ConfigMap/settings')
-    await p.pod('web', 'lingering')
+    await p.pod('web', 'lingering', terminationGracePeriodSeconds=600)
     await p.running(1, 'lingering')
     await p.delete(f'Namespace/{p.namespace}')
     await p.until('a terminating pod', lambda: deleting(p.get('Pod/web')))
@@ -255,17 +255,24 @@ async def node_conditions_become_taints(p: Play) -> None:
     await p.event('RemovingNode')
 
 
+def tolerating(seconds: int | None) -> list[Obj]:
+    return [{'key': 'broken', 'operator': 'Exists', 'effect': 'NoExecute', 'tolerationSeconds': seconds}]
+
+
 @scenario(alone=True)
 async def taint_evicts_pods_that_do_not_tolerate_it(p: Play) -> None:
     await p.pod('intolerant', 'lingering')
     for name, seconds in (('brief', 1), ('patient', 600), ('always', None)):
-        await p.pod(
-            name,
-            tolerations=[{'key': 'broken', 'operator': 'Exists', 'tolerationSeconds': seconds, 'effect': 'NoExecute'}],
-        )
+        await p.pod(name, tolerations=tolerating(seconds))
     await p.running(3)
     await p.patch(f'Node/{p.nodes[0]}', spec={'taints': [{'key': 'broken', 'effect': 'NoExecute'}]})
     await p.gone('Pod/brief')
+    await p.look()
+    await p.pod('late', tolerations=tolerating(3))
+    placed = p.now()
+    await p.condition('Pod/late', 'Ready')
+    await p.gone('Pod/late')
+    p.note('tolerated', (p.now() - placed).total_seconds() > 1.9)
     await p.look()
     await p.patch(f'Node/{p.nodes[0]}', spec={'taints': None})
 

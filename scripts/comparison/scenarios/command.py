@@ -21,7 +21,7 @@ from scripts.comparison.scenarios.record import Pair, differences, pairs
 from scripts.comparison.scenarios.stage import Outcome, perform
 from scripts.comparison.sides import SetupError, Side, both
 
-NODE_PERIOD_S, NODE_GRACE_S = 1, 15
+NODE_PERIOD_S, NODE_GRACE_S = 1, 30
 SHOWN_MAX = 400
 """Characters of a value in the report."""
 

@@ -30,7 +30,8 @@ async def roll(p: Play, image: str, replicas: int) -> None:
 async def deployment_rolls_out(p: Play) -> None:
     await deploy(p, 2, strategy=rolling(1, 0))
     await p.look()
-    await p.patch(WEB, metadata={'annotations': {'kubernetes.io/change-cause': 'second'}})
+    cause = {'annotations': {'kubernetes.io/change-cause': 'second'}}
+    await p.patch(WEB, metadata=cause, spec={'template': p.template('web', 'second')})
     await roll(p, 'second', 2)
 
 

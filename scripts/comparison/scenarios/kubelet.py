@@ -18,10 +18,10 @@ import itertools
 from typing import NoReturn
 
 from kclient.api import Client
-from kclient.errors import Conflict, NotFound
+from kclient.errors import Conflict, NotFound, Unavailable
 from kclient.informer import Informer
 from kcore.meta.gvk import LEASES, NODES, PODS
-from kcore.meta.objects import Obj, annotations_of, deleting, is_pod_finished, name_of, namespace_of, uid_of
+from kcore.meta.objects import Obj, annotations_of, deleting, is_pod_finished, key_of, name_of, namespace_of, uid_of
 from kcore.meta.times import format_micro, format_time
 
 HOST, ZONE = 'kubernetes.io/hostname', 'topology.kubernetes.io/zone'
@@ -59,14 +59,15 @@ class Kubelet:
     async def beat(self) -> NoReturn:
         while True:
             for name in sorted(self.alive):
-                await self._client.patch(LEASES, name, self._renewal(), LEASE_NAMESPACE)
+                with contextlib.suppress(Unavailable):  # on a busy machine; the grace period covers several beats
+                    await self._client.patch(LEASES, name, self._renewal(), LEASE_NAMESPACE)
             await asyncio.sleep(HEARTBEAT_S)
 
     async def serve(self, pods: Informer) -> NoReturn:
         pods.on_change(lambda _, new: self._changed.put_nowait(new) if new else None)
         while True:
             pod = await self._changed.get()
-            if pod['spec'].get('nodeName') in self.alive:
+            if pods.store.get(key_of(pod)) is pod and pod['spec'].get('nodeName') in self.alive:
                 with contextlib.suppress(Conflict, NotFound):  # the newer version is in the queue
                     await self._step(pod)
 

@@ -42,10 +42,11 @@ async def service_follows_its_pods(p: Play) -> None:
 @scenario()
 async def service_loses_its_last_pod(p: Play) -> None:
     await p.pod('web')
+    await p.running(1)
     await service(p, type='NodePort')
     await endpoints(p, 1)
-    await p.delete('Pod/web')
-    await endpoints(p, 0)
+    await p.delete('Pod/web', grace_s=0)
+    await endpoints(p, 0, 'serving')
 
 
 @scenario()
@@ -62,6 +63,7 @@ async def service_resolves_named_ports(p: Play) -> None:
 @scenario()
 async def headless_service_publishes_unready_pods(p: Play) -> None:
     await p.pod('a', 'unready', app='web', hostname='first', subdomain='web')
+    await p.status('Pod/a', phase='Running')
     await service(p, clusterIP='None', ports=None, publishNotReadyAddresses=True)
     await endpoints(p, 1)
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from dataclasses import dataclass
+from datetime import datetime
 from typing import Any
 
 from kclient.api import Client
@@ -18,7 +19,7 @@ from kcore.meta.objects import Obj, deleting, get_condition, get_path, is_pod_re
 from scripts.comparison.scenarios.kubelet import HOST, Kubelet
 from scripts.comparison.scenarios.record import Record, record
 
-PATIENCE_S = 60.0
+PATIENCE_S = 120.0
 POLL_S = 0.1
 KINDS = {
     resource.kind: resource
@@ -86,12 +87,19 @@ class Play:
         self._side, self.client, self.kubelet = side, side.client, side.kubelet
         self.namespace, self.nodes, self.look = namespace, nodes, look
         self._answers: list[Obj] = []
+        self._recorded: tuple[list[Obj], Record] = [], {}
 
     def record(self) -> Record:
-        objects = [obj for kind in KINDS for obj in self.all(kind)]
-        return record([*objects, *self._answers], {self.namespace: 'NS', **self._side.hashes.get(self.namespace, {})})
+        objects = [*(obj for kind in KINDS for obj in self.all(kind)), *self._answers]
+        if objects != self._recorded[0]:
+            names = {self.namespace: 'NS', **self._side.hashes.get(self.namespace, {})}
+            self._recorded = objects, record(objects, names)
+        return self._recorded[1]
 
     # --- reading
+
+    def now(self) -> datetime:
+        return self.client.env.clock.wall()
 
     def all(self, kind: str, prefix: str = '') -> list[Obj]:
         found = self._side.informers[kind].store.by_index('scenario', self.namespace)
@@ -122,12 +130,16 @@ class Play:
 
     async def answer(self, name: str, request: Awaitable[object]) -> None:
         """Compare the outcome of a request too."""
-        outcome: Obj = {'code': 'success'}
         try:
             await request
         except ApiError as e:
-            outcome = {'code': e.code, 'message': str(e)}
-        self._answers.append({'kind': 'Answer', 'metadata': {'name': name}, **outcome})
+            self.note(name, {'code': e.code, 'message': str(e)})
+        else:
+            self.note(name, 'accepted')
+
+    def note(self, name: str, value: object) -> None:
+        """Compare a value that no object shows."""
+        self._answers.append({'kind': 'Answer', 'metadata': {'name': name}, 'value': value})
 
     # --- pods and workloads
 

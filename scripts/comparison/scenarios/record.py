@@ -23,9 +23,11 @@ _TEXTS = {
     'TIME': r'\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?Z',
     'ADDRESS': r'\b(10|127)\.\d+\.\d+\.\d+',
     'CHECKSUM': r'(?<=csi-)[0-9a-f]{64}',
+    'HASH': r'(?<=-)[bcdfghjklmnpqrstvwxz2456789]{8,10}(?=")',  # of a ReplicaSet that was refused
     '*': r'(?<=-)[bcdfghjklmnpqrstvwxz2456789]{5}\b',
 }
 _PATTERNS = [(re.compile(pattern), mask) for mask, pattern in _TEXTS.items()]
+_RIVALS = re.compile(r'(?<=multiple HPAs: \[)[^]]*')
 _DROPPED = {'resourceVersion', 'managedFields'}
 _OPAQUE = {'ca.crt', 'token', 'certificate', 'request', 'reportingInstance', 'nodePort', 'extra'}
 _UNORDERED = {'endpoints', 'subsets', 'addresses', 'notReadyAddresses', 'ports', 'taints'}
@@ -82,6 +84,7 @@ def _masked(value: Any, names: Mapping[str, str], key: str = '') -> Any:
             value = value.replace(name, mask)
         for pattern, mask in _PATTERNS:
             value = pattern.sub(mask, value)
+        value = _RIVALS.sub(lambda found: ' '.join(sorted(found[0].split())), value)
     return value
 
 

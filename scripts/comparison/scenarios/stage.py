@@ -14,7 +14,7 @@ from scripts.comparison.scenarios import autoscalers, batch, cluster, deployment
 from scripts.comparison.scenarios.play import SCENARIOS, Play, Scenario, Side, Stalled
 from scripts.comparison.scenarios.record import Record
 
-AT_ONCE = 48
+AT_ONCE = 24
 STEP_S = 0.4
 QUIET_S = 1.2
 """Sides that agree are recorded after this long without a change. Upstream batches some work for a second."""
