@@ -63,6 +63,8 @@ def default_template(template: Obj | None) -> None:
         if notes := annotations_of(template):
             for key in _INIT_ANNOTATIONS:
                 notes.pop(key, None)
+            if not notes:
+                del template['metadata']['annotations']
 
 
 def default_pod_spec(spec: Obj) -> None:
