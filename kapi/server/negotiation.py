@@ -58,8 +58,8 @@ PLAIN = Form()
 
 @lru_cache(maxsize=256)
 def clauses(accept: str) -> tuple[Clause, ...]:
-    """The Accept header's alternatives, best first."""
-    found: list[tuple[float, Clause]] = []
+    """The Accept header's alternatives: by weight, then those without a wildcard first. A weight of 0 counts too."""
+    found: list[tuple[tuple[float, int], Clause]] = []
     for part in accept[:ACCEPT_CHARS_MAX].split(','):
         media, *rest = (p.strip() for p in part.split(';'))
         if not media:
@@ -70,19 +70,22 @@ def clauses(accept: str) -> tuple[Clause, ...]:
             weight = float(q)
         except ValueError:
             weight = 1.0
-        found.append((-weight, Clause(media.lower(), params)))
+        found.append(((-weight, media.count('*')), Clause(media.lower(), params)))
     found.sort(key=lambda pair: pair[0])
-    return tuple(c for w, c in found if w < 0)
+    return tuple(clause for _, clause in found)
 
 
 @lru_cache(maxsize=256)
-def negotiate(accept: str, *, watch: bool = False, protobuf: Protobuf = 'anything') -> Form:
+def negotiate(accept: str, *, watch: bool = False, protobuf: Protobuf = 'anything', tables: bool = True) -> Form:
     """The first alternative that we can serve. Raises NotAcceptable."""
     if not accept or accept == '*/*':
         return PLAIN
-    for clause in clauses(accept):
-        form = _form(clause)
-        if form is None or (form.media == PROTOBUF and protobuf not in {'anything', form.transform and 'metadata'}):
+    if not any(clause.media in {JSON, YAML, PROTOBUF, '*/*'} for clause in clauses(accept)):
+        raise NotAcceptable(f'406: Not Acceptable\n\nAvailable representations: {ACCEPTED}')
+    for form in filter(None, map(_form, clauses(accept))):
+        if form.transform == 'Table' and not tables:
+            continue
+        if form.media == PROTOBUF and protobuf not in {'anything', form.transform and 'metadata'}:
             continue
         if watch and form.media == YAML:
             raise NotAcceptable(f'only the following media types are accepted: {STREAMED}')
@@ -104,8 +107,10 @@ def _form(clause: Clause) -> Form | None:
     else:
         return None
     transform, group, version = clause.param('as'), clause.param('g'), clause.param('v')
+    if clause.param('stream') not in {'', 'watch'} or clause.param('sv') not in {'', 'v1'}:
+        return None
     if not transform:
-        return Form(media) if not group else None
+        return None if group or version else Form(media)
     if group != 'meta.k8s.io' or version not in {'v1', 'v1beta1'}:
         return None
     if transform not in {'Table', PARTIAL, PARTIAL_LIST} or (transform, media) == ('Table', PROTOBUF):

@@ -39,6 +39,10 @@ GZIP_LEVEL = 1
 WARNINGS_CHARS_MAX, WARNING_CHARS_MAX = 4_096, 256
 """All warnings of an answer, and one of them when all would be more (upstream's figures)."""
 _GZIP_WINDOW = 31
+_STATUS_WITHOUT_TABLE = {
+    ('apiregistration.k8s.io', 'apiservices'),
+    ('apiextensions.k8s.io', 'customresourcedefinitions'),
+}
 _USUAL_STARTS = {
     (code, media): f'HTTP/1.1 {code} {HTTPStatus(code).phrase}\r\nContent-Type: {media}\r\n'
     for code in (200, 201, 404, 409)
@@ -48,7 +52,9 @@ _USUAL_STARTS = {
 
 def choose_form(ctx: Context, protobuf: Protobuf = 'anything') -> None:
     """Raises NotAcceptable."""
-    ctx.form = negotiate(websockets.accept(ctx.raw), watch=ctx.info.verb == 'watch', protobuf=protobuf)
+    info = ctx.info
+    tables = info.subresource != 'status' or (info.group, info.plural) not in _STATUS_WITHOUT_TABLE
+    ctx.form = negotiate(websockets.accept(ctx.raw), watch=info.verb == 'watch', protobuf=protobuf, tables=tables)
 
 
 def narrow_form(ctx: Context, kind: Kind) -> None:

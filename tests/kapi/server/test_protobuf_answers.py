@@ -44,6 +44,11 @@ async def event(reply):
         (METADATA, {'protobuf': 'metadata'}, PROTOBUF, JSON),
         (METADATA, {'protobuf': 'nothing'}, None, JSON),
         (f'{PROTOBUF}{AS}Table, {YAML}', {}, YAML, YAML),
+        (f'{JSON}{AS}Table, {YAML}', {'tables': False}, YAML, YAML),
+        (f'*/*, {YAML}', {}, YAML, YAML),
+        (f'{YAML};q=0', {}, YAML, YAML),
+        (f'{JSON};stream=other, {JSON};sv=v2, {JSON};v=v1', {}, None, JSON),
+        ('application/*', {}, None, JSON),
         (f'{YAML}, {JSON}', {'watch': True}, None, YAML),
     ],
 )
