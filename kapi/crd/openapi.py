@@ -14,7 +14,7 @@ from kcore.meta.gvk import Resource
 
 Json = dict[str, Any]
 _REF = '#/components/schemas/'
-_API_VERSION = {'type': 'string', 'description': 'Group and version of the schema that this object follows.'}
+_API_VERSION = {'type': 'string', 'description': 'APIVersion defines the group and version that this object follows.'}
 _KIND = {'type': 'string', 'description': 'Name of the type that this object is of.'}
 
 
@@ -29,7 +29,7 @@ def components(kind: Kind, props: Props) -> dict[str, Json]:
     name = component_name(r)
     metadata: Json = {
         'allOf': [{'$ref': _REF + OBJECT_META}],
-        'description': 'What every object has: name, labels, owners.',
+        'description': "Standard object's metadata: name, labels, owners.",
     }
     own = dict(props)
     own['type'] = 'object'
