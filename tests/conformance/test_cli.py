@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import re
 from collections.abc import AsyncIterator
 from typing import Any
 
@@ -46,6 +47,7 @@ async def test_version_tells_both_sides(kubectl):
     as_json = await kubectl('version', '-o', 'json')
     for field in ('major', 'minor', 'gitVersion', 'gitCommit', 'gitTreeState', 'buildDate', 'goVersion', 'platform'):
         assert as_json.count(f'"{field}"') == 2
+    assert re.search(r'"serverVersion".*"gitCommit": "[0-9a-f]+"', as_json, re.DOTALL)
 
 
 @conformance('Kubectl client Kubectl diff should check if kubectl diff finds a difference for Deployments')

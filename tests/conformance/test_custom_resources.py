@@ -5,6 +5,7 @@ The life of a definition, defaulting, selectors and conversion stand in tests/ka
 
 from __future__ import annotations
 
+import re
 from typing import Any
 
 import orjson
@@ -43,6 +44,11 @@ FOO: Obj = {
         },
         'status': {'type': 'object', 'description': 'Status of Foo.'},
     },
+}
+EXPLAINED = {
+    'foos': 'Foo CRD for testing.*FIELDS:.*apiVersion.*<string>.*APIVersion defines.*spec.*<Object>.*of Foo',
+    'foos.metadata': "DESCRIPTION:.*Standard object's metadata.*FIELDS:.*<string>.*CreationTimestamp is a timestamp",
+    'foos.spec.bars': r'bars.*<\[\]Object>.*List of Bars.*FIELDS:.*bazs.*<\[\]string>.*List of Bazs.*Name of Bar',
 }
 WALDO: Obj = {
     'type': 'object',
@@ -107,14 +113,8 @@ async def test_kubectl_validates_and_explains_what_is_published(custom, kubectl)
         feeling = {'bars': [{'name': 'b', 'feeling': 'None'}]}
         wrong = await kubectl(verb, '-f', '-', stdin={**body, 'spec': feeling}, fails=True)
         assert 'Unsupported value: "None"' in wrong
-    top = await kubectl('explain', 'foos')
-    assert 'Foo CRD for testing.' in top
-    assert 'Specification of Foo.' in top
-    assert 'When the server created the object.' in await kubectl('explain', 'foos.metadata')
-    bars = await kubectl('explain', 'foos.spec.bars')
-    assert 'List of Bars and their specs.' in bars
-    assert 'Name of Bar.' in bars
-    assert 'List of Bazs.' in bars
+    for path, pattern in EXPLAINED.items():
+        assert re.search(pattern, await kubectl('explain', path), re.DOTALL), path
     assert 'field "bars2" does not exist' in await kubectl('explain', 'foos.spec.bars2', fails=True)
 
 

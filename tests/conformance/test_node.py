@@ -57,10 +57,10 @@ async def test_an_environment_variable_comes_from_a_key_of_a_config_map(world: W
 @conformance('[sig-node] ConfigMap should be consumable via the environment [NodeConformance] [Conformance]')
 @together
 async def test_a_whole_config_map_becomes_the_environment(world: World) -> None:
-    await world.make(CONFIGMAPS, 'm', data={'data_1': 'value-1', 'data_2': 'value-2'})
-    sources = [{'configMapRef': {'name': 'm'}}, {'prefix': 'p_', 'configMapRef': {'name': 'm'}}]
+    await world.make(CONFIGMAPS, 'm', data={'data-1': 'value-1', 'data-2': 'value-2'})
+    sources = [{'configMapRef': {'name': 'm'}}, {'prefix': 'p-', 'configMapRef': {'name': 'm'}}]
     text = await world.output('p', 'env', container={'envFrom': sources})
-    assert all(f'{k}=value-{k[-1]}\n' in text for k in ('data_1', 'data_2', 'p_data_1', 'p_data_2'))
+    assert all(f'{k}=value-{k[-1]}\n' in text for k in ('data-1', 'data-2', 'p-data-1', 'p-data-2'))
 
 
 @conformance('[sig-node] Secrets should be consumable from pods in env vars [NodeConformance] [Conformance]')
@@ -74,11 +74,11 @@ async def test_an_environment_variable_comes_from_a_key_of_a_secret(world: World
 @conformance('[sig-node] Secrets should be consumable via the environment [NodeConformance] [Conformance]')
 @together
 async def test_a_whole_secret_becomes_the_environment(world: World) -> None:
-    await world.make(SECRETS, 's', data={'k_1': base64.b64encode(hushed('v').encode()).decode()})
-    sources = [{'secretRef': {'name': 's'}}, {'prefix': 'p_', 'secretRef': {'name': 's'}}]
+    await world.make(SECRETS, 's', data={'k-1': base64.b64encode(hushed('v').encode()).decode()})
+    sources = [{'secretRef': {'name': 's'}}, {'prefix': 'p-', 'secretRef': {'name': 's'}}]
     text = await world.output('p', 'env', container={'envFrom': sources})
-    assert f'k_1={hushed("v")}\n' in text
-    assert f'p_k_1={hushed("v")}\n' in text
+    assert f'k-1={hushed("v")}\n' in text
+    assert f'p-k-1={hushed("v")}\n' in text
 
 
 DOWNWARD = '[sig-node] Downward API should provide '

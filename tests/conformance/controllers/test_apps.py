@@ -6,6 +6,7 @@ Bodies are our own: what a test of upstream demands, said shorter. `scripts/conf
 
 from __future__ import annotations
 
+import orjson
 import pytest
 
 from kcontrol.kinds import (
@@ -236,6 +237,9 @@ async def test_daemons_roll_and_a_rollback_leaves_the_untouched_alone(admin, age
 
     await until(lambda: all_run('two'))
     (newest,) = [r for r in (await admin.list(CONTROLLERREVISIONS, 'default')).items if r['revision'] == 2]
+    current = (await admin.get(DAEMONSETS, 'web', 'default'))['spec']['template']
+    as_go = orjson.dumps({'spec': {'template': {**current, '$patch': 'replace'}}}, option=orjson.OPT_SORT_KEYS)
+    assert orjson.dumps(newest['data']) == as_go, 'clients find the current revision by its bytes'
     named = {labels_of(p)['controller-revision-hash'] for p in await pods()}
     assert named == {labels_of(newest)['controller-revision-hash']}
     untouched = {p['metadata']['uid'] for p in await pods()}
