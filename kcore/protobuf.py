@@ -57,7 +57,7 @@ def fields(data: bytes) -> list[tuple[int, int, Any]]:
                 raise ProtobufError(f'wire type {wire} is not understood')
             value = data[at : at + size]
             if len(value) != size:
-                raise ProtobufError('unexpected end of the protobuf body')
+                raise ProtobufError('unexpected EOF')
             at += size
         found.append((tag >> 3, wire, value))
     return found
@@ -73,7 +73,7 @@ def read_varint(data: bytes, at: int) -> tuple[int, int]:
         if byte < 0x80:
             return value & 0xFFFF_FFFF_FFFF_FFFF, at
         shift += 7
-    raise ProtobufError('unexpected end of the protobuf body')
+    raise ProtobufError('unexpected EOF')
 
 
 def by_number(data: bytes) -> dict[int, Any]:

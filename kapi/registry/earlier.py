@@ -17,6 +17,7 @@ from dataclasses import replace
 from typing import Any, cast
 
 import orjson
+import structlog
 
 from kapi.registry.kind import Kind
 from kapi.schemas.builtin import find
@@ -26,6 +27,8 @@ from kapi.storage.codec import encode
 from kcore.meta.objects import Obj, get_path
 from kcore.meta.schema import Node
 from kcore.meta.times import format_micro, parse_time
+
+log = structlog.get_logger('kapi.registry')
 
 _EARLIER = re.compile(rb'\{"apiVersion":"([^"]+)","kind":"(\w+)"')
 _WORKLOADS = frozenset({b'ControllerRevision', b'DaemonSet', b'Deployment', b'ReplicaSet', b'StatefulSet'})
@@ -101,14 +104,18 @@ class EarlierObjects:
             return value
         if named[2] in _WORKLOADS:
             self._workloads.add(key)
-        obj = orjson.loads(value)
-        _normalise(self._kinds[named[1], named[2]], obj)
-        if named[2] == b'ControllerRevision':
-            if not self._keep_templates:
-                self._normal_revision(obj)
-        elif keep_template and named[2] in _WORKLOADS:
-            obj['spec']['template'] = orjson.loads(value)['spec']['template']
-        return encode(obj)
+        try:
+            obj = orjson.loads(value)
+            _normalise(self._kinds[named[1], named[2]], obj)
+            if named[2] == b'ControllerRevision':
+                if not self._keep_templates:
+                    self._normal_revision(obj)
+            elif keep_template and named[2] in _WORKLOADS:
+                obj['spec']['template'] = orjson.loads(value)['spec']['template']
+            return encode(obj)
+        except Exception as e:
+            log.warning('an object of an earlier release is served as it is stored', key=key, err=repr(e))
+            return value
 
     def _normal_revision(self, revision: Obj) -> None:
         """Our earlier controllers, and no others, wrote `$patch` as the last key of the template."""
@@ -127,7 +134,7 @@ def _normalise(kind: Kind, obj: Obj) -> None:
     if not schema.sift(obj):
         schema.prune(obj)
         if not schema.sift(_mended(schema.root, obj)):
-            return
+            raise ValueError(schema.inspect(obj).type_error)
     kind.strategy.default(obj)
     schema.sift(obj)
 

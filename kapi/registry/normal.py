@@ -2,10 +2,19 @@
 
 from __future__ import annotations
 
+import re
+from typing import Any
+
+import orjson
+
 from kapi.registry.kind import Kind
 from kapi.schemas.builtin import find
 from kapi.schemas.normal import normalise as normalise_value
+from kcore.meta import quantity
 from kcore.meta.objects import Obj
+from kcore.meta.schema import Node
+
+_FRACTION = re.compile(rb'[0-9]{7}[mun]"')
 
 
 def normalise(kind: Kind, obj: Obj, field: str = '') -> None:
@@ -18,3 +27,26 @@ def normalise(kind: Kind, obj: Obj, field: str = '') -> None:
         normalise_value(schema.root.fields[field], obj[field])
     else:
         normalise_value(schema.root, obj)
+
+
+def keep_rounded(kind: Kind, new: Obj, old: Obj) -> None:
+    """Release 0.2.0 stored `1.1Gi` rounded up to whole bytes. The same amount again is no change of the spec."""
+    spec, r = new.get('spec'), kind.resource
+    if (
+        spec != old.get('spec')
+        and _FRACTION.search(orjson.dumps(spec))
+        and (schema := find(r.group, r.version, r.kind))
+    ):
+        _rounded(schema.root.child('spec'), spec, old.get('spec'))
+
+
+def _rounded(node: Node | None, new: Any, old: Any) -> Any:
+    if node is None or type(new) is not type(old):
+        return new
+    if isinstance(new, dict):
+        new.update({key: _rounded(node.child(key), item, old.get(key)) for key, item in new.items()})
+    elif isinstance(new, list):
+        new[: len(old)] = [_rounded(node.items, *pair) for pair in zip(new, old, strict=False)]
+    elif node.type == 'quantity' and 2**20 < quantity.parse(new) < quantity.parse(old) == quantity.value(new):
+        return old
+    return new

@@ -14,7 +14,7 @@ import orjson
 from kapi.authn.user import User
 from kapi.registry import metadata
 from kapi.registry.kind import Kind
-from kapi.registry.normal import normalise
+from kapi.registry.normal import keep_rounded, normalise
 from kapi.registry.options import WriteOptions
 from kapi.registry.strategy import Invalid
 from kapi.storage.codec import clone
@@ -57,6 +57,7 @@ class _Whole(Rules):
     def check(self, kind: Kind, new: Obj, old: Obj) -> Iterable[Invalid]:
         kind.strategy.prepare(new, old)
         normalise(kind, new)
+        keep_rounded(kind, new, old)
         if kind.strategy.generation:
             metadata.bump_generation(new, old, kind.strategy.generation_metadata)
         return kind.strategy.validate(new, old)

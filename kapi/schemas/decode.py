@@ -12,6 +12,7 @@ from typing import Any, Literal
 
 import orjson
 
+from kapi.schemas import goerrors, gojson
 from kapi.schemas.schema import Pairs, Schema
 from kcore.meta.objects import Obj
 
@@ -19,6 +20,7 @@ Validation = Literal['Strict', 'Warn', 'Ignore']
 
 MAX_DEPTH = 254
 """Nesting of objects and lists in a body; the encoder's own bound, so deeper ones could never be stored."""
+_TYPE_META = r'struct { APIVersion string "json:\"apiVersion,omitempty\""; Kind string "json:\"kind,omitempty\"" }'
 _ESCAPED_COLON = re.compile(rb'\\u003[aA]')
 
 
@@ -39,9 +41,10 @@ def parse_json(body: bytes) -> Obj:
     try:
         obj = orjson.loads(body)
     except orjson.JSONDecodeError as error:
-        raise DecodeError(f'json parse error: {error}') from None
-    if not isinstance(obj, dict):
-        raise DecodeError('json parse error: the body must be a JSON object')
+        if (repaired := gojson.repaired(body)) != body and not gojson.syntax_error(body):
+            return parse_json(repaired)
+        raise DecodeError(f'json parse error: {gojson.syntax_error(body) or error}') from None
+    obj = as_object(obj)
     # A repeated key loses its colon when the object is encoded again. Only an escaped colon could make up for it.
     try:
         again = orjson.dumps(obj)
@@ -50,6 +53,26 @@ def parse_json(body: bytes) -> Obj:
     if body.startswith(again) or (again.count(b':') == body.count(b':') and not _ESCAPED_COLON.search(body)):
         return obj
     return _with_duplicates(body) or obj
+
+
+def as_object(value: Any) -> Obj:
+    """A whole body as Go sees it when it looks for the type. Raises DecodeError."""
+    if not isinstance(value, dict | None):
+        raise DecodeError(f'json parse error: {goerrors.unmarshal(value, f"value of type {_TYPE_META}")}')
+    for key in ('apiVersion', 'kind'):
+        if value and not isinstance(value.get(key), str | None):
+            why = goerrors.unmarshal(value[key], f'struct field .{key} of type string')
+            raise DecodeError(f'json parse error: {why}')
+    return value or {}
+
+
+def whole_numbers(value: Any) -> Any:
+    """A copy with 1 in place of 1.0, as after a way through Go's untyped JSON."""
+    if isinstance(value, dict):
+        return {key: whole_numbers(item) for key, item in value.items()}
+    if isinstance(value, list):
+        return [whole_numbers(item) for item in value]
+    return int(value) if isinstance(value, float) and value.is_integer() and abs(value) < 2**63 else value
 
 
 def _with_duplicates(body: bytes) -> Obj | None:
@@ -79,7 +102,7 @@ def conform(
     Raises DecodeError on a wrong type, StrictError on unknown or duplicate fields.
     """
     try:
-        if not strict_error and schema.sift(_plain(obj) if partial and type(obj) is dict else obj):
+        if not strict_error and schema.sift(orjson.loads(orjson.dumps(obj)) if partial and type(obj) is dict else obj):
             if partial:
                 schema.drop_nulls(obj)
             return obj, []
@@ -89,7 +112,7 @@ def conform(
         strict = [strict_error, *found.strict] if strict_error else found.strict
         if strict and validation == 'Strict':
             raise StrictError(_cannot(schema, f'strict decoding error: {", ".join(strict)}'), strict)
-        plain = _plain(obj)
+        plain = schema.merged(obj)
         schema.prune(plain)
         if partial:
             schema.drop_nulls(plain)
@@ -97,13 +120,12 @@ def conform(
             schema.sift(plain)
     except RecursionError:
         raise DecodeError(_cannot(schema, 'json: exceeded max depth')) from None
-    return plain, strict if validation == 'Warn' else []
+    return plain, warnings(strict) if validation == 'Warn' else []
 
 
-def _plain(obj: Obj) -> Obj:
-    """A copy without `Pairs`."""
-    copied: Obj = orjson.loads(orjson.dumps(obj))
-    return copied
+def warnings(strict: list[str]) -> list[str]:
+    """A YAML parser's report becomes one warning for each line."""
+    return [line for text in strict for line in text.removeprefix('yaml: unmarshal errors:\n  ').split('\n  ')]
 
 
 def _cannot(schema: Schema, why: str) -> str:

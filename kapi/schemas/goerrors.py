@@ -35,11 +35,14 @@ def go_type(node: Node) -> str:
 
 def mismatch(node: Node, value: Any, plain: str, owner: Node) -> str:
     """`plain` is the path without list indices, as Go prints it; `owner` is the struct that holds the value."""
+    where = f'struct field {owner.name.rpartition(".")[2]}.{plain} of type' if plain else 'value of type'
+    return unmarshal(value, f'{where} {go_type(node)}', with_digits=node.type in {'int32', 'int64'})
+
+
+def unmarshal(value: Any, target: str, *, with_digits: bool = False) -> str:
     word = _WORDS.get(type(value), 'object')
-    if word == 'number' and node.type in {'int32', 'int64'}:
-        word = f'number {orjson.dumps(value).decode()}'
-    where = f'Go struct field {owner.name.rpartition(".")[2]}.{plain} of type' if plain else 'Go value of type'
-    return f'json: cannot unmarshal {word} into {where} {go_type(node)}'
+    digits = f' {orjson.dumps(value).decode()}' if with_digits and word == 'number' else ''
+    return f'json: cannot unmarshal {word}{digits} into Go {target}'
 
 
 def of_scalar(node: Node, value: Any, plain: str, owner: Node) -> str:
@@ -47,7 +50,7 @@ def of_scalar(node: Node, value: Any, plain: str, owner: Node) -> str:
     match node.type:
         case 'quantity':
             try:
-                parse(value if isinstance(value, str) else orjson.dumps(value).decode())
+                parse(value.strip() if isinstance(value, str) else orjson.dumps(value).decode())
             except QuantityError as error:
                 return str(error)
         case 'int-or-string':
@@ -56,6 +59,9 @@ def of_scalar(node: Node, value: Any, plain: str, owner: Node) -> str:
             return _of_time(value, micro=node.type == 'micro-time')
         case 'time' | 'micro-time':
             node = TEXT
+        case 'bytes' if isinstance(value, list):
+            node = replace(_INT32, go_type='uint8')
+            value = next(item for item in value if item is not None and (type(item) is not int or not 0 <= item < 256))
         case 'bytes' if isinstance(value, str):
             return f'illegal base64 data at input byte {_bad_byte(value.encode().decode("latin-1"))}'
     return mismatch(node, value, plain, owner)
@@ -89,6 +95,8 @@ def _of_time(text: str, *, micro: bool) -> str:
             return f'{start} as "{layout}": cannot parse {_quoted(rest)} as "{name}"'
         if unit and int(found[0]) not in _TIME_RANGES[unit]:
             return f'{start}: {unit} out of range'
+        if name == 'Z07:00' and (found[0][1:3] > '24' or found[0][4:] > '60'):
+            return f'{start}: time zone offset {"hour" if found[0][1:3] > "24" else "minute"} out of range'
         rest = rest[found.end() :]
     return f'{start}: extra text: {_quoted(rest)}' if rest else f'{start}: day out of range'
 

@@ -12,6 +12,7 @@ from __future__ import annotations
 import base64
 import re
 from collections.abc import Callable
+from datetime import datetime
 from functools import cache, lru_cache
 from typing import Any
 
@@ -24,7 +25,7 @@ Sieve = Callable[[Any], Any]
 
 INT_RANGES = {'int32': (-(2**31), 2**31 - 1), 'int64': (-(2**63), 2**63 - 1)}
 _BASE64_LETTERS = b'ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/'
-_MICRO_TIME = re.compile(r'.{19}[.,]\d{6}\D.*')
+_TIME = re.compile(r'(.{10}T)(\d\d?)(:.{5}(?:[.,](\d+))?(?:Z|[+-](?:[01]\d|2[0-4]):(?:[0-5]\d|60)))')
 _ZERO_TIMES = frozenset({'0001-01-01T00:00:00Z', '0001-01-01T00:00:00.000000Z'})
 _EXACT_TYPES: dict[str, type] = {'string': str, 'boolean': bool}
 _ZEROS = {'string': '', 'int32': 0, 'int64': 0, 'number': 0, 'boolean': False, 'quantity': '0', 'int-or-string': 0}
@@ -162,7 +163,7 @@ def _number(value: Any) -> float:
 def _quantity(value: Any) -> str:
     if type(value) not in (str, int, float):
         raise ValueError
-    return quantity.canonical(value)
+    return quantity.canonical(str(value).strip())
 
 
 def _time(value: Any) -> str | None:
@@ -173,19 +174,32 @@ def _time(value: Any) -> str | None:
 
 @lru_cache(maxsize=1024)
 def _whole_seconds(text: str) -> str | None:
-    made = format_time(parse_time(text))
+    made = format_time(_moment(text)[0])
     return None if made in _ZERO_TIMES else made
 
 
 def _micro_time(value: Any) -> str | None:
-    if type(value) is not str or not _MICRO_TIME.fullmatch(value):
+    if type(value) is not str:
         raise ValueError
-    made = format_micro(parse_time(value))
+    moment, fraction = _moment(value)
+    if len(fraction) != 6:
+        raise ValueError
+    made = format_micro(moment)
     return None if made in _ZERO_TIMES else made
 
 
+def _moment(text: str) -> tuple[datetime, str]:
+    """With the digits of its fraction. Unlike RFC 3339, Go wants capital letters, and takes an hour of one digit."""
+    found = _TIME.fullmatch(text)
+    if found is None:
+        raise ValueError
+    return parse_time(f'{found[1]}{found[2]:0>2}{found[3]}'), found[4] or ''
+
+
 def _bytes(value: Any) -> str:
-    """Go skips line ends in base64, and the unused bits of its last letter."""
+    """Go skips line ends in base64, and the unused bits of its last letter. It also takes a list of bytes."""
+    if type(value) is list and all(type(item) is int or item is None for item in value):
+        return base64.b64encode(bytes(item or 0 for item in value)).decode()
     if type(value) is not str:
         raise ValueError
     text = value.replace('\n', '').replace('\r', '')

@@ -4,10 +4,7 @@ Clients built on client-go ≥ 0.32 send these for built-in kinds and do not fal
 JSON. The envelope is `k8s\\0` and a `runtime.Unknown{1 typeMeta{1 apiVersion, 2 kind}, 2 raw, 3 encoding, 4 type}`.
 
 The messages are those of `kapi.schemas.builtin`. Go writes every field that is no pointer, so a zero there stands
-for "absent".
-
-A field that is not in the table is skipped when it holds a zero, as a newer client's would; otherwise the body is
-refused, because accepting it would lose data.
+for "absent". A field that is not in the table is skipped.
 """
 
 from __future__ import annotations
@@ -21,46 +18,52 @@ import orjson
 
 from kapi.schemas.builtin import JSON_SCHEMA, definitions
 from kcore.meta.times import format_micro, format_time
-from kcore.protobuf import BYTES, VARINT, ProtobufError, fields, read_varint
+from kcore.protobuf import BYTES, VARINT, ProtobufError, by_number, fields, read_varint
 
 MAGIC = b'k8s\x00'
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
 
-def decode(body: bytes) -> dict[str, Any]:
-    """The object, with apiVersion and kind from the envelope. Raises ProtobufError."""
+class MessageError(ProtobufError):
+    """The envelope is sound, and the object in it is not."""
+
+
+def decode(body: bytes, api_version: str = '', kind: str = '') -> dict[str, Any]:
+    """The object with the envelope's type, or else the given one. That of an unknown type has no other field.
+
+    Raises ProtobufError.
+    """
     if not body.startswith(MAGIC):
-        raise ProtobufError('the body is not a Kubernetes protobuf message: its first bytes are wrong')
+        wrong = f'provided data does not appear to be a protobuf message, expected prefix [{" ".join(map(str, MAGIC))}]'
+        raise ProtobufError(wrong if body else 'empty data')
+    if body == MAGIC:
+        raise ProtobufError('empty body')
+    envelope = by_number(body[len(MAGIC) :])
+    type_meta = by_number(_as_bytes(envelope.get(1, b'')))
+    api_version, kind = _text(type_meta.get(1, b'')) or api_version, _text(type_meta.get(2, b'')) or kind
+    name = _message_name(api_version, kind)
     try:
-        envelope = {number: value for number, _, value in fields(body[len(MAGIC) :])}
-        type_meta = {number: value for number, _, value in fields(_as_bytes(envelope.get(1, b'')))}
-        api_version, kind = _text(type_meta.get(1, b'')), _text(type_meta.get(2, b''))
-        if envelope.get(3):
-            raise ProtobufError(f'content encoding {_text(envelope[3])!r} is not understood')
-        obj = _message(_message_name(api_version, kind), _as_bytes(envelope.get(2, b'')))
+        obj = _message(name, _as_bytes(envelope.get(2, b''))) if name else {}
     except RecursionError:
-        raise ProtobufError('the body is nested too deeply') from None
+        raise MessageError('the body is nested too deeply') from None
+    except ProtobufError as error:
+        raise MessageError(str(error)) from None
     return {'kind': kind, 'apiVersion': api_version, **obj}
 
 
 def _message_name(api_version: str, kind: str) -> str:
-    group, slash, version = api_version.rpartition('/')
+    group, _, version = api_version.rpartition('/')
     # Typed clients label the options of a deletion with the version of what they delete.
-    key = '/v1/DeleteOptions' if kind == 'DeleteOptions' else f'{group if slash else ""}/{version}/{kind}'
-    found = definitions().kinds.get(key)
-    if found is None:
-        raise ProtobufError(f'no protobuf definition is known for {api_version} {kind}')
-    return found
+    return definitions().kinds.get('/v1/DeleteOptions' if kind == 'DeleteOptions' else f'{group}/{version}/{kind}', '')
 
 
-def _message(name: str, data: bytes) -> dict[str, Any]:
-    out: dict[str, Any] = {}
+def _message(name: str, data: bytes, out: dict[str, Any] | None = None) -> dict[str, Any]:
+    """A message that comes again is merged into `out`."""
+    out = {} if out is None else out
     known = definitions().messages[name]
     for number, wire, raw in fields(data):
         entry = known.get(number)
         if entry is None:
-            if raw not in {0, b''}:
-                raise ProtobufError(f'{name} has a field number {number} that this server does not know')
             continue
         json_name, shape, flags = entry
         if shape == 's' and not flags:
@@ -71,12 +74,10 @@ def _message(name: str, data: bytes) -> dict[str, Any]:
             out.setdefault(json_name, {})[key] = value
         elif 'r' in flags:
             out.setdefault(json_name, []).extend(_repeated(shape, wire, raw))
-        else:
-            value = _value(shape, wire, raw)
-            if not json_name:
-                out.update(value)
-            elif value is not None and (flags or shape[0] == '@' or value not in (0, '', False)):
-                out[json_name] = value
+        elif shape[0] == '@':
+            _message(shape[1:], _as_bytes(raw), out.setdefault(json_name, {}) if json_name else out)
+        elif (value := _value(shape, wire, raw)) is not None and (flags or value not in (0, '', False)):
+            out[json_name] = value
     return out
 
 
@@ -133,7 +134,7 @@ def _schema_or_other(shape: str, data: bytes) -> Any:
 
 def _special(shape: str, data: bytes) -> Any:
     """The types that write themselves to JSON in a form of their own."""
-    parts = {number: value for number, _, value in fields(data)}
+    parts = by_number(data)
     match shape:
         case 'T' | 'M':
             if not parts:
@@ -167,7 +168,4 @@ def _as_bytes(raw: Any) -> bytes:
 
 
 def _text(raw: Any) -> str:
-    try:
-        return _as_bytes(raw).decode()
-    except UnicodeDecodeError:
-        raise ProtobufError('a text is not UTF-8') from None
+    return _as_bytes(raw).decode(errors='replace')

@@ -7,14 +7,16 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import dataclass, field
+from itertools import chain, repeat
 from typing import Any
 
 from kapi.schemas import goerrors
 from kapi.schemas.normal import normalise, sieve_of
-from kcore.meta.schema import TEXT, Node
+from kcore.meta.schema import ANY, TEXT, Node
 
 STRICT_ERRORS_MAX = 100
 """So many unknown and duplicate fields are reported; upstream's decoder remembers no more, either."""
+_UNMOVED_BY_NULL = frozenset({'object', 'string', 'int32', 'int64', 'number', 'boolean'})
 
 
 @dataclass(slots=True)
@@ -37,6 +39,12 @@ class Pairs(dict[str, Any]):
         self.pairs = pairs
 
 
+class _Fatal(str):
+    """The error of a type that decodes itself. It ends the decoding, and so wins over the errors before it."""
+
+    __slots__ = ()
+
+
 class Schema:
     """The structural schema of one kind in one version."""
 
@@ -53,12 +61,19 @@ class Schema:
         """Everything wrong with `obj`; changes nothing."""
         found = Findings()
         for error in _walk(self.root, obj, '', '', self.root):
-            if _is_strict(error):
-                if len(found.strict) < STRICT_ERRORS_MAX:
-                    found.strict.append(error)
-            elif not found.type_error:
-                found.type_error = error
+            if isinstance(error, _Fatal):
+                return Findings(error, found.strict)
+            if not _is_strict(error):
+                found.type_error = found.type_error or error
+            elif len(found.strict) < STRICT_ERRORS_MAX and error not in found.strict:
+                found.strict.append(error)
         return found
+
+    def merged(self, obj: Any) -> Any:
+        """`obj`, which has no wrong type, without `Pairs`. Go decodes a repeated field into what it already holds."""
+        if not isinstance(obj, Pairs):
+            return obj
+        return _merged(self.root, None, obj) | {key: obj[key] for key in ('apiVersion', 'kind') if key in obj}
 
     def prune(self, obj: Any) -> None:
         """Remove unknown fields in place."""
@@ -89,7 +104,7 @@ def _walk(node: Node, value: Any, at: str, plain: str, owner: Node) -> Iterator[
             for key, item, repeated in _pairs(value):
                 if repeated:
                     yield f'duplicate field "{_join(at, key)}"'
-                elif node.items is not None:
+                if node.items is not None:
                     yield from _walk(node.items, item, _join(at, key), plain, owner)
         case 'array':
             if not isinstance(value, list):
@@ -99,14 +114,13 @@ def _walk(node: Node, value: Any, at: str, plain: str, owner: Node) -> Iterator[
                 for i, item in enumerate(value):
                     yield from _walk(node.items, item, f'{at}[{i}]', plain, owner)
         case 'any' if node.either is not None:
-            yield from (error for error in _walk_either(node, value, plain, owner) if not _is_strict(error))
-        case 'any':
-            yield from _walk_any(value, at)
+            yield from (_Fatal(error) for error in _walk_either(node, value, plain, owner) if not _is_strict(error))
         case _:
             try:
                 sieve_of(node)(value)
             except ValueError:
-                yield goerrors.of_scalar(node, value, plain, owner)
+                error = goerrors.of_scalar(node, value, plain, owner)
+                yield _Fatal(error) if node.type in {'quantity', 'int-or-string', 'time', 'micro-time'} else error
 
 
 def _is_strict(error: str) -> bool:
@@ -128,30 +142,31 @@ def _walk_either(node: Node, value: Any, plain: str, owner: Node) -> Iterator[st
 
 def _walk_object(node: Node, value: dict[str, Any], at: str, plain: str) -> Iterator[str]:
     for key, item, repeated in _pairs(value):
-        where = _join(at, key)
+        where, child = _join(at, key), node.fields.get(key)
+        if child is None:
+            yield f'unknown field "{where}"'
+            continue
         if repeated:
             yield f'duplicate field "{where}"'
-            continue
-        child = node.fields.get(key)
-        if child is not None:
-            yield from _walk(child, item, where, _join(plain, key), node)
-        elif not node.preserve_unknown:
-            yield f'unknown field "{where}"'
-        else:
-            yield from _walk_any(item, where)
+        yield from _walk(child, item, where, _join(plain, key), node)
 
 
-def _walk_any(value: Any, at: str) -> Iterator[str]:
-    """Nothing is known here, but a duplicate is still one."""
-    if isinstance(value, Pairs):
-        for key, item, repeated in _pairs(value):
-            if repeated:
-                yield f'duplicate field "{_join(at, key)}"'
-            else:
-                yield from _walk_any(item, _join(at, key))
-    elif isinstance(value, list):
-        for i, item in enumerate(value):
-            yield from _walk_any(item, f'{at}[{i}]')
+def _merged(node: Node, before: Any, value: Any) -> Any:
+    if node.type == 'array' and isinstance(value, list):
+        earlier = chain(before or (), repeat(None))
+        return [_merged(node.items or ANY, held, item) for held, item in zip(earlier, value, strict=False)]
+    if isinstance(value, list):
+        return [_merged(ANY, None, item) for item in value]
+    if not isinstance(value, Pairs):
+        return value
+    made = before if node.type != 'any' and before else {}
+    for key, item in value.pairs:
+        child = node.child(key) or ANY
+        if node.type != 'object':
+            made[key] = _merged(child, None, item)
+        elif item is not None or key in node.pointers or child.type not in _UNMOVED_BY_NULL:
+            made[key] = _merged(child, made.get(key), item)
+    return made
 
 
 def _pairs(value: dict[str, Any]) -> Iterator[tuple[str, Any, bool]]:

@@ -58,10 +58,28 @@ def parse_json(data: bytes) -> Any:
 def parse_yaml(data: bytes) -> tuple[Any, str]:
     """(JSON-like value of one YAML document, what a strict reader says of its repeated keys). Raises BadRequest."""
     try:
-        found, repeated = yamlbody.read(data)
+        return _yaml(data)
     except yamlbody.NotYaml as e:
-        raise BadRequest(f'error converting YAML to JSON: yaml: {e}') from None
+        raise BadRequest(f'error converting YAML to JSON: {e}') from None
+
+
+def _yaml(data: bytes) -> tuple[Any, str]:
+    found, repeated = yamlbody.read(data)
     return found, '\n  '.join(('yaml: unmarshal errors:', *repeated)) if repeated else ''
+
+
+async def yaml_value(ctx: Context, data: bytes) -> tuple[Any, str]:
+    """As `parse_yaml`, but as Go converts it to JSON: with sorted keys, and 1 for 1.0. Raises NotYaml."""
+
+    def convert() -> tuple[Any, str]:
+        plain = _plain_json(data)
+        value, strict_error = _yaml(data) if plain is None else (decode.whole_numbers(plain), '')
+        try:
+            return orjson.loads(orjson.dumps(value, option=orjson.OPT_SORT_KEYS)), strict_error
+        except TypeError as e:
+            raise yamlbody.NotYaml(str(e)) from None
+
+    return await ctx.server.env.disk.offload(convert) if len(data) > YAML_BYTES_MAX else convert()
 
 
 def parse_object(data: bytes, media: str) -> tuple[Obj, str]:
@@ -102,4 +120,4 @@ def _json_name(value: Any) -> str:
     return names.get(type(value), 'number')
 
 
-__all__ = ['BODY_BYTES_MAX', 'JSON', 'parse_json', 'parse_object', 'parse_yaml', 'parsed', 'read_body']
+__all__ = ['BODY_BYTES_MAX', 'JSON', 'parse_json', 'parse_object', 'parse_yaml', 'parsed', 'read_body', 'yaml_value']

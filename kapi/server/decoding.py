@@ -2,13 +2,22 @@
 
 from __future__ import annotations
 
-from kapi.errors import BadRequest
+from kapi.errors import BadRequest, UnsupportedMediaType
 from kapi.registry.kind import Kind
 from kapi.registry.options import Validation, WriteOptions
-from kapi.server.bodies import parsed, read_body
+from kapi.schemas import protobuf
+from kapi.schemas.builtin import definitions
+from kapi.schemas.decode import DecodeError, as_object, parse_json
+from kapi.server.bodies import read_body, yaml_value
 from kapi.server.context import Context
-from kapi.server.negotiation import JSON, PROTOBUF, body_media
+from kapi.server.negotiation import JSON, YAML, body_media
+from kapi.server.yamlbody import NotYaml
+from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj
+from kcore.protobuf import ProtobufError
+
+SUMMARY_BYTES = 30
+_SCHEME = 'pkg/api/legacyscheme/scheme.go:30'
 
 
 async def read_object(
@@ -20,19 +29,65 @@ async def read_object(
     """
     media = body_media(ctx.raw.headers.get('Content-Type', ''))
     data = await read_body(ctx)
-    target, strict_error = what or kind, ''
-    if media == PROTOBUF:
-        obj = ctx.server.schemas.decode_protobuf(data)
-    elif media == JSON:
-        obj = ctx.server.schemas.parse_json(data, target.resource.kind)
-    else:
-        obj, strict_error = await parsed(ctx, data, media)
+    target = what or kind
+    obj, strict_error = await _parsed(ctx, target.resource, data, media)
     if not ctx.server.schemas.builtin(target.resource):
         _says_what_it_is(target, obj, data)
     if alike and obj.get('apiVersion') == alike:
         obj['apiVersion'] = target.resource.api_version
+    if ctx.server.schemas.builtin(target.resource):
+        _converts(target.resource, obj)
     check_type(target, obj)
     return conform(ctx, target, obj, options.field_validation, strict_error=strict_error)
+
+
+async def _parsed(ctx: Context, r: Resource, data: bytes, media: str) -> tuple[Obj, str]:
+    """The object, and what a strict YAML parser says of it."""
+    try:
+        strict_error = ''
+        if media == JSON:
+            obj = parse_json(data)
+        elif media == YAML:
+            value, strict_error = await yaml_value(ctx, data)
+            obj = as_object(value)
+        elif ctx.server.schemas.builtin(r):
+            obj = protobuf.decode(data, r.api_version, r.kind)
+        else:
+            raise UnsupportedMediaType(
+                f'the body of the request was in an unknown format - accepted media types include: {JSON}, {YAML}'
+            )
+    except protobuf.MessageError as e:
+        raise BadRequest(f'{r.kind} in version "{r.version}" cannot be handled as a {r.kind}: {e}') from e
+    except DecodeError as e:
+        raise _unrecognized(r, f"couldn't get version/kind; {e}", data) from e
+    except (ProtobufError, NotYaml) as e:
+        raise _unrecognized(r, str(e), data) from e
+    if (version := obj.get('apiVersion') or '').count('/') > 1:
+        raise _unrecognized(r, f'unexpected GroupVersion string: {version}', data)
+    return obj, strict_error
+
+
+def _unrecognized(r: Resource, why: str, body: bytes) -> BadRequest:
+    """It shows the beginning of the body; in hexadecimal where that is no JSON object."""
+    begin = body[:SUMMARY_BYTES]
+    text = begin.decode(errors='replace') if body.startswith(b'{') else begin.hex() or '<empty>'
+    more = ' ...' if len(body) > SUMMARY_BYTES else ''
+    return BadRequest(f'the object provided is unrecognized (must be of type {r.kind}): {why} ({text}{more})')
+
+
+def _converts(r: Resource, obj: Obj) -> None:
+    """Go decodes the type that the body names, and converts it to the URL's. Raises BadRequest."""
+    api_version, name = obj.get('apiVersion') or r.api_version, obj.get('kind') or r.kind
+    if (api_version, name) == (r.api_version, r.kind):
+        return
+    group, _, version = api_version.rpartition('/')
+    if f'{group}/{version}/{name}' not in definitions().kinds:
+        why = f'no kind "{name}" is registered for version "{api_version}" in scheme "{_SCHEME}"'
+    elif name != r.kind:
+        why = f'converting ({version}.{name}) to ({r.group.partition(".")[0] or "core"}.{r.kind}): unknown conversion'
+    else:
+        return
+    raise BadRequest(f'{name} in version "{version}" cannot be handled as a {r.kind}: {why}')
 
 
 def _says_what_it_is(kind: Kind, obj: Obj, data: bytes) -> None:

@@ -9,7 +9,7 @@ from collections.abc import Iterable
 
 from kapi import schemas as builtin
 from kapi.crd.openapi import component_name, components
-from kapi.errors import BadRequest, InvalidObject, UnsupportedMediaType
+from kapi.errors import BadRequest, InvalidObject
 from kapi.registry.kind import Kind
 from kapi.registry.options import Validation
 from kapi.schemas.builtin import find
@@ -19,17 +19,6 @@ from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj
 from kcore.meta.schema import ANY, Node
 from kcore.protobuf import ProtobufError
-
-SUMMARY_BYTES = 30
-
-
-def _summary(body: bytes) -> str:
-    """The beginning of an unreadable body; in hexadecimal where it is no JSON object."""
-    if not body:
-        return '<empty>'
-    begin = body[:SUMMARY_BYTES]
-    text = begin.decode(errors='replace') if body.startswith(b'{') else begin.hex()
-    return text + (' ...' if len(body) > SUMMARY_BYTES else '')
 
 
 class Schemas:
@@ -56,14 +45,6 @@ class Schemas:
             return custom.node
         schema = self.find(resource)
         return schema.root if schema is not None else ANY
-
-    def parse_json(self, data: bytes, kind: str) -> Obj:
-        """The body of a `kind` that remembers repeated keys. Raises BadRequest."""
-        try:
-            return builtin.parse_json(data)
-        except builtin.DecodeError as e:
-            what = f'the object provided is unrecognized (must be of type {kind})'
-            raise BadRequest(f"{what}: couldn't get version/kind; {e} ({_summary(data)})") from e
 
     def conform(
         self,
@@ -93,11 +74,11 @@ class Schemas:
             raise BadRequest(str(e)) from e
 
     def decode_protobuf(self, data: bytes) -> Obj:
-        """Raises UnsupportedMediaType."""
+        """A body that names its own type. Raises BadRequest."""
         try:
             return decode(data)
         except ProtobufError as e:
-            raise UnsupportedMediaType(str(e)) from e
+            raise BadRequest(str(e)) from e
 
     def known(self, resource: Resource) -> bool:
         return self.custom(resource) is not None or self.find(resource) is not None

@@ -21,6 +21,11 @@ NODES_MAX = 100_000
 """Values of a document with its aliases written out. JSON has no such limit."""
 
 _MERGE = f'{TAG}merge'
+_SCALAR_TAGS = {f'{TAG}{name}' for name in ('binary', 'bool', 'float', 'int', 'merge', 'null')}
+"""Go takes a scalar with any other tag for text."""
+_NOT_NUMBERS = dict.fromkeys(('.nan', '.NaN', '.NAN'), 'NaN') | {
+    f'{sign}.{word}': f'{sign or "+"}Inf' for sign in ('', '+', '-') for word in ('inf', 'Inf', 'INF')
+}
 
 
 class NotYaml(ValueError):
@@ -71,8 +76,9 @@ class _Document:
         elif isinstance(event, yaml.AliasEvent):
             found = self._anchors.get(event.anchor or '')
             if found is None:
-                why = 'value contains itself' if event.anchor in self._anchors else 'is unknown'
-                raise NotYaml(f"{_line(event)}: anchor '{event.anchor}' {why}")
+                name = f"anchor '{event.anchor}'"
+                known = event.anchor in self._anchors
+                raise NotYaml(f'yaml: {name} value contains itself' if known else f'yaml: unknown {name} referenced')
             self._put(found, event)
 
     def _scalar(self, event: yaml.ScalarEvent) -> None:
@@ -80,6 +86,10 @@ class _Document:
         tag = event.tag
         if tag in {None, '!'}:
             tag = tag_of(text) if event.implicit[0] else TEXT
+            if event.implicit[0] and text in _NOT_NUMBERS:
+                raise NotYaml(f'json: unsupported value: {_NOT_NUMBERS[text]}')
+        elif tag not in _SCALAR_TAGS:
+            tag = TEXT
         above = self._open[-1] if self._open else None
         if tag == _MERGE and above is not None and isinstance(above.value, dict) and not above.keyed:
             above.keyed = above.merges = True
@@ -91,10 +101,8 @@ class _Document:
 
     def _start(self, event: yaml.CollectionStartEvent) -> None:
         if len(self._open) >= MAX_DEPTH:
-            raise NotYaml(f'exceeded max depth of {MAX_DEPTH}')
+            raise NotYaml(f'yaml: exceeded max depth of {MAX_DEPTH}')
         value: list[Any] | dict[Any, Any] = [] if isinstance(event, yaml.SequenceStartEvent) else {}
-        if event.tag not in {None, '!', f'{TAG}seq', f'{TAG}map'}:
-            raise NotYaml(f'{_line(event)}: cannot make {event.tag}')
         if event.anchor:
             self._anchors[event.anchor] = None
         self._open.append(_Open(value, event.anchor))
@@ -118,16 +126,18 @@ class _Document:
         above.nodes += item.nodes
         above.depth = max(above.depth, item.depth + 1)
         if above.nodes > NODES_MAX:
-            raise NotYaml(f'document contains excessive aliasing, or too many values: YAML may have {NODES_MAX}')
+            raise NotYaml(f'yaml: document contains excessive aliasing, or too many values: YAML may have {NODES_MAX}')
         if len(self._open) + item.depth > MAX_DEPTH + 1:
-            raise NotYaml(f'exceeded max depth of {MAX_DEPTH}')
+            raise NotYaml(f'yaml: exceeded max depth of {MAX_DEPTH}')
         if isinstance(above.value, list):
             above.value.append(item.value)
         elif above.keyed:
             self._entry(above, item.value, event)
         else:
+            if item.value is None:
+                raise NotYaml('unsupported map key of type: %!s(<nil>), key: <nil>')
             if isinstance(item.value, dict | list):
-                raise NotYaml(f'{_line(event)}: a key must be a scalar')
+                raise NotYaml(f'yaml: {_line(event)}: a key must be a scalar')
             key = item.value if isinstance(item.value, str) else json.dumps(item.value)  # else 1 and true collide
             if key in above.value:
                 self.repeated.append(f'{_line(event)}: key "{key}" already set in map')
@@ -142,7 +152,7 @@ class _Document:
         above.merges = False
         given = value if isinstance(value, list) else [value]
         if not all(isinstance(v, dict) for v in given):
-            raise NotYaml(f'{_line(event)}: map merge requires map or sequence of maps as the value')
+            raise NotYaml(f'yaml: {_line(event)}: map merge requires map or sequence of maps as the value')
         above.merged += given
 
 
@@ -150,7 +160,7 @@ def _made(tag: str, text: str, event: yaml.Event) -> Any:
     try:
         return scalar(tag, text)
     except ValueError as e:
-        raise NotYaml(f'{_line(event)}: {e}') from None
+        raise NotYaml(f'yaml: {_line(event)}: {e}') from None
 
 
 def _line(event: yaml.Event) -> str:
@@ -170,5 +180,10 @@ def read(data: bytes) -> tuple[Any, list[str]]:
 def _events(data: bytes) -> Iterator[yaml.Event]:
     try:
         yield from yaml.parse(data, Loader=yaml.CSafeLoader)
+    except yaml.MarkedYAMLError as e:
+        # Go counts lines from 0, adds 1 only for an error of the scanner, and does not name line 0.
+        line = e.problem_mark.line if e.problem_mark else 0
+        place = f'line {line + isinstance(e, yaml.scanner.ScannerError)}: ' if line else ''
+        raise NotYaml(f'yaml: {place}{e.problem}') from None
     except (yaml.YAMLError, UnicodeError) as e:
-        raise NotYaml(' '.join(str(e).split())) from None
+        raise NotYaml(f'yaml: {" ".join(str(e).split())}') from None

@@ -1,8 +1,8 @@
 """Resource quantities: `100m`, `1.5Gi`, `12e6`.
 
 A quantity is an exact decimal with a *format* (binary SI, decimal SI or exponent) that survives arithmetic, so that
-`1024Mi` prints as `1Gi` and never as `1073741824`. Precision ends at 10⁻⁹, rounding is always up, and the magnitude
-ends at 2⁶³-1. Source: apimachinery/pkg/api/resource/quantity.go.
+`1024Mi` prints as `1Gi` and never as `1073741824`. Precision ends at 10⁻⁹, and rounding is always up. Arithmetic
+ends at 2⁶³-1, as does the text of a binary quantity. Source: apimachinery/pkg/api/resource/quantity.go.
 """
 
 from __future__ import annotations
@@ -17,13 +17,14 @@ Quantity = str | int | float | Decimal
 
 CACHED_QUANTITIES = 4096
 MAX_VALUE = Decimal(2**63 - 1)
-_SYNTAX = re.compile(r'([+-]?)(\d+(?:\.\d*)?|\.\d+)([numkMGTPE]?|[KMGTPE]i|[eE][+-]?\d+)', re.ASCII)
+_SYNTAX = re.compile(r'([+-]?)(\d*(?:\.\d*)?)([eEinumkKMGTP]*[-+]?\d*)', re.ASCII)
+_EXPONENT = re.compile(r'[eE][+-]?\d{1,18}')
 _PATTERN = '^([+-]?[0-9.]+)([eEinumkKMGTP]*[-+]?[0-9]*)$'
 _BINARY = {'Ki': 10, 'Mi': 20, 'Gi': 30, 'Ti': 40, 'Pi': 50, 'Ei': 60}
 _DECIMAL = {'n': -9, 'u': -6, 'm': -3, '': 0, 'k': 3, 'M': 6, 'G': 9, 'T': 12, 'P': 15, 'E': 18}
 _DECIMAL_BY_EXPONENT = {exponent: suffix for suffix, exponent in _DECIMAL.items()}
 _NANO = Decimal('1e-9')
-_MATH = Context(prec=60, Emax=4000, Emin=-4000)
+_MATH = Context(prec=200, Emax=4000, Emin=-4000)
 _MAX_DIGITS = 100
 
 
@@ -43,15 +44,21 @@ def format_of(q: Quantity) -> Format:
 
 @lru_cache(maxsize=CACHED_QUANTITIES)
 def _parse(text: str) -> tuple[Decimal, Format]:
-    found = _SYNTAX.fullmatch(text) if len(text) <= _MAX_DIGITS else None
+    value, form = _exact(text)
+    return max(-MAX_VALUE, min(value, MAX_VALUE)), form
+
+
+def _exact(text: str) -> tuple[Decimal, Format]:
+    found = _SYNTAX.fullmatch(text) if 0 < len(text) <= _MAX_DIGITS else None
     if found is None:
         raise QuantityError(f"quantities must match the regular expression '{_PATTERN}'")
     sign, digits, suffix = found.groups()
-    value, form = _scaled(Decimal(digits), suffix)
-    value = min(value, MAX_VALUE)
+    value, form = _scaled(Decimal(f'0{digits}'), suffix)
+    if form == 'BinarySI':
+        value = min(value, MAX_VALUE)
     if int(value.as_tuple().exponent) < -9:
         value = value.quantize(_NANO, rounding=ROUND_UP, context=_MATH)
-    return (-value if sign == '-' else value), form
+    return (value.copy_negate() if sign == '-' and value else value), form
 
 
 def _scaled(value: Decimal, suffix: str) -> tuple[Decimal, Format]:
@@ -59,6 +66,8 @@ def _scaled(value: Decimal, suffix: str) -> tuple[Decimal, Format]:
         return _MATH.multiply(value, Decimal(2 ** _BINARY[suffix])), 'BinarySI'
     if suffix in _DECIMAL:
         return _MATH.scaleb(value, _DECIMAL[suffix]), 'DecimalSI'
+    if not _EXPONENT.fullmatch(suffix):
+        raise QuantityError("unable to parse quantity's suffix")
     exponent = int(suffix[1:])
     if abs(exponent) > 1000:
         exponent = 1000 if exponent > 0 else -1000
@@ -85,7 +94,7 @@ def format(amount: Decimal | int, form: Format = 'DecimalSI') -> str:
     exact = Decimal(amount)
     if exact == 0:
         return '0'
-    if form == 'BinarySI' and abs(exact) >= 1024:
+    if form == 'BinarySI' and abs(exact) >= 1024 and exact == int(exact):
         return _format_binary(exact)
     sign, digits, exponent = exact.normalize(_MATH).as_tuple()
     assert isinstance(exponent, int)
@@ -101,7 +110,7 @@ def format(amount: Decimal | int, form: Format = 'DecimalSI') -> str:
 
 
 def _format_binary(exact: Decimal) -> str:
-    number = _ceil(abs(exact))
+    number = abs(int(exact))
     suffix = ''
     for candidate in _BINARY:
         if number % 1024:
@@ -112,11 +121,13 @@ def _format_binary(exact: Decimal) -> str:
 
 @lru_cache(maxsize=CACHED_QUANTITIES)
 def _canonical(text: str) -> str:
-    return format(*_parse(text))
+    made = format(*_exact(text))
+    _parse(made)  # it may have grown too long
+    return made
 
 
 def canonical(q: Quantity) -> str:
-    """As the server stores it: `0.5` → `500m`, `1024Mi` → `1Gi`, 2 → `2`. Raises QuantityError."""
+    """As the server stores it: `0.5` → `500m`, `1.1Ki` → `1126400m`, 2 → `2`. Raises QuantityError."""
     return _canonical(str(q))
 
 

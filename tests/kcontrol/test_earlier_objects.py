@@ -9,6 +9,10 @@ import orjson
 import pytest
 import yaml
 
+from kapi import kinds
+from kapi.registry.earlier import EarlierObjects
+from kapi.storage.urls import open_storage
+from kcore.env import Env
 from kcore.meta.gvk import DEPLOYMENTS
 from kctl.testing import Cluster
 
@@ -87,3 +91,9 @@ async def test_an_earlier_api_server_still_finds_the_template_that_it_stored():
         key = '/registry/apps/deployments/default/web'
         stored = await cluster._parts.api.server.cache.storage._inner.get(key)
         assert orjson.loads(stored.value)['spec']['template'] == orjson.loads(STORED[key])['spec']['template']
+
+
+async def test_an_object_that_has_no_normal_form_is_served_as_it_is_stored():
+    storage, odd = open_storage('memory://', Env.real()), b'{"apiVersion":"v1","kind":"Pod","metadata":{},"spec":1}'
+    await storage.create('/registry/pods/default/odd', odd)
+    assert (await EarlierObjects(storage, kinds.KINDS).get('/registry/pods/default/odd')).value == odd

@@ -1,6 +1,8 @@
 """Bodies against schemas: the texts that clients and the conformance suite look for."""
 
 import contextlib
+import json
+import random
 
 import orjson
 import pytest
@@ -8,7 +10,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from kapi.kinds import KINDS
-from kapi.schemas import DecodeError, StrictError, conform, parse_json, schema_for
+from kapi.schemas import DecodeError, StrictError, conform, gojson, parse_json, schema_for
 from kapi.schemas.decode import MAX_DEPTH
 from kapi.schemas.schema import Pairs
 from kcore.meta import gvk
@@ -80,6 +82,45 @@ def test_a_wrong_type_is_always_refused_in_gos_words(body, text):
             conform(parse_json(body), DEPLOYMENT, validation)
         assert str(raised.value).startswith(PREFIX)
         assert text in str(raised.value)
+
+
+def test_a_repeated_field_is_decoded_into_the_first():
+    obj, _ = conform(parse_json(b'{"metadata":{"name":"x"},"metadata":null,"metadata":{"uid":"u"}}'), DEPLOYMENT)
+    assert obj['metadata'] == {'name': 'x', 'uid': 'u', 'creationTimestamp': None}
+    with pytest.raises(DecodeError, match='cannot unmarshal number'):
+        conform(parse_json(b'{"spec":{},"spec":1}'), DEPLOYMENT)
+
+
+def test_broken_text_is_repaired():
+    assert parse_json(b'{"a":"\xff\\ud800\\\\ud800\\ud83d\\ude00"}') == {'a': '\ufffd\ufffd\\ud800\U0001f600'}
+
+
+@pytest.mark.parametrize(
+    ('body', 'text'),
+    [
+        (b'{"a":[', 'unexpected end of JSON input'),
+        (b'{"a":1,}', "invalid character '}' looking for beginning of object key string"),
+        (b'{"a":[1 2]}', "invalid character '2' after array element"),
+        (b'{"a":tru}', "invalid character '}' in literal true (expecting 'e')"),
+        (b'{"kind":[]}', 'json: cannot unmarshal array into Go struct field .kind of type string'),
+    ],
+)
+def test_a_syntax_error_has_gos_words(body, text):
+    with pytest.raises(DecodeError) as raised:
+        parse_json(body)
+    assert str(raised.value) == f'json parse error: {text}'
+
+
+def test_the_scanner_refuses_exactly_what_is_not_json():
+    rng, pieces = random.Random(1), [*'{}[]:,"-.e01 \\', '"a"', '"a":', 'null', 'tr', '\\u00', '\n']
+    for _ in range(5000):
+        text = ''.join(rng.choices(pieces, k=rng.randint(0, 6)))
+        try:
+            json.loads(text)
+        except ValueError:
+            assert gojson.syntax_error(text.encode()), text
+        else:
+            assert not gojson.syntax_error(text.encode()), text
 
 
 def test_a_list_path_carries_its_index():
