@@ -14,19 +14,26 @@ from kcore.meta import quantity
 from kcore.meta.objects import Obj
 from kcore.meta.schema import Node
 
+_STRUCTS = frozenset({'metadata', 'spec', 'status'})
 _FRACTION = re.compile(rb'[0-9]{7}[mun]"')
 
 
-def normalise(kind: Kind, obj: Obj, field: str = '') -> None:
-    """In place, after defaults and `prepare`; only `field`, if the write can have changed no other."""
+def normalise(kind: Kind, obj: Obj, old: Obj | None = None) -> None:
+    """In place, after defaults and `prepare`. What equals a part of the stored object has its normal form already."""
     r = kind.resource
     schema = find(r.group, r.version, r.kind)
     if schema is None:
         return
-    if field in obj:
-        normalise_value(schema.root.fields[field], obj[field])
+    root, meta = schema.root, obj['metadata']
+    managed = meta.pop('managedFields', None)  # the server's own work, and often half of the object
+    changed = [key for key, value in obj.items() if value != old[key]] if old and obj.keys() == old.keys() else None
+    if changed is not None and {*changed} <= _STRUCTS and all(map(obj.get, changed)):
+        for key in changed:
+            normalise_value(root.fields[key], obj[key])
     else:
-        normalise_value(schema.root, obj)
+        normalise_value(root, obj)
+    if managed:
+        meta['managedFields'] = managed
 
 
 def keep_rounded(kind: Kind, new: Obj, old: Obj) -> None:

@@ -40,7 +40,7 @@ class Rules:
 
     def check(self, kind: Kind, new: Obj, old: Obj) -> Iterable[Invalid]:
         """Fill in the fields that the server owns, then validate. Runs after mutating admission."""
-        normalise(kind, new)
+        normalise(kind, new, old)
         return ()
 
     def endpoint(self, kind: Kind) -> Endpoint:
@@ -56,7 +56,7 @@ class _Whole(Rules):
 
     def check(self, kind: Kind, new: Obj, old: Obj) -> Iterable[Invalid]:
         kind.strategy.prepare(new, old)
-        normalise(kind, new)
+        normalise(kind, new, old)
         keep_rounded(kind, new, old)
         if kind.strategy.generation:
             metadata.bump_generation(new, old, kind.strategy.generation_metadata)
@@ -75,7 +75,7 @@ class _Status(Rules):
 
     def check(self, kind: Kind, new: Obj, old: Obj) -> Iterable[Invalid]:
         kind.strategy.prepare_status(new, old)
-        normalise(kind, new, 'status')
+        normalise(kind, new, old)
         return kind.strategy.validate_status(new, old)
 
     def endpoint(self, kind: Kind) -> Endpoint:
@@ -109,7 +109,7 @@ class Part(Rules):
         return shaped
 
     def check(self, kind: Kind, new: Obj, old: Obj) -> Iterable[Invalid]:
-        normalise(kind, new)
+        normalise(kind, new, old)
         if self.counts_generation:
             metadata.bump_generation(new, old)
         return self.validate(new, old) if self.validate is not None else ()
