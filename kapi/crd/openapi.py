@@ -8,14 +8,15 @@ from __future__ import annotations
 from typing import Any
 
 from kapi.registry.kind import Kind
-from kapi.schemas.openapi import LIST_METADATA, closure
-from kapi.schemas.structural import OBJECT_META, Props
+from kapi.schemas.openapi import META, reference
+from kapi.schemas.structural import EMBEDDED, INT_OR_STRING, OBJECT_META, Props
 from kcore.meta.gvk import Resource
 
 Json = dict[str, Any]
-_REF = '#/components/schemas/'
 _API_VERSION = {'type': 'string', 'description': 'APIVersion defines the group and version that this object follows.'}
 _KIND = {'type': 'string', 'description': 'Name of the type that this object is of.'}
+_METADATA = {'allOf': [reference(OBJECT_META)], 'description': "Standard object's metadata: name, labels, owners."}
+_NUMBER_OR_TEXT = [{'type': 'integer'}, {'type': 'string'}]
 
 
 def component_name(resource: Resource) -> str:
@@ -24,18 +25,10 @@ def component_name(resource: Resource) -> str:
 
 
 def components(kind: Kind, props: Props) -> dict[str, Json]:
-    """The component schemas of one served version: object, list, metadata."""
+    """The component schemas of one served version: the object and its list."""
     r = kind.resource
     name = component_name(r)
-    metadata: Json = {
-        'allOf': [{'$ref': _REF + OBJECT_META}],
-        'description': "Standard object's metadata: name, labels, owners.",
-    }
-    own = dict(props)
-    own['type'] = 'object'
-    own['properties'] = {
-        'apiVersion': _API_VERSION, 'kind': _KIND, **(props.get('properties') or {}), 'metadata': metadata
-    }  # fmt: skip
+    own = _resource(_published(props)) | {'type': 'object'}
     own['x-kubernetes-group-version-kind'] = [{'group': r.group, 'version': r.version, 'kind': r.kind}]
     listed: Json = {
         'type': 'object',
@@ -44,9 +37,29 @@ def components(kind: Kind, props: Props) -> dict[str, Json]:
         'properties': {
             'apiVersion': _API_VERSION,
             'kind': _KIND,
-            'metadata': LIST_METADATA,
-            'items': {'type': 'array', 'items': {'$ref': _REF + name}},
+            'metadata': {'allOf': [reference(f'{META}.ListMeta')]},
+            'items': {'type': 'array', 'items': reference(name)},
         },
         'x-kubernetes-group-version-kind': [{'group': r.group, 'version': r.version, 'kind': kind.list_kind}],
     }
-    return {**closure(OBJECT_META), name: own, f'{name}List': listed}
+    return {name: own, name.removesuffix(r.kind) + kind.list_kind: listed}
+
+
+def _resource(props: Props) -> Json:
+    fields = {'apiVersion': _API_VERSION, 'kind': _KIND, **(props.get('properties') or {}), 'metadata': _METADATA}
+    return props | {'properties': fields}
+
+
+def _published(props: Props) -> Json:
+    """With what the extensions for embedded resources and for a number or text imply."""
+    made = dict(props)
+    if props.get('properties'):
+        made['properties'] = {key: _published(field) for key, field in props['properties'].items()}
+    for word in ('items', 'additionalProperties'):
+        if isinstance(props.get(word), dict):
+            made[word] = _published(props[word])
+    if props.get(EMBEDDED):
+        made = _resource(made) | {'required': list(dict.fromkeys((*props.get('required', ()), 'kind', 'apiVersion')))}
+    if props.get(INT_OR_STRING) and not props.keys() & {'anyOf', 'allOf'}:
+        made['anyOf'] = _NUMBER_OR_TEXT
+    return made

@@ -13,7 +13,7 @@ from typing import Any
 
 import orjson
 
-from kapi.schemas.structural import EMBEDDED, OBJECT_META, child
+from kapi.schemas.structural import child
 from kcore.meta.objects import Obj
 from kcore.protobuf import varint
 
@@ -24,12 +24,9 @@ _METHODS = {'get': 2, 'put': 3, 'post': 4, 'delete': 5, 'patch': 8}
 _REF = '#/components/schemas/'
 _KINDS = 'x-kubernetes-group-version-kind'
 _BYTES = 2
-_ONLY_V3 = frozenset(('allOf', 'anyOf', 'oneOf', 'not', 'nullable'))
-_RESOURCE_FIELDS = {
-    'apiVersion': {'type': 'string'},
-    'kind': {'type': 'string'},
-    'metadata': {'$ref': _REF + OBJECT_META},
-}
+_ONLY_V3 = frozenset(('allOf', 'anyOf', 'oneOf', 'not', 'nullable', 'default'))
+SECURITY = {'BearerToken': {'type': 'apiKey', 'name': 'authorization', 'in': 'header'}}
+_PRESERVE = 'x-kubernetes-preserve-unknown-fields'
 _SHAPE = frozenset(('type', 'properties', 'items', 'additionalProperties', 'required'))
 
 
@@ -123,6 +120,8 @@ def swagger(documents: Iterable[Obj]) -> Obj:
     return {
         'swagger': '2.0',
         'info': info,
+        'securityDefinitions': SECURITY,
+        'security': [{name: []} for name in SECURITY],
         'paths': {path: _v2_path(item) for path, item in sorted(paths.items())},
         'definitions': {name: v2_schema(schema) for name, schema in sorted(definitions.items())},
     }
@@ -134,20 +133,16 @@ def v2_schema(schema: Mapping[str, Any]) -> Obj:
     found = {k: v for k, v in schema.items() if k not in _ONLY_V3}
     if ref is not None:
         return {**found, '$ref': ref.replace(_REF, '#/definitions/')}
-    if schema.get('x-kubernetes-preserve-unknown-fields') or schema.get('nullable'):
-        kept = (
-            {'type'}
-            if _KINDS in schema or not (schema.get('nullable') or schema.get('type') in {'array', 'object'})
-            else set()
-        )
+    if schema.get(_PRESERVE) and _KINDS in schema:
+        return {'type': 'object', _KINDS: schema[_KINDS]}
+    if schema.get(_PRESERVE) or schema.get('nullable'):
+        kept = set() if schema.get('nullable') or schema.get('type') in {'array', 'object'} else {'type'}
         found = {k: v for k, v in found.items() if k not in _SHAPE - kept}
     elif 'oneOf' in schema and 'type' not in schema and not schema.get('x-kubernetes-int-or-string'):
         found = {**found, 'type': 'string'}
     if required := [key for key in found.pop('required', ()) if not (child(found, key) or {}).get('nullable')]:
         found['required'] = required  # kubectl takes null for missing
     if 'properties' in found:
-        if schema.get(EMBEDDED):
-            found['properties'] = {**found['properties'], **_RESOURCE_FIELDS}
         found['properties'] = {k: v2_schema(v) for k, v in found['properties'].items()}
     for word in ('items', 'additionalProperties'):
         if isinstance(found.get(word), dict):
@@ -165,13 +160,16 @@ def _v2_parameter(parameter: Obj) -> Obj:
 
 def _v2_operation(operation: Obj) -> Obj:
     found = {k: v for k, v in operation.items() if k not in {'requestBody', 'responses', 'parameters'}}
-    found['parameters'] = [_v2_parameter(p) for p in operation.get('parameters', ())]
-    content = operation.get('requestBody', {}).get('content', {})
-    if content:
-        schema = v2_schema(next(iter(content.values()))['schema'])
-        found['parameters'].insert(0, {'name': 'body', 'in': 'body', 'required': True, 'schema': schema})
-        found['consumes'] = list(content)
-    [(media, answer)] = operation['responses']['200']['content'].items()
-    found['produces'] = [media, 'application/yaml'] if media == 'application/json' else [media]
-    success = {'description': 'OK', 'schema': v2_schema(answer['schema'])}
-    return {**found, 'responses': dict.fromkeys(operation['responses'], success)}
+    parameters = [_v2_parameter(p) for p in operation.get('parameters', ())]
+    request, answers = operation.get('requestBody', {}), operation['responses']['200']['content']
+    if request:
+        schema = v2_schema(next(iter(request['content'].values()))['schema'])
+        required = {'required': True} if request.get('required') else {}
+        parameters.insert(0, {'name': 'body', 'in': 'body', 'schema': schema, **required})
+    # The operation of a built-in kind reads any type, and answers in more than two.
+    takes_any = 'x-kubernetes-action' in operation and len(answers) != 2
+    found['consumes'] = list(request.get('content') or (['*/*'] if takes_any else answers))
+    success = {'description': 'OK', 'schema': v2_schema(next(iter(answers.values()))['schema'])}
+    responses = {code: success if 'content' in answer else answer for code, answer in operation['responses'].items()}
+    found |= {'produces': list(answers), 'schemes': ['https'], 'responses': responses}
+    return found | {'parameters': parameters} if parameters else found

@@ -5,8 +5,6 @@ One object per server, so that schemas of custom resources can come and go witho
 
 from __future__ import annotations
 
-from collections.abc import Iterable
-
 from kapi import schemas as builtin
 from kapi.crd.openapi import component_name, components
 from kapi.errors import BadRequest, InvalidObject
@@ -94,17 +92,8 @@ class Schemas:
         """Whether strategic merge patches are taken: for every kind but custom resources."""
         return self.custom(resource) is None
 
-    def components(self, kinds: Iterable[Kind]) -> Obj:
-        """The component schemas of the kinds of one group and version."""
-        served = tuple(kinds)
-        listed = [k.resource for k in served if self.custom(k.resource) is None]
-        custom = {
-            name: schema
-            for k in served
-            if (own := self.custom(k.resource)) is not None
-            for name, schema in components(k, own.props).items()
-        }
-        if not listed:
-            return {**builtin.components('autoscaling', 'v1', ['Scale']), **custom}
-        found = builtin.components(listed[0].group, listed[0].version, [r.kind for r in listed])
-        return {**builtin.components('autoscaling', 'v1', ['Scale']), **found, **custom}
+    def components(self, kind: Kind) -> Obj:
+        """The component schemas of a kind and of its list."""
+        r = kind.resource
+        own = self.custom(r)
+        return builtin.components(r.group, r.version, [r.kind]) if own is None else components(kind, own.props)

@@ -2,7 +2,7 @@
 
 from kapi.kinds import GOVERNING, KINDS, VIRTUAL
 from kapi.schemas import component_names, components, schema_for
-from kapi.schemas.openapi import closure, descriptions
+from kapi.schemas.openapi import descriptions, reference, referred
 
 
 def test_components_are_closed_under_reference():
@@ -39,6 +39,11 @@ def test_merge_rules_are_published():
     assert fields['volumes']['x-kubernetes-patch-strategy'] == 'merge,retainKeys'
 
 
+def test_enums_and_defaults_are_published():
+    protocol = components('', 'v1', ['Service'])['io.k8s.api.core.v1.ServicePort']['properties']['protocol']
+    assert (protocol['default'], protocol['enum']) == ('TCP', ['SCTP', 'TCP', 'UDP'])
+
+
 def test_every_kind_of_a_group_is_named():
     assert component_names('apps', 'v1')['Deployment'] == 'io.k8s.api.apps.v1.Deployment'
 
@@ -61,7 +66,7 @@ def test_every_description_is_of_something_and_the_main_fields_have_one():
 def test_something_is_said_of_every_field_of_every_kind():
     definitions = {}
     for kind in (*KINDS, *GOVERNING, *VIRTUAL):
-        definitions |= closure(schema_for(kind.resource).root.name)
-    fields = [(name, f, shape) for name, d in definitions.items() for f, shape in d['properties'].items()]
+        definitions |= referred(reference(schema_for(kind.resource).root.name))
+    fields = [(name, f, shape) for name, d in definitions.items() for f, shape in d.get('properties', {}).items()]
     assert len(fields) > 1900
     assert not [f'{name}.{field}' for name, field, shape in fields if not shape.get('description')]

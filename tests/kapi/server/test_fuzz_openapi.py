@@ -57,7 +57,7 @@ def _body(operation: Obj, rng: random.Random) -> bytes:
 def _requests(document: Obj, rng: random.Random) -> Any:
     for path, item in document['paths'].items():
         for method in ('get', 'post', 'put', 'patch', 'delete'):
-            if method not in item:
+            if item.get(method, {}).get('x-kubernetes-action') in {None, 'connect', 'watch', 'watchlist'}:  # streams
                 continue
             where = path.replace('{namespace}', rng.choice(('default', 'none'))).replace('{name}', rng.choice('xy'))
             chosen = rng.sample(list(QUERY), rng.randrange(3))

@@ -16,19 +16,23 @@ async def test_every_operation_has_a_definition_and_the_name_that_the_official_c
     assert set(re.findall('"#/definitions/([^"]+)', answer.text)) <= definitions.keys()
     operations = [o for item in answer.json['paths'].values() for method, o in item.items() if method != 'parameters']
     defined = [kind for schema in definitions.values() for kind in schema.get(KINDS, ())]
-    assert [o[KINDS] for o in operations if o[KINDS] not in defined] == []
+    assert {o['x-kubernetes-action'] for o in operations if KINDS in o and o[KINDS] not in defined} == {'connect'}
     ids = {o['operationId']: o for o in operations}
     assert len(ids) == len(operations)
     assert {'readCoreV1NamespacedPodLog', 'createCoreV1NamespacedPodEviction'} <= ids.keys()
     assert '201' in ids['createCoreV1Namespace']['responses']
     for tag, group in {'core_v1': 'CoreV1', 'apps_v1': 'AppsV1', 'rbacAuthorization_v1': 'RbacAuthorizationV1'}.items():
-        ours = {name.replace(group, '').lower() for name, o in ids.items() if o['tags'] == [tag]}
+        ours = {
+            name.replace(group, '').lower() for name, o in ids.items() if o['tags'] == [tag] and name[:5] != 'watch'
+        }
+        ours = {name for name in ours if not name.startswith('watch')}  # the client leaves them out
         assert ours
         assert ours - {name.replace('_', '') for name in dir(getattr(client, f'{group}Api'))} == set()
 
 
 @pytest.mark.parametrize(('schema', 'published'), [
     ({'type': 'array', PRESERVE: True, 'items': {'type': 'object'}}, {PRESERVE: True}),
+    ({'type': 'object', PRESERVE: True, KINDS: []}, {'type': 'object', KINDS: []}),
     ({'type': 'object', PRESERVE: True}, {PRESERVE: True}),
     ({'x-kubernetes-int-or-string': True}, {'x-kubernetes-int-or-string': True}),
     ({'required': ['a'], 'properties': {'a': {'type': 'string', 'nullable': True}}}, {'properties': {'a': {}}}),

@@ -1,0 +1,181 @@
+"""The paths and operations of an OpenAPI v3 document.
+
+kubectl learns from them which kind a path serves, whether the server validates fields, and which patches it takes.
+Client generators name their methods after them. Upstream describes custom resources with other code than built-in
+kinds, so the two differ in details.
+Source: apiserver pkg/endpoints/installer.go, apiextensions-apiserver pkg/controller/openapi/builder/builder.go.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Iterator
+from typing import Protocol
+
+from kapi.registry.kind import Kind
+from kapi.schemas.openapi import META, reference
+from kapi.server.schemas import Schemas
+from kcore.meta.gvk import Resource
+from kcore.meta.objects import Obj
+
+_JSON, _YAML, _PROTOBUF = 'application/json', 'application/yaml', 'application/vnd.kubernetes.protobuf'
+_STREAMS = (f'{_JSON};stream=watch', f'{_PROTOBUF};stream=watch')
+_PATCHES = ('json-patch+json', 'merge-patch+json', 'strategic-merge-patch+json', 'apply-patch+yaml')
+_ACTIONS = {'create': 'post', 'update': 'put'}
+"""By verb, where the two differ."""
+_METHODS = {'list': 'get', 'watch': 'get', 'watchlist': 'get', 'deletecollection': 'delete'}
+_ID_VERBS = {'get': 'read', 'post': 'create', 'put': 'replace', 'deletecollection': 'delete', 'watchlist': 'watch'}
+"""These two by action, where they differ from it."""
+_WRITE = ('dryRun', 'fieldManager', 'fieldValidation')
+_LIST = ('allowWatchBookmarks', 'continue', 'fieldSelector', 'labelSelector', 'limit', 'resourceVersion',
+         'resourceVersionMatch', 'sendInitialEvents', 'timeoutSeconds', 'watch')  # fmt: skip
+_DELETE = ('dryRun', 'gracePeriodSeconds', 'ignoreStoreReadErrorWithClusterBreakingPotential', 'orphanDependents',
+           'propagationPolicy')  # fmt: skip
+_STREAM = ('container', 'stderr', 'stdin', 'stdout', 'tty')
+_QUERY = {
+    'list': _LIST, 'watch': _LIST, 'watchlist': _LIST, 'deletecollection': tuple(sorted(_DELETE + _LIST[1:-1])),
+    'delete': _DELETE, 'post': _WRITE, 'put': _WRITE, 'patch': (*_WRITE, 'force'),
+}  # fmt: skip
+_CUSTOM_QUERY = _QUERY | {'get': ('resourceVersion',), 'deletecollection': _LIST}
+_CONNECTIONS = {'attach': _STREAM, 'exec': ('command', *_STREAM), 'portforward': ('ports',), 'proxy': ('path',)}
+_LOG = ('container', 'follow', 'insecureSkipTLSVerifyBackend', 'limitBytes', 'previous', 'sinceSeconds', 'stream',
+        'tailLines', 'timestamps')  # fmt: skip
+_INTEGERS = {'gracePeriodSeconds', 'limit', 'limitBytes', 'ports', 'sinceSeconds', 'tailLines', 'timeoutSeconds'}
+_BOOLEANS = {'allowWatchBookmarks', 'follow', 'force', _DELETE[2], 'insecureSkipTLSVerifyBackend', 'orphanDependents',
+             'previous', 'sendInitialEvents', *_STREAM[1:], 'timestamps', 'watch'}  # fmt: skip
+_SUCCESSES = {'post': ('201', '202'), 'put': ('201',), 'patch': ('201',), 'delete': ('202',)}
+"""Beyond 200."""
+_TEXT = {'type': 'string'}
+
+
+class Subresource(Protocol):
+    @property
+    def name(self) -> str: ...
+    @property
+    def verbs(self) -> tuple[str, ...]: ...
+    @property
+    def body(self) -> Resource | None: ...
+
+
+def discovery_path(r: Resource) -> Obj:
+    """The list of the resources in a built-in group and version."""
+    group, tag = _names(r)
+    answer = _responses('get', reference(f'{META}.APIResourceList'), (_JSON, _YAML, _PROTOBUF))
+    root = f'/apis/{r.api_version}/' if r.group else f'/api/{r.version}/'
+    return {root: {'get': {'operationId': f'get{group}APIResources', 'tags': [tag], 'responses': answer}}}
+
+
+class Paths:
+    """Of one kind."""
+
+    def __init__(self, kind: Kind, schemas: Schemas) -> None:
+        self._kind, self._r, self._schemas = kind, kind.resource, schemas
+        self._custom = not schemas.builtin(kind.resource)
+
+    def all(self, subresources: Iterable[Subresource]) -> Obj:
+        return {path: _item(path, operations) for path, operations in self._operations(subresources) if operations}
+
+    def _operations(self, subresources: Iterable[Subresource]) -> Iterator[tuple[str, Obj]]:
+        r, verbs = self._r, self._kind.verbs
+        base = r.path('{namespace}') if r.namespaced else r.path()
+        one = f'{base}/{{name}}'
+        yield base, self._by_method(v for v in verbs if v in {'list', 'create', 'deletecollection'})
+        yield one, self._by_method(v for v in verbs if v in {'get', 'update', 'patch', 'delete'})
+        if r.namespaced and 'list' in verbs:
+            yield r.path(), self._by_method(['list'], 'ForAllNamespaces')
+        if 'watch' in verbs and not self._custom:
+            watches = [(base, 'watchlist', 'List'), (one, 'watch', '')]
+            for path, action, suffix in watches + [(r.path(), 'watchlist', 'ListForAllNamespaces')] * r.namespaced:
+                yield path.replace(f'/{r.version}/', f'/{r.version}/watch/', 1), self._by_method([action], suffix)
+        for sub in subresources:
+            path = f'{one}/{sub.name}'
+            if sub.name in _CONNECTIONS:
+                yield path, self._connections(sub)
+                if sub.name == 'proxy':
+                    yield f'{path}/{{path}}', self._connections(sub, 'WithPath')
+            else:
+                yield path, self._by_method(sub.verbs, sub.name.title(), sub.body)
+
+    def _by_method(self, verbs: Iterable[str], suffix: str = '', body: Resource | None = None) -> Obj:
+        actions = (_ACTIONS.get(verb, verb) for verb in verbs)
+        return {_METHODS.get(action, action): self._operation(action, suffix, body or self._r) for action in actions}
+
+    def _operation(self, action: str, suffix: str, body: Resource) -> Obj:
+        custom, name = self._custom, self._schemas.name(body)
+        schema = answer = reference(name) if self._schemas.known(body) else {'type': 'object'}
+        media = (_JSON, _YAML) if custom else (_JSON, _YAML, _PROTOBUF)
+        query = (_CUSTOM_QUERY if custom else _QUERY).get(action, ())
+        request: Obj = {}
+        if action in {'list', 'watch', 'watchlist'}:
+            listed = name.removesuffix(body.kind) + self._kind.list_kind
+            answer = reference(listed if action == 'list' else f'{META}.WatchEvent')
+            media += () if custom else _STREAMS
+        elif action in {'delete', 'deletecollection'}:
+            if action != 'delete' or not self._kind.strategy.returns_deleted_object:
+                answer = reference(f'{META}.Status')
+            if action == 'delete' or not custom:
+                request = _content(reference(f'{META}.DeleteOptions'), media if custom else ['*/*'])
+        elif action == 'patch':
+            patches = [f'application/{patch}' for patch in _PATCHES if not (custom and 'strategic' in patch)]
+            request = _content(reference(f'{META}.Patch'), patches) | {'required': True}
+        elif action != 'get':
+            request = _content(schema, media if custom else ['*/*']) | {'required': True}
+        elif suffix == 'Log':
+            answer, media, query = _TEXT, ('text/plain', *media), _LOG
+        verb = _ID_VERBS.get(action, action), 'Collection' * (action == 'deletecollection')
+        found = self._labels(action, verb, suffix, self._r if custom else body)
+        found['responses'] = _responses('' if custom and action == 'patch' else action, answer, media)
+        return found | {'parameters': query} | ({'requestBody': request} if request else {})
+
+    def _connections(self, sub: Subresource, suffix: str = '') -> Obj:
+        methods = ('get', 'post', *(('put', 'delete', 'options', 'head', 'patch') if sub.name == 'proxy' else ()))
+        return {
+            method: self._labels('connect', ('connect', method.title()), sub.name.title() + suffix, sub.body or self._r)
+            | {'responses': _responses('connect', _TEXT, ['*/*']), 'parameters': _CONNECTIONS[sub.name]}
+            for method in methods
+        }
+
+    def _labels(self, action: str, verb: tuple[str, str], suffix: str, body: Resource) -> Obj:
+        """`verb` has two parts, which stand around the group: `deleteAppsV1CollectionNamespacedDeployment`."""
+        group, tag = _names(self._r)
+        scope = 'Namespaced' * (self._r.namespaced and not suffix.endswith('ForAllNamespaces'))
+        return {
+            'operationId': f'{verb[0]}{group}{verb[1]}{scope}{self._r.kind}{suffix}',
+            'tags': [tag],
+            'x-kubernetes-action': action,
+            'x-kubernetes-group-version-kind': {'group': body.group, 'version': body.version, 'kind': body.kind},
+        }
+
+
+def _names(r: Resource) -> tuple[str, str]:
+    """Of a group and version, in an operation's id and as its tag: `AppsV1`, `apps_v1`."""
+    first, *rest = re.split('[.-]', r.group.removesuffix('.k8s.io') or 'core')
+    tail = ''.join(map(str.capitalize, rest))
+    return f'{first.capitalize()}{tail}{r.version.capitalize()}', f'{first}{tail}_{r.version}'
+
+
+def _content(schema: Obj, media: Iterable[str]) -> Obj:
+    return {'content': {name: {'schema': schema} for name in media}}
+
+
+def _responses(action: str, schema: Obj, media: Iterable[str]) -> Obj:
+    success = {'description': 'OK', **_content(schema, media)}
+    return dict.fromkeys(('200', *_SUCCESSES.get(action, ())), success) | {'401': {'description': 'Unauthorized'}}
+
+
+def _item(path: str, operations: Obj) -> Obj:
+    """The parameters that all operations share belong to the path."""
+    shared = set.intersection(*({*operation['parameters']} for operation in operations.values()))
+    for operation in operations.values():
+        if own := [_parameter(name) for name in operation.pop('parameters') if name not in shared]:
+            operation['parameters'] = own
+    if operations.get('get', {}).get('x-kubernetes-action') != 'connect':
+        shared.add('pretty')
+    parameters = [_parameter(name, 'path') for name in re.findall('{(.+?)}', path)] + [*map(_parameter, shared)]
+    return operations | {'parameters': sorted(parameters, key=lambda parameter: parameter['name'])}
+
+
+def _parameter(name: str, place: str = 'query') -> Obj:
+    kind = 'integer' if name in _INTEGERS else 'boolean' if name in _BOOLEANS else 'string'
+    found = {'name': name, 'in': place, 'schema': {'type': kind, 'uniqueItems': True}}
+    return found | {'required': True} if place == 'path' else found
