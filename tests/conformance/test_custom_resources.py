@@ -85,7 +85,8 @@ async def published(api: Any, group: str, version: str, kind: str) -> Obj | None
     assert found['x-kubernetes-group-version-kind'] == [
         {'group': f'{group}.example.com', 'version': version, 'kind': kind}
     ]
-    if found.get(PRESERVE):
+    if 'properties' not in found:
+        assert found.keys() == {'type', 'x-kubernetes-group-version-kind'}
         return found
     assert set(ADDED) <= found['properties'].keys()
     own = {k: v for k, v in found['properties'].items() if k not in ADDED}

@@ -88,7 +88,7 @@ def test_a_clean_custom_object_needs_no_pruning_and_no_defaults():
     for obj in (*variants(plain, random.Random(1), 400), {'inner': {**one, 'metadata': {'z': 1}}}):
         verdicts.add(clean := shape.is_clean(obj, defaulted=True))
         structural.prune(props, settled := clone(obj), root=True)
-        structural.drop_nulls(props, settled)
+        structural.tidy(props, settled)
         shape.default(settled)
         assert not clean or settled == obj
     assert verdicts == {True, False}

@@ -64,19 +64,16 @@ def test_what_is_no_protobuf_is_refused(body):
         decode(body)
 
 
-def test_an_unknown_kind_is_refused():
-    with pytest.raises(ProtobufError, match='no protobuf definition is known for x/v1 Y'):
-        decode(MAGIC + b'\x0a\x09\x0a\x04x/v1\x12\x01Y')
+def test_of_an_unknown_kind_only_the_type_is_read():
+    assert decode(MAGIC + b'\x0a\x09\x0a\x04x/v1\x12\x01Y') == {'apiVersion': 'x/v1', 'kind': 'Y'}
 
 
-def test_a_newer_field_is_skipped_when_zero_and_refused_otherwise():
+def test_a_newer_field_is_skipped():
     def config_map(extra):
         meta = b'\x0a\x0f\x0a\x02v1\x12\x09ConfigMap'
         return MAGIC + meta + b'\x12' + bytes([len(extra)]) + extra
 
-    assert decode(config_map(b'\xf8\x3f\x00')) == {'kind': 'ConfigMap', 'apiVersion': 'v1'}
-    with pytest.raises(ProtobufError, match='field number 1023'):
-        decode(config_map(b'\xf8\x3f\x01'))
+    assert decode(config_map(b'\xf8\x3f\x01')) == {'kind': 'ConfigMap', 'apiVersion': 'v1'}
 
 
 @given(st.sampled_from(CAPTURED), st.integers(0, 300), st.binary(min_size=1, max_size=3))

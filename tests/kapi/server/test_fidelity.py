@@ -12,6 +12,7 @@ from kapi.faults.engine import Faults
 from kapi.kinds import KINDS
 from kapi.registry.options import ListOptions
 from kapi.schemas import protoencode
+from kapi.schemas.openapi import META
 from kapi.server.handlers import watch as watches
 from kapi.server.metrics import Metrics
 from kapi.storage.codec import encode
@@ -241,10 +242,10 @@ async def test_documents_say_what_operations_answer_and_which_parameters_they_ta
         return shape.get('$ref', '').rpartition('/')[2]
 
     listed = '/api/v1/namespaces/{namespace}/configmaps'
-    assert answer(listed, 'get') == answer(listed, 'delete') == 'io.k8s.api.core.v1.ConfigMapList'
+    assert answer(listed, 'get') == 'io.k8s.api.core.v1.ConfigMapList'
     assert answer('/api/v1/configmaps', 'get') in schemas
     assert answer(f'{listed}/{{name}}', 'get') == answer(listed, 'post') == 'io.k8s.api.core.v1.ConfigMap'
-    assert not answer(f'{listed}/{{name}}', 'delete'), 'a Status or the object'
+    assert answer(f'{listed}/{{name}}', 'delete') == answer(listed, 'delete') == f'{META}.Status'
     assert answer('/api/v1/namespaces/{namespace}/pods/{name}', 'delete') == 'io.k8s.api.core.v1.Pod'
     assert {'200', '201', '202'} <= set(document['paths'][listed]['post']['responses'])
     types = {p['name']: p['schema']['type'] for p in document['paths'][listed]['get']['parameters']}

@@ -93,7 +93,7 @@ async def test_a_verb_that_is_not_served_is_405(api: Any) -> None:
         (b'a: [', 'application/yaml', 400),
         (b'a: &a [1]\nb: *a\nc: *b\n', 'application/yaml', 400),
         (b'{}', 'text/csv', 415),
-        (b'k8s\x00\xff\xff', 'application/vnd.kubernetes.protobuf', 415),
+        (b'k8s\x00\xff\xff', 'application/vnd.kubernetes.protobuf', 400),
         (b'{"kind":"Pod","apiVersion":"v1","metadata":{"name":"x"}}', 'application/json', 400),
         (b'{"metadata":{"name":"x"},"data":{"a":1}}', 'application/json', 400),
         (b'{"metadata":{}}', 'application/json', 422),

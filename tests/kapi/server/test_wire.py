@@ -69,7 +69,7 @@ def status(answer: bytes) -> int:
     (JSON + b'Content-Length: 5\r\nContent-Length: 6\r\n\r\nhello', 400),
     (JSON + b'Content-Length: -5\r\n\r\nhello', 400),
     (JSON + b'Content-Length: 99999999999\r\n\r\nhello', 413),
-    (sized(PROTOBUF, b'k8s\x00\x0a\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01'), 415),
+    (sized(PROTOBUF, b'k8s\x00\x0a\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01'), 400),
     (b'GET /api/v1/namespaces/\xff\xfe/pods HTTP/1.1\r\nHost: x\r\n\r\n', 400),
     (b'GET /api/v1/pods HTTP/1.1\r\nHost: x\r\nImpersonate-User: \xff\xfe\r\n\r\n', 400),
     (sized(JSON + b'User-Agent: \xff\xfe\r\n', BODY), 400),

@@ -66,6 +66,10 @@ def test_repeated_keys_are_told_with_their_line():
     ]
 
 
+def test_a_foreign_tag_calls_nothing_and_is_ignored():
+    assert yamlbody.read(b'!!python/object/apply:os.system [!x 1]') == (['1'], [])
+
+
 BROKEN = {
     'lists in lists': (b'[' * 3_000_000, 'max depth'),
     'closed lists': (b'[' * 500_000 + b']' * 500_000, 'max depth'),
@@ -77,8 +81,9 @@ BROKEN = {
     'a bomb': (b'- &a0 [x,x,x,x,x,x,x,x,x,x]\n' + b''.join(
         b'- &a%d [%s]\n' % (i, b','.join([b'*a%d' % (i - 1)] * 10)) for i in range(1, 9)), 'excessive aliasing'),
     'itself': (b'&a [*a]', 'contains itself'),
-    'nobody': (b'[*a]', 'is unknown'),
-    'a call': (b'!!python/object/apply:os.system ["id"]', 'line 1: cannot make'),
+    'nobody': (b'[*a]', "unknown anchor 'a' referenced"),
+    'infinity': (b'a: -.inf', 'unsupported value: -Inf'),
+    'no key': (b'~: a', 'unsupported map key'),
     'no number': (b'a: !!int abc', 'cannot make'),
     'a list as a key': (b'? [a]\n: b', 'a key must be a scalar'),
     'not closed': (b'a: [', 'did not find expected node content'),

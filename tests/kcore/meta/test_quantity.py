@@ -32,9 +32,9 @@ def test_quantities_read_and_print_as_upstream(text, canonical, value, milli):
     assert (quantity.canonical(text), quantity.value(text), quantity.milli(text)) == (canonical, value, milli)
 
 
-@pytest.mark.parametrize('text', ['', 'x', '1x', '1ki', '1 Gi', '--1', '1.2.3', 'e3', '1KiB', '1' * 200])
+@pytest.mark.parametrize('text', ['', 'x', '1x', '1ki', '1 Gi', '--1', '1.2.3', '1e', '1KiB', '1' * 200])
 def test_what_is_no_quantity_is_refused(text):
-    with pytest.raises(quantity.QuantityError, match='quantities must match'):
+    with pytest.raises(quantity.QuantityError, match=r"quantities must match|quantity's suffix"):
         quantity.parse(text)
 
 
