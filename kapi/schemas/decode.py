@@ -86,7 +86,7 @@ def _with_duplicates(body: bytes) -> Obj | None:
         return made
 
     try:
-        obj: Obj = json.loads(body, object_pairs_hook=remember)
+        obj: Obj = json.loads(body, object_pairs_hook=remember, parse_int=orjson.loads)  # a float beyond 64 bits
     except (ValueError, RecursionError):
         return None
     return obj if repeated else None

@@ -88,7 +88,7 @@ def test_a_repeated_field_is_decoded_into_the_first():
     obj, _ = conform(parse_json(b'{"metadata":{"name":"x"},"metadata":null,"metadata":{"uid":"u"}}'), DEPLOYMENT)
     assert obj['metadata'] == {'name': 'x', 'uid': 'u', 'creationTimestamp': None}
     with pytest.raises(DecodeError, match='cannot unmarshal number'):
-        conform(parse_json(b'{"spec":{},"spec":1}'), DEPLOYMENT)
+        conform(parse_json(b'{"spec":{},"spec":{"replicas":-9223372036854775809}}'), DEPLOYMENT)
 
 
 def test_broken_text_is_repaired():
