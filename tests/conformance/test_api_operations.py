@@ -40,14 +40,18 @@ async def life(api: Any, group: str, plural: str, obj: Obj, namespace: str | Non
         seen = await event()
         assert (seen['type'], seen['object']['metadata']['annotations']['patched']) == ('MODIFIED', 'true')
         seen['object']['metadata']['annotations']['updated'] = 'true'
+        seen['object']['metadata'].pop('finalizers', None)  # no controller ends the protection of a volume here
         updated = await api.put(f'{path}/life', seen['object'])
         assert updated.status == 200, updated.text
         assert (await event())['object']['metadata']['annotations']['updated'] == 'true'
         assert (await api.delete(f'{path}/life?{GONE}')).status == 200
+        if plural == 'pods':  # a pod is marked before it goes
+            assert (await event())['type'] == 'MODIFIED'
         assert (await event())['type'] == 'DELETED'
     assert (await api.get(f'{path}/life')).status == 404
     for name in ('a', 'b'):
         assert (await api.post(path, {**wanted, 'metadata': {**wanted['metadata'], 'name': name}})).status == 201
+        assert (await api.patch(f'{path}/{name}', {'metadata': {'finalizers': None}})).status == 200
     assert (await api.delete(f'{path}?{label}&{GONE}')).status == 200
     assert (await api.get(f'{path}?{label}')).json['items'] == []
     return updated.json

@@ -48,7 +48,7 @@ async def review(api: Any, token: str, *audiences: str) -> Any:
 async def test_a_requested_token_speaks_for_its_account(world: Any, api: Any, account: Any) -> None:
     made = await ask(api)
     assert made.status == 201, made.text
-    assert made.json['spec'] == {'audiences': [ISSUER], 'expirationSeconds': 3600}
+    assert made.json['spec'] == {'audiences': [ISSUER], 'expirationSeconds': 3600, 'boundObjectRef': None}
     found = await whoami(world, made.json['status']['token'])
     user = found.json['status']['userInfo']
     assert user['username'] == 'system:serviceaccount:default:app'

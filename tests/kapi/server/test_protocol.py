@@ -55,7 +55,7 @@ async def test_openapi_tells_kubectl_what_it_looks_for(api: Any) -> None:
     assert (await api.get('/openapi/v2', headers={'Accept': 'text/html'})).status == 406
     swagger = (await api.get('/openapi/v2')).json
     assert swagger['definitions']['io.k8s.api.core.v1.PodSpec']['properties']['containers']['type'] == 'array'
-    port = swagger['definitions']['io.k8s.api.core.v1.ServicePort']['properties']['targetPort']
+    port = swagger['definitions']['io.k8s.apimachinery.pkg.util.intstr.IntOrString']
     assert (port['type'], port['format']) == ('string', 'int-or-string')
 
 

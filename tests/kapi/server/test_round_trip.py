@@ -12,13 +12,12 @@ import pytest
 
 from kapi.admission.chain import Chain
 from kapi.kinds import GOVERNING, KINDS
+from kapi.kinds.gates import GATES
 from kapi.schemas import protoencode, schema_for
 from kcore.meta.schema import Node
 
 STORED = [k for k in (*KINDS, *GOVERNING) if k.resource.plural != 'customresourcedefinitions']
 """A definition's schema is a language of its own; tests/kapi/crd have it."""
-WITHOUT_PROTOBUF = {'mutatingadmissionpolicies', 'mutatingadmissionpolicybindings'}
-"""No client writes these so."""
 UNKEPT = {
     '.stringData': 'becomes data',
     '.data.a': 'stringData wins',
@@ -32,8 +31,6 @@ UNKEPT = {
         for key in ('apiVersion', 'fieldPath', 'kind', 'namespace', 'resourceVersion', 'uid')
     },
 }
-UNKEPT_ANYWHERE = {'claims', 'resourceClaims'}
-"""Fields of a feature that is off: dropped on the way in."""
 VALUES = {
     'string': 'web',
     'int32': 1,
@@ -66,6 +63,7 @@ def unchecked(api, world, monkeypatch):
         monkeypatch.setattr(kind.strategy, 'validate_status', lambda *_: ())
     world.server.registry.admission = Chain([])
     world.server.registry.hooks.clear()
+    world.server.registry.gates = frozenset(GATES)
     return api
 
 
@@ -81,9 +79,8 @@ async def test_what_is_written_comes_back(unchecked, kind):
     assert made.json == read
     _within(sent, read)
     assert (await api.put(path, read, params=strict)).json == read, 'writing what was read changes nothing'
-    if r.plural not in WITHOUT_PROTOBUF:
-        media = 'application/vnd.kubernetes.protobuf'
-        assert (await api.put(path, protoencode.encode(read), content_type=media, params=strict)).json == read
+    media = 'application/vnd.kubernetes.protobuf'
+    assert (await api.put(path, protoencode.encode(read), content_type=media, params=strict)).json == read
     if kind.has_status:
         reply = await api.put(f'{path}/status', {**read, 'status': status}, params=strict)
         _within({'status': status}, reply.json)
@@ -94,7 +91,7 @@ def _within(sent: Any, read: Any, where: str = '') -> None:
     """All that was sent is there, bit for bit; the server may have added defaults."""
     if isinstance(sent, dict) and isinstance(read, dict):
         for key, value in sent.items():
-            if f'{where}.{key}' in UNKEPT or key in UNKEPT_ANYWHERE:
+            if f'{where}.{key}' in UNKEPT:
                 continue
             assert key in read or value in ({}, []), f'{where}.{key} is lost: {orjson.dumps(value).decode()}'
             _within(value, read.get(key, value), f'{where}.{key}')
