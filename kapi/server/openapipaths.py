@@ -15,7 +15,7 @@ from typing import Protocol
 from kapi.registry.kind import Kind
 from kapi.schemas.openapi import META, reference
 from kapi.server.schemas import Schemas
-from kcore.meta.gvk import Resource
+from kcore.meta.gvk import NAMESPACES, Resource
 from kcore.meta.objects import Obj
 
 _JSON, _YAML, _PROTOBUF = 'application/json', 'application/yaml', 'application/vnd.kubernetes.protobuf'
@@ -111,7 +111,7 @@ class Paths:
             answer = reference(listed if action == 'list' else f'{META}.WatchEvent')
             media += () if custom else _STREAMS
         elif action in {'delete', 'deletecollection'}:
-            if action != 'delete' or not self._kind.strategy.returns_deleted_object:
+            if action != 'delete' or not self._kind.strategy.returns_deleted_object or body == NAMESPACES:
                 answer = reference(f'{META}.Status')
             if action == 'delete' or not custom:
                 request = _content(reference(f'{META}.DeleteOptions'), media if custom else ['*/*'])
