@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
-from types import MappingProxyType
+from collections.abc import Callable, Collection, Iterable, Iterator
 from typing import Any
 
 import orjson
@@ -23,7 +22,6 @@ class BuiltinStrategy(Strategy):
     that the stored object does not have, and a default that is filled in late is not a change.
     """
 
-    first_status: Mapping[str, Any] | None = MappingProxyType({})
     name_check: names.NameCheck = staticmethod(names.dns_subdomain)
     rechecks_name = True
     """An update that changes `generateName` has it checked as a create does."""

@@ -153,8 +153,6 @@ class Registry:
         metadata.stamp_new(obj, self.env.new_uid(), self.env.clock.wall())
         write.warnings += strategy.adapt(obj, None, self.gates)
         strategy.prepare(obj, None)
-        if kind.has_status and strategy.first_status is not None and 'status' not in obj:
-            obj['status'] = clone(dict(strategy.first_status))
         normalise(kind, obj)
         if strategy.generation:
             obj['metadata']['generation'] = 1

@@ -6,10 +6,10 @@ what needs the store (address allocation, quota) is admission's or the registry'
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator
 from dataclasses import dataclass
 from datetime import datetime
-from typing import Any, Literal
+from typing import Literal
 
 from kcore.meta.objects import Obj
 
@@ -51,8 +51,6 @@ class Strategy:
     """The warning when a DELETE leaves the policy to a kind that keeps what it owns."""
     status_on_create = False
     """A create may bring its status along (Node: the agent registers itself with one)."""
-    first_status: Mapping[str, Any] | None = None
-    """Status of a new object, where `prepare` gives none: what a Go server shows of an empty struct."""
     status_keeps: tuple[str, ...] = ()
     """Fields of the metadata that a write through /status leaves as they were; `*` is all of them."""
     returns_deleted_object = False

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-from types import MappingProxyType
 
 from kapi.kinds.base import ensure_spec, fill_empty, put_defaults
 from kapi.kinds.compare import differences
@@ -23,10 +22,6 @@ TEMPLATE_GENERATION = 'deprecated.daemonset.template.generation'
 
 
 class DaemonSetStrategy(WorkloadStrategy):
-    first_status = MappingProxyType(
-        dict.fromkeys(('currentNumberScheduled', 'desiredNumberScheduled', 'numberMisscheduled', 'numberReady'), 0)
-    )
-
     def default(self, obj: Obj) -> None:
         spec = ensure_spec(obj)
         put_defaults(spec, revisionHistoryLimit=HISTORY_LIMIT)

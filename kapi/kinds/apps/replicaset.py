@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from types import MappingProxyType
-
 from kapi.kinds.base import ensure_spec, put_defaults
 from kapi.kinds.field import Field
 from kapi.kinds.podspec.defaults import default_template
@@ -15,8 +13,6 @@ from kcore.meta.objects import Obj
 
 
 class ReplicaSetStrategy(WorkloadStrategy):
-    first_status = MappingProxyType({'replicas': 0})
-
     def default(self, obj: Obj) -> None:
         spec = ensure_spec(obj)
         put_defaults(spec, replicas=1)

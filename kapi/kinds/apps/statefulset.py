@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from datetime import datetime
-from types import MappingProxyType
 
 from kapi.kinds.base import ensure_spec, fill_empty, put_defaults
 from kapi.kinds.compare import differences, without
@@ -32,7 +31,6 @@ _FIXED = (
 class StatefulSetStrategy(WorkloadStrategy):
     """As in Kubernetes 1.33, the pod spec and the claim templates are validated only when pods and claims are made."""
 
-    first_status = MappingProxyType({'replicas': 0, 'availableReplicas': 0})
     rechecks_name = False
     name_check = staticmethod(names.dns_label)
     parts_of_replicas = ('readyReplicas', 'currentReplicas', 'updatedReplicas', 'availableReplicas')

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from datetime import datetime
-from types import MappingProxyType
 
 from kapi.kinds.base import PlainStrategy, ensure_spec, put_defaults
 from kapi.kinds.field import Field
@@ -31,7 +30,6 @@ _SCALE_DOWN = ({'type': 'Percent', 'value': 100, 'periodSeconds': 15},)
 
 class HorizontalPodAutoscalerStrategy(PlainStrategy):
     rechecks_name = False
-    first_status = MappingProxyType({'desiredReplicas': 0})
 
     def default(self, obj: Obj) -> None:
         spec = ensure_spec(obj)

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from types import MappingProxyType
-
 from kapi.kinds.base import ensure_spec, fill_empty, put_defaults
 from kapi.kinds.field import Field
 from kapi.kinds.podspec.defaults import default_template
@@ -17,7 +15,6 @@ from kcore.meta.objects import Obj, get_path
 
 
 class ReplicationControllerStrategy(WorkloadStrategy):
-    first_status = MappingProxyType({'replicas': 0})
     default_propagation = 'Orphan'
 
     def default(self, obj: Obj) -> None:

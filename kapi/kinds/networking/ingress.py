@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from datetime import datetime
-from types import MappingProxyType
 
 from kapi.kinds import formats
 from kapi.kinds.base import BuiltinStrategy
@@ -21,8 +20,6 @@ _CLASS_ANNOTATION = 'kubernetes.io/ingress.class'
 
 
 class IngressStrategy(BuiltinStrategy):
-    first_status = MappingProxyType({'loadBalancer': {}})
-
     def check(self, obj: Field) -> None:
         spec = obj['spec']
         if 'defaultBackend' in spec:

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from types import MappingProxyType
-
 from kapi.kinds.base import BuiltinStrategy
 from kapi.kinds.field import Field
 from kapi.kinds.printing import AGE, number, text
@@ -16,7 +14,6 @@ _COUNTS = ('currentHealthy', 'desiredHealthy', 'disruptionsAllowed', 'expectedPo
 
 
 class PodDisruptionBudgetStrategy(BuiltinStrategy):
-    first_status = MappingProxyType(dict.fromkeys(_COUNTS, 0))
     unconditional_update = False
     name_check = staticmethod(names.path_segment)
 

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from types import MappingProxyType
-
 from kapi.kinds.base import PlainStrategy
 from kapi.kinds.compare import without
 from kapi.kinds.core.persistentvolume import check_volume_spec
@@ -20,7 +18,6 @@ _INLINE = 'in the context of inline volumes'
 
 
 class VolumeAttachmentStrategy(PlainStrategy):
-    first_status = MappingProxyType({'attached': False})
     unconditional_update = False
     returns_deleted_object = True
     status_keeps = ('*',)
