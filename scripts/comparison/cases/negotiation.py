@@ -21,4 +21,4 @@ def the_first_alternative_that_can_be_served_is_chosen(api: Session) -> None:
     ):  # fmt: skip
         api.note = accept
         api.get(obj, headers={'Accept': accept})
-        api.list(obj, headers={'Accept': accept}, fieldSelector=f'metadata.name={obj["metadata"]["name"]}')
+        api.list(obj, headers={'Accept': accept}, labelSelector='none')
