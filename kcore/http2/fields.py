@@ -15,6 +15,8 @@ OF_CONNECTION = frozenset({b'connection', b'keep-alive', b'proxy-connection', b'
 """Headers that HTTP/2 forbids."""
 NO_TABLE = b'\x20'
 """Begins our first block. With a table of size 0, the client's setting of the size does not matter."""
+RESIZES_THRICE = re.compile(rb'(?:[\x20-\x3e]|\x3f[\x80-\xff]*[\x00-\x7f]){3}').match
+"""A block needs two updates of the table's size at most. The decoder would work through any number."""
 _PSEUDO = frozenset({b':method', b':scheme', b':authority', b':path'})
 _NAME = re.compile(rb"[-!#$%&'*+.^_`|~0-9a-z]+").fullmatch
 _METHOD = re.compile(rb"[-!#$%&'*+.^_`|~0-9a-zA-Z]+").fullmatch

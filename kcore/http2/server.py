@@ -203,6 +203,8 @@ class ServerConnection(asyncio.Protocol, ABC):
             return
         block, number = self._block, self._block_stream
         self._block, self._block_stream, self.head_since = b'', 0, None
+        if fields.RESIZES_THRICE(block):
+            raise Violation('the table is resized too often', Code.ENHANCE_YOUR_CALM)
         try:
             found = cast('list[Field]', self._decoder.decode(block, raw=True))
         except hpack.OversizedHeaderListError:

@@ -195,6 +195,7 @@ FLOODS = {
     'unknown frames': frame(99, 0, 0) * MANY,
     'tiny windows': frame(frames.WINDOW_UPDATE, 0, 0, (1).to_bytes(4)) * MANY,
     'empty data': request(1, flags=0) + frame(frames.DATA, 0, 1) * MANY,
+    'table sizes': frame(frames.HEADERS, END_HEADERS, 1, b'\x20\x3f\xe1\x1f' * 2),
     'header bomb': frame(frames.HEADERS, END_HEADERS, 1, BOMB),
 }
 
