@@ -54,7 +54,7 @@ class Attributes:
     undo: list[Callable[[], Awaitable[None]]] = field(default_factory=list)
     """Run when the write fails after admission let it pass (a quota's place is given back)."""
     needs_defaults: bool = False
-    """A plugin may have added parts that lack their defaults."""
+    """A plugin may have added parts that lack their defaults or their normal form."""
 
     async def failed(self) -> None:
         """The write came to nothing."""

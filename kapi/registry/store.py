@@ -135,8 +135,9 @@ class Registry:
         for attempt, named in enumerate(copies(obj), 1):
             named['metadata']['name'] = metadata.generated_name(base, self.env.rng)
             try:
-                attributes = _attributes('CREATE', kind, namespace, write, obj=named, old=None)
-                return await self._create_once(attributes, named, write)
+                again = _attributes('CREATE', kind, namespace, write, obj=named, old=None)
+                again.needs_defaults = attributes.needs_defaults
+                return await self._create_once(again, named, write)
             except AlreadyExists:
                 if attempt == GENERATE_ATTEMPTS_MAX:
                     raise
@@ -153,7 +154,7 @@ class Registry:
         metadata.stamp_new(obj, self.env.new_uid(), self.env.clock.wall())
         write.warnings += strategy.adapt(obj, None, self.gates)
         strategy.prepare(obj, None)
-        normalise(kind, obj)
+        normalise(kind, obj, spec_is_normal=strategy.keeps_normal_spec and not attributes.needs_defaults)
         if strategy.generation:
             obj['metadata']['generation'] = 1
         errors = chain(metadata.validate_new(kind, obj), strategy.validate(obj, None), write.view_errors(obj, None))

@@ -51,6 +51,8 @@ class Strategy:
     """The warning when a DELETE leaves the policy to a kind that keeps what it owns."""
     status_on_create = False
     """A create may bring its status along (Node: the agent registers itself with one)."""
+    keeps_normal_spec = False
+    """Defaults and `prepare` leave a new object's spec in its normal form, which saves a pass over it."""
     status_keeps: tuple[str, ...] = ()
     """Fields of the metadata that a write through /status leaves as they were; `*` is all of them."""
     returns_deleted_object = False

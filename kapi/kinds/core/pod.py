@@ -41,6 +41,7 @@ class PodStrategy(BuiltinStrategy):
     status_keeps = ('ownerReferences',)
     returns_deleted_object = True
     graceful = True
+    keeps_normal_spec = True
 
     def default(self, obj: Obj) -> None:
         default_pod(obj)

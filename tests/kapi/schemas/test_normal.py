@@ -9,6 +9,7 @@ from typing import Any
 import orjson
 import pytest
 
+from kapi.kinds.core import pod
 from kapi.schemas import structural
 from kapi.schemas.builtin import definitions, schema_for
 from kapi.schemas.normal import normalise
@@ -72,6 +73,20 @@ def test_the_sieve_passes_only_valid_objects_hides_no_error_and_changes_nothing_
                 assert schema.sift(sifted)
                 assert orjson.dumps(sifted) == normal
     assert verdicts == {True, False}
+
+
+def test_defaults_and_prepare_keep_the_spec_of_a_pod_normal():
+    schema, rng = schema_for(gvk.PODS), random.Random(1)
+    assert pod.STRATEGY.keeps_normal_spec
+    for _ in range(500):
+        obj = value_of(schema.root, rng) | {'kind': 'Pod'}
+        assert schema.sift(obj)
+        if b'"containerPort":0' not in orjson.dumps(obj):  # validation refuses it
+            pod.STRATEGY.default(obj)
+            pod.STRATEGY.adapt(obj, None, frozenset())
+            pod.STRATEGY.prepare(obj, None)
+            assert schema.sift(again := clone(obj))
+            assert again['spec'] == obj['spec']
 
 
 def test_a_clean_custom_object_needs_no_pruning_and_no_defaults():
