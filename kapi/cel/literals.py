@@ -46,9 +46,7 @@ def malformed(node: Typed) -> Iterator[Mistake]:
     e = node.e
     arguments = node.parts[e.kind == 'method' :] if e.kind in {'call', 'method'} else ()
     if arguments and (first := arguments[0].e).kind == 'literal':
-        if e.word in {'duration', 'timestamp'} and (
-            (e.word, first.word) == ('duration', 'int') or not succeeds(_constant)(node)
-        ):
+        if e.word in {'duration', 'timestamp'} and not succeeds(_constant)(node):
             yield first.offset, f'invalid {e.word} argument'
         elif e.word == 'matches' and not succeeds(regex)(first.value):
             yield first.offset, 'invalid matches argument'

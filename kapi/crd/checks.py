@@ -103,7 +103,7 @@ class _Walk:
             lost = context.uncorrelatable or ('' if props.get(LIST_TYPE) == 'map' else at)
             inner = replace(context, times=_times(context.times, props.get('maxItems')), uncorrelatable=lost)
             self.visit(items, f'{at}.items', ITEM, inner, decl, depth=depth)
-        for part, where in alternatives(props, at):
+        for part, where in (*alternatives(props, at), *_unsupported_parts(props, at)):
             self.visit(part, where, FIELD, replace(context, in_alternative=True), None, depth=depth)
 
     def _own(self, props: Props, at: str, level: str, context: _Context) -> None:
@@ -117,10 +117,24 @@ class _Walk:
                 (props | {EMBEDDED: True} if level == ROOT else props, f'{at}.default', context.in_metadata)
             )
         tupled = isinstance(props.get('items'), list) and props['items']
-        if tupled or props.get(PRESERVE) is False or not props.keys().isdisjoint(('$schema', *UNSUPPORTED)):
+        if (
+            tupled
+            or props.get(PRESERVE) is False
+            or 'additionalItems' in props
+            or any(map(props.get, ('$schema', *UNSUPPORTED)))
+        ):
             self.unsupported = True
         if not (context.in_alternative or self.unsupported):
             self.structure += check_structure(props, at, level)
+
+
+def _unsupported_parts(props: Props, at: str) -> Iterator[tuple[Props, str]]:
+    """Schemas that are refused whatever they hold. Upstream reports their errors as well."""
+    for word in ('definitions', 'dependencies', 'items'):
+        parts = props.get(word) or {}
+        if word != 'items' or isinstance(parts, list):
+            entries = enumerate(parts) if isinstance(parts, list) else parts.items()
+            yield from ((part, f'{at}.{word}[{key}]') for key, part in entries if isinstance(part, dict))
 
 
 def _metadata(context: _Context, key: str, level: str) -> _Context:

@@ -5,12 +5,15 @@ Source: apiextensions-apiserver pkg/controller/status/naming_controller.go, esta
 
 from __future__ import annotations
 
+import base64
 from collections.abc import Iterable
 from datetime import datetime
 from typing import Any
 
+from cryptography import x509
+
 from kapi.crd.approval import approval
-from kcore.meta.objects import Obj, condition_is, get_condition, set_condition, status_of
+from kcore.meta.objects import Obj, condition_is, get_condition, get_path, set_condition, status_of
 
 
 def accept(crd: Obj, others: Iterable[Obj], now: datetime, *, establish: bool) -> bool:
@@ -55,11 +58,25 @@ def accept(crd: Obj, others: Iterable[Obj], now: datetime, *, establish: bool) -
             changed |= set_condition(crd, 'Established', 'False', now, reason='NotAccepted', message=why)
         return changed
     changed |= set_condition(crd, 'NamesAccepted', 'True', now, reason='NoConflicts', message='no conflicts found')
-    if not condition_is(crd, 'Established'):
+    if not condition_is(crd, 'Established') and has_bad_bundle(crd):
+        why = 'The conversion webhook CABundle is invalid'
+        changed |= set_condition(crd, 'Established', 'False', now, reason='InvalidCABundle', message=why)
+    elif not condition_is(crd, 'Established'):
         why = 'the initial names have been accepted'
         reason = 'InitialNamesAccepted' if establish else 'Installing'
         changed |= set_condition(crd, 'Established', str(establish), now, reason=reason, message=why)
     return changed
+
+
+def has_bad_bundle(crd: Obj) -> bool:
+    """Whether its conversion webhook has a `caBundle` without a certificate, such as a placeholder."""
+    if not (bundle := get_path(crd, 'spec.conversion.webhook.clientConfig.caBundle')):
+        return False
+    try:
+        x509.load_pem_x509_certificates(base64.b64decode(bundle))
+    except ValueError:
+        return True
+    return False
 
 
 def _put(accepted: Obj, field: str, value: Any) -> None:

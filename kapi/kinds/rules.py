@@ -89,7 +89,7 @@ def check_conditions(conditions: Field) -> None:
     unique(conditions, 'type')
     for condition in conditions:
         condition['type'].matches(names.label_key)
-        condition['status'].choice(*CONDITION_STATES)
+        condition['status'].holding(condition['status'].text).one_of(*sorted(CONDITION_STATES))
         condition['observedGeneration'].at_least(0, 'must be greater than or equal to zero')
         condition['lastTransitionTime'].require('must be set')
         reason = condition['reason']

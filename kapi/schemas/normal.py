@@ -29,8 +29,11 @@ _TIME = re.compile(r'(.{10}T)(\d\d?)(:.{5}(?:[.,](\d+))?(?:Z|[+-](?:[01]\d|2[0-4
 _ZERO_TIMES = frozenset({'0001-01-01T00:00:00Z', '0001-01-01T00:00:00.000000Z'})
 _EXACT_TYPES: dict[str, type] = {'string': str, 'boolean': bool}
 _ZEROS = {'string': '', 'int32': 0, 'int64': 0, 'number': 0, 'boolean': False, 'quantity': '0', 'int-or-string': 0}
-_REFUSED_IF_EMPTY = {'io.k8s.api.autoscaling.v2.HPAScalingRules': {'policies'}}
-"""Lists that get a default where they are nil, and a 422 where they are empty."""
+_REFUSED_IF_EMPTY = {
+    'io.k8s.api.autoscaling.v2.HPAScalingRules': {'policies'},
+    'io.k8s.apiextensions-apiserver.pkg.apis.apiextensions.v1.JSONSchemaProps': {'dependencies'},
+}
+"""Lists and maps that are accepted where they are nil, and get a 422 where they are empty."""
 
 
 def normalise(node: Node, obj: Any) -> bool:

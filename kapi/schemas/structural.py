@@ -178,7 +178,7 @@ class Shape:
             return
         if isinstance(value, dict):
             for key, encoded in self._defaults.items():
-                if key not in value:
+                if key not in value or (value[key] is None and not self._properties[key].get('nullable')):
                     value[key] = orjson.loads(encoded)
             for key, item in value.items():
                 if type(item) in _NESTED and (below := self._fields.get(key) or self._values):

@@ -94,6 +94,11 @@ def timestamp(text: str) -> Timestamp:
     return Timestamp(int(moment.timestamp()) * SECOND + int(fraction[:9].ljust(9, '0')), moment.tzinfo or UTC)
 
 
+def _no_duration(_: int) -> Duration:
+    """cel-go declares this conversion, and lacks it."""
+    raise EvalError("type conversion error from 'int' to 'google.protobuf.Duration'")
+
+
 def _zone(name: str) -> tzinfo:
     try:
         if (offset := _OFFSET.fullmatch(name)) is None:
@@ -130,7 +135,7 @@ STANDARD: Table = {
     'timestamp(int) timestamp': lambda seconds: Timestamp(seconds * SECOND),
     'timestamp(timestamp) timestamp': lambda t: t,
     'duration(string) duration': duration,
-    'duration(int) duration': Duration,
+    'duration(int) duration': _no_duration,
     'duration(duration) duration': lambda d: d,
     'int(timestamp) int': lambda t: t.ns // SECOND,
     'int(duration) int': lambda d: d.ns,

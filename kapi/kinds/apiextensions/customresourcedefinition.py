@@ -10,6 +10,7 @@ import orjson
 
 from kapi.crd.approval import ANNOTATION, approval
 from kapi.crd.embedded import kind_complaints
+from kapi.crd.names import has_bad_bundle
 from kapi.kinds.admissionregistration.webhooks import check_client, check_review_versions
 from kapi.kinds.apiextensions.versions import check_versions, joined_label, schema_errors
 from kapi.kinds.base import BuiltinStrategy, ensure_spec
@@ -43,6 +44,8 @@ class CustomResourceDefinitionStrategy(BuiltinStrategy):
             found['listKind'] = f'{kind}List'
         if not (spec.get('conversion') or {}).get('strategy'):
             spec.setdefault('conversion', {})['strategy'] = 'None'
+        if all(value is None for value in (spec['conversion'].get('webhook') or {}).values()):
+            spec['conversion'].pop('webhook', None)
         service = get_path(spec, 'conversion.webhook.clientConfig.service')
         if isinstance(service, dict):
             service.setdefault('port', 443)
@@ -57,6 +60,10 @@ class CustomResourceDefinitionStrategy(BuiltinStrategy):
         known = status.get('storedVersions') or []
         if stored and stored[0] not in known:
             status['storedVersions'] = [*known, *stored]
+
+    def prepare_status(self, new: Obj, old: Obj) -> None:
+        if not status_of(new).get('storedVersions'):
+            self.prepare(new, old)
 
     def note_deletion(self, marked: Obj, now: datetime) -> None:
         marked['status'] = status_of(marked) | {'conditions': deepcopy(status_of(marked).get('conditions') or [])}
@@ -97,6 +104,9 @@ class CustomResourceDefinitionStrategy(BuiltinStrategy):
         if condition_is(obj.old, 'Established'):
             spec.immutable('scope')
             spec['names'].immutable('kind')
+            if has_bad_bundle(obj.value) and not has_bad_bundle(obj.old):
+                why = 'unable to load root certificates: unable to parse bytes as PEM block'
+                spec['conversion']['webhookClientConfig']['caBundle'].invalid(why)
 
     def check_status(self, status: Field) -> None:
         _names(status['acceptedNames'])

@@ -193,6 +193,20 @@ def the_life_of_a_definition(api: Session) -> None:
     api.create(instance('Life', 'b'))
 
 
+def a_conversion_webhook_has_a_placeholder_for_its_authority(api: Session) -> None:
+    def converted(kind: str, bundle: str) -> Obj:
+        crd, config = definition(kind, fields()), {'url': 'https://127.0.0.1:1', 'caBundle': bundle}
+        webhook = {'clientConfig': config, 'conversionReviewVersions': ['v1']}
+        crd['spec']['conversion'] = {'strategy': 'Webhook', 'webhook': webhook}
+        return crd
+
+    waiting = api.given(converted('Placeholder', 'Cg=='))
+    api.until(lambda: 'InvalidCABundle' in str(api.get(waiting).body))
+    api.get(waiting)
+    api.define(converted('Trusting', ''))
+    api.patch(converted('Trusting', ''), converted('Trusting', 'Cg=='))
+
+
 def a_protected_group_needs_approval(api: Session) -> None:
     for group in ('k8s.io', 'edge.kubernetes.io', 'edge.x-k8s.io'):
         for text in ('', 'yes', 'unapproved, a test', 'http://a.example/1'):

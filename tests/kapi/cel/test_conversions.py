@@ -38,7 +38,7 @@ def test_a_value_becomes_the_text_that_cel_go_makes_of_it(expression, text):
     ('expression', 'expected'),
     [
         (f'int({AT})', 1234567890), ("int(duration('5s'))", 5_000_000_000), ('int(-7.9)', -7), ("int('987')", 987),
-        (f'timestamp(1234567890) == {AT}', True), ("duration(1500000000) == duration('1.5s')", True),
+        (f'timestamp(1234567890) == {AT}', True),
         (f"{AT}.getDate('Australia/Sydney')", 14), (f"{AT}.getDayOfMonth('US/Central')", 12),
         (f"{AT}.getDayOfMonth('+11:00')", 13), (f"{EVENING}.getDayOfMonth('-02:30')", 11),
         (f"{EVENING}.getDayOfMonth('America/St_Johns')", 11), (f"{AT}.getDayOfWeek('UTC')", 5),

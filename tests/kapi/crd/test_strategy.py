@@ -9,6 +9,7 @@ import pytest
 
 from kapi.crd.conversion import Renaming
 from kapi.crd.definition import Version, build
+from kapi.crd.names import accept
 from kapi.kinds.apiextensions.customresourcedefinition import KIND
 from kapi.registry.table import cells
 from kapi.registry.write import STATUS
@@ -110,6 +111,7 @@ def test_a_format_is_checked_as_upstream(word: str, good: str, bad: str) -> None
     ({'subresources': {'scale': {'specReplicasPath': '.x', 'statusReplicasPath': '.status.n'}}},
      ['spec.subresources.scale.specReplicasPath']),
     ({'selectableFields': [{'jsonPath': '.spec.no'}]}, ['spec.selectableFields[0].jsonPath']),
+    ({'root': {**fields(), 'definitions': {'a': {'id': 'a'}}}}, ['.definitions[a].id', '.definitions']),
     ({'deprecationWarning': 'old'}, ['spec.versions[0].deprecationWarning']),
 ])  # fmt: skip
 def test_what_stands_beside_the_schema_is_checked_too(more: Obj, where: list[str]) -> None:
@@ -123,6 +125,19 @@ def test_a_stored_rule_survives_an_update_that_moves_it_and_a_new_one_is_refused
 
     assert definition_errors(with_rules('true', stored), with_rules(stored)) == []
     assert definition_errors(with_rules(stored), with_rules('true')) == [f'.properties[spec].{RULES}[0].rule']
+
+
+def test_a_definition_with_a_placeholder_for_its_authority_is_not_established(env: Env) -> None:
+    crd = definition()
+    crd['spec']['conversion'] = {'strategy': 'Webhook', 'webhook': {'clientConfig': {'caBundle': 'Cg=='}}}
+    accept(crd, (), env.clock.wall(), establish=True)
+    assert [c['reason'] for c in crd['status']['conditions']] == ['NoConflicts', 'InvalidCABundle']
+
+
+def test_a_null_of_an_apply_configuration_gets_the_default_or_is_refused() -> None:
+    version, new = served(fields(a={**INT, 'default': 1}, b=INT)), thing({'a': None, 'b': None})
+    version.kind.strategy.default(new)
+    assert (new['spec']['a'], refused(version, new)) == (1, ['spec.b'])
 
 
 def test_a_deprecated_version_names_its_successor() -> None:
