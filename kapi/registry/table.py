@@ -54,6 +54,13 @@ def check_include(include: str) -> str:
     return include or 'Metadata'
 
 
+def _without_annotations(obj: Obj, keys: tuple[str, ...]) -> Obj:
+    metadata = dict(obj['metadata'])
+    if kept := {key: value for key, value in (metadata.pop('annotations', None) or {}).items() if key not in keys}:
+        metadata['annotations'] = kept
+    return {'metadata': metadata}
+
+
 def row(kind: Kind, obj: Obj, now: datetime, include: str) -> Obj:
     found: Obj = {'cells': cells(kind, obj, now)}
     if kind.row_conditions is not None and (conditions := kind.row_conditions(obj)):
@@ -61,7 +68,7 @@ def row(kind: Kind, obj: Obj, now: datetime, include: str) -> Obj:
     if include == 'Object':
         found['object'] = obj
     elif include == 'Metadata':
-        found['object'] = partial_metadata(obj)
+        found['object'] = partial_metadata(_without_annotations(obj, kind.row_omits) if kind.row_omits else obj)
     else:
         found['object'] = None
     return found

@@ -20,6 +20,7 @@ class Known:
 KNOWN = (
     Known('A quantity always reads', there=r'^capacity: "(\+|0[1-9]|1\.|1E3|1e\+)'),
     Known('A number beyond float64', here='number is infinity'),
+    Known('An empty `overhead`', there='^403 .*Pod Overhead set without', here='^201'),
     Known("A ControllerRevision's `data`", there=r'^422 data: Invalid value: runtime.RawExtension[^|]*$', here='^200'),
     Known('Endpoints and EndpointSlices may have loopback addresses', there=r'^422 [^|]*in the loopback range[^|]*$'),
     Known('List items carry apiVersion and kind', there=r'^items\[\d+\]\.(apiVersion|kind): <absent>'),

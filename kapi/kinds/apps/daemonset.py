@@ -69,6 +69,7 @@ KIND = Kind(
     short=('ds',),
     categories=('all',),
     subresources=(Status(),),
+    row_omits=(TEMPLATE_GENERATION,),
     columns=(
         Col('Desired', number('status.desiredNumberScheduled'), 'integer', description='Nodes that should run it.'),
         Col('Current', number('status.currentNumberScheduled'), 'integer', description='Nodes that run it.'),

@@ -137,3 +137,4 @@ _READERS: Mapping[str, tuple[str, Callable[[Any], Any]]] = {
     'behavior': ('spec.behavior', _with_json_names),
     'conditions': ('status.conditions', lambda conditions: conditions),
 }
+KEYS = tuple(PREFIX + key for key in _READERS)

@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import Any
 
 from kapi.kinds.autoscaling import horizontalpodautoscaler as v2
-from kapi.kinds.autoscaling.annotations import take_annotations, write_annotations
+from kapi.kinds.autoscaling.annotations import KEYS, take_annotations, write_annotations
 from kapi.kinds.compare import without
 from kapi.kinds.printing import AGE, UNSET, number, text
 from kapi.registry.kind import Alias, Col, Kind, Status
@@ -64,6 +64,7 @@ KIND = Kind(
     short=('hpa',),
     categories=('all',),
     subresources=(Status(),),
+    row_omits=KEYS,
     columns=(
         Col('Reference', v2.reference, description='What is scaled.'),
         Col('Targets', lambda obj, now: v2.targets(_to_stored(obj), now), description='Metrics: present/wanted.'),

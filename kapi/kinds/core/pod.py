@@ -9,7 +9,7 @@ from kapi.kinds.core.pod_columns import POD_COLUMNS, row_conditions
 from kapi.kinds.core.pod_qos import qos_class
 from kapi.kinds.core.pod_resize import check_resize
 from kapi.kinds.core.pod_update import check_ephemeral_update, check_pod_status, check_spec_update
-from kapi.kinds.field import Field
+from kapi.kinds.field import Field, Root
 from kapi.kinds.podspec.annotated import (
     check_annotation_update,
     check_pod_annotations,
@@ -23,6 +23,7 @@ from kapi.kinds.podspec.volumes import check_volumes_of_pod
 from kapi.kinds.podspec.warnings import warn_name, warn_pod
 from kapi.kinds.printing import boolean
 from kapi.kinds.resources import normalize_resources
+from kapi.kinds.rules import warn_ip
 from kapi.registry.kind import Kind, Status
 from kapi.registry.strategy import Invalid
 from kcore.meta import gvk, simulation
@@ -59,7 +60,8 @@ class PodStrategy(BuiltinStrategy):
             status['podIP'] = addresses[0]
 
     def adapt(self, new: Obj, old: Obj | None, gates: Collection[str] = ()) -> list[str]:
-        return [*super().adapt(new, old, gates), *(match_apparmor(new) if old is None else ())]
+        super().adapt(new, old, gates)
+        return [*match_apparmor(new)] if old is None else _address_warnings(new, old)
 
     def prepare(self, new: Obj, old: Obj | None) -> None:
         if old is None:
@@ -123,6 +125,16 @@ class PodStrategy(BuiltinStrategy):
         if not spec.get('nodeName') or is_pod_finished(obj):
             return 0
         return 1 if wanted < 0 else wanted
+
+
+def _address_warnings(new: Obj, old: Obj) -> list[str]:
+    """The only warnings of a write through /status."""
+    root, before = Root(new), status_of(old)
+    for key in ('podIPs', 'hostIPs'):
+        if status_of(new).get(key) != before.get(key):
+            for address in root['status'][key]:
+                warn_ip(address['ip'])
+    return [f'{found.field}: {found.message}' for found in root.errors]
 
 
 def _annotations(pod: Field) -> None:

@@ -37,7 +37,7 @@ def check_spec_update(spec: Field) -> None:
     if _identities(tolerations.stored) - _identities(tolerations):
         tolerations.forbidden('existing toleration can not be modified except its tolerationSeconds')
     gates = {gate.get('name') for gate in spec['schedulingGates'].stored}
-    for gate in spec['schedulingGates']:
+    for gate in {gate.get('name'): gate for gate in spec['schedulingGates']}.values():
         if gate.get('name') not in gates:
             gate['name'].forbidden(f"only deletion is allowed, but found new scheduling gate '{gate.get('name')}'")
     if gates:

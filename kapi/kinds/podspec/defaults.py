@@ -28,6 +28,7 @@ _INIT_ANNOTATIONS = tuple(
 )
 _HOST_LABEL, _PATH_PART = '[a-zA-Z0-9]+(?:-+[a-zA-Z0-9]+)*', '[a-z0-9]+(?:(?:[._]|__|-+)[a-z0-9]+)*'
 _IMAGE = re.compile(
+    '(?![0-9a-f]{64}$)'  # that is an image's id
     rf'(?:(?:{_HOST_LABEL}(?:\.{_HOST_LABEL})*|\[[a-fA-F0-9:]+])(?::[0-9]+)?/)?{_PATH_PART}(?:/{_PATH_PART})*'
     r'(?::[a-zA-Z0-9_][-.a-zA-Z0-9_]{0,127})?(?:@(?:sha256:[0-9a-f]{64}|sha384:[0-9a-f]{96}|sha512:[0-9a-f]{128}))?'
 )
@@ -114,7 +115,8 @@ def pull_policy(image: str) -> str:
     _, colon, tag = name.rpartition('/')[2].partition(':')
     if tag != 'latest' and (colon or digest):
         return 'IfNotPresent'
-    well_formed = len(name.removesuffix(':latest')) <= _IMAGE_NAME_MAX and _IMAGE.fullmatch(image)
+    path = name.removesuffix(':latest') if '/' in name else f'library/{name.removesuffix(":latest")}'
+    well_formed = len(path) <= _IMAGE_NAME_MAX and _IMAGE.fullmatch(image)
     return 'Always' if (well_formed or is_machine_program(image)) else 'IfNotPresent'
 
 

@@ -52,7 +52,19 @@ def annotations_with_a_meaning(api: Session) -> None:
 
 def pull_policies(api: Session) -> None:
     digest = '@sha256:' + '0' * 64
-    for image in ('A', 'A/b', 'a:1/b', 'a_b.c/d', 'a//b', 'a:latest', f'a{digest}', f'a:latest{digest}', 'a@b', '$(A)'):
+    for image in (
+        'A',
+        'A/b',
+        'a:1/b',
+        'a_b.c/d',
+        'a//b',
+        'a:latest',
+        f'a{digest}',
+        f'a:latest{digest}',
+        'a@b',
+        '$(A)',
+        *('a' * n for n in (64, 247, 248)),
+    ):
         _try(api, _pod({'image': image}))
 
 

@@ -57,10 +57,10 @@ class Row:
         if len(self.patches) == 2:
             old = new | {'status': status} if status else new
             new = self.patched(old, self.patches[1])
-            self.strategy.default(new)
+            of_status = (self.path or self.patches[1]).startswith('status')
+            (self.strategy.default_status if of_status else self.strategy.default)(new)
             warnings = self.strategy.adapt(new, old)
-            if (self.path or self.patches[1]).startswith('status'):
-                self.strategy.default_status(new)
+            if of_status:
                 self.strategy.prepare_status(new, old)
                 return new, old, list(self.strategy.validate_status(new, old)), warnings
             self.strategy.prepare(new, old)

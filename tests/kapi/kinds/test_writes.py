@@ -72,6 +72,14 @@ async def test_the_generation_counts_changes(api, path, obj, change):
     assert [reply.json['metadata']['generation'] for reply in replies] == [1, 2, 2]
 
 
+async def test_the_row_of_a_daemon_set_lacks_the_annotation_that_counts_its_templates(api):
+    path, labels = '/apis/apps/v1/namespaces/default/daemonsets', {'a': 'b'}
+    spec = {'selector': {'matchLabels': labels}, 'template': {'metadata': {'labels': labels}, 'spec': POD}}
+    assert 'annotations' in (await api.post(path, named(spec=spec))).json['metadata']
+    table = await api.get(path, headers={'Accept': 'application/json;as=Table;v=v1;g=meta.k8s.io'})
+    assert 'annotations' not in table.json['rows'][0]['object']['metadata']
+
+
 async def test_the_events_group_is_stricter_than_the_core_group(api):
     reply = await api.post('/apis/events.k8s.io/v1/namespaces/default/events', named(deprecatedCount=1))
     assert {cause['field'] for cause in reply.json['details']['causes']} == {'eventTime', 'type', 'count'}
