@@ -11,10 +11,12 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import urlencode, urlsplit
 
+from kapi.schemas import protobuf
 from kclient import kubeconfig
 from kcore.env import Env
 
 JSON = 'application/json'
+PROTOBUF = 'application/vnd.kubernetes.protobuf'
 TIMEOUT_S = 70.0
 
 
@@ -41,7 +43,7 @@ class Request:
 class Answer:
     code: int
     body: Any
-    """The decoded JSON, the list of a watch's events, or else text."""
+    """The decoded JSON or protobuf, the list of a watch's events, or else text."""
     warnings: tuple[str, ...] = ()
 
     @property
@@ -77,6 +79,8 @@ class Client:
         if data and response.headers.get_content_type() == JSON:
             watch = response.status == 200 and (request.query.get('watch') or '/watch/' in request.path)
             body = [json.loads(line) for line in data.splitlines()] if watch else json.loads(data)
+        elif response.headers.get('Content-Type') == PROTOBUF:
+            body = protobuf.decode(data)
         return Answer(response.status, body, tuple(response.headers.get_all('Warning', ())))
 
     def close(self) -> None:

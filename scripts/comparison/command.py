@@ -21,7 +21,14 @@ from scripts.comparison.session import Case
 from scripts.comparison.shapes import Catalog
 from scripts.comparison.values import samples
 
-SHARES = {'creates': 0.48, 'updates': 0.32, 'tables': 0.05, 'custom-creates': 0.1, 'custom-updates': 0.05}
+SHARES = {
+    'creates': 0.42,
+    'protobuf': 0.08,
+    'updates': 0.3,
+    'tables': 0.05,
+    'custom-creates': 0.1,
+    'custom-updates': 0.05,
+}
 """The generated categories, and how they share the requests of a seed."""
 DOCUMENT = sides.ROOT / 'docs' / 'compatibility.md'
 HEADING = '## Beside the real API server'

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import copy
 import heapq
 import json
 import re
@@ -11,9 +12,12 @@ from functools import cached_property, partial
 from random import Random
 from typing import Any
 
+from kapi.schemas import protoencode
+from kapi.schemas.builtin import find
+from kapi.schemas.decode import DecodeError, conform
 from kcore import goyaml
 from kcore.meta.objects import Obj
-from scripts.comparison.client import Answer
+from scripts.comparison.client import JSON, PROTOBUF, Answer
 from scripts.comparison.compare import ABSENT, Path, dotted
 from scripts.comparison.session import PATCHES, TABLE, Case, Session
 from scripts.comparison.shapes import Catalog, Shape
@@ -115,6 +119,16 @@ class Generator:
             form = random.choices(('json', 'yaml', 'strict', 'repeated'), (88, 8, 3, 1))[0]
             yield Step(f'{edit}', partial(_create, base, edit.applied(base, subject.shape), form))
 
+    def protobuf(self, subject: Subject, count: int, random: Random) -> Iterator[Step]:
+        """Creates as a Go client sends them, most with a zero. Half of them ask for an answer in protobuf."""
+        edits = self.edits(subject, 3 * count, random, lambda path: 0.02 if path[0] == 'status' else 1)
+        edits.sort(key=lambda edit: random.random() * (4 if edit.value else 1))
+        for edit in edits[:count]:
+            base = subject.base_for(edit, random)
+            if _is_typed(obj := edit.applied(base, subject.shape)):
+                headers = {'Content-Type': PROTOBUF, 'Accept': random.choice((PROTOBUF, JSON))}
+                yield Step(f'{edit}', partial(_post, base, protoencode.encode(obj), headers=headers))
+
     def updates(self, subject: Subject, count: int, random: Random, *, table: bool = False) -> Iterator[Step]:
         """Rounds of dry runs on a stored object, which has some of the fields that the round changes."""
         if not subject.stored:
@@ -138,7 +152,12 @@ class Generator:
         return self.updates(subject, count, random, table=True)
 
 
-_PLANS = {'creates': Generator.creates, 'updates': Generator.updates, 'tables': Generator.tables}
+_PLANS = {
+    'creates': Generator.creates,
+    'protobuf': Generator.protobuf,
+    'updates': Generator.updates,
+    'tables': Generator.tables,
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -171,7 +190,23 @@ def _create(base: Obj, obj: Obj, form: str, api: Session) -> Answer:
         body, options = goyaml.dump(obj).encode(), {'headers': {'Content-Type': 'application/yaml'}}
     elif form == 'repeated':
         body = (json.dumps(obj)[:-1] + f', "kind": "{obj["kind"]}"}}').encode()
-    return api.send('POST', api.collection({**base, 'metadata': {}}), body, dryRun='All', **options)
+    return _post(base, body, api, **options)
+
+
+def _post(base: Obj, body: Any, api: Session, **options: Any) -> Answer:
+    return api.send('POST', api.collection(base), body, dryRun='All', **options)
+
+
+def _is_typed(obj: Obj) -> bool:
+    """Whether a Go type can hold the object."""
+    group, _, version = obj['apiVersion'].rpartition('/')
+    schema = find(group, version, obj['kind'])
+    assert schema is not None
+    try:
+        conform(copy.deepcopy(obj), schema, 'Strict')
+    except DecodeError:
+        return False
+    return True
 
 
 def _verb(subject: Subject, edit: Edit, random: Random, table: bool) -> tuple[str, str]:
