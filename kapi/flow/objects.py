@@ -12,7 +12,8 @@ from datetime import datetime
 
 from kapi.flow.defaults import AUTOUPDATE, MANDATORY
 from kapi.flow.fairness import level_of
-from kcore.meta.objects import Obj, get_condition, set_condition
+from kcore.meta.objects import Obj, get_condition
+from kcore.meta.times import format_time
 
 DANGLING = 'Dangling'
 
@@ -33,15 +34,14 @@ def updated(have: Obj, wanted: Obj) -> Obj:
     return have
 
 
-def set_dangling(schema: Obj, levels: Container[str], now: datetime) -> Obj:
-    """`schema` with a condition that says whether its level exists."""
+def dangling(schema: Obj, levels: Container[str], now: datetime) -> Obj:
+    """A status with the condition that says whether the level of `schema` exists."""
     level = level_of(schema)
     text = f'This FlowSchema references the PriorityLevelConfiguration object named "{level}"'
-    if level in levels:
-        set_condition(schema, DANGLING, 'False', now, reason='Found', message=f'{text} and it exists')
-    else:
-        set_condition(schema, DANGLING, 'True', now, reason='NotFound', message=f'{text} but there is no such object')
-    return schema
+    found = {'status': 'False', 'reason': 'Found', 'message': f'{text} and it exists'}
+    missing = {'status': 'True', 'reason': 'NotFound', 'message': f'{text} but there is no such object'}
+    condition = {'type': DANGLING, 'lastTransitionTime': format_time(now), **(found if level in levels else missing)}
+    return {'conditions': [condition]}
 
 
 def dangling_is_current(schema: Obj, levels: Container[str]) -> bool:

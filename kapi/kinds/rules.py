@@ -9,8 +9,9 @@ import re
 from collections.abc import Mapping, Sequence
 
 from kapi.kinds import formats
-from kapi.kinds.field import Field, unique
+from kapi.kinds.field import Field, Root, unique
 from kcore.meta import names
+from kcore.meta.objects import Obj
 
 PROTOCOLS = ('SCTP', 'TCP', 'UDP')
 CONDITION_STATES = ('False', 'True', 'Unknown')
@@ -89,7 +90,7 @@ def check_conditions(conditions: Field) -> None:
     unique(conditions, 'type')
     for condition in conditions:
         condition['type'].matches(names.label_key)
-        condition['status'].holding(condition['status'].text).one_of(*sorted(CONDITION_STATES))
+        condition['status'].exactly(*sorted(CONDITION_STATES))
         condition['observedGeneration'].at_least(0, 'must be greater than or equal to zero')
         condition['lastTransitionTime'].require('must be set')
         reason = condition['reason']
@@ -115,6 +116,13 @@ def check_balancer_addresses(status: Field) -> None:
     for ingress in status['loadBalancer']['ingress']:
         ingress['ip'].optional(formats.ip)
         ingress['hostname'].optional(formats.host_name)
+
+
+def balancer_warnings(obj: Obj) -> list[str]:
+    root = Root(obj)
+    for ingress in root['status']['loadBalancer']['ingress']:
+        warn_ip(ingress.holding(ingress.get('ip')))
+    return [f'{found.field}: {found.message}' for found in root.errors]
 
 
 def check_one_per_family(field: Field, values: Sequence[str], what: str = 'IP') -> None:

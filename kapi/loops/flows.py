@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from functools import partial
 from typing import NoReturn
 
 import structlog
@@ -10,7 +9,7 @@ import structlog
 from kapi.errors import ApiError
 from kapi.flow.demand import ADJUSTMENT_S
 from kapi.flow.fairness import LEVEL_PREFIX, SCHEMA_PREFIX, Fairness
-from kapi.flow.objects import dangling_is_current, set_dangling
+from kapi.flow.objects import dangling, dangling_is_current
 from kapi.kinds.flowcontrol.flowschema import KIND
 from kapi.loops.triggers import Changes
 from kapi.registry.own import OwnWrites
@@ -40,11 +39,10 @@ async def report_dangling(own: OwnWrites) -> NoReturn:
 
 async def _report(own: OwnWrites) -> None:
     levels = {key.removeprefix(LEVEL_PREFIX) for key in own.cache.resource(LEVEL_PREFIX).keys}
-    edit = partial(set_dangling, levels=levels, now=own.clock.wall())
     for entry in list(own.cache.resource(SCHEMA_PREFIX).entries.values()):
         if dangling_is_current(entry.obj, levels):
             continue
         try:
-            await own.change_status(KIND, entry.obj, edit, manager=MANAGER)
+            await own.apply_status(KIND, entry.obj, dangling(entry.obj, levels, own.clock.wall()), manager=MANAGER)
         except (ApiError, StorageError) as e:
             log.warning('the condition of a flow schema was not written', schema=name_of(entry.obj), err=str(e))

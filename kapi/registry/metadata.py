@@ -23,7 +23,11 @@ from kcore.meta.objects import Obj, key_of, uid_of
 from kcore.meta.times import format_time
 
 STANDARD_FINALIZERS = frozenset({'kubernetes', 'orphan', 'foregroundDeletion'})
-EXTENDING_GROUPS = frozenset({'admissionregistration.k8s.io', 'apiextensions.k8s.io'})
+_ANY_FINALIZER = frozenset({
+    'admissionregistration.k8s.io', 'apiextensions.k8s.io', 'apiregistration.k8s.io', 'coordination.k8s.io',
+    'node.k8s.io', 'policy', 'events',
+})  # fmt: skip
+"""Groups and core resources whose finalizers need no domain, like those of custom resources."""
 SUFFIX_LETTERS = 'bcdfghjklmnpqrstvwxz2456789'
 SUFFIX_LENGTH = 5
 _ENTRY_CHARS_MAX = (('manager', FIELD_MANAGER_CHARS_MAX), ('subresource', 256))
@@ -249,13 +253,12 @@ def _owners(owners: Sequence[Obj]) -> Iterator[Invalid]:
 
 
 def _finalizers(kind: Kind, added: Sequence[str]) -> Iterator[Invalid]:
-    """Of custom resources, and of those that extend the API, any name is taken that could be a label's key."""
     at = 'metadata.finalizers'
     for i, finalizer in enumerate(added):
         for why in names.label_key(finalizer):
             yield invalid(at, finalizer, why)
         plain = '/' not in finalizer and finalizer not in STANDARD_FINALIZERS
-        if plain and not kind.edition and kind.resource.group not in EXTENDING_GROUPS:
+        if plain and not kind.edition and (kind.resource.group or kind.resource.plural) not in _ANY_FINALIZER:
             why = 'name is neither a standard finalizer name nor is it fully qualified'
             yield invalid(f'{at}[{i}]', finalizer, why)
     if STANDARD_FINALIZERS - {'kubernetes'} <= set(added):

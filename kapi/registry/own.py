@@ -65,6 +65,20 @@ class OwnWrites:
         """Edit the current version of `obj`."""
         await self._update(kind, obj, edit, Write(SYSTEM, self._options))
 
+    async def apply_status(self, kind: Kind, obj: Obj, status: Obj, *, manager: str) -> None:
+        """A forced server-side apply."""
+        options = WriteOptions(field_manager=manager, force=True)
+        write = Write(
+            SYSTEM, options, subresource='status', rules=STATUS, operation='Apply', recorded=True, replaces=True
+        )
+        config = {'apiVersion': kind.resource.api_version, 'kind': kind.resource.kind, 'status': status}
+
+        async def transform(current: Obj) -> Obj:
+            return clone(self._registry.ownership.apply(kind, current, config, write))
+
+        with suppress(NotFound):
+            await self._registry.update(kind, namespace_of(obj), name_of(obj), transform, write)
+
     async def change_status(self, kind: Kind, obj: Obj, edit: Edit, *, manager: str = MANAGER) -> None:
         write = Write(SYSTEM, WriteOptions(field_manager=manager), subresource='status', rules=STATUS)
         await self._update(kind, obj, edit, write)

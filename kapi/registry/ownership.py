@@ -73,7 +73,8 @@ class Ownership:
         if not kind.edition:
             others = (k for k in self._catalog.equivalents(kind) if k.resource != kind.resource)
             versions = {k.resource.api_version: self._version(k, kind) for k in others}
-            endpoint = replace(endpoint, zero=zero(node) or {}, versions=versions)
+            ignored = kind.strategy.unowned.get(write.subresource, endpoint.ignored)
+            endpoint = replace(endpoint, zero=zero(node) or {}, ignored=ignored, versions=versions)
             self._endpoints[key] = node, endpoint
         return node, endpoint
 

@@ -1,7 +1,7 @@
 """The generic registry: create, update and delete as every kind does them. Where a 409 comes from.
 
 The order of a write, for every kind: default → managed fields → mutating admission → default again → a new object's
-name and uid → the kind's `prepare` → normal form → metadata rules → its `validate` → validating admission → addresses →
+name and uid → the kind's `prepare` → normal form → metadata rules → its `validate` → addresses → validating admission →
 the store. The second defaulting runs only if a plugin may have made it necessary.
 Updates run that inside the store's optimistic loop, so all of it is repeatable.
 Source: apiserver pkg/registry/generic/registry/store.go, pkg/registry/rest/{create,update,delete}.go.
@@ -160,13 +160,13 @@ class Registry:
         errors = chain(metadata.validate_new(kind, obj), strategy.validate(obj, None), write.view_errors(obj, None))
         _refuse(kind, obj, await self._off_loop(errors) if strategy.is_slow_to_validate(obj) else list(errors))
         _refuse(kind, obj, metadata.unsafe_names(obj['metadata']))
-        write.warnings.extend(strategy.warnings(obj, None))
-        await self.admission.validate(attributes)
         name = obj['metadata']['name']
         key = self.key(kind, namespace, name)
         hooks = self.hooks.get(kind.resource.qualified)
         claimed = await hooks.claim(obj, None, dry_run=write.options.dry_run) if hooks else []
         try:
+            write.warnings.extend(strategy.warnings(obj, None))
+            await self.admission.validate(attributes)
             if write.options.dry_run:
                 if self.cache.peek(key) is not None:
                     raise KeyExists(key)
@@ -198,12 +198,15 @@ class Registry:
             async def change(current: Versioned) -> bytes:
                 old = await self._decoded(kind, current)
                 new = await transform(old if write.replaces else write.rules.draft(old))
-                new = await self._updated(kind, (namespace, name), new, old, write)
-                if deletion.finished(kind, new):
-                    raise _Finished(current, new)
-                if hooks:
+                new, attributes = await self._updated(kind, (namespace, name), new, old, write)
+                finished = deletion.finished(kind, new)
+                if hooks and not finished:
                     claims.extend(await hooks.claim(new, old, dry_run=write.options.dry_run))  # noqa: B023
                     before[:] = hooks.held(old)  # noqa: B023
+                if not write.admitted:
+                    await self.admission.validate(attributes)
+                if finished:
+                    raise _Finished(current, new)
                 if write.options.dry_run:
                     return unstored(new, 'selfLink')
                 return unless_same(await encoded(kind, new, write), current.value, new, old)
@@ -239,8 +242,10 @@ class Registry:
         stored = await self.cache.update(key, change, ttl_s=ttl_s)
         return await self._seen(kind, Entry(key, stored.value, stored.rv))
 
-    async def _updated(self, kind: Kind, place: tuple[str, str], new: Obj, old: Obj, write: Write) -> Obj:
-        """The object to store: rules of an update applied to what the client wants. `place`: namespace and name."""
+    async def _updated(
+        self, kind: Kind, place: tuple[str, str], new: Obj, old: Obj, write: Write
+    ) -> tuple[Obj, Attributes]:
+        """The valid object that an update asks for, and what admission sees of it. `place`: namespace and name."""
         namespace, name = place
         metadata.place(kind, new, namespace)
         metadata.check_name(new, name)
@@ -267,11 +272,9 @@ class Registry:
         _refuse(kind, new, [*broken, *write.view_errors(new, old)])
         if differ_only_in_time(new, old):
             new['metadata']['managedFields'] = old['metadata']['managedFields']
-        if not write.admitted:
-            await self.admission.validate(attributes)
-        if write.subresource != 'status':
-            write.warnings[:] = [*dict.fromkeys([*write.warnings, *strategy.warnings(new, old)])]
-        return new
+        warnings = strategy.status_warnings(new) if write.subresource == 'status' else strategy.warnings(new, old)
+        write.warnings[:] = dict.fromkeys([*write.warnings, *warnings])
+        return new, attributes
 
     async def _remove(self, kind: Kind, key: str, done: _Finished, write: Write) -> Entry | None:
         """Complete a deletion; None when the object moved on and the update must be computed again."""

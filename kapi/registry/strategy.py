@@ -6,9 +6,10 @@ what needs the store (address allocation, quota) is admission's or the registry'
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from datetime import datetime
+from types import MappingProxyType
 from typing import Literal
 
 from kcore.meta.objects import Obj
@@ -55,6 +56,8 @@ class Strategy:
     """Defaults and `prepare` leave a new object's spec in its normal form, which saves a pass over it."""
     status_keeps: tuple[str, ...] = ()
     """Fields of the metadata that a write through /status leaves as they were; `*` is all of them."""
+    unowned: Mapping[str, Obj] = MappingProxyType({})
+    """By subresource: further fields, as in `fieldsV1`, that no writer through it comes to own."""
     returns_deleted_object = False
     """DELETE answers with the object instead of a Status."""
 
@@ -101,6 +104,10 @@ class Strategy:
 
     def note_deletion(self, marked: Obj, now: datetime) -> None:
         """Runs when `deletion_finalizers` are added. `marked` shares all but its metadata with the stored object."""
+
+    def status_warnings(self, new: Obj) -> Iterable[str]:
+        """As `warnings`, for a write through /status."""
+        return ()
 
     def deletion_refusal(self, obj: Obj) -> str:
         """Why this object may never be deleted; empty if it may."""

@@ -95,9 +95,9 @@ def obj_reply(ctx: Context, kind: Kind, obj: Obj, status: int = 200) -> Reply:
             return Reply(dump(obj, form), status, form.content_type)
         case 'Table':
             include = table.check_include(text(ctx.info.query, 'includeObject'))
-            rv = obj['metadata'].get('resourceVersion', '')
+            meta = {'resourceVersion': rv} if (rv := obj['metadata'].get('resourceVersion')) else {}
             now = ctx.as_of or ctx.server.env.clock.wall()
-            body = table.table(kind, [obj], now, include=include, meta={'resourceVersion': rv}, version=form.version)
+            body = table.table(kind, [obj], now, include=include, meta=meta, version=form.version)
             return Reply(dump(body, form), status, form.content_type)
         case transform if transform == PARTIAL:
             return Reply(dump(shown(obj, form), form), status, form.content_type)

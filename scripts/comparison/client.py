@@ -36,7 +36,9 @@ class Request:
 
     @property
     def data(self) -> bytes | None:
-        return self.body if self.body is None or isinstance(self.body, bytes) else json.dumps(self.body).encode()
+        if self.body is None or isinstance(self.body, bytes):
+            return self.body
+        return json.dumps(self.body, separators=(',', ':')).encode()
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,6 +74,9 @@ class Client:
             connection.request(request.method, request.target, request.data, headers)
             response = connection.getresponse()
             data = response.read()
+        except http.client.RemoteDisconnected:  # upstream's way to end a request whose handler panics
+            connection.close()
+            return Answer(500, 'the server closed the connection')
         except (OSError, http.client.HTTPException):
             connection.close()
             raise

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from dataclasses import dataclass
 
+from scripts.comparison.client import Request
 from scripts.comparison.compare import Difference
 
 
@@ -14,7 +15,8 @@ class Known:
     """The first words of a row in docs/divergences.md."""
     there: str = ''
     here: str = ''
-    """Regular expressions for the two sides of a difference."""
+    sent: str = ''
+    """Regular expressions for the two sides of a difference, and for the body of its request."""
 
 
 KNOWN = (
@@ -23,12 +25,16 @@ KNOWN = (
     Known('An empty `overhead`', there='^403 .*Pod Overhead set without', here='^201'),
     Known("A ControllerRevision's `data`", there=r'^422 data: Invalid value: runtime.RawExtension[^|]*$', here='^200'),
     Known('Endpoints and EndpointSlices may have loopback addresses', there=r'^422 [^|]*in the loopback range[^|]*$'),
+    Known(
+        'In an update, an empty list or map',
+        there=r'^422 (parameters|data|binaryData): Forbidden[^|]*$',
+        sent=r'(parameters|ata)":\{\}',
+    ),
     Known('List items carry apiVersion and kind', there=r'^items\[\d+\]\.(apiVersion|kind): <absent>'),
 )
 
 
-def row_of(difference: Difference) -> str:
+def row_of(difference: Difference, request: Request) -> str:
     """Empty if the difference is not deliberate."""
-    return next(
-        (k.row for k in KNOWN if re.search(k.there, difference.there) and re.search(k.here, difference.here)), ''
-    )
+    texts = difference.there, difference.here, (request.data or b'').decode(errors='replace')
+    return next((k.row for k in KNOWN if all(map(re.search, (k.there, k.here, k.sent), texts))), '')

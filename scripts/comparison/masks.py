@@ -18,7 +18,7 @@ _ADDRESS = re.compile(r'\b\d+\.\d+\.\d+\.\d+\b')
 _NODE_PORT = re.compile(r'(?<=\d:)3\d{4}(?=/)')
 _AGE = re.compile(r'\b(?:\d+m)?\d+s\b|^\d+m$')
 _SUFFIX = '[bcdfghjklmnpqrstvwxz2456789]{5}(?![a-z0-9])'
-_GENERATE_NAME = re.compile(r'generateName"?: "?([^"\n]+)')
+_GENERATE_NAME = re.compile(r'generateName"?: ?"?([^"\n]+)')
 _OPAQUE = frozenset({'resourceVersion', 'continue', 'token'})
 _PORTS = frozenset({'nodePort', 'healthCheckNodePort'})
 RECENT = timedelta(days=2)

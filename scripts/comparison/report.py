@@ -15,6 +15,8 @@ BOTH = 'status code and object'
 THRESHOLDS = {BOTH: 0.999, 'managedFields': 0.995, 'causes': 0.995, 'warnings': 0.995}
 ORDER = (LENIENT, STRICT, *COLUMNS)
 LINE_MAX = 900
+DOCUMENTS = 'openapi'
+"""This category compares thousands of parts of a few answers. It would inflate the totals, so they leave it out."""
 
 
 @dataclass(slots=True)
@@ -48,7 +50,9 @@ class Report:
             self._counted[case.category][column] += 1
             self._agreed[case.category][column] += agreed
         origin, new = f'{case.category}/{case.name} {exchange.note}'.strip(), []
-        for key, difference in {(d.column, d.cause, known.row_of(d)): d for d in verdict.differences}.items():
+        for key, difference in {
+            (d.column, d.cause, known.row_of(d, exchange.request)): d for d in verdict.differences
+        }.items():
             group = self.groups.get(key)
             if group is None:
                 new.append(group := self.groups.setdefault(key, Group(difference, origin, exchange.request, key[2])))
@@ -60,7 +64,8 @@ class Report:
 
     def total(self, column: str) -> tuple[int, int]:
         """How many requests agree in a column, and to how many it applies."""
-        return sum(c[column] for c in self._agreed.values()), sum(c[column] for c in self._counted.values())
+        categories = self._counted.keys() - {DOCUMENTS}
+        return sum(self._agreed[c][column] for c in categories), sum(self._counted[c][column] for c in categories)
 
     def one_sided(self, column: str, *, deliberate: bool) -> int:
         return sum(g.count for g in self.groups.values() if g.difference.column == column and bool(g.row) == deliberate)
@@ -72,7 +77,7 @@ class Report:
                 yield f'{column}: less than {100 * threshold:.1f} % agree'
         if self.one_sided(LENIENT, deliberate=False):
             yield f'{LENIENT}: not all are listed in docs/divergences.md'
-        if not self.total(BOTH)[1]:
+        if not self._counted:
             yield 'no request was compared'
         yield from self.broken
 
@@ -83,7 +88,7 @@ class Report:
         for category, counted in self._counted.items():
             cells = (f'{self._agreed[category][c]}/{counted[c]}' if counted[c] else '' for c in COLUMNS)
             yield f'| {category} | {" | ".join(cells)} |'
-        yield f'| **all** | {" | ".join(_share(*self.total(column)) for column in COLUMNS)} |'
+        yield f'| **all but `{DOCUMENTS}`** | {" | ".join(_share(*self.total(column)) for column in COLUMNS)} |'
         agreed, counted = self.total(BOTH)
         yield ''
         yield f'- {_share(agreed, counted)} of {counted:,} requests agree in status code and resulting object.'

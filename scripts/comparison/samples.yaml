@@ -129,8 +129,8 @@ kinds:
     - spec: {type: ExternalName, externalName: a.example}
   v1 Endpoints: [{subsets: [{addresses: [{ip: 10.1.2.3}], ports: [{port: 80}]}]}]
   v1 Event:
-    - {involvedObject: {kind: Node, name: a}, reason: A, message: a, type: Normal}
-    - {involvedObject: {kind: Node, name: a}, eventTime: &micro '2020-01-02T03:04:05.000006Z', reason: A, action: A,
+    - {metadata: &default {name: twin, namespace: default}, involvedObject: {kind: Node, name: a}, reason: A, message: a, type: Normal}
+    - {metadata: *default, involvedObject: {kind: Node, name: a}, eventTime: &micro '2020-01-02T03:04:05.000006Z', reason: A, action: A,
        reportingComponent: a, reportingInstance: a}
   v1 LimitRange:
     - spec: {limits: [{type: Container, min: {cpu: 1}, max: {cpu: 2}}]}
@@ -186,7 +186,7 @@ kinds:
     - {addressType: IPv4, endpoints: [{addresses: [10.1.2.3]}], ports: [{port: 80}]}
     - {addressType: IPv6, endpoints: [{addresses: ['fd00::1']}]}
     - {addressType: FQDN, endpoints: [{addresses: [a.example]}]}
-  events.k8s.io/v1 Event: [{regarding: {kind: Node, name: a}, eventTime: *micro, reason: A, action: A, type: Normal, reportingController: a, reportingInstance: a}]
+  events.k8s.io/v1 Event: [{metadata: *default, regarding: {kind: Node, name: a}, eventTime: *micro, reason: A, action: A, type: Normal, reportingController: a, reportingInstance: a}]
   flowcontrol.apiserver.k8s.io/v1 FlowSchema:
     - spec: {priorityLevelConfiguration: {name: catch-all}, rules: [{subjects: [{kind: User, user: {name: none}}],
              resourceRules: [{verbs: [get], apiGroups: [twin.invalid], resources: [a], namespaces: [a]}]}]}

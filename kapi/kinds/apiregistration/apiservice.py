@@ -32,10 +32,12 @@ class APIServiceStrategy(PlainStrategy):
             }
 
     def check(self, obj: Field) -> None:
-        spec, name = obj['spec'], obj['metadata']['name']
+        spec = obj['spec']
         group, version = spec['group'], spec['version']
-        if name and name.text != (wanted := f'{version.text}.{group.text}'):
-            name.invalid(f'must be `spec.version+"."+spec.group`: "{wanted}"')
+        wanted = f'{version.text}.{group.text}'
+        for name in obj['metadata'].filled('generateName', 'name'):
+            if name.text != wanted:
+                name.invalid(f'must be `spec.version+"."+spec.group`: "{wanted}"')
         if version.value != 'v1':
             group.require('only v1 may have an empty group and it better be legacy kube')
         group.optional()

@@ -5,6 +5,7 @@ from __future__ import annotations
 import base64
 from collections.abc import Callable
 from datetime import datetime
+from types import MappingProxyType
 
 from cryptography import x509
 
@@ -37,6 +38,11 @@ class CertificateSigningRequestStrategy(PlainStrategy):
     """The spec never changes. Admission fills in the requester, and guards the decisions."""
 
     name_check = staticmethod(names.path_segment)
+    unowned = MappingProxyType({
+        '': {'f:spec': {}},
+        'status': {'f:status': {'f:conditions': {}}},
+        'approval': {'f:status': {'f:certificate': {}}},
+    })  # fmt: skip
 
     def prepare(self, new: Obj, old: Obj | None) -> None:
         if old is not None:

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from datetime import datetime
 
+import orjson
+
 from kapi.kinds import formats
 from kapi.kinds.base import PlainStrategy
 from kapi.kinds.field import POSITIVE, Field, repeated
@@ -12,11 +14,15 @@ from kapi.kinds.printing import AGE, NONE, UNKNOWN, Cell, boolean, text
 from kapi.kinds.resources import check_amount, normalize_resources
 from kapi.kinds.rules import check_one_per_family, warn_cidr
 from kapi.registry.kind import Col, Kind, Status
+from kapi.schemas import schema_for
+from kapi.schemas.decode import DecodeError, conform
 from kcore.meta import gvk, names
 from kcore.meta.objects import Obj, get_condition, spec_of, status_of
 
 ROLE_PREFIX = 'node-role.kubernetes.io/'
 ROLE_LABEL = 'kubernetes.io/role'
+_TAINTS, _AVOIDED = 'scheduler.alpha.kubernetes.io/taints', 'scheduler.alpha.kubernetes.io/preferAvoidPods'
+"""No component reads these annotations any more, but they are still validated."""
 
 
 class NodeStrategy(PlainStrategy):
@@ -45,13 +51,12 @@ class NodeStrategy(PlainStrategy):
             status_of(new).pop('config', None)
 
     def check(self, obj: Field) -> None:
-        taints, ranges = obj['spec']['taints'].at('metadata.taints'), obj['spec']['podCIDRs']
-        for taint in taints:
-            taint['key'].matches(names.label_key)
-            taint['value'].matches(names.label_value)
-            taint['effect'].choice(*EFFECTS)
-        for taint in repeated(taints, 'key', 'effect'):
-            taint.duplicate()
+        ranges, notes = obj['spec']['podCIDRs'], obj['metadata']['annotations']
+        _taints(obj['spec']['taints'].at('metadata.taints'))
+        if notes.get(_TAINTS):
+            _annotated_taints(notes)
+        if notes.get(_AVOIDED):
+            _avoided_pods(notes)
         for cidr in ranges:
             cidr.matches(formats.cidr)
         check_one_per_family(ranges, ranges.value or (), 'CIDR')
@@ -81,6 +86,41 @@ class NodeStrategy(PlainStrategy):
             spec['externalID'].warn('this field is deprecated, and is unused by Kubernetes')
         for cidr in spec['podCIDRs']:
             warn_cidr(cidr)
+
+
+def _taints(taints: Field) -> None:
+    for taint in taints:
+        taint['key'].matches(names.label_key)
+        taint['value'].matches(names.label_value)
+        taint['effect'].choice(*EFFECTS)
+    for taint in repeated(taints, 'key', 'effect'):
+        taint.duplicate()
+
+
+def _annotated_taints(notes: Field) -> None:
+    try:
+        node, _ = conform({'spec': {'taints': orjson.loads(notes.get(_TAINTS))}}, schema_for(gvk.NODES), 'Ignore')
+    except (orjson.JSONDecodeError, DecodeError) as error:
+        notes.holding(_TAINTS).invalid(str(error))
+    else:
+        _taints(notes[_TAINTS].holding(spec_of(node).get('taints')))
+
+
+def _avoided_pods(notes: Field) -> None:
+    try:
+        entries = orjson.loads(notes.get(_AVOIDED)).get('preferAvoidPods') or ()
+        owners = [entry.get('podSignature', {}).get('podController') for entry in entries]
+        controllers = [owner and owner.get('controller') for owner in owners]
+    except (orjson.JSONDecodeError, AttributeError, TypeError):
+        notes['AvoidPods'].holding(_AVOIDED).invalid('must be a JSON object with the list `preferAvoidPods`')
+        return
+    for controller in notes[_AVOIDED].holding(controllers):
+        if not controller.given:
+            controller['PodSignature'].required()
+        elif not controller:
+            controller['PodSignature']['PodController']['Controller'].holding(False).invalid(
+                'must point to a controller'
+            )
 
 
 def _amounts(status: Field) -> None:

@@ -32,9 +32,12 @@ _NOT_SOURCES = frozenset({'accessModes', 'capacity', 'claimRef', 'mountOptions',
                           'persistentVolumeReclaimPolicy', 'volumeAttributesClassName', 'volumeMode'})  # fmt: skip
 CLASS_ANNOTATION = 'volume.beta.kubernetes.io/storage-class'
 CLASS_WARNING = {CLASS_ANNOTATION: 'deprecated since v1.8; use "storageClassName" attribute instead'}
-_OPTIONS_WARNING = {
-    'volume.beta.kubernetes.io/mount-options': 'deprecated since v1.31; use "mountOptions" attribute instead'
-}
+_OPTIONS = 'volume.beta.kubernetes.io/mount-options'
+_OPTIONS_WARNING = {_OPTIONS: 'deprecated since v1.31; use "mountOptions" attribute instead'}
+_TAKE_OPTIONS = (
+    'awsElasticBlockStore', 'azureDisk', 'azureFile', 'cephfs', 'cinder', 'gcePersistentDisk', 'glusterfs', 'iscsi',
+    'nfs', 'photonPersistentDisk', 'quobyte', 'rbd', 'vsphereVolume',
+)  # fmt: skip
 _SINCE = 'lastPhaseTransitionTime'
 _STABLE_LABELS = {
     'beta.kubernetes.io/arch': 'kubernetes.io/arch',
@@ -73,6 +76,8 @@ class PersistentVolumeStrategy(PlainStrategy):
             policy.forbidden("may not be 'recycle' for a hostPath mount of '/'")
         if affinity.given and affinity['required'].require('must specify required node constraints'):
             check_node_selector(affinity['required'])
+        if not spec.present(*_TAKE_OPTIONS):
+            obj['metadata']['annotations'][_OPTIONS].forbid('may not specify mount options for this volume type')
 
     def check_update(self, obj: Field) -> None:
         spec = obj['spec']
@@ -96,7 +101,7 @@ class PersistentVolumeStrategy(PlainStrategy):
             advice = 'Instead, the recommended approach is to use dynamic provisioning.'
             policy.warn(f'The Recycle reclaim policy is deprecated. {advice}')
         warn_node_terms(spec['nodeAffinity']['required']['nodeSelectorTerms'])
-        warn_storage_source(spec)
+        warn_storage_source(spec.holding(without(spec.value, 'flocker', 'quobyte')))  # upstream warns only of a pod's
 
     def prepare(self, new: Obj, old: Obj | None) -> None:
         if old is None:

@@ -60,7 +60,7 @@ class SecretStrategy(PlainStrategy):
 
     def warn(self, obj: Field) -> None:
         if obj.get('type') == TLS and (problem := _key_pair_problem(obj['data'])):
-            obj.warn(f'tls: {problem}')
+            obj.warn(problem)
 
 
 def _is_json_object(encoded: str) -> bool:
@@ -71,15 +71,22 @@ def _is_json_object(encoded: str) -> bool:
 
 
 def _key_pair_problem(data: Field) -> str:
-    part = 'certificate'
+    """In the words of Go's crypto/tls, without the details of its parsers."""
+    chain, secret = (base64.b64decode(data[key].text) for key in ('tls.crt', 'tls.key'))
+    for part, pem in (('certificate', chain), ('key', secret)):
+        if b'-----BEGIN ' not in pem:
+            return f'tls: failed to find any PEM data in {part} input'
+    if b'PRIVATE KEY-----' not in secret:
+        return 'tls: found a certificate rather than a key in the PEM for the private key'
+    problem = 'x509: malformed certificate'
     try:
-        public = x509.load_pem_x509_certificate(base64.b64decode(data['tls.crt'].text)).public_key()
-        part = 'key'
+        public = x509.load_pem_x509_certificate(chain).public_key()
+        problem = 'tls: failed to parse private key'
         # The key is never used, and checking an RSA key's primes would hold up the server.
-        key = load_pem_private_key(base64.b64decode(data['tls.key'].text), None, unsafe_skip_rsa_key_validation=True)
-        return '' if key.public_key() == public else 'private key does not match public key'
+        key = load_pem_private_key(secret, None, unsafe_skip_rsa_key_validation=True)
     except (ValueError, TypeError, UnsupportedAlgorithm, x509.InvalidVersion):
-        return f'failed to find any PEM data in {part} input'
+        return problem
+    return '' if key.public_key() == public else 'tls: private key does not match public key'
 
 
 KIND = Kind(

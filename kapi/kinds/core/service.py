@@ -20,6 +20,7 @@ from kapi.kinds.core.service_rules import (
 )
 from kapi.kinds.field import Field
 from kapi.kinds.printing import AGE, NONE, balancer_addresses, labels_at, text
+from kapi.kinds.rules import balancer_warnings
 from kapi.registry.kind import Col, Kind, Status
 from kapi.registry.strategy import Invalid
 from kcore.meta import gvk, names
@@ -89,6 +90,9 @@ class ServiceStrategy(PlainStrategy):
 
     def check_status(self, status: Field) -> None:
         check_service_status(status)
+
+    def status_warnings(self, new: Obj) -> list[str]:
+        return balancer_warnings(new)
 
     def warn(self, obj: Field) -> None:
         warn_service(obj)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from datetime import datetime
 
 from kapi.kinds import formats
@@ -28,6 +29,11 @@ class EndpointSliceStrategy(BuiltinStrategy):
         for port in obj.get('ports') or ():
             put_defaults(port, name='', protocol='TCP')
 
+    def adapt(self, new: Obj, old: Obj | None, gates: Collection[str] = ()) -> list[str]:
+        if old is not None and new.get('endpoints') != old.get('endpoints'):  # also if the change is dropped next
+            new['metadata']['generation'] = old['metadata'].get('generation', 0) + 1
+        return super().adapt(new, old, gates)
+
     def prepare(self, new: Obj, old: Obj | None) -> None:
         for endpoint in new.get('endpoints') or ():
             endpoint.pop('deprecatedTopology', None)
@@ -37,7 +43,7 @@ class EndpointSliceStrategy(BuiltinStrategy):
         kind.choice('FQDN', 'IPv4', 'IPv6')
         obj['endpoints'].max_items(ENDPOINTS_MAX)
         for endpoint in obj['endpoints']:
-            _endpoint(endpoint, kind.text)
+            _endpoint(endpoint, kind.old or kind.text)
         ports.max_items(PORTS_MAX)
         unique(port['name'] for port in ports)
         for port in ports:

@@ -5,11 +5,13 @@ Source of the pairs: pkg/apis/events/v1/conversion.go.
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 from kapi.kinds.base import PlainStrategy
 from kapi.kinds.core import event
 from kapi.kinds.core.event import INVOLVED, check_event, source_text
 from kapi.kinds.field import IMMUTABLE, Field
-from kapi.registry.kind import Alias, Kind
+from kapi.registry.kind import Alias, Col, Kind
 from kcore.meta import gvk
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj
@@ -47,7 +49,7 @@ class EventsV1Strategy(PlainStrategy):
 
     def check_update(self, obj: Field) -> None:
         fixed = (*_BACK, 'reason', 'type', 'eventTime', 'action', 'related', 'reportingInstance')
-        for field in (obj[key] for key in fixed if (obj[key] or obj[key].old) and obj[key].changed):
+        for field in (obj[key] for key in fixed if (key == 'related' or obj[key] or obj[key].old) and obj[key].changed):
             field.named('reportingController' if field.key == 'reportingComponent' else field.key).invalid(IMMUTABLE)
 
 
@@ -59,11 +61,17 @@ def _to_stored(obj: Obj) -> Obj:
     return {_RENAMED.get(k, k): v for k, v in obj.items()} | {'apiVersion': 'v1'}
 
 
+def _served_column(column: Col) -> Col:
+    """A Table is made of objects in their served form."""
+    cell = column.value
+    return replace(column, value=lambda obj, now: cell(_to_stored(obj), now)) if callable(cell) else column
+
+
 KIND = Kind(
     resource=Resource('events.k8s.io', 'v1', 'events', 'Event'),
     strategy=EventsV1Strategy(),
     short=('ev',),
-    columns=event.KIND.columns,
+    columns=tuple(map(_served_column, event.KIND.columns)),
     name_first=False,
     selectable={f'regarding.{field}': f'involvedObject.{field}' for field in INVOLVED}
     | {'reason': 'reason', 'reportingController': source_text, 'type': 'type'},

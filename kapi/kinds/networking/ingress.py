@@ -8,7 +8,7 @@ from kapi.kinds import formats
 from kapi.kinds.base import BuiltinStrategy
 from kapi.kinds.field import Field
 from kapi.kinds.printing import AGE, NONE, balancer_addresses, text
-from kapi.kinds.rules import check_balancer_addresses, check_reference
+from kapi.kinds.rules import balancer_warnings, check_balancer_addresses, check_reference
 from kapi.registry.kind import Col, Kind, Status
 from kcore.meta import names
 from kcore.meta.gvk import Resource
@@ -44,6 +44,9 @@ class IngressStrategy(BuiltinStrategy):
 
     def check_status(self, status: Field) -> None:
         check_balancer_addresses(status)
+
+    def status_warnings(self, new: Obj) -> list[str]:
+        return balancer_warnings(new)
 
     def warn(self, obj: Field) -> None:
         if obj.old is None and _CLASS_ANNOTATION in annotations_of(obj.value) and 'ingressClassName' not in obj['spec']:

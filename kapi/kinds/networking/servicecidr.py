@@ -23,7 +23,10 @@ def _canonical(text: str) -> Sequence[str]:
 
 
 class ServiceCidrStrategy(PlainStrategy):
-    def check(self, obj: Field) -> None:
+    status_on_create = True
+    status_keeps = ('*',)
+
+    def check_create(self, obj: Field) -> None:
         cidrs = obj['spec']['cidrs']
         if not cidrs.require('at least one CIDR required'):
             return
@@ -39,9 +42,11 @@ class ServiceCidrStrategy(PlainStrategy):
     def check_update(self, obj: Field) -> None:
         """A range of the other family may be added."""
         cidrs = obj['spec']['cidrs']
-        if len(cidrs) < len(cidrs.old or ()):
+        if len(cidrs) < len(cidrs.old or ()) or len(cidrs) > 2:
             cidrs.invalid('field is immutable')
             return
+        if len(cidrs) > len(cidrs.old or ()):
+            self.check_create(obj)
         for cidr, before in zip(cidrs, cidrs.old or (), strict=False):
             if cidr.text != before:
                 cidr.invalid('field is immutable')

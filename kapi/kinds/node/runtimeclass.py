@@ -8,20 +8,16 @@ from kapi.kinds.field import Field, repeated
 from kapi.kinds.podspec.placement import check_tolerations
 from kapi.kinds.podspec.warnings import DEPRECATED_NODE_LABELS
 from kapi.kinds.printing import AGE, text
-from kapi.kinds.resources import check_resources, normalize_resources
+from kapi.kinds.resources import check_resources
 from kapi.kinds.rules import check_labels
 from kapi.registry.kind import Col, Kind
 from kcore.meta import names
 from kcore.meta.gvk import Resource
-from kcore.meta.objects import Obj, get_path
 
 
 class RuntimeClassStrategy(PlainStrategy):
     create_on_update = True
     unconditional_update = False
-
-    def default(self, obj: Obj) -> None:
-        normalize_resources(get_path(obj, 'overhead.podFixed'))
 
     def check(self, obj: Field) -> None:
         obj['handler'].matches(names.dns_label)

@@ -26,7 +26,7 @@ class PriorityClassStrategy(PlainStrategy):
     def prepare(self, new: Obj, old: Obj | None) -> None:
         new['metadata']['generation'] = 1  # upstream sets it and never raises it
 
-    def check(self, obj: Field) -> None:
+    def check_create(self, obj: Field) -> None:
         name, value = obj['metadata']['name'], obj['value']
         if name.text.startswith(SYSTEM_PREFIX):
             if SYSTEM_CLASSES.get(name.text) != value.number or obj['globalDefault']:

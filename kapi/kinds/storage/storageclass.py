@@ -62,7 +62,8 @@ def _topology_term(term: Field) -> Field:
 
 
 def _name(obj: Obj, _now: datetime) -> str:
-    return f'{name_of(obj)} (default)' if annotations_of(obj).get(IS_DEFAULT) == 'true' else name_of(obj)
+    default = 'true' in map(annotations_of(obj).get, (IS_DEFAULT, IS_DEFAULT.replace('.', '.beta.', 1)))
+    return f'{name_of(obj)} (default)' if default else name_of(obj)
 
 
 KIND = Kind(

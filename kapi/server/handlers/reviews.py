@@ -123,7 +123,7 @@ async def review(ctx: Context, kind: Kind) -> Reply:
         raise NotAcceptable(f'only the following media types are accepted: {ACCEPTED}')
     options = write_options(ctx.info.query, 'CreateOptions', ctx.user_agent)
     body = await read_object(ctx, kind, options)
-    metadata.place(kind, body, ctx.info.namespace)
+    metadata.wipe(metadata.place(kind, body, ctx.info.namespace), dry_run=True)
     if errors := list(kind.strategy.validate(body, None)):
         raise InvalidObject('', kind.resource.group, '', errors)
     ctx.server.registry.ownership.record(kind, body, None, ctx.write(options))

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from itertools import permutations
+from itertools import permutations, product
 from typing import Any
 
 from kcore.meta.objects import Obj
@@ -39,3 +39,35 @@ def a_node_port_is_taken(api: Session) -> None:
     api.create(
         _service('third', type='LoadBalancer', externalTrafficPolicy='Local', healthCheckNodePort=30017, ports=_PORTS)
     )
+
+
+def ip_families(api: Session) -> None:
+    policies = (None, 'SingleStack', 'PreferDualStack', 'RequireDualStack')
+    families = (None, ['IPv4'], ['IPv6'], ['IPv4', 'IPv6'])
+    for headless in ({}, {'clusterIP': 'None'}, {'clusterIP': 'None', 'selector': {'a': 'a'}}):
+        with api.temporary():
+            stored = api.given(_service('s', ports=_PORTS, **headless))
+            for policy, listed in product(policies, families):
+                changed = {'ipFamilyPolicy': policy, 'ipFamilies': listed}
+                api.create(_service('t', ports=_PORTS, **headless, **changed), dryRun='All')
+                api.patch(stored, {'spec': changed}, dryRun='All')
+
+
+def a_policy_sees_what_was_allocated(api: Session) -> None:
+    group, name = 'admissionregistration.k8s.io/v1', {'name': 'twin-services'}
+    rule = {'apiGroups': [''], 'apiVersions': ['v1'], 'resources': ['services'], 'operations': ['CREATE', 'UPDATE']}
+    match = {
+        'resourceRules': [rule],
+        'namespaceSelector': {'matchLabels': {'kubernetes.io/metadata.name': api.namespace}},
+    }
+    checks = [{'expression': "object.spec.clusterIP != ''"}, {'expression': '!has(object.spec.ports[0].nodePort)'}]
+    spec: Obj = {'matchConstraints': match, 'validations': checks}
+    api.given({'apiVersion': group, 'kind': 'ValidatingAdmissionPolicy', 'metadata': name, 'spec': spec})
+    spec = {'policyName': name['name'], 'validationActions': ['Deny']}
+    api.given({'apiVersion': group, 'kind': 'ValidatingAdmissionPolicyBinding', 'metadata': name, 'spec': spec})
+    api.until(
+        lambda: not api.create(_service('s', ports=[{'port': 80, 'nodePort': 30019}], type='NodePort'), dryRun='All').ok
+    )
+    api.create(_service('s', ports=_PORTS, type='NodePort'))
+    api.create(_service('s', ports=_PORTS))
+    api.patch(_service('s'), {'spec': {'type': 'NodePort'}})

@@ -1,5 +1,8 @@
 """What the API server itself decides about volumes, APIServices, Services and reviews, as upstream's does."""
 
+from tests.kapi.kinds.test_upstream_rules import VALID
+
+SERVICES = '/api/v1/namespaces/default/services'
 REVIEWS = '/apis/authorization.k8s.io/v1/subjectaccessreviews'
 LONG_AGO = '2020-01-02T03:04:05Z'
 
@@ -18,6 +21,32 @@ async def test_a_volume_notes_when_its_phase_changed(api):
     assert await since(phase='Bound') >= created['metadata']['creationTimestamp']
 
 
+async def test_a_policy_sees_the_node_port_that_a_service_gets(api):
+    group, name = '/apis/admissionregistration.k8s.io/v1', {'metadata': {'name': 'p'}}
+    rule = {'apiGroups': [''], 'apiVersions': ['v1'], 'resources': ['services'], 'operations': ['CREATE', 'UPDATE']}
+    checks = [{'expression': '!has(object.spec.ports[0].nodePort)'}]
+    policy = {'matchConstraints': {'resourceRules': [rule]}, 'validations': checks}
+    await api.post(f'{group}/validatingadmissionpolicies', {**name, 'spec': policy})
+    binding = {'policyName': 'p', 'validationActions': ['Deny']}
+    await api.post(f'{group}/validatingadmissionpolicybindings', {**name, 'spec': binding})
+    ports = [{'port': 80}]
+    assert (await api.post(SERVICES, {**name, 'spec': {'ports': ports, 'type': 'NodePort'}})).status == 422
+    assert (await api.post(SERVICES, {**name, 'spec': {'ports': ports}})).status == 201
+    assert (await api.patch(f'{SERVICES}/p', {'spec': {'type': 'NodePort'}})).status == 422
+
+
+async def test_a_balancer_address_in_an_odd_spelling_gets_a_warning(api):
+    await api.post(SERVICES, {'metadata': {'name': 's'}, 'spec': {'ports': [{'port': 80}], 'type': 'LoadBalancer'}})
+    answer = await api.patch(f'{SERVICES}/s/status', {'status': {'loadBalancer': {'ingress': [{'ip': 'FD00::1'}]}}})
+    assert 'status.loadBalancer.ingress[0]: IPv6 address' in answer.headers['Warning']
+
+
+async def test_the_spec_of_a_certificate_request_has_no_owner(api):
+    request = {'metadata': {'name': 'r', 'labels': {'a': 'b'}}, **VALID['certificatesigningrequests']}
+    created = await api.post('/apis/certificates.k8s.io/v1/certificatesigningrequests', request)
+    assert [list(entry['fieldsV1']) for entry in created.json['metadata']['managedFields']] == [['f:metadata']]
+
+
 async def test_a_local_apiservice_is_available_from_its_creation(api):
     spec = {'group': 'a.io', 'version': 'v1', 'groupPriorityMinimum': 1, 'versionPriority': 1}
     created = await api.post(
@@ -27,9 +56,8 @@ async def test_a_local_apiservice_is_available_from_its_creation(api):
 
 
 async def test_a_headless_service_of_both_families_cannot_get_a_selector(api):
-    services = '/api/v1/namespaces/default/services'
-    await api.post(services, {'metadata': {'name': 's'}, 'spec': {'clusterIP': 'None'}})
-    refused = await api.patch(f'{services}/s', {'spec': {'selector': {'a': 'b'}}})
+    await api.post(SERVICES, {'metadata': {'name': 's'}, 'spec': {'clusterIP': 'None'}})
+    refused = await api.patch(f'{SERVICES}/s', {'spec': {'selector': {'a': 'b'}}})
     assert [c['field'] for c in refused.json['details']['causes']] == ['spec.ipFamilyPolicy', 'spec.ipFamilies[1]']
 
 
@@ -42,3 +70,13 @@ async def test_an_access_review_is_validated_and_names_the_selectors_that_it_ign
     assert fields == ['spec.resourceAttributes.labelSelector.requirements', 'metadata']
     status = (await api.post(REVIEWS, review(fieldSelector={'rawSelector': 'a'}))).json['status']
     assert status['evaluationError'] == 'spec.resourceAttributes.fieldSelector ignored due to parse error'
+
+
+async def test_the_table_of_events_is_the_same_in_both_groups(api):
+    event = {'metadata': {'name': 'e'}, 'involvedObject': {'kind': 'Node', 'name': 'n'}, 'message': 'it works'}
+    await api.post('/api/v1/namespaces/default/events', event)
+    table = {'Accept': 'application/json;as=Table;v=v1;g=meta.k8s.io'}
+    cells = (await api.get('/apis/events.k8s.io/v1/namespaces/default/events/e', headers=table)).json['rows'][0][
+        'cells'
+    ]
+    assert {'node/n', 'it works'} <= set(cells)
