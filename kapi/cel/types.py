@@ -116,6 +116,7 @@ class Inference:
         return a.name == b.name and (a.name == 'type' or all(map(self._fits, a.of, b.of)))
 
     def _bind(self, variable: Type, t: Type) -> bool:
+        self.resolved(t)  # refuses a type that has grown too large through its variables
         known = self._known.get(variable.name)
         if known is not None:
             if not self._fits(t, known):

@@ -123,6 +123,13 @@ def test_the_types_of_elements_are_inferred(source, found):
     assert str(check(source, {'o': DYN}, NEW).type) == found
 
 
+def test_a_type_that_doubles_through_its_variables_is_refused():
+    doubled = ' && '.join(f'v{i} == {{v{i + 1}: v{i + 1}}}' for i in range(22))
+    source = ''.join(f'[].all(v{i}, ' for i in range(23)) + f'{doubled} && v0 == v0' + ')' * 23
+    with pytest.raises(CompileError, match='more than 1000 parts'):
+        check(source, {}, NEW)
+
+
 def test_random_text_compiles_or_is_refused():
     words = "o 1 'a' null [] {} [ ] ( ) , . ? : + == && ! .? .map(x, .optMap(x, x .format( .a int( has( .sum()".split()  # noqa: SIM905
     rng, accepted = Random(0), 0
