@@ -44,7 +44,8 @@ def reference(name: str) -> Json:
 
 def components(group: str, version: str, kinds: Iterable[str] | None = None) -> dict[str, Json]:
     """The schemas of these kinds, by default of all in the group and version; of their lists; and all they refer to."""
-    names, found = component_names(group, version), {}
+    names = component_names(group, version)
+    found: dict[str, Json] = {}
     for kind in names if kinds is None else [kind for kind in kinds if kind in names]:
         name, gvk = names[kind], {'group': group, 'version': version, 'kind': kind}
         found |= referred([reference(name), reference(f'{name}List')])

@@ -12,7 +12,7 @@ from kapi.server.bodies import read_body, yaml_value
 from kapi.server.context import Context
 from kapi.server.negotiation import JSON, YAML, body_media
 from kapi.server.yamlbody import NotYaml
-from kcore.meta.gvk import Resource
+from kcore.meta.gvk import SECRETS, Resource
 from kcore.meta.objects import Obj
 from kcore.protobuf import ProtobufError
 
@@ -72,6 +72,8 @@ def _unrecognized(r: Resource, why: str, body: bytes) -> BadRequest:
     begin = body[:SUMMARY_BYTES]
     text = begin.decode(errors='replace') if body.startswith(b'{') else begin.hex() or '<empty>'
     more = ' ...' if len(body) > SUMMARY_BYTES else ''
+    if body and r == SECRETS:  # a Status reaches the audit log and the history
+        text, more = '<redacted>', ''
     return BadRequest(f'the object provided is unrecognized (must be of type {r.kind}): {why} ({text}{more})')
 
 

@@ -90,7 +90,8 @@ class OpenApi:
 
     def _build(self, kinds: list[Kind]) -> Obj:
         builtin = self._schemas.builtin(kinds[0].resource)
-        paths, schemas = discovery_path(kinds[0].resource) if builtin else {}, {}
+        paths = discovery_path(kinds[0].resource) if builtin else {}
+        schemas: Obj = {}
         for kind in kinds:
             paths |= Paths(kind, self._schemas).all(self._subresources(kind))
             schemas |= self._schemas.components(kind)

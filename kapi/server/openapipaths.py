@@ -103,7 +103,7 @@ class Paths:
     def _operation(self, action: str, suffix: str, body: Resource) -> Obj:
         custom, name = self._custom, self._schemas.name(body)
         schema = answer = reference(name) if self._schemas.known(body) else {'type': 'object'}
-        media = (_JSON, _YAML) if custom else (_JSON, _YAML, _PROTOBUF)
+        media: tuple[str, ...] = (_JSON, _YAML) if custom else (_JSON, _YAML, _PROTOBUF)
         query = (_CUSTOM_QUERY if custom else _QUERY).get(action, ())
         request: Obj = {}
         if action in {'list', 'watch', 'watchlist'}:

@@ -19,6 +19,7 @@ from kapi.registry.broken import invalid
 from kapi.registry.kind import Kind
 from kapi.registry.options import Validation, WriteOptions, cannot_unmarshal, write_options
 from kapi.schemas import decode
+from kapi.schemas.decode import whole_numbers
 from kapi.schemas.schema import STRICT_ERRORS_MAX, Pairs, Schema
 from kapi.server.bodies import read_body
 from kapi.server.context import Context, Reply
@@ -99,7 +100,7 @@ class _Patch:
         if self.media == STRATEGIC:
             with suppress(BadRequest):
                 node = self.ctx.server.schemas.node(self.kind.resource)
-                return self._decoded(old, self._patched(old, wrapped(body, node)), strict)
+                return self._decoded(old, self._patched(old, wrapped(whole_numbers(body), node)), strict)
         shown = go_value(body) if self.media == STRATEGIC else orjson.dumps(new, option=orjson.OPT_SORT_KEYS).decode()
         is_secret = self.kind.resource == SECRETS  # a Status reaches the audit log and the history
         raise InvalidObject('', '', '', [invalid('patch', '<redacted>' if is_secret else shown, why)])

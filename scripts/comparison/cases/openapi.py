@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from typing import Any
 
 from scripts.comparison.client import Answer, Request
@@ -34,10 +35,16 @@ def _bare(value: Any, shared: dict[str, Any], *, names: bool = False) -> Any:
     return {key: _bare(item, shared, names=key == 'properties' and not names) for key, item in kept.items()}
 
 
-def _compare(api: Session, path: str) -> None:
+def _read(api: Session, path: str) -> Any:
+    """The real server calls its index plain text."""
     with api.unobserved():
-        document = api.send('GET', path).body
-    schemas = document.get('definitions') or document['components']['schemas']
+        body = api.send('GET', path).body
+    return json.loads(body) if isinstance(body, str) else body
+
+
+def _compare(api: Session, path: str) -> None:
+    document = _read(api, path)
+    schemas = document.get('definitions') or document['components'].get('schemas', {})
     for name, part in (document['paths'] | schemas).items():
         answer = Answer(200, _bare(part, document.get('parameters', {})))
         api.exchanges.append(Exchange(f'{path} {name}', Request('GET', path), answer))
@@ -57,9 +64,8 @@ def documents(api: Session) -> None:
         'spec': {'group': _GROUP, 'scope': 'Namespaced', 'names': {'plural': 'things', 'kind': 'Thing'},
                  'versions': versions},
     })  # fmt: skip
-    api.until(lambda: f'apis/{_GROUP}/v2' in api.send('GET', '/openapi/v3').body['paths'])
-    api.until(lambda: f'/apis/{_GROUP}/v2/things' in api.send('GET', '/openapi/v2').body['paths'])
-    with api.unobserved():
-        index = api.send('GET', '/openapi/v3').body['paths']
+    api.until(lambda: f'apis/{_GROUP}/v2' in _read(api, '/openapi/v3')['paths'])
+    api.until(lambda: f'/apis/{_GROUP}/v2/things' in _read(api, '/openapi/v2')['paths'])
+    index = _read(api, '/openapi/v3')['paths']
     for path in ('/openapi/v2', *(f'/openapi/v3/{name}' for name in index)):
         _compare(api, path)

@@ -22,9 +22,7 @@ async def test_every_operation_has_a_definition_and_the_name_that_the_official_c
     assert {'readCoreV1NamespacedPodLog', 'createCoreV1NamespacedPodEviction'} <= ids.keys()
     assert '201' in ids['createCoreV1Namespace']['responses']
     for tag, group in {'core_v1': 'CoreV1', 'apps_v1': 'AppsV1', 'rbacAuthorization_v1': 'RbacAuthorizationV1'}.items():
-        ours = {
-            name.replace(group, '').lower() for name, o in ids.items() if o['tags'] == [tag] and name[:5] != 'watch'
-        }
+        ours = {name.replace(group, '').lower() for name, o in ids.items() if o['tags'] == [tag]}
         ours = {name for name in ours if not name.startswith('watch')}  # the client leaves them out
         assert ours
         assert ours - {name.replace('_', '') for name in dir(getattr(client, f'{group}Api'))} == set()

@@ -289,3 +289,9 @@ async def test_a_request_that_takes_too_long_is_504(serve: Any, monkeypatch: Any
         api = await world.user('admin', 'system:masters')
         late = await api.get(f'{CM}?resourceVersion=100000')
         assert (late.status, late.json['reason']) == (504, 'Timeout')
+
+
+async def test_an_unreadable_secret_is_not_quoted_in_the_answer(api):
+    refused = await api.post('/api/v1/namespaces/default/secrets', b'{"stringData":{"a":"hush"')
+    assert refused.status == 400
+    assert refused.json['message'].endswith('unexpected end of JSON input (<redacted>)')
