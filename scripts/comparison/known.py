@@ -30,6 +30,11 @@ KNOWN = (
         there=r'^422 (parameters|data|binaryData): Forbidden[^|]*$',
         sent=r'(parameters|ata)":\{\}',
     ),
+    Known(
+        'An empty list or map at the root of a schema',
+        there='^422 spec.validation.openAPIV3Schema: Invalid value: apiextensions.JSONSchemaProps',
+        sent=r'"(enum|allOf|anyOf|oneOf|definitions|patternProperties|x-kubernetes-list-map-keys)":(\[\]|\{\})',
+    ),
     Known('List items carry apiVersion and kind', there=r'^items\[\d+\]\.(apiVersion|kind): <absent>'),
 )
 
