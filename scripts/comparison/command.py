@@ -73,8 +73,7 @@ def _generated(options: argparse.Namespace, catalog: Catalog, corpus: Corpus | N
         subjects = custom if category.startswith('custom-') else builtin
         subjects = [subject for subject in subjects if not options.kind or subject.kind in options.kind]
         requests = round(options.requests * share / sum(shares.values()))
-        for seed in options.seed:
-            yield from generator.Generator(seed, options.field).cases(category, subjects, requests)
+        yield from generator.Generator(options.seed, options.field).cases(category, subjects, requests)
 
 
 def _all(options: argparse.Namespace, catalog: Catalog) -> Iterator[Case]:

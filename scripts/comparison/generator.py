@@ -88,17 +88,18 @@ def custom(catalog: Catalog, definition: Obj, bases: Sequence[Obj]) -> Subject:
 
 @dataclass(frozen=True, slots=True)
 class Generator:
-    seed: int
+    seeds: Sequence[int]
     field: str = ''
     """A regular expression for the paths to change."""
 
     def cases(self, category: str, subjects: Sequence[Subject], requests: int) -> Iterator[Case]:
-        """The kinds share about so many requests, the larger ones getting more."""
+        """The kinds share about so many requests for each seed, the larger ones getting more."""
         sizes = [sum(weight for _, _, weight in subject.fields) ** 0.7 for subject in subjects]
         for subject, size in zip(subjects, sizes, strict=True):
-            random = Random(f'{self.seed} {category} {subject.name}')
-            count = int(requests * size / sum(sizes) + random.random())
-            steps = list(_PLANS[category.rpartition('-')[2]](self, subject, count, random)) if count else []
+            steps: list[Step] = []
+            for random in (Random(f'{seed} {category} {subject.name}') for seed in self.seeds):
+                if count := int(requests * size / sum(sizes) + random.random()):
+                    steps += _PLANS[category.rpartition('-')[2]](self, subject, count, random)
             if steps:
                 yield Case(category, subject.name, partial(_play, subject, steps), subject.kind)
 
