@@ -22,11 +22,12 @@ from kclient.api import Client
 from kclient.errors import ApiError, NotFound
 from kclient.kubeconfig import load
 from kcore.env import Env
+from kcore.meta.objects import condition_is
 from kctl.local.components import MANAGER, SCHEDULER
 from kctl.local.pki import Leaf, kubeconfig
 from scripts.comparison.scenarios import play, stage
-from scripts.comparison.scenarios.metrics import serving
-from scripts.comparison.sides import Side, both
+from scripts.comparison.scenarios.metrics import APISERVICES, serving
+from scripts.comparison.sides import START_S, Side, both
 
 PROGRAMS = {'kube-controller-manager': MANAGER, 'kube-scheduler': SCHEDULER}
 AT_ONCE = 4
@@ -51,8 +52,6 @@ def main(arguments: list[str]) -> int:
     chosen = [s for s in play.SCENARIOS if not (s.alone or (args.short and s.slow))]
     random.Random(1).shuffle(chosen)
     with both(args.bin) as sides:
-        for side in sides:
-            _start(side)
         played, stalled = asyncio.run(_churn(sides, chosen, args.seconds))
         for side in sides:
             side.check()
@@ -112,12 +111,22 @@ async def _churn(
         clusters = [play.Side(await stack.enter_async_context(client)) for client in clients]
         for side, cluster in zip(sides, clusters, strict=True):
             await stack.enter_async_context(serving(cluster.client, *side.authority.ensure(Leaf('metrics', 'metrics'))))
+        for side, cluster in zip(sides, clusters, strict=True):
+            await _metrics_are_available(cluster.client)
+            _start(side)
         await stack.enter_async_context(stage.running(clusters))
         await asyncio.gather(*(stage.add_nodes(cluster, stage.SHARED) for cluster in clusters))
         end = time.monotonic() + seconds
         due = itertools.takewhile(lambda _: time.monotonic() < end, numbers)
         await asyncio.gather(*(work(due) for _ in range(AT_ONCE)))
     return next(numbers) - 1, stalled
+
+
+async def _metrics_are_available(client: Client) -> None:
+    """Until then, the controllers' discovery would fail."""
+    async with asyncio.timeout(START_S):
+        while not all(condition_is(one, 'Available') for one in (await client.list(APISERVICES)).items):  # noqa: ASYNC110
+            await asyncio.sleep(0.2)
 
 
 async def _play(cluster: play.Side, scenario: play.Scenario, namespace: str) -> str:
