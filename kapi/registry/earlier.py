@@ -22,6 +22,7 @@ import structlog
 from kapi.registry.kind import Kind
 from kapi.schemas.builtin import find
 from kapi.schemas.normal import INT_RANGES
+from kapi.schemas.structural import PRESERVE, children
 from kapi.storage.base import Batch, Change, Check, Event, Page, Storage, Versioned
 from kapi.storage.codec import encode
 from kcore.meta.objects import Obj, get_path
@@ -107,7 +108,10 @@ class EarlierObjects:
         try:
             obj = orjson.loads(value)
             _normalise(self._kinds[named[1], named[2]], obj)
-            if named[2] == b'ControllerRevision':
+            if named[2] == b'CustomResourceDefinition':
+                for version in obj['spec']['versions']:
+                    _keep_open(get_path(version, 'schema.openAPIV3Schema') or {})
+            elif named[2] == b'ControllerRevision':
                 if not self._keep_templates:
                     self._normal_revision(obj)
             elif keep_template and named[2] in _WORKLOADS:
@@ -137,6 +141,15 @@ def _normalise(kind: Kind, obj: Obj) -> None:
             raise ValueError(schema.inspect(obj).type_error)
     kind.strategy.default(obj)
     schema.sift(obj)
+
+
+def _keep_open(props: Obj) -> None:
+    """`additionalProperties: true` used to keep whole values. Now it prunes them, so the next write would lose data."""
+    if props.get('additionalProperties') is True:
+        del props['additionalProperties']
+        props[PRESERVE] = True
+    for below in children(props):
+        _keep_open(below)
 
 
 def _mended(node: Node | None, value: Any) -> Any:

@@ -10,6 +10,7 @@ import pytest
 import yaml
 
 from kapi import kinds
+from kapi.crd.registrar import PREFIX as DEFINITIONS
 from kapi.registry.earlier import EarlierObjects
 from kapi.storage.urls import open_storage
 from kcore.env import Env
@@ -97,3 +98,23 @@ async def test_an_object_that_has_no_normal_form_is_served_as_it_is_stored():
     storage, odd = open_storage('memory://', Env.real()), b'{"apiVersion":"v1","kind":"Pod","metadata":{},"spec":1}'
     await storage.create('/registry/pods/default/odd', odd)
     assert (await EarlierObjects(storage, kinds.KINDS).get('/registry/pods/default/odd')).value == odd
+
+
+@pytest.mark.kubeling
+async def test_a_write_keeps_the_fields_that_an_earlier_definition_allowed():
+    schema = {'type': 'object', 'properties': {'spec': {'type': 'object', 'additionalProperties': True}}}
+    version = {'name': 'v1', 'served': True, 'storage': True, 'schema': {'openAPIV3Schema': schema}}
+    names = {'kind': 'Box', 'plural': 'boxes'}
+    definition = {
+        'apiVersion': 'apiextensions.k8s.io/v1',
+        'kind': 'CustomResourceDefinition',
+        'metadata': {'name': 'boxes.example.com', 'uid': 'u'},
+        'spec': {'group': 'example.com', 'scope': 'Namespaced', 'names': names, 'versions': [version]},
+    }
+    box = {'apiVersion': 'example.com/v1', 'kind': 'Box', 'metadata': {'name': 'a'}, 'spec': {'a': {'b': 1}}}
+    async with Cluster(nodes=0) as cluster:
+        await cluster._parts.api.server.cache.create(f'{DEFINITIONS}boxes.example.com', orjson.dumps(definition))
+        await cluster.eventually('crd/boxes.example.com', 'Established')
+        await cluster.apply(box)
+        await cluster.patch('box/a', {'spec': {'other': 1}})
+        assert (await cluster.get('box/a'))['spec'] == {'a': {'b': 1}, 'other': 1}
