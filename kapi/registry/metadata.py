@@ -17,8 +17,8 @@ from kapi.registry.kind import Kind
 from kapi.registry.options import FIELD_MANAGER_CHARS_MAX
 from kapi.registry.strategy import Invalid
 from kcore.meta import names
-from kcore.meta.fields import are_entries
 from kcore.meta.gvk import Resource
+from kcore.meta.managers import are_entries
 from kcore.meta.objects import Obj, key_of, uid_of
 from kcore.meta.times import format_time
 

@@ -92,19 +92,14 @@ def _with_duplicates(body: bytes) -> Obj | None:
     return obj if repeated else None
 
 
-def conform(
-    obj: Obj, schema: Schema, validation: Validation = 'Warn', strict_error: str = '', *, partial: bool = False
-) -> tuple[Obj, list[str]]:
+def conform(obj: Obj, schema: Schema, validation: Validation = 'Warn', strict_error: str = '') -> tuple[Obj, list[str]]:
     """The object in its normal form, and warnings for its sender.
 
-    `strict_error` is what a strict parser found wrong before. `obj` may be changed in place. A `partial` object, which
-    is an apply configuration, keeps its zeros and gains no fields.
+    `strict_error` is what a strict parser found wrong before. `obj` may be changed in place.
     Raises DecodeError on a wrong type, StrictError on unknown or duplicate fields.
     """
     try:
-        if not strict_error and schema.sift(orjson.loads(orjson.dumps(obj)) if partial and type(obj) is dict else obj):
-            if partial:
-                schema.drop_nulls(obj)
+        if not strict_error and schema.sift(obj):
             return obj, []
         found = schema.inspect(obj)
         if found.type_error:
@@ -114,10 +109,7 @@ def conform(
             raise StrictError(_cannot(schema, f'strict decoding error: {", ".join(strict)}'), strict)
         plain = schema.merged(obj)
         schema.prune(plain)
-        if partial:
-            schema.drop_nulls(plain)
-        else:
-            schema.sift(plain)
+        schema.sift(plain)
     except RecursionError:
         raise DecodeError(_cannot(schema, 'json: exceeded max depth')) from None
     return plain, warnings(strict) if validation == 'Warn' else []

@@ -79,13 +79,6 @@ class Schema:
         """Remove unknown fields in place."""
         _prune(self.root, obj)
 
-    def drop_nulls(self, obj: Any) -> None:
-        """For a part of an object, in place: a null field is an absent one; in lists and maps it is the type's zero.
-
-        So is an optional list or map that is empty.
-        """
-        _drop_nulls(self.root, obj)
-
 
 def _walk(node: Node, value: Any, at: str, plain: str, owner: Node) -> Iterator[str]:
     """Errors under one value. `at` is the exact path, `owner` the struct that holds the value."""
@@ -200,47 +193,3 @@ def _prune(node: Node, value: Any) -> None:
     elif isinstance(value, list) and node.items is not None and node.items.type in {'object', 'map', 'array'}:
         for item in value:
             _prune(node.items, item)
-
-
-_ZERO: dict[str, Any] = {
-    'string': '',
-    'int32': 0,
-    'int64': 0,
-    'number': 0,
-    'boolean': False,
-    'bytes': '',
-    'quantity': '0',
-}
-
-
-def _omitted(node: Node, key: str, item: Any) -> bool:
-    """Whether a Go server would leave the field out: an optional list or map with nothing in it."""
-    if item or not isinstance(item, dict | list) or key in node.required:
-        return False
-    child = node.fields.get(key)
-    return child is not None and child.type in {'array', 'map'}
-
-
-def _drop_nulls(node: Node, value: Any) -> None:
-    if isinstance(value, dict):
-        gone = [key for key, item in value.items() if item is None]
-        for key in gone:
-            child = node.child(key)
-            if child is not None and (child.nullable or child.type == 'any'):
-                continue
-            if node.type == 'map' and child is not None and child.type in _ZERO:
-                value[key] = _ZERO[child.type]
-            elif node.type != 'any':
-                del value[key]
-        for key, item in value.items():
-            child = node.child(key)
-            if child is not None and isinstance(item, dict | list):
-                _drop_nulls(child, item)
-        for key in [key for key, item in value.items() if _omitted(node, key, item)]:
-            del value[key]
-    elif isinstance(value, list) and node.items is not None:
-        for i, item in enumerate(value):
-            if item is None:
-                value[i] = {} if node.items.type in {'object', 'map'} else _ZERO.get(node.items.type)
-            elif isinstance(item, dict | list):
-                _drop_nulls(node.items, item)

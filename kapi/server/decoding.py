@@ -120,27 +120,16 @@ def check_type(kind: Kind, obj: Obj) -> None:
     obj['apiVersion'], obj['kind'] = r.api_version, r.kind
 
 
-def conform(
-    ctx: Context,
-    kind: Kind,
-    obj: Obj,
-    validation: Validation,
-    *,
-    patched: bool = False,
-    partial: bool = False,
-    strict_error: str = '',
-) -> Obj:
+def conform(ctx: Context, kind: Kind, obj: Obj, validation: Validation, *, strict_error: str = '') -> Obj:
     """Types always; unknown and duplicate fields as `validation` says. The result has a `metadata` map.
 
     `strict_error` is what the parser has already found wrong.
 
-    Raises BadRequest; InvalidObject for unknown fields that came in by a patch, as upstream does.
+    Raises BadRequest.
     """
     if type(meta := obj.get('metadata')) is dict and meta.get('managedFields') == []:
         meta['managedFields'] = [{}]  # the same request for a reset, in a form that normalising keeps
-    fine, warnings = ctx.server.schemas.conform(
-        kind.resource, obj, validation, patched=patched, partial=partial, strict_error=strict_error
-    )
+    fine, warnings = ctx.server.schemas.conform(kind.resource, obj, validation, strict_error=strict_error)
     ctx.warnings.extend(warnings)
     if fine.get('metadata') is None:
         fine['metadata'] = {}

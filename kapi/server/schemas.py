@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from kapi import schemas as builtin
 from kapi.crd.openapi import component_name, components
-from kapi.errors import BadRequest, InvalidObject
+from kapi.errors import BadRequest
 from kapi.registry.kind import Kind
 from kapi.registry.options import Validation
 from kapi.schemas.builtin import find
@@ -45,18 +45,11 @@ class Schemas:
         return schema.root if schema is not None else ANY
 
     def conform(
-        self,
-        resource: Resource,
-        obj: Obj,
-        validation: Validation,
-        *,
-        patched: bool = False,
-        partial: bool = False,
-        strict_error: str = '',
+        self, resource: Resource, obj: Obj, validation: Validation, *, strict_error: str = ''
     ) -> tuple[Obj, list[str]]:
-        """The object in its normal form, without unknown fields, and warnings. `partial`: an apply configuration.
+        """The object in its normal form, without unknown fields, and warnings.
 
-        Raises BadRequest: wrong type, or unknown fields under Strict; the latter InvalidObject when `patched`.
+        Raises BadRequest: wrong type, or unknown fields under Strict.
         """
         schema, custom = self.find(resource), self.custom(resource)
         if schema is None and custom is None:
@@ -65,9 +58,7 @@ class Schemas:
             if custom is not None:
                 return custom.conform(obj, validation, strict_error)
             assert schema is not None
-            return builtin.conform(obj, schema, validation, strict_error, partial=partial)
-        except builtin.StrictError as e:
-            raise (InvalidObject.plain(str(e)) if patched else BadRequest(str(e))) from e
+            return builtin.conform(obj, schema, validation, strict_error)
         except builtin.DecodeError as e:
             raise BadRequest(str(e)) from e
 

@@ -11,7 +11,7 @@ from typing import Any
 
 import orjson
 
-from kcore.meta.fieldsets import element_of, is_member, keyed, show
+from kcore.meta.fieldsets import Path, element_of, encode, is_member, keyed, show
 from kcore.meta.objects import Obj
 from kcore.meta.schema import ANY, Node
 
@@ -56,7 +56,12 @@ def _merge_list(live: list[Any], config: list[Any], node: Node) -> Iterator[Any]
     yield from (item for element, item in rest if element not in wanted)
 
 
-def prune(value: Any, node: Node, last: Obj, owned: list[Obj]) -> Any:
+def prune(obj: Obj, schema: Node, dropped: set[Path], owned: set[Path]) -> Obj:
+    """`abandon` for sets of paths."""
+    return abandon(obj, schema, encode(dropped), [encode(owned)]) or {}
+
+
+def abandon(value: Any, node: Node, last: Obj, owned: list[Obj]) -> Any:
     """Remove what was applied `last` and is in none of the `owned` sets. An object or list left empty becomes null.
 
     A declared field counts as owned with any path below it. A list item or a map key must be owned itself.
@@ -81,4 +86,4 @@ def _left(value: Any, node: Node, element: str, last: Obj, owned: list[Obj], *, 
     owners = [tree[element] for tree in owned if element in tree]
     if (not owners) if declared else (is_member(below) and not any(map(is_member, owners))):
         return _GONE
-    return prune(value, node, below, owners) if below else value
+    return abandon(value, node, below, owners) if below else value

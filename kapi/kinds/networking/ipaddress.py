@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from datetime import datetime
 
 from kapi.kinds import formats
@@ -11,10 +10,11 @@ from kapi.kinds.field import Field
 from kapi.registry.addresses import IP_ADDRESSES
 from kapi.registry.kind import Col, Kind
 from kcore.meta import names
+from kcore.meta.names import Complaints
 from kcore.meta.objects import Obj, spec_of
 
 
-def _canonical(text: str) -> Sequence[str]:
+def _canonical(text: str) -> Complaints:
     address = formats.parse_ip(text)
     if address is None:
         return formats.ip(text)

@@ -2,18 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-
 from kapi.kinds import formats
 from kapi.kinds.base import PlainStrategy
 from kapi.kinds.field import Field
 from kapi.kinds.printing import AGE
 from kapi.registry.kind import Col, Kind, Status
 from kcore.meta.gvk import Resource
+from kcore.meta.names import Complaints
 from kcore.meta.objects import spec_of
 
 
-def _canonical(text: str) -> Sequence[str]:
+def _canonical(text: str) -> Complaints:
     network = formats.parse_cidr(text)
     if network is None:
         return formats.cidr(text)

@@ -4,7 +4,6 @@ import contextlib
 import json
 import random
 
-import orjson
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
@@ -145,11 +144,6 @@ def test_every_kind_has_a_schema(kind):
     good = {'apiVersion': kind.resource.api_version, 'kind': kind.resource.kind, 'metadata': {'name': 'x'}}
     assert schema.sift(good)
     assert not schema.sift({'nope': 1})
-
-
-def test_an_apply_configuration_keeps_its_zeros_and_gains_no_fields():
-    given = {'metadata': {'name': 'x'}, 'spec': {'paused': False}}
-    assert conform(orjson.loads(orjson.dumps(given)), DEPLOYMENT, partial=True) == (given, [])
 
 
 _junk = st.recursive(

@@ -10,6 +10,7 @@ from hypothesis import strategies as st
 from kcore.meta import fields, fieldsets
 from kcore.meta.fields import Manager, apply, conflict_message, record_update
 from kcore.meta.fieldsets import changes
+from kcore.meta.merging import prune
 from kcore.meta.schema import ANY, Node
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
@@ -136,6 +137,11 @@ def test_an_item_in_which_another_owns_a_field_stays_with_its_key():
     live = applied(live, thing({'containers': [{'name': 'c', 'image': 'y'}]}), B, force=True)
     after = applied(live, thing(), A)
     assert after['spec']['containers'] == [{'name': 'c', 'image': 'y'}]
+
+
+def test_prune_takes_sets_of_paths():
+    x, y = (('f:metadata', 'f:labels', f'f:{key}') for key in 'xy')
+    assert prune(thing(labels={'x': '1', 'y': '2'}), SCHEMA, {x, y}, {y}) == thing(labels={'y': '2'})
 
 
 def test_a_port_without_protocol_is_keyed_as_tcp():
