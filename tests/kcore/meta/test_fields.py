@@ -351,7 +351,8 @@ def test_forced_applies_leave_exactly_what_the_managers_last_asked_for(steps):
         p: v for p, v in want.items() if p != ('f:spec',) and v != []
     }
     asked = {p for spec in last.values() for p in fieldsets.leaves({'spec': spec}, SCHEMA)}
-    assert {p for p in got if got[p] not in ({}, [])} <= asked
+    items = {p for p in got if p[-1].startswith('k:')}
+    assert {p for p in got if got[p] not in ({}, [], None)} | items <= asked
 
 
 @given(st.dictionaries(st.sampled_from('abc'), st.dictionaries(st.sampled_from('xyz'), st.just({}))))
