@@ -56,7 +56,7 @@ class CertificateSigningRequestStrategy(PlainStrategy):
 
     def check_create(self, obj: Field) -> None:
         spec = obj['spec']
-        if parsed_request(spec) is None:
+        if parsed_request(spec_of(obj.value)) is None:
             spec['request'].holding('').invalid('PEM block type must be CERTIFICATE REQUEST, properly signed')
         spec['signerName'].name(_signer)
         if spec['signerName'].text.count('/') == 1:
