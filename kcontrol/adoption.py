@@ -15,6 +15,7 @@ async def carry_out(
     """Write adoptions and releases. Returns all that `owner` has now, adopted objects as the server returned them.
 
     finalizer: one that an object has for as long as it is `owner`'s.
+    Raises Conflict if an orphan has changed: a pass that went on without it would create a replacement.
     """
     held = [*claim.keep]
     if claim.adopt:
@@ -29,7 +30,7 @@ async def carry_out(
         added = {'finalizers': [*others, finalizer]} if finalizer else {}
         try:
             held.append(await c.patch(resource, obj, {'metadata': {'ownerReferences': refs, **added}}))
-        except (NotFound, Conflict, Invalid):
+        except (NotFound, Invalid):
             continue  # deleted, or adopted by another owner: its next event requeues us
     for obj in claim.release:
         refs = [r for r in obj['metadata'].get('ownerReferences') or () if r.get('uid') != owner['metadata']['uid']]

@@ -42,8 +42,16 @@ ASSUMPTION_S = 30.0
 VERDICTS_S = 3600.0
 """Unchanged verdicts are reported again after this time, because the history forgets them."""
 NO_NODES = 'no nodes available to schedule pods'
+
+
+def _left_nominated_node(pod: PodInfo, other: PodInfo, cache: Cache) -> bool:
+    """A victim that has only begun to terminate still takes its room."""
+    present = cache.pods.get(other.uid)
+    return other.node == pod.nominated and not (present and present.deleting and not other.deleting)
+
+
 _NOMINEE_HINTS: dict[Happening, Hint] = {
-    Happening.POD_DELETE: lambda pod, other, _cache: other.node == pod.nominated,
+    Happening.POD_DELETE: _left_nominated_node,
     **dict.fromkeys(
         (Happening.NODE_DELETE, Happening.NODE_TAINTS, Happening.NODE_LABELS, Happening.NODE_ALLOCATABLE),
         lambda pod, node, _cache: node.name == pod.nominated,

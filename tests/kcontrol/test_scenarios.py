@@ -139,6 +139,17 @@ async def test_a_claim_that_is_bound_without_the_scheduler_gets_a_warning():
         assert warned == ['placed']
 
 
+def test_a_replica_set_creates_no_pod_in_the_place_of_one_whose_adoption_met_a_conflict():
+    refusal = {'verb': 'patch', 'resource': 'pods', 'user_agent': 'kubeling-controller-manager', 'status': 409}
+    (outcome,) = play(['replica_set_deletes_the_least_useful_pods'], [{**refusal, 'count': 1}]).values()
+    assert [title for title in outcome.looks[-1][0] if title.startswith('Pod')] == ['Pod dear', 'Pod plain']
+
+
+def test_a_pod_that_has_preempted_is_not_tried_again_before_its_victim_is_gone():
+    (outcome,) = play(['pod_preempts_the_least_important']).values()
+    assert len(outcome.looks[-1][0]['Event FailedScheduling of Pod urgent']) == 1
+
+
 def test_records_differ_in_content_and_number_but_not_in_generated_names():
     def pods(*images):
         names = (f'web-{suffix}' for suffix in ('bcdfg', 'x2z4w', 'qqqqq'))

@@ -33,12 +33,12 @@ def plugin(score: LoadScorer | None = None, ignored: frozenset[str] = frozenset(
         return Filter(groups, partial(_shortage, requests))
 
     def has_room(pod: PodInfo, node: NodeInfo, cache: Cache) -> bool:
-        """Now, or after a preemption."""
+        """Now, or after a preemption. A nominated pod has had its preemption."""
         requests = wanted(pod)
         if _shortage(requests, node) is None:
             return True
         large_enough = all(amount <= node.allocatable.get(name, 0) for name, amount in requests.items())
-        return large_enough and bool(cache.table.with_pods_below(pod.priority) >> node.slot & 1)
+        return large_enough and not pod.nominated and bool(cache.table.with_pods_below(pod.priority) >> node.slot & 1)
 
     def left_room(pod: PodInfo, other: PodInfo, cache: Cache) -> bool:
         return other.node in cache.nodes and has_room(pod, cache.nodes[other.node], cache)

@@ -117,6 +117,7 @@ async def namespace_waits_for_pods_first(p: Play) -> None:
     await p.create('ConfigMap/settings')
     await p.pod('web', 'lingering', terminationGracePeriodSeconds=600)
     await p.running(1, 'lingering')
+    await p.event('Scheduled')
     await p.delete(f'Namespace/{p.namespace}')
     await p.until('a terminating pod', lambda: deleting(p.get('Pod/web')))
 

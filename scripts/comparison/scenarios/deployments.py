@@ -187,6 +187,7 @@ async def replica_set_deletes_the_least_useful_pods(p: Play) -> None:
         await p.pod(name, image, app='web')
     for name, cost in (('cheap', '-5'), ('dear', '5')):
         await p.patch(f'Pod/{name}', metadata={'annotations': {'controller.kubernetes.io/pod-deletion-cost': cost}})
+    await p.look()
     await p.workload('ReplicaSet/web', replicas=4)
     await p.status('ReplicaSet/web', replicas=4, readyReplicas=3)
     await p.patch('ReplicaSet/web', spec={'replicas': 2})

@@ -72,6 +72,8 @@ async def headless_service_publishes_unready_pods(p: Play) -> None:
 async def service_prefers_close_endpoints(p: Play) -> None:
     await p.pod('web')
     await p.pod('sick', 'unready', app='web')
+    await p.running(1)
+    await p.status('Pod/sick', phase='Running')
     await service(p, trafficDistribution='PreferClose')
     await endpoints(p, 1)
 
@@ -79,6 +81,7 @@ async def service_prefers_close_endpoints(p: Play) -> None:
 @scenario()
 async def service_changes_its_ports_labels_and_selector(p: Play) -> None:
     await p.pod('web')
+    await p.running(1)
     await service(p)
     await endpoints(p, 1)
     await p.patch(WEB, metadata={'labels': {'tier': None, 'new': 'yes'}}, spec={'ports': [{'port': 81}]})
@@ -91,6 +94,7 @@ async def service_changes_its_ports_labels_and_selector(p: Play) -> None:
 @scenario()
 async def service_gets_deleted_endpoints_back(p: Play) -> None:
     await p.pod('web')
+    await p.running(1)
     await service(p)
     await endpoints(p, 1)
     await p.look()
