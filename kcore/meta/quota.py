@@ -92,7 +92,7 @@ def pending_of(quota: Obj) -> list[list[Any]]:
     try:
         found = orjson.loads(text)
         return [p for p in found if isinstance(p, list) and [*map(type, p)] == [str, int, float, dict]]
-    except ValueError:
+    except (ValueError, TypeError):
         return []
 
 
