@@ -52,13 +52,19 @@ class Body:
     """A request body that has arrived."""
 
     def __init__(self, data: bytes) -> None:
-        self._data = data
+        self._data, self.total_bytes = data, len(data)
+
+    def is_eof(self) -> bool:
+        return True
 
     def at_eof(self) -> bool:
         return not self._data
 
-    async def iter_any(self) -> AsyncIterator[bytes]:
-        yield self._data
+    def exception(self) -> None:
+        return None
+
+    def read_nowait(self) -> bytes:
+        return self._data
 
 
 class TimedChain:
