@@ -50,8 +50,11 @@ export async function send(path, { query, accept = '*/*', type, ...options } = {
   if (response.status < 400) return response;
   const isJson = response.headers.get('Content-Type')?.startsWith('application/json');
   const status = isJson ? await response.json() : { message: await response.text() };
-  throw new ApiError({ ...status, message: status.message || response.statusText, code: response.status });
+  throw new ApiError({ ...status, message: status.message || statusLine(response), code: response.status });
 }
+
+/** HTTP/2 has no reason phrase. */
+export const statusLine = ({ status, statusText }) => `${status} ${statusText || (status === 200 ? 'OK' : '')}`.trim();
 
 export async function request(path, { query, body, ...options } = {}) {
   const content = body && { type: 'application/json', body: JSON.stringify(body) };

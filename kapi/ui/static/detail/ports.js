@@ -1,6 +1,6 @@
 // The ports of a Service, pod or workload, and ways to reach them.
 
-import { send } from '../api/client.js';
+import { send, statusLine } from '../api/client.js';
 import { containersOf, podSpecOf, podsOf } from '../lib/objects.js';
 import { useAsync } from '../lib/state.js';
 import { Button, Card, Grid, Pending } from '../parts/basics.js';
@@ -15,7 +15,7 @@ function Preview({ path }) {
     const response = await send(path, { signal, redirect: 'manual' });
     if (response.type === 'opaqueredirect') return 'The answer is a redirect.';
     const start = new TextDecoder().decode((await response.body?.getReader().read())?.value);
-    return `${response.status} ${response.statusText}\n\n${start.slice(0, PREVIEW_CHARS)}`;
+    return `${statusLine(response)}\n\n${start.slice(0, PREVIEW_CHARS)}`;
   }, []);
   return answer.value ? html`<pre>${answer.value}</pre>` : html`<${Pending} of=${answer} />`;
 }
