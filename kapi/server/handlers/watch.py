@@ -48,6 +48,8 @@ SEAT_S_MAX = 15.0
 """A client that takes longer to read them loses its seat."""
 INITIAL_END = 'k8s.io/initial-events-end'
 WATCH_LIST = 'Kubernetes 1.33 refuses sendInitialEvents by default; 1.34 accepts it'
+GO_CLIENT = ') kubernetes/'
+"""In the User-Agent of client-go, which falls back to a list when it is refused, and so needs no warning."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -95,7 +97,7 @@ def view_of(ctx: Context, kind: Kind) -> View:
 
 async def watch(ctx: Context, kind: Kind) -> web.StreamResponse:
     options = list_options(ctx.info.query)
-    if options.initial_events is not None:
+    if options.initial_events is not None and GO_CLIENT not in ctx.user_agent:
         ctx.warnings.append(WATCH_LIST)
     selection = select(kind, options)
     view = view_of(ctx, kind)
