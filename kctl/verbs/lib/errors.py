@@ -37,8 +37,8 @@ class Refused(Exception):
         details = self.status.get('details') or {}
         if self.reason == 'Invalid' and (details.get('kind') or details.get('name')):
             return f'The {details.get("kind", "")} "{details.get("name", "")}" is invalid{self._causes(details)}'
-        if self.reason == 'Invalid' and not details.get('causes'):
-            return f'The request is invalid: {self}'
+        if self.reason == 'Invalid':
+            return 'The request is invalid' + (self._causes(details) if details.get('causes') else f': {self}')
         return self.among_others()
 
     def among_others(self) -> str:
