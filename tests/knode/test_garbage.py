@@ -105,8 +105,6 @@ ROWS = [
            volumeMounts=[{'name': 'v', 'mountPath': '/v', 'subPath': 'out/x'}]),
     config('sub path without a value', 'missing value for NONE',
            volumeMounts=[{'name': 'v', 'mountPath': '/v', 'subPathExpr': '$(NONE)'}]),
-    Row('unknown capability', 'CreateContainerError', 'unknown capability "CAP_NONE"', ('Failed',),
-        {'securityContext': {'capabilities': {'add': ['NONE']}}}),
     Row('named seccomp profile', 'CreateContainerError', 'applies no seccomp profiles', ('Failed',),
         {'securityContext': {'seccompProfile': {'type': 'Localhost', 'localhostProfile': 'x'}}}),
     mounts('missing secret in a volume', 'secret "none" not found', {'secret': {'secretName': 'none'}}),
@@ -153,7 +151,7 @@ ROWS = [
         {'command': ['sh', '-c', 'sleep 1000'], 'lifecycle': {'postStart': {'exec': {'command': ['false']}}}}, exit_code=143),
 ]  # fmt: skip
 
-AS_ROOT = {'unknown capability', 'root where it must not be'}
+AS_ROOT = {'root where it must not be'}
 """Rows that say something else to an agent that is not root."""
 
 

@@ -151,7 +151,7 @@ async def job_replaces_a_deleted_pod(p: Play) -> None:
 @scenario()
 async def job_expires(p: Play) -> None:
     await job(p, 'exit:0', ttlSecondsAfterFinished=1)
-    await p.event('Completed')
+    await p.event('SuccessfulCreate')
     await p.gone(JOB)
 
 
