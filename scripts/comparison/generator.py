@@ -126,7 +126,7 @@ class Generator:
         edits.sort(key=lambda edit: random.random() * (4 if edit.value else 1))
         for edit in edits[:count]:
             base = subject.base_for(edit, random)
-            if _is_typed(obj := edit.applied(base, subject.shape)):
+            if obj := _as_go_holds(edit.applied(base, subject.shape)):
                 headers = {'Content-Type': PROTOBUF, 'Accept': random.choice((PROTOBUF, JSON))}
                 yield Step(f'{edit}', partial(_post, base, protoencode.encode(obj), headers=headers))
 
@@ -198,16 +198,15 @@ def _post(base: Obj, body: Any, api: Session, **options: Any) -> Answer:
     return api.send('POST', api.collection(base), body, dryRun='All', **options)
 
 
-def _is_typed(obj: Obj) -> bool:
-    """Whether a Go type can hold the object."""
+def _as_go_holds(obj: Obj) -> Obj | None:
+    """None if the object does not fit its Go type."""
     group, _, version = obj['apiVersion'].rpartition('/')
     schema = find(group, version, obj['kind'])
     assert schema is not None
     try:
-        conform(copy.deepcopy(obj), schema, 'Strict')
+        return conform(copy.deepcopy(obj), schema, 'Strict')[0]
     except DecodeError:
-        return False
-    return True
+        return None
 
 
 def _verb(subject: Subject, edit: Edit, random: Random, table: bool) -> tuple[str, str]:
