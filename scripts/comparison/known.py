@@ -16,7 +16,7 @@ class Known:
     there: str = ''
     here: str = ''
     sent: str = ''
-    """Regular expressions for the two sides of a difference, and for the body of its request."""
+    """Regular expressions for the two sides of a difference, and for the path and body of its request."""
 
 
 KNOWN = (
@@ -31,6 +31,17 @@ KNOWN = (
         sent=r'(parameters|ata)":\{\}',
     ),
     Known(
+        'In an update, an empty list or map',
+        there=r'^(rows\[0\]\.object\.)?metadata\.generation: 2$',
+        here=': 1$',
+        sent=r'(?s)/(networkpolicies|\w+webhookconfigurations)/.*":(\[\]|\{\})',
+    ),
+    Known(
+        'In an update, an empty list or map',
+        there=r'Update .*: (rules|ports|endpoints)$',
+        sent=r'(rules|ports|endpoints)":\[\]',
+    ),
+    Known(
         'An empty list or map at the root of a schema',
         there='^422 spec.validation.openAPIV3Schema: Invalid value: apiextensions.JSONSchemaProps',
         sent=r'"(enum|allOf|anyOf|oneOf|definitions|patternProperties|x-kubernetes-list-map-keys)":(\[\]|\{\})',
@@ -42,5 +53,5 @@ KNOWN = (
 
 def row_of(difference: Difference, request: Request) -> str:
     """Empty if the difference is not deliberate."""
-    texts = difference.there, difference.here, (request.data or b'').decode(errors='replace')
+    texts = difference.there, difference.here, request.path + (request.data or b'').decode(errors='replace')
     return next((k.row for k in KNOWN if all(map(re.search, (k.there, k.here, k.sent), texts))), '')

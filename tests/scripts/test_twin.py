@@ -1,5 +1,6 @@
 """The twin's masks, verdicts, grouping and shrinking, and a short run beside the real API server."""
 
+import re
 import subprocess
 from datetime import UTC, datetime
 
@@ -112,9 +113,13 @@ def test_a_known_difference_is_a_documented_divergence(entry):
 @pytest.mark.e2e
 @pytest.mark.needs('kube-apiserver')
 def test_a_short_run_agrees_with_the_real_api_server():
+    """Percentages say little about so few requests. Only messages and documented divergences may differ."""
     command = [ROOT / 'scripts' / 'twin', '--category', 'services,creates,updates,tables', '--requests', '1200']
     done = subprocess.run(command, capture_output=True, text=True, check=False)
-    assert done.returncode == 0, done.stdout + done.stderr
+    assert re.search(r' of 1,\d{3} requests', done.stdout), done.stderr
+    assert ' broke on ' not in done.stdout
+    causes = done.stdout.partition('\n| requests |')[0].split('## [')[1:]
+    assert [cause for cause in causes if not cause.startswith('message]') and '\n   known: ' not in cause] == []
 
 
 def test_errors_of_upstreams_programs_are_grouped_by_place_and_text_and_races_by_their_reason():

@@ -11,7 +11,7 @@ from kapi.kinds.printing import AGE, UNSET, text
 from kapi.registry.kind import Col, Kind
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, get_path
-from kcore.meta.selectors import format_selector
+from kcore.meta.selectors import go_selector
 
 
 class ValidatingAdmissionPolicyBindingStrategy(PolicyBindingStrategy):
@@ -32,7 +32,7 @@ def param_ref(obj: Obj, _now: datetime) -> str:
         return UNSET
     if found.get('name'):
         return f'{found.get("namespace") or "*"}/{found["name"]}'
-    return UNSET if found.get('selector') is None else format_selector(found['selector'])
+    return UNSET if found.get('selector') is None else go_selector(found['selector'])
 
 
 KIND = Kind(
