@@ -243,13 +243,25 @@ class Ctx:
         return self.expectations.satisfied(owner, informer.store, informer.seen_revision, self.env.clock.monotonic())
 
     async def patch(
-        self, r: Resource, obj: Obj, change: Obj, *, conditional: bool = True, subresource: str = ''
+        self,
+        r: Resource,
+        obj: Obj,
+        change: Obj,
+        *,
+        conditional: bool = True,
+        subresource: str = '',
+        owner: str | None = None,
     ) -> Obj:
-        """Merge `change` into `obj`; `conditional` on the version that the caller saw (raises Conflict)."""
+        """Merge `change` into `obj`; `conditional` on the version that the caller saw (raises Conflict).
+
+        `owner` is as for `create`.
+        """
         meta = obj['metadata']
         body = _pinned(obj, change, conditional)
         new = await self.client.patch(r, meta['name'], body, meta.get('namespace'), subresource=subresource)
         self._wrote(r, new)
+        if owner is not None:
+            self.expectations.created(owner, new, self.env.clock.monotonic())
         return new
 
     async def patch_status(self, r: Resource, obj: Obj, status: Obj, *, conditional: bool = True) -> bool:

@@ -1,8 +1,9 @@
 """What a controller wrote and its cache has not shown yet.
 
 Theory: a reconcile that works from a cache older than its own last writes would create or delete twice. Every object
-version has a cluster-wide increasing revision, so "has the cache seen my write?" is a comparison: a created object is
-seen when the cache holds it or is past its revision; a deletion is seen when the object is gone, replaced or marked.
+version has a cluster-wide increasing revision, so "has the cache seen my write?" is a comparison: a written object is
+seen when the cache holds that version or is past its revision; a deletion is seen when the object is gone, replaced or
+marked.
 Source of the problem: pkg/controller/controller_utils.go (counts of expected events). Differs: no event counting.
 """
 
@@ -51,7 +52,7 @@ class Expectations:
         del self._expected[owner]
 
     def created(self, owner: str, obj: Obj, now: float) -> None:
-        """Note an object as the server returned it."""
+        """Note an object as the server returned it, after a create or a patch."""
         meta = obj['metadata']
         self._of(owner, now).created[str(meta['uid'])] = (key_of(obj), int(meta['resourceVersion']))
 
@@ -83,7 +84,7 @@ class Expectations:
             return True
         for uid, (key, revision) in [*expected.created.items()]:
             held = cache.get(key)
-            if seen_revision >= revision or (held is not None and held['metadata'].get('uid') == uid):
+            if seen_revision >= revision or (held is not None and int(held['metadata']['resourceVersion']) >= revision):
                 del expected.created[uid]
         for uid, key in [*expected.deleted.items()]:
             held = cache.get(key)

@@ -65,7 +65,7 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
             await c.create(ENDPOINTSLICES, _dated(piece, triggered) if triggered else piece, owner=key)
             c.figures.count(SLICE_CHANGES, 'create')
         for piece, change in step.update:
-            await c.patch(ENDPOINTSLICES, piece, _dated(change, triggered))
+            await c.patch(ENDPOINTSLICES, piece, _dated(change, triggered), owner=key)
             c.figures.count(SLICE_CHANGES, 'update')
         for piece in step.delete:
             with contextlib.suppress(NotFound):

@@ -49,10 +49,10 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
             raise
         c.figures.count(MIRROR_CHANGES, 'create')
     for piece, change in step.update:
-        await c.patch(ENDPOINTSLICES, piece, change)
+        await c.patch(ENDPOINTSLICES, piece, change, owner=key)
         c.figures.count(MIRROR_CHANGES, 'update')
     for piece in step.delete:
         with contextlib.suppress(NotFound):
-            await c.delete(ENDPOINTSLICES, piece)
+            await c.delete(ENDPOINTSLICES, piece, owner=key)
             c.figures.count(MIRROR_CHANGES, 'delete')
     return None

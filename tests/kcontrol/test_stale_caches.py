@@ -1,0 +1,29 @@
+"""Controllers whose caches lag behind their own writes."""
+
+import pytest
+
+from kctl.testing import Cluster
+
+
+@pytest.mark.kubeling
+async def test_no_pod_is_listed_twice_while_the_cache_lacks_a_patched_slice():
+    async with Cluster(nodes=1) as cluster:
+        spec = {'selector': {'app': 'a'}, 'ports': [{'port': 80, 'targetPort': 'http'}]}
+        await cluster.apply({'apiVersion': 'v1', 'kind': 'Service', 'metadata': {'name': 'a'}, 'spec': spec})
+        await cluster.clock.advance(1)
+        cluster.faults.add(watch='delay', delay=60, resource='endpointslices')
+        for port in (3000, 3001):
+            container = {'name': 'c', 'image': 'x', 'ports': [{'name': 'http', 'containerPort': port}]}
+            metadata = {'name': f'p{port}', 'labels': {'app': 'a'}}
+            await cluster.apply(
+                {'apiVersion': 'v1', 'kind': 'Pod', 'metadata': metadata, 'spec': {'containers': [container]}}
+            )
+            await cluster.clock.advance(5)
+
+        async def listed():
+            slices = await cluster.list('endpointslices', selector='kubernetes.io/service-name=a')
+            return sorted(one['targetRef']['name'] for piece in slices for one in piece['endpoints'] or ())
+
+        assert await listed() == ['p3000']
+        await cluster.clock.advance('5m')
+        assert await listed() == ['p3000', 'p3001']
