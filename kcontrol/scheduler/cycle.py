@@ -367,8 +367,8 @@ class Scheduler:
                 PODS, victim.name, status, victim.namespace, kind='strategic', subresource='status'
             )
             await self._client.delete(PODS, victim.name, victim.namespace, uid=victim.uid)
-        except (NotFound, Conflict):
-            return  # gone, or replaced by a namesake: its room is free, which the informer will show
+        except NotFound:
+            return  # its room is free, which the informer will show
         except ApiError as e:
             log.warning('preemption failed', object=victim.key, err=str(e))
             self.core.retry(pod)
