@@ -122,6 +122,7 @@ def way_back(owner: Obj, revision: Obj) -> tuple[str, Any] | None:
         return None
     if owner['kind'] != 'Deployment':
         return 'strategic', revision['data']
+    template['metadata'].pop('creationTimestamp', None)
     notes = {k: v for k, v in _notes(owner).items() if k in OWN_NOTES}
     notes |= {k: v for k, v in _notes(revision).items() if k not in OWN_NOTES}
     values = {'/spec/template': template, '/metadata/annotations': notes}
