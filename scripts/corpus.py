@@ -101,7 +101,7 @@ def settle(client: Client) -> None:
     while time.monotonic() < end:
         _, listed = client.call('GET', '/apis/apiextensions.k8s.io/v1/customresourcedefinitions')
         conditions = [(d.get('status') or {}).get('conditions') or () for d in listed['items']]
-        if all(any(c['type'] == 'Established' for c in cs) for cs in conditions):
+        if all(any(c['type'] == 'Established' and c['reason'] != 'Installing' for c in cs) for cs in conditions):
             return
         time.sleep(0.1)
 
