@@ -346,7 +346,7 @@ def raw(patch: Any, **more: Any) -> dict[str, Any]:
     (raw(b'[]', uid='other'), 201, 'received invalid webhook response: expected response.uid='),
     ({'allowed': True, 'patch': '!', 'patchType': 'JSONPatch'}, 201, 'response.patch is not base64'),
     (raw(b'[{"op": "remove", "path": "/data/none"}]'), 500, 'cannot be applied'),
-    (raw(b'[{"op": "replace", "path": "", "value": 1}]'), 500, 'cannot be applied'),
+    (raw(b'[{"op": "replace", "path": "", "value": []}]'), 500, 'cannot be applied'),
     (raw(b'[{"op": "add", "path": "/data/n", "value": 7}]'), 500, 'cannot be applied'),
 ])  # fmt: skip
 async def test_a_bad_answer_is_a_failure_and_a_bad_patch_an_error_that_nobody_may_pass_over(
@@ -414,7 +414,7 @@ async def test_a_subresource_shows_the_body_of_the_request_and_not_the_object(
         ('CREATE', 'pods', 'binding', '', 'Binding', 'Binding', 'CreateOptions'),
         ('CREATE', 'pods', 'eviction', 'policy', 'Eviction', 'Eviction', 'CreateOptions'),
     ]  # fmt: skip
-    assert (hook.seen[0]['object']['spec'], hook.seen[0]['oldObject']['spec']) == ({'replicas': 2}, {'replicas': 0})
+    assert (hook.seen[0]['object']['spec'], hook.seen[0]['oldObject']['spec']) == ({'replicas': 2}, {})
     assert hook.seen[1]['options']['fieldManager'] == 'm'
 
 
