@@ -42,8 +42,8 @@ class CustomResourceDefinitionStrategy(BuiltinStrategy):
             found['singular'] = kind.lower()
         if not found.get('listKind') and kind:
             found['listKind'] = f'{kind}List'
-        if not (spec.get('conversion') or {}).get('strategy'):
-            spec.setdefault('conversion', {})['strategy'] = 'None'
+        if spec.get('conversion') is None:
+            spec['conversion'] = {'strategy': 'None'}
         if all(value is None for value in (spec['conversion'].get('webhook') or {}).values()):
             spec['conversion'].pop('webhook', None)
         service = get_path(spec, 'conversion.webhook.clientConfig.service')

@@ -70,7 +70,8 @@ def _source(event: Obj, _now: datetime) -> str:
 
 
 def _count(event: Obj, _now: datetime) -> int:
-    return int((event.get('series') or {}).get('count') or event.get('count') or 1)
+    series = event.get('series')
+    return int(event.get('count') or 1) if series is None else int(series.get('count') or 0)
 
 
 def _message(event: Obj, _now: datetime) -> str:

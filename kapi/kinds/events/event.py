@@ -12,6 +12,7 @@ from kapi.kinds.core import event
 from kapi.kinds.core.event import INVOLVED, check_event, source_text
 from kapi.kinds.field import IMMUTABLE, Field
 from kapi.registry.kind import Alias, Col, Kind
+from kapi.registry.metadata import STANDARD_FINALIZERS
 from kcore.meta import gvk
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj
@@ -35,6 +36,9 @@ class EventsV1Strategy(PlainStrategy):
 
     def check(self, obj: Field) -> None:
         check_event(obj, 'reportingController')
+        for name in obj['metadata']['finalizers']:
+            if '/' not in name and name.value not in STANDARD_FINALIZERS:
+                name.invalid('name is neither a standard finalizer name nor is it fully qualified')
         for series in obj.present('series'):
             if series['count'].number < 2:
                 series['count'].holding('').invalid('should be at least 2')

@@ -155,13 +155,13 @@ def _operations(data: bytes) -> tuple[list[Any], list[str]]:
 
 def _fields(data: bytes, media: str) -> tuple[Obj, list[str]]:
     """A merge patch, and what a strict decoder says of its repeated keys. Raises BadRequest."""
+    if media == MERGE_PATCH and data.strip() == b'null':
+        raise BadRequest('Invalid JSON Patch')
     try:
         body = decode.parse_json(data)
     except decode.DecodeError as e:
         if _parsed(data, dict, 'map[string]interface {}', _UNDECODED if media == MERGE_PATCH else '') is not None:
             raise BadRequest(str(e)) from e
-        if media == MERGE_PATCH:
-            raise BadRequest('Invalid JSON Patch') from e
         return {}, []
     return (orjson.loads(data), _ANYTHING.inspect(body).strict) if isinstance(body, Pairs) else (body, [])
 

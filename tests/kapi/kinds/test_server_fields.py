@@ -80,3 +80,13 @@ async def test_the_table_of_events_is_the_same_in_both_groups(api):
         'cells'
     ]
     assert {'node/n', 'it works'} <= set(cells)
+
+
+async def test_an_empty_conversion_and_a_new_event_with_a_plain_finalizer_are_refused(api):
+    definition = {'metadata': {'name': 'a.b.io'}, 'spec': {'conversion': {}}}
+    event = {'metadata': {'name': 'e', 'finalizers': ['plain']}}
+    for path, obj, field in (
+        ('/apis/apiextensions.k8s.io/v1/customresourcedefinitions', definition, 'spec.conversion.strategy'),
+        ('/apis/events.k8s.io/v1/namespaces/default/events', event, 'metadata.finalizers[0]'),
+    ):
+        assert field in [cause['field'] for cause in (await api.post(path, obj)).json['details']['causes']]
