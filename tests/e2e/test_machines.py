@@ -220,6 +220,8 @@ def upgrade(s):
         shutil.copytree(ROOT / package, build / package)
     with (build / 'kcore' / '__init__.py').open('a') as file:
         file.write(f'__version__, KUBERNETES = {NEXT!r}, "1.34.0"\n')
+    schemas = build / 'kapi' / 'schemas' / 'releases'
+    shutil.copy(schemas / '1.33.json.gz', schemas / '1.34.json.gz')
     (build / 'bin').mkdir()
     (build / 'bin' / 'kctl').write_text(f'#!/bin/sh\nPYTHONPATH={build} exec {sys.executable} -m kctl "$@"')
     (build / 'bin' / 'kctl').chmod(0o755)
