@@ -100,24 +100,20 @@ class LiveLoop(SimLoop):
             self._work_on()
         elif not self._poll(0):
             self._pass_time(next_s)
-        if ready.held:
-            self._put_aside()
-        if len(ready) > 1:
-            self._shuffle()
+        self._reorder()
         for _ in range(len(ready)):
             if not (handle := ready.popleft()).cancelled():
                 handle._run()
 
-    def _shuffle(self) -> None:
+    def _shuffled(self, ready: list[asyncio.Handle]) -> list[asyncio.Handle]:
         """Only neighbouring steps of `shuffled` hosts change places. Libraries rely on asyncio's order."""
         order: list[asyncio.Handle] = []
-        for movable, group in itertools.groupby(self._ready, self._is_movable):
+        for movable, group in itertools.groupby(ready, self._is_movable):
             handles = list(group)
             if movable:
                 self._rng.shuffle(handles)
             order += handles
-        self._ready.clear()
-        self._ready.extend(order)
+        return order
 
     def _is_movable(self, handle: asyncio.Handle) -> bool:
         return is_step(handle) and host_of(handle) in self.shuffled

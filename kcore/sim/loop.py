@@ -71,7 +71,10 @@ class _JumpSelector(selectors.SelectSelector):
 
 
 class _ReadyQueue(deque[asyncio.Handle]):
-    """Callbacks about to run; those of a paused host are put aside instead."""
+    """Callbacks about to run; those of a paused host are put aside instead.
+
+    Other threads append at any moment, so the loop never iterates over the queue. It uses `take` and `put_back`.
+    """
 
     def __init__(self) -> None:
         super().__init__()
@@ -83,6 +86,20 @@ class _ReadyQueue(deque[asyncio.Handle]):
             super().append(handle)
         else:
             held.append(handle)
+
+    def take(self) -> list[asyncio.Handle]:
+        """Remove and return the callbacks that are queued now. Those of a paused host are put aside instead."""
+        taken = [self.popleft() for _ in range(len(self))]
+        if not self.held:
+            return taken
+        running: list[asyncio.Handle] = []
+        for handle in taken:
+            self.held.get(host_of(handle), running).append(handle)
+        return running
+
+    def put_back(self, handles: list[asyncio.Handle]) -> None:
+        """Queue the callbacks before those that have arrived since `take`."""
+        self.extendleft(reversed(handles))
 
 
 class _SimTask(asyncio.Task[Any]):
@@ -134,31 +151,28 @@ class SimLoop(asyncio.SelectorEventLoop):
     def is_paused(self, host: str) -> bool:
         return host in self._ready.held
 
-    def _put_aside(self) -> None:
-        ready = list(self._ready)
-        self._ready.clear()
-        for handle in ready:
-            self._ready.append(handle)
-
     def time(self) -> float:
         return self._clock.monotonic()
 
     def _run_once(self) -> None:
         # A timer is due within the clock's resolution; after a hundred days that is finer than a float can tell.
         self._clock_resolution = max(RESOLUTION_S, 2 * math.ulp(self._clock.monotonic()))
-        self._shuffle()
+        self._reorder()
         super()._run_once()  # type: ignore[misc]
 
-    def _shuffle(self) -> None:
+    def _reorder(self) -> None:
         ready = self._ready
-        if ready.held:
-            self._put_aside()
+        if ready.held or len(ready) > 1:
+            ready.put_back(self._shuffled(ready.take()))
+
+    def _shuffled(self, ready: list[asyncio.Handle]) -> list[asyncio.Handle]:
         at = [i for i, h in enumerate(ready) if is_step(h)]
         if len(at) > 1:
             steps = [ready[i] for i in at]
             self._rng.shuffle(steps)
             for i, step in zip(at, steps, strict=True):
                 ready[i] = step
+        return ready
 
     def drain(self) -> None:
         """Cancel what is left and let it end, so that closing the loop leaves nothing half-done."""

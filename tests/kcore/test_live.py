@@ -6,6 +6,7 @@ import asyncio
 import io
 import pdb
 import socket
+import sys
 import threading
 import time
 
@@ -111,3 +112,26 @@ def test_a_routine_pass_waits_for_a_change_only_where_activity_is_tracked(skips,
 
     run(main)
     assert passes == expected
+
+
+@pytest.mark.parametrize('paused', [False, True])
+def test_no_callback_from_a_thread_is_lost_or_overtaken(paused):
+    threads, calls = 4, 5_000
+    seen = [[] for _ in range(threads)]
+
+    async def main(loop):
+        def call(into):
+            for number in range(calls):
+                loop.call_soon_threadsafe(into.append, number)
+
+        if paused:
+            loop.pause('another host')
+        await asyncio.gather(*(asyncio.to_thread(call, into) for into in seen))
+
+    interval = sys.getswitchinterval()
+    sys.setswitchinterval(1e-5)
+    try:
+        run(main)
+    finally:
+        sys.setswitchinterval(interval)
+    assert seen == [list(range(calls))] * threads
