@@ -16,8 +16,21 @@ from typing import Any, TypeVar
 
 PUBLIC = (
     'kclient', 'kcore', 'kcontrol.controller', 'kcontrol.kinds',
-    'kstore.client', 'kstore.errors', 'kstore.model', 'kstore.recipes',
+    'kstore.client', 'kstore.errors', 'kstore.model', 'kstore.recipes', 'kctl.testing',
 )  # fmt: skip
+SHOWN = (
+    'kapi.registry.broken:forbidden', 'kapi.registry.kind:Kind', 'kapi.registry.strategy:Invalid',
+    'kapi.registry.write:Part', 'kapi.server.context:Context', 'kapi.server.context:Reply',
+    'kcontrol.controllers.replicaset.plan:plan_replicas', 'knode.errors:VolumeError', 'knode.volumes.payload',
+    'knode.volumes.types.volume:Volume', 'kstore.member.leader:Leader', 'knode.images.hello:main',
+    'kctl.pytest_plugin',
+)  # fmt: skip
+"""Internal names that the manual imports or puts into manifests. Only their paths are recorded."""
+HANDED_OUT = (
+    'kctl.testing.clock:Clock', 'kctl.testing.faults:ApiFaults', 'kctl.testing.machine:Machine',
+    'kctl.testing.nodes:Node', 'kctl.testing.stores:Store',
+)  # fmt: skip
+"""Classes that tests reach through the attributes of a `Cluster`."""
 
 
 def parameters(value: Any) -> list[str] | None:
@@ -67,10 +80,12 @@ def _names(module: Any) -> Iterator[tuple[str, Any]]:
 
 def main() -> None:
     sys.path.insert(0, '')
-    for module in _modules():
+    for module, _, only in (path.partition(':') for path in (*_modules(), *HANDED_OUT)):
         for name, value in _names(importlib.import_module(module)):
-            words = parameters(value)
-            print(f'{module}:{name}' + ('' if words is None else f'({" ".join(words)})'))
+            if only in {'', name.partition('.')[0]}:
+                words = parameters(value)
+                print(f'{module}:{name}' + ('' if words is None else f'({" ".join(words)})'))
+    print(*SHOWN, sep='\n')
 
 
 if __name__ == '__main__':

@@ -1,4 +1,4 @@
-"""Programs written against release 0.1.0 (commit 7cb9d41) keep working: its public names import and take its calls."""
+"""Programs written against a release keep working: its public names import and take its calls."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ import pytest
 
 from tests.sim.kstore.store_world import StoreWorld
 
-RECORDED = Path(__file__).with_name('0.1.0.txt').read_text().splitlines()
+RECORDS = sorted(Path(__file__).parent.glob('*.txt'))
 
 
 def breaks(value: Any, recorded: str) -> Iterator[str]:
@@ -40,10 +40,12 @@ def breaks(value: Any, recorded: str) -> Iterator[str]:
             yield from (f'{n} has moved' for now, n in bound.arguments.items() if n in named and n != now)
 
 
-def test_every_released_name_imports_and_accepts_its_released_calls() -> None:
-    assert len(RECORDED) > 1000
+@pytest.mark.parametrize('record', RECORDS, ids=lambda path: path.stem)
+def test_every_released_name_imports_and_accepts_its_released_calls(record: Path) -> None:
+    lines = record.read_text().splitlines()
+    assert lines
     broken = []
-    for line in RECORDED:
+    for line in lines:
         name, is_callable, recorded = line.removesuffix(')').partition('(')
         try:
             value = pkgutil.resolve_name(name)
