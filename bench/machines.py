@@ -23,7 +23,7 @@ from bench.common import Figures, Settings, cpu_s, emit
 from bench.images.traffic import WRK, nginx, nginx_config
 from bench.pods import BenchError
 from kcore.meta.objects import Obj
-from kctl.verbs.lib.http import Http
+from kctl.api.http import Http
 from scripts.lab import Lab, Machine, unavailable
 from scripts.labcluster import LabCluster, until
 

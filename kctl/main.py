@@ -17,7 +17,7 @@ import click
 
 from kcore import KUBERNETES, __version__, imports
 from kcore.meta.gvk import BadNameError
-from kctl.verbs.lib.errors import CliError, Failures, Refused, Unreachable
+from kctl.errors import CliError, Failures, Refused, Unreachable
 from kctl.verbs.lib.flags import for_click
 from kctl.verbs.lib.session import GLOBAL_OPTIONS, Flags
 

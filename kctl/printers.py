@@ -16,9 +16,10 @@ import click
 from kcore import goyaml
 from kcore.meta import quantity
 from kcore.meta.objects import Obj
-from kctl.verbs.lib import jsonpath, values
-from kctl.verbs.lib.errors import CliError
-from kctl.verbs.lib.jsonpath import escaped
+from kctl.api import jsonpath
+from kctl.api.jsonpath import escaped
+from kctl.errors import CliError
+from kctl.files import read
 
 PADDING = 3
 COLUMN_MIN = 6
@@ -199,7 +200,7 @@ class Format:
         if self.name.startswith('jsonpath') and not self._template:
             raise CliError('template format specified but no template given')
         if self.name.endswith('-file'):
-            self._read(values.read(Path(self._template)).decode('utf-8-sig', 'replace'))
+            self._read(read(Path(self._template)).decode('utf-8-sig', 'replace'))
         if self.name.startswith('jsonpath'):
             self._template = self._template if '{' in self._template else f'{{{self._template}}}'
             jsonpath.render(self._template, {})  # a mistake shows before anything is changed

@@ -21,8 +21,8 @@ import psutil
 
 from kclient.kubeconfig import load
 from kcore.env import Env
-from kctl.verbs.lib.errors import Refused, Unreachable
-from kctl.verbs.lib.http import Http
+from kctl.api.http import Http
+from kctl.errors import Refused, Unreachable
 from scripts import chaos_bits
 from scripts.chaos_contents import CANARY, KEEPER, REGISTRY_PORT, Contents, image
 from scripts.chaos_deck import deal, summary

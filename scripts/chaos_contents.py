@@ -9,8 +9,8 @@ import threading
 from collections.abc import Callable, Iterator
 from typing import Any
 
-from kctl.verbs.lib.errors import Refused, Unreachable
-from kctl.verbs.lib.http import Http
+from kctl.api.http import Http
+from kctl.errors import Refused, Unreachable
 from scripts.lab import LabError
 from scripts.labcluster import until
 from tests.registry.content import Content, Entry

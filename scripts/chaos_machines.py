@@ -17,7 +17,7 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from kctl.verbs.lib.errors import Refused, Unreachable
+from kctl.errors import Refused, Unreachable
 from scripts.lab import Lab, LabError, Machine, unavailable
 from scripts.labcluster import LabCluster, until
 

@@ -19,9 +19,9 @@ from pathlib import Path
 
 from bench.api import Server, serving
 from kcore.meta.objects import Obj
-from kctl.verbs.lib import manifests
-from kctl.verbs.lib.errors import CliError
-from kctl.verbs.lib.manifests import Manifest
+from kctl.api import manifests
+from kctl.api.manifests import Manifest
+from kctl.errors import CliError
 
 DEFINITION = ('apiextensions.k8s.io/v1', 'CustomResourceDefinition')
 CREATED = (DEFINITION, ('v1', 'Namespace'), ('v1', 'ServiceAccount'), ('scheduling.k8s.io/v1', 'PriorityClass'),

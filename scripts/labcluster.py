@@ -12,7 +12,7 @@ from typing import Any, TypeVar
 
 from kclient.kubeconfig import load
 from kcore.env import Env
-from kctl.verbs.lib.http import Http
+from kctl.api.http import Http
 from scripts.lab import Lab, LabError, Machine, Process
 
 T = TypeVar('T')

@@ -50,9 +50,9 @@ AMBIENT_EXCEPTIONS: Mapping[str, str] = {
     'knode.images': 'what runs inside containers is a program like any other',
     'kctl.machines.sealing': 'keys must be secret, so they cannot come from a seed',
     'kapi.ui.files': 'reads its own package data, and a nonce must be unpredictable',
-    'kctl.verbs.lib.gateway': 'its token must be secret',
+    'kctl.api.gateway': 'its token must be secret',
     'kctl.testing': 'it makes the Env of each component, and draws the seeds',
-    'kctl.verbs.token': 'a join token must be secret, so no seed may bring it back',
+    'kctl.api.jointokens': 'a join token must be secret, so no seed may bring it back',
 }
 PURE = (
     'kstore.raft', 'kstore.mvcc', 'kcore.meta', 'kclient.reflector', 'kcontrol.scheduler.plugins',

@@ -22,8 +22,8 @@ import orjson
 from kcore import __version__
 from kcore.env import Env
 from kcore.meta.objects import Obj
-from kctl.backup.journal import locked
-from kctl.backup.options import BOM
+from kctl.local.backups.journal import locked
+from kctl.local.backups.options import BOM
 from kctl.local.layout import ClusterError
 from kctl.machines import sealing
 

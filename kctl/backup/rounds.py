@@ -14,11 +14,11 @@ from pathlib import Path
 import structlog
 
 from kcore.env import Env
-from kctl.backup import journal
 from kctl.backup.file import drafted, identity
-from kctl.backup.journal import Journal, Made
-from kctl.backup.options import passphrase_of
 from kctl.backup.save import default_name, save
+from kctl.local.backups import journal
+from kctl.local.backups.journal import Journal, Made
+from kctl.local.backups.options import passphrase_of
 from kctl.local.layout import ClusterError, Layout
 from kstore.errors import StoreError
 

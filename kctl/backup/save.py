@@ -9,16 +9,16 @@ from pathlib import Path
 
 from kclient.kubeconfig import load
 from kcore.env import Env
+from kctl.api.http import Http
 from kctl.backup.file import Writer, writing
 from kctl.backup.volumes import TORN, Fleet
+from kctl.errors import Refused, Unreachable
 from kctl.local.components import SECRET_KEYS, TOKEN_KEY
 from kctl.local.layout import ClusterError, Layout, MachineLayout
 from kctl.machines.keys import SharedKeys
 from kctl.machines.members import store_client
 from kctl.machines.plan import ServerPlan
 from kctl.machines.roster import Roster
-from kctl.verbs.lib.errors import Refused, Unreachable
-from kctl.verbs.lib.http import Http
 from kstore.errors import StoreError
 
 NOTE_CHARS_MAX = 2000

@@ -8,11 +8,11 @@ from pathlib import Path
 from kcore.env import Env
 from kcore.meta.gvk import PODS
 from kcore.meta.objects import is_pod_finished, name_of
+from kctl.api.http import Http
 from kctl.backup.file import contents, reading, writing
 from kctl.backup.relocation import claims_of
 from kctl.backup.volumes import TORN, Fleet, Volume, disowned
 from kctl.local.layout import ClusterError
-from kctl.verbs.lib.http import Http
 
 
 def find(fleet: Fleet, name: str, namespace: str) -> Volume:

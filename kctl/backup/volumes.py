@@ -10,10 +10,10 @@ from pydantic import BaseModel, Field, NonNegativeInt, ValidationError
 from kcore.meta.gvk import NODES, PERSISTENTVOLUMES, Resource
 from kcore.meta.localvolumes import LOCALVOLUMES, SIMULATED, claim_key, directory_of, store_of, store_of_node
 from kcore.meta.objects import Obj, condition_is, name_of, status_of
+from kctl.api.http import Http
 from kctl.backup.file import Part, Writer
+from kctl.errors import Refused, Unreachable
 from kctl.local.layout import ClusterError
-from kctl.verbs.lib.errors import Refused, Unreachable
-from kctl.verbs.lib.http import Http
 from knode.storage.handlers import BEAT_S, FRAME, NAME, RESULT
 
 SILENCE_S = 12 * BEAT_S

@@ -33,8 +33,8 @@ from kcore.meta.objects import (
     owner_ref,
     uid_of,
 )
+from kctl.errors import CliError
 from kctl.federation.definitions import OF_HUBS, OF_MEMBERS, definition, is_own
-from kctl.verbs.lib.errors import CliError
 
 POLL_S, WAIT_S = 0.2, 60.0
 REVOKE = f'`kubectl delete clusterrolebinding {ACCOUNT}`'

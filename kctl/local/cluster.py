@@ -101,7 +101,7 @@ def shape(
             raise ClusterError('--stores counts members of the built-in store; leave it out with --storage.')
         if before is not None and before.stores:
             raise has_own_store(before)
-        from kctl.store.external import normalized  # noqa: PLC0415 — loads the etcd driver
+        from kctl.local.external_store import normalized  # noqa: PLC0415 — loads the etcd driver
 
         wanted = replace(wanted, stores=0, storage=normalized(storage))
     if machines is not None:
@@ -128,7 +128,7 @@ def has_own_store(layout: Layout) -> ClusterError:
 def check_storage(layout: Layout, env: Env, *, new: bool) -> None:
     """Raises ClusterError if the layout names an etcd that the cluster cannot use."""
     if layout.storage.startswith('etcd:'):
-        from kctl.store.external import check  # noqa: PLC0415 — loads the etcd driver
+        from kctl.local.external_store import check  # noqa: PLC0415 — loads the etcd driver
 
         check(layout.storage, env, new=new)
 

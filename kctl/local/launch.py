@@ -14,8 +14,8 @@ from dataclasses import dataclass
 from functools import partial
 
 from kcore.env import Env
-from kctl.backup.schedule import Scheduler
 from kctl.local import claims, clusters, places
+from kctl.local.backups.schedule import Scheduler
 from kctl.local.cluster import prepare, replan
 from kctl.local.clusters import SUPERVISOR
 from kctl.local.components import Component, Plan

@@ -9,13 +9,14 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from kclient.kubeconfig import load
 from kcore.env import Env
+from kctl.api.http import for_command
+from kctl.api.jointokens import PUBLIC, publish, token_secrets
+from kctl.errors import Refused, Unreachable
 from kctl.local.components import Plan
 from kctl.local.layout import Layout
 from kctl.local.lock import exclusive
-from kctl.verbs.lib.errors import Refused, Unreachable
-from kctl.verbs.lib.session import Flags, Session
-from kctl.verbs.token import PUBLIC, publish, token_secrets
 
 
 def rotate(layout: Layout, env: Env, *, authorities: bool, forget_old: bool) -> Iterator[str]:
@@ -31,15 +32,15 @@ def rotate(layout: Layout, env: Env, *, authorities: bool, forget_old: bool) -> 
             plan.forget_old()
             yield 'Earlier authorities and token keys are believed no more.'
     if authorities or forget_old:
-        yield from _tell_nodes(layout)
+        yield from _tell_nodes(layout, env)
 
 
-def _tell_nodes(layout: Layout) -> Iterator[str]:
+def _tell_nodes(layout: Layout, env: Env) -> Iterator[str]:
     """Nodes that joined by a token learn of the authority from the cluster's own description."""
-    session = Session(Flags(kubeconfig=str(layout.kubeconfig)))
+    http = for_command(load([layout.kubeconfig], env), 'kctl')
     try:
-        session.http.get(f'{PUBLIC}/cluster-info')
-        publish(session, token_secrets(session))
+        http.get(f'{PUBLIC}/cluster-info')
+        publish(http, token_secrets(http))
         yield 'Nodes that joined by a token follow within 10 minutes.'
     except Unreachable:
         yield 'The cluster does not run; after its start, `kctl token create` tells joined nodes of the authority.'
@@ -47,4 +48,4 @@ def _tell_nodes(layout: Layout) -> Iterator[str]:
         if e.code != 404:
             raise
     finally:
-        session.close()
+        http.close()

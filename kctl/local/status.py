@@ -18,8 +18,8 @@ from kcore.env import Env
 from kcore.meta.gvk import LEASES, NODES
 from kcore.meta.simulation import REAL_NODES, node_name, nodes_of
 from kcore.meta.times import human_duration
-from kctl.backup.journal import Journal
 from kctl.local import clusters
+from kctl.local.backups.journal import Journal
 from kctl.local.capabilities import tables
 from kctl.local.components import Component, Plan, everyone, name_of
 from kctl.local.layout import ClusterError, Layout, join
@@ -116,7 +116,7 @@ def show_damage(layout: Layout, env: Env) -> None:
 
 async def show_etcd(layout: Layout, env: Env) -> None:
     if layout.storage.startswith('etcd:'):
-        from kctl.store.external import describe  # noqa: PLC0415 — loads the etcd driver
+        from kctl.local.external_store import describe  # noqa: PLC0415 — loads the etcd driver
 
         print(f'\n{await describe(layout.storage, env)}')
 

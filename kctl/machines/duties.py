@@ -11,10 +11,10 @@ from cryptography import x509
 from kclient.api import Client
 from kclient.errors import AlreadyExists
 from kcore.meta.gvk import SECRETS
+from kctl.api.grants import ROSTER_READERS
 from kctl.local.layout import ClusterError, MachineLayout
 from kctl.local.status import kill_component
 from kctl.machines import keys, members, programs
-from kctl.machines.grants import ROSTER_READERS
 from kctl.machines.keys import SharedKeys
 from kctl.machines.plan import ServerPlan, credentials, entry
 from kctl.machines.roster import Roster, change

@@ -13,14 +13,14 @@ from kcore.env import Env
 from kcore.meta.gvk import LEASES, NODES
 from kcore.meta.objects import annotations_of, condition_is
 from kcore.meta.times import parse_time
+from kctl.api.jointokens import TTLS
+from kctl.durations import seconds
 from kctl.local import hints
 from kctl.local.layout import ClusterError, MachineLayout, join
 from kctl.local.processes import die_with_parent
 from kctl.machines import overview, tokens
 from kctl.machines.plan import api_client
 from kctl.machines.roster import KEYS_ANNOTATION, Roster
-from kctl.verbs.lib.durations import seconds
-from kctl.verbs.token import TTLS
 from knode.node import LEASE_NAMESPACE
 from knode.runtime.shim.host import close_all_but
 

@@ -10,8 +10,8 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from kcore.env import Env
-from kctl.backup.schedule import Scheduler
 from kctl.local import claims, clusters, configfile, hints, intact
+from kctl.local.backups.schedule import Scheduler
 from kctl.local.cluster import check_storage
 from kctl.local.clusters import SUPERVISOR
 from kctl.local.components import Component, everyone

@@ -12,7 +12,7 @@ from kcore.env import Env
 from kcore.meta.machines import NETWORK_ANNOTATION
 from kcore.meta.objects import Obj, annotations_of, condition_is, get_path
 from kcore.meta.times import format_time, human_duration, parse_time
-from kctl.backup.journal import Journal
+from kctl.local.backups.journal import Journal
 from kctl.local.layout import MachineLayout, join
 from kctl.machines import overview, split
 from kctl.machines.members import closed

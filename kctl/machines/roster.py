@@ -23,9 +23,9 @@ from kcore.env import Env
 from kcore.meta.gvk import CONFIGMAPS, SECRETS
 from kcore.meta.jointoken import SIGNATURE, detached_signature
 from kcore.statefile import seal, unseal
+from kctl.api.jointokens import ROSTER_ENTRY, description
 from kctl.local.layout import PORTS, ClusterError, Layout
 from kctl.local.pki import Authority, signed_by
-from kctl.verbs.token import ROSTER_ENTRY, description
 
 NAMESPACE, NAME = 'kube-public', 'cluster-info'
 FILE = 'roster.json'

@@ -14,7 +14,7 @@ import psutil
 from kapi.storage.urls import DRIVERS
 from kcore.env import Env
 from kcore.meta import names
-from kctl.backup import options as backups
+from kctl.local.backups import options as backups
 from kctl.local.cluster import check_ports, has_own_store
 from kctl.local.components import everyone
 from kctl.local.images import parse_sources
@@ -82,7 +82,7 @@ class Options:
         if self.storage and layout.stores:
             raise has_own_store(layout)
         if self.storage and self.storage.startswith('etcd:'):
-            from kctl.store.external import normalized  # noqa: PLC0415 — loads the etcd driver
+            from kctl.local.external_store import normalized  # noqa: PLC0415 — loads the etcd driver
 
             given['storage'] = normalized(self.storage)
         if self.image_sources is not None:

@@ -11,11 +11,11 @@ from kcore.meta.gvk import CONFIGMAPS, SECRETS
 from kcore.meta.jointoken import SIGNATURE, JoinToken
 from kcore.meta.objects import name_of, owner_ref
 from kcore.meta.times import parse_time
+from kctl.api.grants import grant
+from kctl.api.jointokens import new_token
 from kctl.local.layout import ClusterError, Layout, MachineLayout
 from kctl.local.waiting import START_TIMEOUT_S, seen
 from kctl.machines import keys, roster, sealing
-from kctl.machines.grants import grant
-from kctl.verbs.token import new_token
 from knode.discovery import fingerprints
 
 

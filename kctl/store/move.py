@@ -22,20 +22,20 @@ from kclient.errors import ClientError
 from kclient.kubeconfig import load
 from kcore.env import Env
 from kcore.meta.gvk import NAMESPACES
-from kctl.local import clusters, pause
+from kctl.local import clusters, external_store, pause
+from kctl.local.external_store import shown
 from kctl.local.layout import ClusterError, Layout, MachineLayout, join
 from kctl.local.waiting import START_TIMEOUT_S
 from kctl.machines.launch import require_stopped
 from kctl.machines.members import new_id
 from kctl.machines.roster import Roster
-from kctl.store import builtin, copying, external
-from kctl.store.external import shown
+from kctl.store import builtin, copying
 from knode.removal import remove_tree
 
 
 def destination(old: Layout, url: str, env: Env) -> Layout:
     """url: empty for the built-in store. Raises ClusterError."""
-    if old.storage and not old.storage.startswith(external.SCHEME):
+    if old.storage and not old.storage.startswith(external_store.SCHEME):
         raise ClusterError(f'only the built-in store and etcd can be moved, not {shown(old.storage)}.')
     if isinstance(old, MachineLayout) and (others := Roster.load(old, env).servers.keys() - {old.machine}):
         raise ClusterError(
@@ -62,9 +62,9 @@ class Move:
             require_stopped(old.data, env)
         async with contextlib.AsyncExitStack() as stack:
             enter = stack.enter_async_context
-            etcd = await enter(external.connected(new.storage, env)) if new.storage else None
+            etcd = await enter(external_store.connected(new.storage, env)) if new.storage else None
             source: Storage = await (
-                enter(external.connected(old.storage, env))
+                enter(external_store.connected(old.storage, env))
                 if old.storage
                 else enter(builtin.opened(old, env, running=running))
             )
@@ -94,7 +94,7 @@ class Move:
         # A move that was killed after its switch leaves its mark on keys that the cluster then writes to.
         used = state.phase == 'ready' and await target.keyspace.head() > target.keyspace.floor
         if (used or state.mover != self._identity()) and await target.keyspace.objects():
-            raise external.occupied(self.new.storage)
+            raise external_store.occupied(self.new.storage)
         await self._require_unused(target, self.new)
 
     async def _require_unused(self, storage: Storage, layout: Layout) -> None:
@@ -119,7 +119,7 @@ class Move:
         await self._transfer(source, target, rv)
         await target.keyspace.declare(state)
         if not await target.compacts():
-            self.say(f'! {external.NO_COMPACTION}')
+            self.say(f'! {external_store.NO_COMPACTION}')
 
     async def _to_builtin(self, source: Storage, rv: int) -> None:
         new = self.new

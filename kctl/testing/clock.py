@@ -13,8 +13,8 @@ from typing import Any
 from kcore import routine, tasks
 from kcore.meta.times import parse_time
 from kcore.sim.live import LiveLoop
+from kctl import durations
 from kctl.testing.errors import UsageError, as_usage
-from kctl.verbs.lib import durations
 
 Duration = float | str | timedelta
 """Seconds, or text such as `90s`, `1h30m` or `7d`."""

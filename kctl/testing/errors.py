@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 from kcore.tasks import BadSetting
-from kctl.verbs.lib.errors import CliError
+from kctl.errors import CliError
 
 
 class UsageError(ValueError):

@@ -11,9 +11,9 @@ from kclient.errors import NotFound
 from kclient.informer import Informer
 from kcore import goyaml, tasks
 from kcore.meta.objects import Obj, key_of, name_of, status_of
+from kctl.api.conditions import predicate
 from kctl.testing.clock import called
 from kctl.testing.errors import UsageError, as_usage
-from kctl.verbs.lib.conditions import predicate
 
 Condition = str | Callable[..., Any]
 NOT_YET = (AssertionError, LookupError, NotFound)

@@ -15,10 +15,10 @@ from kclient.errors import from_status
 from kclient.model import PatchKind
 from kcore.meta.gvk import PODS, Resource
 from kcore.meta.objects import Obj, condition_is, name_of
+from kctl.api import discovery, manifests
 from kctl.testing.clock import Clock
 from kctl.testing.errors import UsageError, as_usage
 from kctl.testing.parts import Parts
-from kctl.verbs.lib import discovery, manifests
 
 Source = str | os.PathLike[str] | Mapping[str, Any] | Iterable[Any]
 FIELD_MANAGER = 'kubeling-test'

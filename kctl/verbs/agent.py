@@ -17,12 +17,12 @@ import click
 
 from kcore import imports
 from kcore.env import Env
+from kctl.api.jointokens import ROSTER_ENTRY
+from kctl.errors import CliError
 from kctl.local.images import image_options, node_flags, parse_sources
 from kctl.local.layout import ADDRESSES, DNS_PORT, NEW_SOURCES, OLD_SOURCES, ClusterError, Layout, MachineLayout
 from kctl.verbs.lib.clusters import AGENT_DATA, DIRECTORY, NOT_EMPTY, configurable, one_line_errors
-from kctl.verbs.lib.errors import CliError
 from kctl.verbs.lib.machines import NODE_TAINT, install, options_follow_subcommand, secret_from
-from kctl.verbs.token import ROSTER_ENTRY
 
 if TYPE_CHECKING:
     from knode.discovery import Discovery

@@ -7,8 +7,8 @@ from typing import Any
 import click
 
 from kctl import printers
+from kctl.errors import CliError
 from kctl.verbs.lib import flags
-from kctl.verbs.lib.errors import CliError
 from kctl.verbs.lib.session import Session, Verb, say, with_session
 
 

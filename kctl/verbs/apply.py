@@ -14,15 +14,15 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from kcore.meta.objects import Obj
+from kctl.errors import CliError, Refused
 from kctl.verbs.lib import flags, writing
-from kctl.verbs.lib.errors import CliError, Refused
 from kctl.verbs.lib.making import LAST_APPLIED, annotated
 from kctl.verbs.lib.session import Session, Verb, warn, with_session
 from kctl.verbs.lib.targets import Target, objects
 from kctl.verbs.lib.writing import Writer
 
 if TYPE_CHECKING:
-    from kctl.verbs.lib.discovery import Known
+    from kctl.api.discovery import Known
 
 
 MANAGER, SERVER_SIDE_MANAGER = 'kubectl-client-side-apply', 'kubectl'

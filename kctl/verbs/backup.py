@@ -30,8 +30,8 @@ def backup(file: str, data_dir: Path, passphrase_file: Path | None, *, volumes: 
     If a volume cannot be read, the file holds the rest and the exit code is 1.
     """
     with imports.quickly():
-        from kctl.backup import journal  # noqa: PLC0415
         from kctl.backup.save import default_name, save  # noqa: PLC0415
+        from kctl.local.backups import journal  # noqa: PLC0415
 
     env = Env.real()
     layout = loaded(data_dir, env)

@@ -11,7 +11,7 @@ import click
 
 from kcore import imports
 from kcore.env import Env
-from kctl.backup import options as backups
+from kctl.local.backups import options as backups
 from kctl.local.images import image_options
 from kctl.local.layout import ClusterError, Layout, MachineLayout
 from kctl.verbs import cluster_end, cluster_run, volume

@@ -40,7 +40,8 @@ def run(command: tuple[str, ...], pods: str, logs: Path | None, **shape: Any) ->
     if shutil.which(command[0], os.F_OK) is None:
         _fail(NOT_FOUND, f'{command[0]}: command not found.')
     with imports.quickly():
-        from kctl.local import foreground, throwaway  # noqa: PLC0415
+        from kctl import throwaway  # noqa: PLC0415
+        from kctl.local import foreground  # noqa: PLC0415
 
     foreground.exit_on_signals()
     try:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import click
 from click.shell_completion import get_completion_class
 
-from kctl.verbs.lib.errors import CliError
+from kctl.errors import CliError
 
 FILES = {'bash': '~/.bashrc', 'zsh': '~/.zshrc', 'fish': '~/.config/fish/completions/kctl.fish'}
 

@@ -8,8 +8,8 @@ import click
 
 from kcore.meta.gvk import NODES
 from kcore.meta.objects import spec_of
+from kctl.errors import CliError
 from kctl.verbs.lib import flags, writing
-from kctl.verbs.lib.errors import CliError
 from kctl.verbs.lib.session import Session, Verb, with_session
 from kctl.verbs.lib.targets import objects
 

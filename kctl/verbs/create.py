@@ -8,10 +8,12 @@ from typing import Any
 import click
 from click.core import ParameterSource
 
-from kctl.verbs.lib import flags, makers, manifests, targets, values, writing
-from kctl.verbs.lib.errors import CliError
+from kctl.api import manifests
+from kctl.errors import CliError
+from kctl.verbs.lib import flags, makers, targets, values, writing
 from kctl.verbs.lib.making import annotated, create
 from kctl.verbs.lib.session import GLOBAL, Session, Verb, with_session
+from kctl.verbs.lib.targets import resolve
 from kctl.verbs.lib.users import create_user
 from kctl.verbs.lib.writing import Writer
 
@@ -87,6 +89,6 @@ def _from_files(session: Session, writer: Writer, options: dict[str, Any]) -> No
         raise CliError('no objects passed to create')
     for manifest in found:
         with session.going_on(manifest.doing('creating')):
-            resource, obj = manifests.resolve(session, manifest).resource, manifest.obj
+            resource, obj = resolve(session, manifest).resource, manifest.obj
             path = resource.path(obj['metadata'].get('namespace'))
             writer.report(writer.send('POST', path, annotated(obj) if options['save_config'] else obj), 'created')

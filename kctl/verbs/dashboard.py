@@ -10,7 +10,7 @@ from urllib.parse import urlencode
 import click
 
 from kcore import imports
-from kctl.verbs.lib.errors import CliError, Refused
+from kctl.errors import CliError, Refused
 from kctl.verbs.lib.session import Session, Verb, say, with_session
 
 
@@ -23,7 +23,7 @@ def command(session: Session, port: int | None, browser: bool) -> None:
     with imports.quickly():
         import asyncio  # noqa: PLC0415
 
-        from kctl.verbs.lib.gateway import Gateway  # noqa: PLC0415
+        from kctl.api.gateway import Gateway  # noqa: PLC0415
 
     try:
         session.http.raw('GET', '/ui/')

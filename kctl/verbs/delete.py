@@ -10,9 +10,9 @@ import click
 
 from kcore.env import Env
 from kcore.meta.objects import Obj
+from kctl.durations import seconds
+from kctl.errors import CliError, Refused
 from kctl.verbs.lib import flags
-from kctl.verbs.lib.durations import seconds
-from kctl.verbs.lib.errors import CliError, Refused
 from kctl.verbs.lib.session import Session, Verb, say, warn, with_session
 from kctl.verbs.lib.targets import Target, objects
 from kctl.verbs.lib.writing import DRY_RUN, SUFFIXES

@@ -7,10 +7,10 @@ from typing import Any
 import click
 
 from kcore.meta.objects import Obj
+from kctl.errors import Refused
 from kctl.verbs.lib import flags
 from kctl.verbs.lib.describers import DESCRIBERS, GENERIC
 from kctl.verbs.lib.describers.page import Page
-from kctl.verbs.lib.errors import Refused
 from kctl.verbs.lib.session import Session, Verb, say, warn, with_session
 from kctl.verbs.lib.targets import Target, objects
 

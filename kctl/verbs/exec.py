@@ -23,7 +23,7 @@ import click
 from kcore import imports, tasks
 from kcore.meta.gvk import PODS
 from kcore.meta.objects import Obj
-from kctl.verbs.lib.errors import CliError, Unreachable, refusal
+from kctl.errors import CliError, Unreachable, refusal
 from kctl.verbs.lib.session import Session, Verb, warn, with_session
 from kctl.verbs.lib.targets import named
 from kctl.verbs.logs import default_container, pods_of, valid_container

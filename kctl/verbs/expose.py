@@ -11,8 +11,8 @@ from typing import Any
 import click
 
 from kcore.meta.objects import Obj, spec_of
+from kctl.errors import CliError
 from kctl.verbs.lib import flags, values, writing
-from kctl.verbs.lib.errors import CliError
 from kctl.verbs.lib.making import create
 from kctl.verbs.lib.session import Session, Verb, with_session
 from kctl.verbs.lib.targets import objects

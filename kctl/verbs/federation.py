@@ -16,9 +16,9 @@ from kcore.env import Env
 from kcore.meta import names
 from kcore.meta.federation import BINDINGS, CLUSTER_OVERRIDES, CLUSTER_POLICIES, MEMBERS, OVERRIDES, POLICIES
 from kcore.meta.objects import Obj, condition_is, deleting, get_condition, key_of, name_of, status_of
+from kctl.durations import seconds
+from kctl.errors import CliError, Refused
 from kctl.printers import aligned
-from kctl.verbs.lib.durations import seconds
-from kctl.verbs.lib.errors import CliError, Refused
 from kctl.verbs.lib.session import Flags, Session, Verb, say, with_session
 
 

@@ -12,8 +12,8 @@ import click
 
 from kcore.meta.objects import Obj
 from kctl import printers
+from kctl.errors import CliError, Refused
 from kctl.verbs.lib import flags, history, targets
-from kctl.verbs.lib.errors import CliError, Refused
 from kctl.verbs.lib.session import Session, Verb, say, warn, with_session
 from kctl.verbs.lib.targets import Selection, Target
 

@@ -8,7 +8,7 @@ from typing import Any
 import click
 
 from kcore.meta.objects import Obj
-from kctl.verbs.lib.errors import CliError
+from kctl.errors import CliError
 from kctl.verbs.lib.history import OUTPUT, STATUS, ask, author, field_lines, label, local, moment, one_target, show
 from kctl.verbs.lib.session import Session, Verb, warn, with_session
 from kctl.verbs.lib.targets import Target, choose

@@ -14,9 +14,9 @@ import click
 from kcore.env import RealClock
 from kcore.meta.gvk import checked
 from kcore.meta.objects import Obj
+from kctl.api.http import Http
+from kctl.errors import CliError, Refused, Unreachable
 from kctl.printers import aligned, to_json
-from kctl.verbs.lib.errors import CliError, Refused, Unreachable
-from kctl.verbs.lib.http import Http
 from kctl.verbs.lib.session import Session, Verb, say, warn, with_session
 from knode.errors import ImageError, os_text
 from knode.images.archive import ArchivedImage, open_archive

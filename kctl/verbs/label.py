@@ -9,8 +9,8 @@ import click
 
 from kcore.meta import names
 from kcore.meta.objects import Obj
+from kctl.errors import CliError
 from kctl.verbs.lib import flags, writing
-from kctl.verbs.lib.errors import CliError
 from kctl.verbs.lib.session import Session, Verb, say, with_session
 from kctl.verbs.lib.targets import Target, objects
 

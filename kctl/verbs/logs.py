@@ -15,8 +15,8 @@ from kcore.meta import selectors
 from kcore.meta.gvk import PODS
 from kcore.meta.objects import Obj, spec_of, status_of
 from kcore.meta.times import parse_time
-from kctl.verbs.lib.durations import seconds
-from kctl.verbs.lib.errors import CliError, Refused, Unreachable
+from kctl.durations import seconds
+from kctl.errors import CliError, Refused, Unreachable
 from kctl.verbs.lib.logsearch import Line, LogSearch, query_of
 from kctl.verbs.lib.session import Session, Verb, say, warn, with_session
 from kctl.verbs.lib.targets import named

@@ -9,10 +9,10 @@ import click
 
 from kcore import imports
 from kcore.env import Env
+from kctl.durations import seconds
 from kctl.local import hints
 from kctl.local.layout import ClusterError, Layout, MachineLayout
 from kctl.verbs.lib.clusters import DATA_DIR, one_line_errors
-from kctl.verbs.lib.durations import seconds
 from kctl.verbs.lib.machines import machine_in, options_follow_subcommand
 
 

@@ -9,9 +9,11 @@ import click
 import yaml
 
 from kcore import goyaml
+from kctl.api import manifests
+from kctl.errors import CliError
+from kctl.files import read
 from kctl.printers import without_managed_fields
-from kctl.verbs.lib import flags, manifests, values, writing
-from kctl.verbs.lib.errors import CliError
+from kctl.verbs.lib import flags, writing
 from kctl.verbs.lib.session import Session, Verb, with_session
 from kctl.verbs.lib.targets import fetch, objects
 
@@ -34,7 +36,7 @@ def command(session: Session, text: str | None, patch_file: str | None, kind: st
         raise CliError('must specify --patch or --patch-file containing the contents of the patch')
     if kind not in ('json', 'merge', 'strategic'):
         raise CliError(f'--type must be one of [json merge strategic], not "{kind}"')
-    patch, below = _parse(text or values.read(Path(patch_file or ''))), options['subresource']
+    patch, below = _parse(text or read(Path(patch_file or ''))), options['subresource']
     writer = writing.Writer(session, options, 'kctl-patch')
     for target, _ in objects(session, options, read=False):
         with session.going_on():

@@ -14,12 +14,12 @@ import click
 
 from kcore.meta.gvk import PODS
 from kcore.meta.objects import Obj, status_of
-from kctl.verbs.lib.errors import CliError, Refused, Unreachable
+from kctl.errors import CliError, Refused, Unreachable
 from kctl.verbs.lib.session import Session, Verb, say, warn, with_session
 from kctl.verbs.lib.targets import named
 
 if TYPE_CHECKING:
-    from kctl.verbs.lib.tunnel import Tunnel
+    from kctl.api.tunnel import Tunnel
 
 READ_BYTES = 32 * 1024
 
@@ -92,7 +92,7 @@ def _container_port(pod: Obj, name: str) -> int:
 
 
 async def _run(session: Session, path: str, forwards: list[Forward], addresses: list[str]) -> int:
-    from kctl.verbs.lib.tunnel import Tunnel  # noqa: PLC0415 — asyncio's TLS is half of this verb's start
+    from kctl.api.tunnel import Tunnel  # noqa: PLC0415 — asyncio's TLS is half of this verb's start
 
     tunnel = await Tunnel.open(session.config, session.http.server, session.http.headers, path)
     servers = [await _listen(tunnel, f, a) for f in forwards for a in addresses]

@@ -10,10 +10,10 @@ import click
 from kcore.env import Env
 from kcore.meta.objects import Obj, spec_of
 from kcore.meta.times import format_time
+from kctl.durations import seconds
+from kctl.errors import CliError
 from kctl.verbs.lib import flags, rollouts, writing
 from kctl.verbs.lib.describers.page import tabulate
-from kctl.verbs.lib.durations import seconds
-from kctl.verbs.lib.errors import CliError
 from kctl.verbs.lib.session import Family, Session, Verb, say, warn, with_session
 from kctl.verbs.lib.targets import Target, objects
 from kctl.verbs.lib.watching import states

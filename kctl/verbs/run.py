@@ -6,8 +6,8 @@ from typing import Any
 
 import click
 
+from kctl.errors import CliError
 from kctl.verbs.lib import makers, writing
-from kctl.verbs.lib.errors import CliError
 from kctl.verbs.lib.making import create
 from kctl.verbs.lib.session import Session, Verb, with_session
 

@@ -9,7 +9,7 @@ import click
 
 from kcore import imports
 from kcore.env import Env
-from kctl.backup.options import backup_options
+from kctl.local.backups.options import backup_options
 from kctl.local.images import image_options
 from kctl.local.layout import PORT_BASE_MAX
 from kctl.verbs.agent import TOKEN, TOKEN_FILE, join_token, url

@@ -26,14 +26,14 @@ def command() -> None:
 def status(data_dir: Path) -> None:
     """Show which store the cluster uses, and the members of an etcd."""
     with imports.quickly():
+        from kctl.local import external_store  # noqa: PLC0415
         from kctl.machines.plan import require_server  # noqa: PLC0415
-        from kctl.store import external  # noqa: PLC0415
 
     env = Env.real()
     require_server(layout := loaded(data_dir, env))
-    print(f'The cluster uses {external.shown(layout.storage)}.')
-    if layout.storage.startswith(external.SCHEME):
-        print(asyncio.run(external.describe(layout.storage, env)))
+    print(f'The cluster uses {external_store.shown(layout.storage)}.')
+    if layout.storage.startswith(external_store.SCHEME):
+        print(asyncio.run(external_store.describe(layout.storage, env)))
 
 
 @command.command()
@@ -43,22 +43,22 @@ def status(data_dir: Path) -> None:
 def move(data_dir: Path, to: str) -> None:
     """Copy all objects to another store, compare them, and switch. The API pauses; pods keep running."""
     with imports.quickly():
+        from kctl.local import external_store  # noqa: PLC0415
         from kctl.local.lock import exclusive  # noqa: PLC0415
         from kctl.machines.plan import require_server  # noqa: PLC0415
-        from kctl.store import external  # noqa: PLC0415
         from kctl.store.move import Move, destination  # noqa: PLC0415
 
-    if to != BUILTIN and not to.startswith(external.SCHEME):
-        raise ClusterError(f'--to must be "{BUILTIN}" or begin with {external.SCHEME}.')
-    env, url = Env.real(), '' if to == BUILTIN else external.normalized(to, '--to')
+    if to != BUILTIN and not to.startswith(external_store.SCHEME):
+        raise ClusterError(f'--to must be "{BUILTIN}" or begin with {external_store.SCHEME}.')
+    env, url = Env.real(), '' if to == BUILTIN else external_store.normalized(to, '--to')
     with exclusive(loaded(data_dir, env), env, click.echo):
         require_server(old := loaded(data_dir, env))
         if old.storage == url:
-            click.echo(f'The cluster already uses {external.shown(url)}.')
+            click.echo(f'The cluster already uses {external_store.shown(url)}.')
             return
         new = destination(old, url, env)
         try:
             asyncio.run(Move(old, new, env, click.echo).run())
         finally:
             if loaded(data_dir, env) == old:
-                click.echo(f'The cluster still uses {external.shown(old.storage)}.')
+                click.echo(f'The cluster still uses {external_store.shown(old.storage)}.')

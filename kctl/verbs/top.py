@@ -12,8 +12,8 @@ import click
 
 from kcore.meta import quantity
 from kcore.meta.objects import Obj, status_of
+from kctl.errors import CliError, Refused
 from kctl.printers import aligned
-from kctl.verbs.lib.errors import CliError, Refused
 from kctl.verbs.lib.session import Family, Session, Verb, say, warn, with_session
 
 Use = Mapping[str, int]

@@ -7,7 +7,7 @@ import platform
 import click
 
 from kcore import KUBERNETES, __version__
-from kctl.verbs.lib.errors import CliError
+from kctl.errors import CliError
 from kctl.verbs.lib.session import Session, Verb, say, with_session
 
 

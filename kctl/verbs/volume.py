@@ -12,9 +12,9 @@ from kcore.env import Env
 from kcore.meta.gvk import PERSISTENTVOLUMES
 from kcore.meta.localvolumes import DRIVER, LOCALVOLUMES, SNAPSHOTCONTENTS, claim_key, directory_of, shown
 from kcore.meta.objects import Obj, annotations_of, get_path, name_of, status_of
+from kctl.errors import CliError, Refused, Unreachable
 from kctl.printers import aligned
 from kctl.verbs.lib.clusters import NOT_EMPTY, one_line_errors
-from kctl.verbs.lib.errors import CliError, Refused, Unreachable
 from kctl.verbs.lib.passphrases import PASSPHRASE_FILE, passphrase
 from kctl.verbs.lib.session import Flags, Session, Verb, say, warn, with_session
 

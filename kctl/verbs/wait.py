@@ -10,10 +10,10 @@ import click
 
 from kcore.env import Env
 from kcore.meta.objects import Obj
+from kctl.api.conditions import predicate
+from kctl.durations import seconds
+from kctl.errors import CliError, Refused
 from kctl.verbs.lib import flags, writing
-from kctl.verbs.lib.conditions import predicate
-from kctl.verbs.lib.durations import seconds
-from kctl.verbs.lib.errors import CliError, Refused
 from kctl.verbs.lib.session import Session, Verb, with_session
 from kctl.verbs.lib.targets import Target, objects
 from kctl.verbs.lib.watching import RETRY_S, states

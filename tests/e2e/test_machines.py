@@ -18,7 +18,7 @@ import pytest
 
 from kcore import __version__
 from kcore.meta.objects import deleting, is_pod_ready, name_of
-from kctl.verbs.lib.errors import Refused, Unreachable
+from kctl.errors import Refused, Unreachable
 from scripts.chaos_machines import Writer, failed, meanwhile
 from scripts.imports import PACKAGES
 from scripts.lab import ROOT, Lab

@@ -12,8 +12,8 @@ import pytest
 
 from kclient.kubeconfig import load
 from kcore.env import Env
-from kctl.verbs.lib.errors import Refused, Unreachable
-from kctl.verbs.lib.http import Http
+from kctl.api.http import Http
+from kctl.errors import Refused, Unreachable
 from scripts.chaos_machines import meanwhile
 from scripts.labcluster import until
 from tests.e2e.conftest import command_line

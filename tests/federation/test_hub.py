@@ -17,10 +17,10 @@ from kcore.env import Env
 from kcore.meta.federation import ACCOUNT, EXPORTS, NAMESPACE, POLICIES, POLICY_ANNOTATION
 from kcore.meta.objects import annotations_of, get_condition, labels_of, name_of
 from kcore.meta.programs import ENFORCE
+from kctl.errors import CliError
 from kctl.federation import joining
 from kctl.federation.definitions import definition
 from kctl.testing import Cluster
-from kctl.verbs.lib.errors import CliError
 from tests.federation.objects import export, on, policy, service, weighted
 from tests.testing.objects import deployment, obj, pod_spec, script
 

@@ -13,9 +13,10 @@ from kapi.storage.cache import MASTER_LEASES, REGISTRY
 from kcore.env import Env
 from kctl.backup.restore import Wishes, restore
 from kctl.backup.save import save
+from kctl.local import external_store
 from kctl.local.components import Plan
 from kctl.local.layout import ClusterError, Layout
-from kctl.store import copying, external
+from kctl.store import copying
 from kctl.store.move import Move, destination
 from tests.etcd import running
 from tests.kapi.storage.test_conformance import setting
@@ -42,7 +43,7 @@ async def old(etcd, tmp_path, monkeypatch):
 
 
 async def filled(url, keys):
-    async with external.connected(url, ENV) as storage:
+    async with external_store.connected(url, ENV) as storage:
         await storage.start()
         for key in keys:
             await storage.create(key, key.encode())
@@ -50,7 +51,7 @@ async def filled(url, keys):
 
 
 async def content(url):
-    async with external.connected(url, ENV) as storage:
+    async with external_store.connected(url, ENV) as storage:
         return {item.key: item.value for item in (await storage.list(REGISTRY)).items}
 
 
@@ -64,11 +65,11 @@ async def test_the_old_keys_are_retired_and_can_be_the_target_again(etcd, old):
     assert '"lease":' in etcd.ctl('get', '/moved' + KEYS[0], '-w', 'json')
     assert '"lease":' not in etcd.ctl('get', '/moved' + KEYS[1], '-w', 'json')
     with pytest.raises(ClusterError, match='have moved to another store'):
-        external.check(old.storage, ENV, new=False)
-    async with external.connected(url, ENV) as storage:
+        external_store.check(old.storage, ENV, new=False)
+    async with external_store.connected(url, ENV) as storage:
         last = await storage.delete(KEYS[-1])
     await move(old.data, old.storage)
-    async with external.connected(old.storage, ENV) as storage:
+    async with external_store.connected(old.storage, ENV) as storage:
         assert [(i.key, i.rv > last.rv) for i in (await storage.list(REGISTRY)).items] == [(k, True) for k in KEYS[:-1]]
         with pytest.raises(Compacted):
             await anext(storage.watch(REGISTRY, from_rv=last.rv))
@@ -96,9 +97,9 @@ async def test_a_difference_cancels_the_move_and_it_can_be_repeated(etcd, old, m
     with pytest.raises(ClusterError, match=complaint):
         await move(old.data, url)
     assert Layout.load(old.data, ENV) == old
-    external.check(old.storage, ENV, new=False)
+    external_store.check(old.storage, ENV, new=False)
     with pytest.raises(ClusterError, match='unfinished copy'):
-        external.check(url, ENV, new=False)
+        external_store.check(url, ENV, new=False)
     await move(old.data, url)
     assert await content(url) == await content(old.storage)
 
@@ -108,7 +109,7 @@ async def test_keys_in_use_are_never_overwritten(etcd, old):
     with pytest.raises(ClusterError, match='objects of another cluster'):
         await move(old.data, other)
     with pytest.raises(ClusterError, match='objects of another cluster'):
-        external.check(other, ENV, new=True)
+        external_store.check(other, ENV, new=True)
     with pytest.raises(ClusterError, match='already uses these keys'):
         await move(old.data, old.storage + '&compact=never')
     assert (list(await content(other)), list(await content(old.storage))) == (KEYS[:2], KEYS)
@@ -142,7 +143,7 @@ async def test_a_move_from_a_stale_store_does_not_erase_the_current_objects(etcd
 
 async def test_an_api_server_does_not_start_on_an_emptied_etcd(etcd, tmp_path):
     layout = Layout(tmp_path, stores=0, nodes=0, storage=etcd.url('/emptied'))
-    external.check(layout.storage, ENV, new=True)
+    external_store.check(layout.storage, ENV, new=True)
     flags = next(c.flags for c in Plan(layout, ENV).components() if c.role == 'api')
     url = await filled(flags[flags.index('--storage') + 1], KEYS)
     etcd.ctl('del', '--prefix', '/emptied/')

@@ -14,7 +14,7 @@ from playwright.sync_api import Browser, Page, expect
 
 from kclient.kubeconfig import ClientConfig, load
 from kcore.env import Env
-from kctl.verbs.lib.http import Http
+from kctl.api.http import Http
 from scripts.browser import chromium
 from tests.e2e.conftest import ROOT, LocalCluster, port_bases
 

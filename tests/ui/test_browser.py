@@ -11,7 +11,7 @@ import pytest
 from playwright.sync_api import expect
 
 from kclient.kubeconfig import ClientConfig
-from kctl.verbs.lib.http import Http
+from kctl.api.http import Http
 from tests.e2e.conftest import LocalCluster
 from tests.ui.steps import SHOP, WEB, Visit, act, barriers, button, expected, go, open_tab, retype, see
 

@@ -7,7 +7,7 @@ import re
 import pytest
 from playwright.sync_api import Page, expect
 
-from kctl.verbs.lib.http import Http
+from kctl.api.http import Http
 from tests.ui.steps import SHOP, Visit, button, expected, go, retype, see
 
 pytestmark = [pytest.mark.e2e, pytest.mark.needs('chromium'), pytest.mark.timeout(300)]

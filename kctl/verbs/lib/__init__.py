@@ -1,1 +1,1 @@
-"""What the verbs share: connection, discovery, manifests, selection of objects."""
+"""What the verbs share: flags, the session, the selection of objects, and writing them."""

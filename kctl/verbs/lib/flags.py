@@ -11,7 +11,7 @@ from typing import Any, TypeVar
 
 import click
 
-from kctl.verbs.lib.errors import CliError
+from kctl.errors import CliError
 
 F = TypeVar('F', bound=Callable[..., Any])
 

@@ -14,8 +14,8 @@ import click
 from kcore.meta.objects import Obj
 from kcore.meta.times import format_micro, parse_time
 from kctl import printers
-from kctl.verbs.lib.durations import seconds
-from kctl.verbs.lib.errors import CliError, Refused
+from kctl.durations import seconds
+from kctl.errors import CliError, Refused
 from kctl.verbs.lib.session import Session, say, warn
 from kctl.verbs.lib.targets import Target, named
 

@@ -12,7 +12,7 @@ import orjson
 from kcore.logql.model import API, CUT, LEVEL, LEVELS, LINES_MAX, pod_label_name
 from kcore.meta import selectors
 from kcore.meta.objects import Obj
-from kctl.verbs.lib.errors import CliError
+from kctl.errors import CliError
 from kctl.verbs.lib.session import Session, warn
 
 

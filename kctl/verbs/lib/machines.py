@@ -13,9 +13,9 @@ from kcore import imports
 from kcore.env import Env
 from kcore.meta import names
 from kcore.meta.machines import TAINT_EFFECTS, taint_of
+from kctl.errors import CliError
 from kctl.local.layout import ClusterError, Layout, MachineLayout
 from kctl.verbs.lib.clusters import DATA_DIR, one_line_errors
-from kctl.verbs.lib.errors import CliError
 
 
 def _taints(_: click.Context, option: click.Parameter, values: Sequence[str]) -> tuple[str, ...] | None:

@@ -16,8 +16,9 @@ from typing import Any, NamedTuple
 import click
 
 from kcore.meta.objects import Obj
+from kctl.errors import CliError
+from kctl.files import read
 from kctl.verbs.lib import flags, values
-from kctl.verbs.lib.errors import CliError
 
 Maker = Callable[[str, Sequence[str], dict[str, Any]], Obj]
 """(name, what follows it, options) → object."""
@@ -80,7 +81,7 @@ def _generic(name: str, rest: Sequence[str], options: dict[str, Any]) -> Obj:
 def _tls(name: str, rest: Sequence[str], options: dict[str, Any]) -> Obj:
     if not (options['cert'] and options['key']):
         raise CliError('key and cert must be specified')
-    pair = {'tls.crt': values.read(Path(options['cert'])), 'tls.key': values.read(Path(options['key']))}
+    pair = {'tls.crt': read(Path(options['cert'])), 'tls.key': read(Path(options['key']))}
     try:
         ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER).load_cert_chain(options['cert'], options['key'], password='')
     except ssl.SSLError as e:

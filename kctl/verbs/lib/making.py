@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from kcore.meta.objects import Obj
-from kctl.verbs.lib import manifests
-from kctl.verbs.lib.jsonpath import compact
+from kctl.api.jsonpath import compact
+from kctl.api.manifests import Manifest
 from kctl.verbs.lib.session import Session
+from kctl.verbs.lib.targets import resolve
 from kctl.verbs.lib.writing import Writer
 
 LAST_APPLIED = 'kubectl.kubernetes.io/last-applied-configuration'
@@ -13,7 +14,7 @@ LAST_APPLIED = 'kubectl.kubernetes.io/last-applied-configuration'
 
 def create(session: Session, writer: Writer, obj: Obj, done: str = 'created') -> None:
     """Create an object that the command has made. Without a server it shows a namespace only if one was asked for."""
-    known = manifests.resolve(session, manifests.Manifest(obj, ''))
+    known = resolve(session, Manifest(obj, ''))
     path = known.resource.path(obj['metadata'].get('namespace'))
     if not session.flags.namespace:
         obj['metadata'].pop('namespace', None)

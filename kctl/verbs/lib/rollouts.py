@@ -11,9 +11,9 @@ from typing import Any
 from kcore.meta import selectors
 from kcore.meta.gvk import REPLICASETS, Resource
 from kcore.meta.objects import Obj, controller_of, get_condition, spec_of, status_of
+from kctl.errors import CliError
 from kctl.verbs.lib.describers import pod
 from kctl.verbs.lib.describers.page import Page
-from kctl.verbs.lib.errors import CliError
 from kctl.verbs.lib.making import LAST_APPLIED
 from kctl.verbs.lib.session import Session
 

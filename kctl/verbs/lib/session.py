@@ -13,17 +13,15 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from kcore import __version__
-from kcore.meta import causes
 from kcore.meta.gvk import BadNameError
 from kcore.meta.objects import Obj
+from kctl.errors import CliError, Failures, Refused
 from kctl.verbs.lib import flags
-from kctl.verbs.lib.errors import CliError, Failures, Refused
 
 if TYPE_CHECKING:
     from kclient.kubeconfig import ClientConfig
-    from kctl.verbs.lib.discovery import Catalog, Known
-    from kctl.verbs.lib.http import Http
+    from kctl.api.discovery import Catalog, Known
+    from kctl.api.http import Http
 
 
 class Verb(click.Command):
@@ -137,10 +135,9 @@ class Session:
 
     @cached_property
     def http(self) -> Http:
-        from kctl.verbs.lib.http import Http  # noqa: PLC0415
+        from kctl.api.http import for_command  # noqa: PLC0415
 
-        own = ('User-Agent', f'kctl/{__version__}'), (causes.HEADER, causes.Cause(self.command).header())
-        return Http(self.config, [*own, *self.acting_as])
+        return for_command(self.config, self.command, self.acting_as)
 
     @property
     def acting_as(self) -> tuple[tuple[str, str], ...]:
@@ -152,7 +149,7 @@ class Session:
 
     @cached_property
     def catalog(self) -> Catalog:
-        from kctl.verbs.lib.discovery import discover  # noqa: PLC0415
+        from kctl.api.discovery import discover  # noqa: PLC0415
 
         return discover(self.http)
 

@@ -11,11 +11,11 @@ from typing import TYPE_CHECKING, Any
 
 from kcore.meta.gvk import NAMESPACES, checked
 from kcore.meta.objects import Obj
-from kctl.verbs.lib.errors import CliError, Refused
+from kctl.errors import CliError, Refused
 
 if TYPE_CHECKING:
-    from kctl.verbs.lib.discovery import Known
-    from kctl.verbs.lib.manifests import Manifest
+    from kctl.api.discovery import Known
+    from kctl.api.manifests import Manifest
     from kctl.verbs.lib.session import Session
 
 Options = Mapping[str, Any]
@@ -166,7 +166,7 @@ def named(session: Session, args: Sequence[str], *, default_kind: str = '') -> l
 
 
 def _in_files(session: Session, options: Options) -> list[Target]:
-    from kctl.verbs.lib import manifests  # noqa: PLC0415 — most commands have no -f
+    from kctl.api import manifests  # noqa: PLC0415 — most commands have no -f
 
     if options.get('args'):
         raise CliError(
@@ -178,11 +178,30 @@ def _in_files(session: Session, options: Options) -> list[Target]:
     found = []
     for manifest in manifests.read(options['files'], recursive=options['recursive']):
         with session.going_on():
-            known = manifests.resolve(session, manifest)
+            known = resolve(session, manifest)
             if not manifest.name:
                 raise CliError(f'{manifest.source}: metadata.name may not be empty')
             found.append(Target(known, manifest.name, manifest.obj['metadata'].get('namespace'), manifest))
     return found
+
+
+def resolve(session: Session, manifest: Manifest) -> Known:
+    """The resource that a manifest belongs to. Sets the object's namespace. Raises CliError."""
+    version, kind, meta = manifest.obj['apiVersion'], manifest.obj['kind'], manifest.obj['metadata']
+    known, given, asked = session.catalog.find_kind(version, kind), meta.pop('namespace', ''), session.flags.namespace
+    if known is None:
+        raise CliError(
+            f'resource mapping not found for name: "{manifest.name}" namespace: "{given or ""}" from '
+            f'"{manifest.source}": no matches for kind "{kind}" in version "{version}"\nensure CRDs are installed first'
+        )
+    if known.resource.namespaced:
+        if given and asked and given != asked:
+            raise CliError(
+                f'the namespace from the provided object "{given}" does not match the namespace "{asked}". '
+                f"You must pass '--namespace={given}' to perform this operation."
+            )
+        meta['namespace'] = given or session.namespace
+    return known
 
 
 def _slashed(session: Session, arg: str) -> tuple[Known, str]:

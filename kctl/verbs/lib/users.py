@@ -6,8 +6,8 @@ import re
 from typing import TYPE_CHECKING
 
 from kcore.meta.objects import Obj
-from kctl.verbs.lib.durations import seconds
-from kctl.verbs.lib.errors import CliError, Refused
+from kctl.durations import seconds
+from kctl.errors import CliError, Refused
 from kctl.verbs.lib.targets import Target
 from kctl.verbs.lib.watching import states
 

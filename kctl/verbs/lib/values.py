@@ -12,11 +12,11 @@ from typing import Any
 
 import click
 
-from kcore.env import Env
 from kcore.meta import names
 from kcore.meta.objects import Obj
+from kctl.errors import CliError
+from kctl.files import read
 from kctl.verbs.lib import flags
-from kctl.verbs.lib.errors import CliError
 
 options: Callable[[Any], Any] = flags.together(
     click.option('--from-literal', 'literals', multiple=True, help='key=value; may be repeated.'),
@@ -82,11 +82,3 @@ def _variables(name: str) -> Iterator[tuple[str, bytes]]:
         if line and not line.startswith('#'):
             key, equals, value = line.partition('=')
             yield key, (value if equals else os.environ.get(key, '')).encode()
-
-
-def read(path: Path) -> bytes:
-    """Raises CliError."""
-    try:
-        return Env.real().disk.read(path)
-    except OSError as e:
-        raise CliError(f'error reading {path}: {(e.strerror or str(e)).lower()}') from None

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 from kcore.env import Env
 from kcore.meta.objects import Obj
-from kctl.verbs.lib.errors import Refused, Unreachable
+from kctl.errors import Refused, Unreachable
 
 if TYPE_CHECKING:
     from kctl.verbs.lib.session import Session

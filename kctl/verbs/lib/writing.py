@@ -9,8 +9,8 @@ import click
 
 from kcore.meta.objects import Obj
 from kctl import printers
+from kctl.errors import CliError
 from kctl.verbs.lib import flags
-from kctl.verbs.lib.errors import CliError
 from kctl.verbs.lib.session import Session, say
 from kctl.verbs.lib.targets import Options
 

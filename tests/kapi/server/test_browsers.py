@@ -11,8 +11,8 @@ import pytest
 from yarl import URL
 
 from kclient.kubeconfig import ClientConfig
-from kctl.verbs.lib.errors import CliError
-from kctl.verbs.lib.gateway import Gateway
+from kctl.api.gateway import Gateway
+from kctl.errors import CliError
 
 BROWSER = {'User-Agent': 'Mozilla/5.0'}
 ELSEWHERE = {'Origin': 'http://127.0.0.1:1'}

@@ -10,9 +10,10 @@ from types import SimpleNamespace
 
 import pytest
 
-from kctl.backup import file, journal, options, rounds, save
-from kctl.backup.journal import Journal
-from kctl.backup.schedule import CATCH_UP_S, RETRY_S, Scheduler
+from kctl.backup import file, rounds, save
+from kctl.local.backups import journal, options
+from kctl.local.backups.journal import Journal
+from kctl.local.backups.schedule import CATCH_UP_S, RETRY_S, Scheduler
 from kctl.local.layout import ClusterError
 
 YEAR = timedelta(days=365)

@@ -12,6 +12,7 @@ from unittest.mock import AsyncMock
 import pytest
 
 from kcore.env import Env
+from kctl.api.jointokens import ROSTER_ENTRY
 from kctl.local import places
 from kctl.local.components import ENTRIES, Plan
 from kctl.local.layout import ClusterError, Layout
@@ -22,7 +23,6 @@ from kctl.machines.keys import SharedKeys
 from kctl.machines.plan import ServerPlan
 from kctl.machines.roster import Roster, verified
 from kctl.machines.settings import Options
-from kctl.verbs.token import ROSTER_ENTRY
 from tests.kctl.local.test_upkeep import Clock
 
 OPTIONS = Options(name='km1', address='10.99.0.1', storage='kstore://a:1,b:1')

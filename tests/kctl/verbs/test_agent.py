@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 
 from kcore.env import Env
+from kctl.errors import CliError
 from kctl.verbs.agent import join_token, names
-from kctl.verbs.lib.errors import CliError
 
 
 def test_a_join_token_comes_from_a_flag_or_from_a_file_and_never_from_both(tmp_path: Path) -> None:

@@ -9,8 +9,8 @@ from collections.abc import Iterator
 import pytest
 
 from kclient.kubeconfig import ClientConfig
-from kctl.verbs.lib.errors import Unreachable
-from kctl.verbs.lib.http import Http
+from kctl.api.http import Http
+from kctl.errors import Unreachable
 from kctl.verbs.lib.session import Flags, Session
 from tests.support.servers import serving
 

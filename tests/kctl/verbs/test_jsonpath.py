@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from kctl.verbs.lib import jsonpath
-from kctl.verbs.lib.errors import CliError
+from kctl.api import jsonpath
+from kctl.errors import CliError
 
 LIST = {
     'items': [

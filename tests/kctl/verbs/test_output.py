@@ -6,10 +6,10 @@ import pytest
 import yaml
 
 from kctl import printers
+from kctl.durations import seconds
+from kctl.errors import CliError, Refused
 from kctl.verbs.lib.describers.generic import words
 from kctl.verbs.lib.describers.page import tabulate
-from kctl.verbs.lib.durations import seconds
-from kctl.verbs.lib.errors import CliError, Refused
 
 
 def test_columns_are_three_apart_and_at_least_six_wide():

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from kctl.verbs.lib.errors import CliError
+from kctl.errors import CliError
 from kctl.verbs.port_forward import Forward, parse
 
 POD = {'metadata': {'name': 'p'}, 'spec': {'containers': [{'ports': [{'name': 'http', 'containerPort': 8080}]}]}}

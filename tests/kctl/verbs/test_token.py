@@ -8,6 +8,7 @@ import json
 import pytest
 
 from kcore.meta.jointoken import SIGNATURE, JoinToken, vouched
+from kctl.api.jointokens import publish, token_secrets
 from kctl.verbs import token
 from kctl.verbs.lib.session import Flags, Session
 from kctl.verbs.lib.watching import states
@@ -29,7 +30,7 @@ def test_create_waits_for_a_late_signer(kctl, session, monkeypatch):
     def signed_after_the_first_look(*args):
         for state in states(*args):
             yield state
-            token.publish(session, token.token_secrets(session))
+            publish(session.http, token_secrets(session.http))
 
     monkeypatch.setattr(token, 'states', signed_after_the_first_look)
     made = kctl('token', 'create')

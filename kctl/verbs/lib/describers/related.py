@@ -5,7 +5,7 @@ from __future__ import annotations
 from kcore.meta import selectors
 from kcore.meta.gvk import EVENTS, PODS, Resource
 from kcore.meta.objects import Obj
-from kctl.verbs.lib.errors import Refused
+from kctl.errors import Refused
 from kctl.verbs.lib.session import Session
 
 

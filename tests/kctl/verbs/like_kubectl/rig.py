@@ -19,9 +19,9 @@ from unittest import mock
 from kclient.kubeconfig import ClientConfig
 from kcore import goyaml
 from kcore.meta.objects import Obj
+from kctl.api.discovery import discover
+from kctl.api.http import Http
 from kctl.main import main
-from kctl.verbs.lib.discovery import discover
-from kctl.verbs.lib.http import Http
 from kctl.verbs.lib.targets import PAGE
 from tests.kctl.verbs.like_kubectl import files
 from tests.kctl.verbs.like_kubectl.relay import Relay, Request

@@ -11,8 +11,8 @@ from dataclasses import dataclass
 
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj
-from kctl.verbs.lib.errors import CliError, Refused
-from kctl.verbs.lib.http import Http
+from kctl.api.http import Http
+from kctl.errors import CliError, Refused
 
 AGGREGATED = ','.join(
     [

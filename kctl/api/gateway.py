@@ -25,8 +25,8 @@ from kclient.transport import CONNECT_TIMEOUT_S, Call, HttpTransport
 from kcore import __version__, upgrade
 from kcore.env import Env
 from kcore.serving import serving
-from kctl.verbs.lib.errors import CliError
-from kctl.verbs.lib.http import Headers
+from kctl.api.http import Headers
+from kctl.errors import CliError
 
 HOST, USUAL_PORT = '127.0.0.1', 8440
 """A fixed port lets the browser keep its settings and its cache between runs."""

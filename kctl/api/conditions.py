@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from kcore.meta.objects import Obj, status_of
-from kctl.verbs.lib import jsonpath
-from kctl.verbs.lib.errors import CliError
+from kctl.api import jsonpath
+from kctl.errors import CliError
 
 
 def predicate(text: str) -> Callable[[Obj | None], bool]:

@@ -21,8 +21,10 @@ from urllib.parse import quote, unquote, urlencode, urlsplit
 
 from kclient.kubeconfig import ClientConfig
 from kclient.proxies import proxy_for
+from kcore import __version__
+from kcore.meta import causes
 from kcore.meta.objects import Obj
-from kctl.verbs.lib.errors import Unreachable, refusal
+from kctl.errors import Unreachable, refusal
 
 Headers = tuple[tuple[str, str], ...]
 
@@ -39,7 +41,7 @@ class Http:
     """One cluster. Raises Refused for an answer of 400 and above, Unreachable when there is no answer."""
 
     def __init__(self, config: ClientConfig, headers: Iterable[tuple[str, str]]) -> None:
-        self._config = config
+        self.config = config
         self.headers: Headers = (*headers, *((('Authorization', f'Bearer {config.token}'),) if config.token else ()))
         """Of every request; a name may occur several times."""
         self._tls = config.ssl_context()
@@ -174,11 +176,11 @@ class Http:
 
     def _open(self) -> http.client.HTTPConnection:
         problem = ''
-        for server in self._config.servers:
+        for server in self.config.servers:
             url = urlsplit(server)
             host, port = url.hostname or '', url.port or (443 if url.scheme == 'https' else 80)
             try:
-                connection = self._connect(url.scheme, host, port, proxy_for(server, self._config.proxy))
+                connection = self._connect(url.scheme, host, port, proxy_for(server, self.config.proxy))
                 self.server = server
                 return connection
             except ConnectionRefusedError:
@@ -197,13 +199,19 @@ class Http:
         raw.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         if scheme == 'https' and self._tls is not None:
             try:
-                raw = self._tls.wrap_socket(raw, server_hostname=self._config.server_name or host)
+                raw = self._tls.wrap_socket(raw, server_hostname=self.config.server_name or host)
             except BaseException:
                 raw.close()
                 raise
         raw.settimeout(ANSWER_S)
         connection.sock = raw
         return connection
+
+
+def for_command(config: ClientConfig, command: str, acting_as: Headers = ()) -> Http:
+    """A connection whose writes name the command as their cause."""
+    own = ('User-Agent', f'kctl/{__version__}'), (causes.HEADER, causes.Cause(command).header())
+    return Http(config, [*own, *acting_as])
 
 
 def _why(e: Exception) -> str:

@@ -11,7 +11,7 @@ from datetime import datetime
 
 from kcore import cron
 from kcore.env import Env
-from kctl.backup.journal import Journal
+from kctl.local.backups.journal import Journal
 from kctl.local.layout import Layout
 
 CATCH_UP_S = 60.0

@@ -9,19 +9,14 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from http.client import HTTPException
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import yaml
 
 from kcore import goyaml
 from kcore.env import Env
 from kcore.meta.objects import Obj
-from kctl.verbs.lib.errors import CliError
-
-if TYPE_CHECKING:
-    from kctl.verbs.lib.discovery import Known
-    from kctl.verbs.lib.session import Session
-
+from kctl.errors import CliError
 
 UTF16 = (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)
 SUFFIXES = ('.yaml', '.yml', '.json')
@@ -155,25 +150,6 @@ def _check_texts(meta: Obj, source: str) -> None:
             raise CliError(
                 f'{source}: metadata.{field}: text is expected, not {type(value).__name__}; put it in quotes'
             )
-
-
-def resolve(session: Session, manifest: Manifest) -> Known:
-    """The resource that a manifest belongs to. Sets the object's namespace. Raises CliError."""
-    version, kind, meta = manifest.obj['apiVersion'], manifest.obj['kind'], manifest.obj['metadata']
-    known, given, asked = session.catalog.find_kind(version, kind), meta.pop('namespace', ''), session.flags.namespace
-    if known is None:
-        raise CliError(
-            f'resource mapping not found for name: "{manifest.name}" namespace: "{given or ""}" from '
-            f'"{manifest.source}": no matches for kind "{kind}" in version "{version}"\nensure CRDs are installed first'
-        )
-    if known.resource.namespaced:
-        if given and asked and given != asked:
-            raise CliError(
-                f'the namespace from the provided object "{given}" does not match the namespace "{asked}". '
-                f"You must pass '--namespace={given}' to perform this operation."
-            )
-        meta['namespace'] = given or session.namespace
-    return known
 
 
 def jsonable(value: Any, source: str) -> Any:

@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field
 from typing import Any
 
-from kctl.verbs.lib.errors import CliError
+from kctl.errors import CliError
 
 NODES_MAX = 1_000
 """Expressions in one template."""

@@ -1,0 +1,1 @@
+"""The commands of `kctl`, one file each. `kctl.main.VERBS` lists them."""
