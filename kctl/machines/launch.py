@@ -174,7 +174,7 @@ def _updated(saved: MachineLayout, options: Options, heard: Heard) -> MachineLay
     if layout.ip != saved.ip:
         say(f'✓ {layout.machine} moves from {saved.ip} to {layout.ip}')
     if layout.taints != saved.taints and not layout.is_server:
-        raise ClusterError("an agent's --node-taint applies when it joins; `kctl taint` changes its taints later.")
+        raise ClusterError("an agent's --node-taint applies when it joins; `kubectl taint` changes its taints later.")
     return layout
 
 

@@ -43,7 +43,7 @@ async def check(layout: MachineLayout, env: Env) -> None:
     if why := hindrance(found, Release(layout.machine, __version__, layout.is_server)):
         raise ClusterError(f'{layout.machine} cannot change to {__version__} now: {why}.')
     if all(release.version != __version__ for release in found.releases()):
-        say('The way back from this release is a backup that the running release has made; see docs/machines.md.')
+        say('The way back from this release is a backup that the running release has made; see docs/upgrade.md.')
     if layout.machine in found.voting and len(found.membership['voters']) < 3:
         say('With fewer than three servers, the API pauses for some seconds during an upgrade.')
 
@@ -80,7 +80,7 @@ def upgrade(layout: MachineLayout, env: Env, *, force: bool) -> None:
             if not survivors([supervisor], POLL_S) or env.clock.monotonic() > deadline:
                 raise ClusterError(
                     f'{step} did not come back; see {layout.data / "logs"}. '
-                    'The previous release may not read the data any more; see "The way back" in docs/machines.md.'
+                    'The previous release may not read the data any more; see "The way back" in docs/upgrade.md.'
                 )
     say(f'✓ {layout.machine} runs {__version__}')
     try:

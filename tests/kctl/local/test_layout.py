@@ -277,7 +277,7 @@ def test_unknown_keys_are_reported_as_those_of_a_newer_release(tmp_path: Path) -
 
 
 def test_every_version_of_the_cluster_file_opens(tmp_path: Path) -> None:
-    """A new key needs an entry here, and one in the table of formats in docs/operations.md."""
+    """A new key needs an entry here, and one in the table of formats in docs/upgrade.md."""
     written: dict[str, object] = {}
     for added in (
         {'stores': 1, 'nodes': 1, 'apis': 1, 'managers': 1, 'port_base': 7440, 'members': (9,)},
