@@ -1,4 +1,4 @@
-"""The API server as a process: storage open, cache loaded, first objects ensured, HTTPS listening."""
+"""Runs the API server: opens the storage, loads the cache, creates the built-in objects and listens for HTTPS."""
 
 from __future__ import annotations
 
@@ -30,11 +30,11 @@ SHUTDOWN_S = 2.0
 """How long open requests may finish at an orderly stop; watches are cut at once."""
 STORAGE_RETRY_S = 0.2
 HEADER_BYTES_MAX = 64 * 1024
-"""One header line; beyond is 400. The request line may be longer: it holds the command of an exec."""
+"""The longest header line; a longer one gets 400. The request line may be longer: it holds the command of an exec."""
 
 
 def tls_context(config: ApiConfig, env: Env) -> ssl.SSLContext:
-    """Serves with our certificate; asks for client certificates of the client CA but does not insist.
+    """The server's TLS context. It requests a client certificate of the client CA, but does not require one.
 
     Raises BadCertificate.
     """
@@ -89,7 +89,7 @@ async def _bootstrap(server: ApiServer) -> None:
 
 
 async def _keep_sealed(storage: EncryptedStorage) -> NoReturn:
-    """Secrets are sealed by the first key, at the start and whenever the keys change."""
+    """Re-encrypt Secrets with the first key, at the start and whenever the keys change."""
     while True:
         try:
             if storage.reseal_is_due:

@@ -27,7 +27,7 @@ from kcore.net import Network
 from kcore.trust import foreign_client
 
 CONNECTIONS_MAX = 256
-"""Concurrent requests to all such servers; further ones wait for a free connection."""
+"""The most concurrent requests to all backends together; further ones wait for a free connection."""
 TLS_CONTEXTS_MAX = 256
 """TLS settings kept by CA bundle; the least recently used goes first."""
 SUCCESS = range(200, 207)
@@ -45,11 +45,11 @@ class Endpoint(NamedTuple):
     host: str
     port: int
     pod: str = ''
-    """Its name, in the namespace of the Service; empty: the endpoint is no pod."""
+    """The name of the endpoint's pod, in the namespace of the Service; empty if the endpoint is not a pod."""
 
 
 def pod_name(endpoint: Obj) -> str:
-    """endpoint: of an EndpointSlice, or an address of Endpoints."""
+    """The name of the pod behind an endpoint of an EndpointSlice, or behind an address of Endpoints."""
     reference = endpoint.get('targetRef') or {}
     return reference.get('name', '') if reference.get('kind') == 'Pod' else ''
 
@@ -72,7 +72,7 @@ def _may_bind(port: int) -> bool:
 
 @dataclass(frozen=True, slots=True)
 class Backend:
-    """Where a server is and how it proves itself."""
+    """The address of a server, and how its certificate is verified."""
 
     url: str = ''
     """Scheme, host and port; empty when a Service is named."""
@@ -81,7 +81,7 @@ class Backend:
     port: int = 443
     path: str = '/'
     ca_bundle: str = ''
-    """PEM, base64."""
+    """The trusted CAs, as base64 of PEM."""
     insecure: bool = False
     """Do not check the certificate."""
     anonymous: bool = False
@@ -99,7 +99,7 @@ class Backend:
 
     @staticmethod
     def of_webhook(config: Mapping[str, Any], timeout_s: int) -> Backend:
-        """From a clientConfig. The query tells the webhook its deadline."""
+        """The backend that a webhook's clientConfig describes. The URL's query gives the webhook its timeout."""
         bundle, timeout = config.get('caBundle') or '', f'timeout={timeout_s}s'
         if config.get('url'):
             parts = urlsplit(config['url'])
@@ -114,7 +114,7 @@ class Backend:
 
 
 class Resolver:
-    """Services to addresses, from the watch cache."""
+    """Resolves Services to addresses, from the watch cache."""
 
     def __init__(self, cache: Cache, rng: random.Random) -> None:
         self._cache = cache
@@ -157,7 +157,7 @@ class Resolver:
 
 
 class Transport:
-    """Requests to such servers; the pools open at the first use."""
+    """Sends requests to webhooks and aggregated servers. The connection pools open at the first use."""
 
     def __init__(self, cache: Cache, env: Env, pods: Network, client_cert: tuple[str, str] | None = None) -> None:
         """
@@ -172,7 +172,7 @@ class Transport:
         self._context = lru_cache(TLS_CONTEXTS_MAX)(_context)
 
     def url(self, backend: Backend, path: str) -> str:
-        """Raises EndpointUnknown."""
+        """The URL of `path` at the backend, with a Service resolved to an endpoint. Raises EndpointUnknown."""
         return self._route(backend)[1] + path
 
     def _route(self, backend: Backend) -> tuple[http.Pool, str]:

@@ -124,7 +124,7 @@ class ApiConfig(Config):
 
     @property
     def proxy_client_pair(self) -> tuple[str, str] | None:
-        """(certificate, key) files by which aggregated servers know us."""
+        """The certificate and key files that identify this server to aggregated servers."""
         if self.proxy_client_cert_file is not None and self.proxy_client_key_file is not None:
             return str(self.proxy_client_cert_file), str(self.proxy_client_key_file)
         if self.kubelet_client_cert is not None and self.kubelet_client_key is not None:

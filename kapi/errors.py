@@ -39,14 +39,14 @@ class BadRequest(ApiError):
 
 
 class Unauthorized(ApiError):
-    """Credentials were given and are no good, or are needed and missing."""
+    """Credentials are invalid, or are needed and missing."""
 
     def __init__(self) -> None:
         super().__init__('Unauthorized')
 
 
 class Forbidden(ApiError):
-    """Understood, authenticated, refused."""
+    """The user is authenticated, but the request is not allowed."""
 
     @classmethod
     def on(cls, resource: Resource, name: str, why: str, **extra: Any) -> Forbidden:
@@ -70,7 +70,7 @@ class NotFound(ApiError):
 
     @classmethod
     def route(cls) -> NotFound:
-        """For a path below a built-in group and version."""
+        """The 404 for an unknown path below a built-in group and version."""
         return cls('the server could not find the requested resource', details={})
 
 
@@ -140,13 +140,19 @@ class TooLargeVersion(ApiError):
 
 
 class TooLarge(ApiError):
-    """413."""
+    """413: the request is too large."""
 
 
 CAUSES_MAX = 1_000
-"""Each appears twice in a Status, and a body of three megabytes may break a hundred thousand rules."""
+"""The most causes in a 422.
+
+Each appears twice in a Status, and a body of three megabytes may break a hundred thousand rules.
+"""
 CAUSE_CHARS_MAX, NAME_CHARS_MAX = 4_096, 512
-"""A cause quotes the client's value. Of a longer cause, name or field path, a 422 shows both ends."""
+"""The length limits of a cause, which quotes the client's value, and of a name or field path.
+
+A 422 shows both ends of a longer one.
+"""
 
 
 def _shortened(text: str, limit: int) -> str:
@@ -200,14 +206,14 @@ class TooManyRequests(ApiError):
 
 
 class InternalError(ApiError):
-    """500 with a text of its own: something below failed in a way that the client should read."""
+    """500 with a message for the client about what failed inside the server."""
 
     def __init__(self, why: str) -> None:
         super().__init__(f'Internal error occurred: {why}', details={'causes': [{'message': why}]})
 
 
 class Unavailable(ApiError):
-    """503."""
+    """503: the request cannot be served at the moment."""
 
 
 class DeadlineExceeded(ApiError):
@@ -259,7 +265,7 @@ STATUS: Mapping[type[BaseException], tuple[int, str]] = {
 
 
 def known(exc: BaseException) -> bool:
-    """Whether the exception, or one that caused it, is in the table."""
+    """Whether the exception, or one that caused it, maps to a Status of its own instead of a generic 500."""
     return _find(exc) is not None
 
 

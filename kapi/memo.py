@@ -13,7 +13,7 @@ ENTRY_BYTES = 512
 
 
 class Memo(dict[K, V]):
-    """Read it as a dict and write it with `keep`. When it is full, it starts again empty."""
+    """A bounded cache that is read as a dict and written with `keep`. When it is full, it starts again empty."""
 
     _size = 0
 

@@ -18,7 +18,7 @@ LONG_PATHS = frozenset({'/debug/store/watch', LOG_TAIL})
 QUERY_FIELDS_MAX = 1_000
 """Query parameters of one request; more is 400."""
 KNOWN_TARGETS_MAX, KNOWN_TARGET_CHARS_MAX = 4_096, 512
-"""Request targets whose meaning is remembered, and the longest one that is."""
+"""How many parsed request targets are cached, and the length of the longest that is."""
 
 
 class RequestInfo(NamedTuple):

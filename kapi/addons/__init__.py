@@ -9,7 +9,7 @@ import yaml
 from kcore.meta.objects import Obj
 
 MANAGER = 'kubeling-addons'
-"""The field manager of their objects."""
+"""The field manager of the add-ons' objects."""
 
 
 def names() -> list[str]:

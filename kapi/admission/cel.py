@@ -30,7 +30,7 @@ class Scope:
         self._names = {**given, 'variables': _Variables(variables, given, self._budget)}
 
     def value(self, text: str) -> Any:
-        """As JSON that shares nothing with the inputs."""
+        """Evaluate an expression. The result is JSON that shares nothing with the inputs."""
         try:
             return _json(self._budget.evaluate(text, self._names))
         except CompileError as e:
@@ -39,7 +39,10 @@ class Scope:
             raise CelError(f"expression '{text}' resulted in error: {e}") from None
 
     def warnings(self) -> list[str]:
-        """About the evaluations so far. The checker cannot see these calls where their arguments are `dyn`."""
+        """Warnings about the calls so far on which Kubernetes 1.33 would fail.
+
+        The checker cannot see these calls where their arguments are `dyn`.
+        """
         return [f'Kubernetes 1.33 fails on this use of {name}()' for name in sorted(self._budget.extras)]
 
     def truth(self, text: str) -> bool:
@@ -49,7 +52,10 @@ class Scope:
         return found
 
     def holds(self, conditions: Iterable[Obj]) -> bool:
-        """Whether all match conditions do. One that is false wins over one that fails."""
+        """Whether all match conditions are true.
+
+        A false condition takes precedence over one that fails with an error.
+        """
         failures: list[str] = []
         for condition in conditions:
             try:

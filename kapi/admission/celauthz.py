@@ -17,15 +17,15 @@ from kapi.errors import Forbidden
 
 T = TypeVar('T')
 DECISIONS_MAX = 100
-"""Different questions that the expressions of one write may ask."""
+"""The most distinct authorization checks that the expressions of one write may make."""
 
 
 class Undecided(Exception):
-    """A decision is missing; it is made by `Decisions.settle`."""
+    """An expression needs an authorization decision that `Decisions.settle` has yet to make."""
 
 
 class Decisions:
-    """The decisions made for one write."""
+    """The authorization decisions made for one write."""
 
     def __init__(self, authz: union.Union, a: Attributes) -> None:
         self._authz, self._a = authz, a
@@ -33,7 +33,7 @@ class Decisions:
         self.pending: union.Attributes | None = None
 
     def names(self) -> dict[str, Check]:
-        """The variables of expressions."""
+        """The `authorizer` variables for expressions."""
         a, r = self._a, self._a.asked.resource
         own = ResourceCheck(
             self._decide,
@@ -78,7 +78,7 @@ class Decisions:
         return User(f'system:serviceaccount:{namespace}:{name}', groups)
 
     async def during(self, work: Callable[[], T]) -> T:
-        """What `work` returns, run again after each decision that it lacked; warnings and notes count once."""
+        """Run `work`, and again after each decision that it lacked. Its warnings and annotations count once."""
         a = self._a
         warned, noted = list(a.warnings), dict(a.annotations)
         while True:

@@ -1,7 +1,7 @@
 """The admission chain: every plugin that handles the operation mutates, in order; then every one validates.
 
-A plugin says what it is about and defines `mutate`, `validate` or both: what it has nothing to do with does not come
-to it. The order is policy, so it is written down in `plugins/__init__.py`. Source: apiserver pkg/admission/chain.go.
+A plugin declares its resources and operations, and is called only for those. It defines `mutate`, `validate` or
+both. The order is policy, so it is written down in `plugins/__init__.py`. Source: apiserver pkg/admission/chain.go.
 """
 
 from __future__ import annotations
@@ -43,21 +43,21 @@ class Attributes:
     user: User
     subresource: str = ''
     shown: Resource | None = None
-    """Group, version and kind of the request's own body where it is none of `kind`'s: a Scale, an Eviction."""
+    """The type of the request's body, if that differs from `kind`: a Scale or an Eviction."""
     requested: Kind | None = None
-    """As which the client wrote, where `kind` is another version of that."""
+    """The version that the client used, if `kind` is another version of the same resource."""
     dry_run: bool = False
     request_options: WriteOptions | DeleteOptions | None = None
     warnings: list[str] = field(default_factory=list)
     annotations: dict[str, str] = field(default_factory=dict)
-    """For the audit log."""
+    """Annotations for the audit log."""
     undo: list[Callable[[], Awaitable[None]]] = field(default_factory=list)
-    """Run when the write fails after admission let it pass (a quota's place is given back)."""
+    """Callbacks that run if the write fails after admission, for example to release a quota reservation."""
     needs_defaults: bool = False
     """A plugin may have added parts that lack their defaults or their normal form."""
 
     async def failed(self) -> None:
-        """The write came to nothing."""
+        """Run the `undo` callbacks, because the write has failed."""
         while self.undo:
             undo = self.undo.pop()
             try:
@@ -72,7 +72,7 @@ class Attributes:
 
     @property
     def body(self) -> Resource:
-        """What `obj` is."""
+        """The group, version and kind of `obj`."""
         return self.shown or self.kind.resource
 
     @property
@@ -81,7 +81,7 @@ class Attributes:
         return self.requested or self.kind
 
     def forbidden(self, why: str, **details: Any) -> Forbidden:
-        """An object that has no name yet is called by its `generateName`."""
+        """The 403 error for this write. An object that has no name yet is called by its `generateName`."""
         name = self.name or (self.obj or {}).get('metadata', {}).get('generateName') or 'Unknown'
         return Forbidden.on(self.kind.resource, name, why, **details)
 
@@ -91,21 +91,24 @@ class Attributes:
 
 
 class Plugin:
-    """What all plugins are; a phase that one does not define is nothing to it."""
+    """The base class of admission plugins. A plugin is skipped in a phase that it does not define."""
 
     name: str
     operations: frozenset[Operation]
     about: frozenset[tuple[str, str]] | None = None
-    """Group and plural of the resources that it looks at; None for any."""
+    """The group and plural of each resource that the plugin handles; None for all."""
     subresources: frozenset[str] | None = None
-    """Those that it looks at, where the empty name is the resource itself; None for any."""
+    """The subresources that the plugin handles, where '' is the resource itself; None for all."""
     configuration: ResourceCache | None = None
-    """The objects that tell it what to do. It is not called while the cluster has none."""
+    """The objects that configure the plugin. It is not called while the cluster has none."""
     keeps_defaults = False
-    """What its `mutate` adds needs no defaulting."""
+    """True if the fields that `mutate` adds need no defaulting."""
 
     def concerns(self, phase: Phase, a: Attributes) -> Concern:
-        """Asked once for each operation, resource and subresource, so it may depend on nothing else."""
+        """Whether the plugin takes part in this phase of a write.
+
+        The answer is cached by operation, resource and subresource, so it may depend on nothing else.
+        """
         r = a.kind.resource
         if (
             getattr(type(self), phase) is getattr(Plugin, phase)
@@ -124,11 +127,11 @@ class Plugin:
         """Change `a.obj` in place. Raises Forbidden, Invalid, NotFound."""
 
     async def validate(self, a: Attributes) -> None:
-        """Refuse, or do nothing; never changes `a.obj`."""
+        """Raise an error to refuse the write. This never changes `a.obj`."""
 
 
 async def look_up(cache: Cache, key: str) -> Obj | None:
-    """A stored object, also one that another API server created a moment ago."""
+    """Find a stored object, even one that another API server created a moment ago."""
     entry = cache.peek(key)
     if entry is None:
         await cache.fresh()
@@ -141,7 +144,7 @@ Steps = list[tuple[Plugin, ResourceCache | None]]
 
 
 class Chain:
-    """Plugins in order."""
+    """Runs the admission plugins in order."""
 
     def __init__(self, plugins: Sequence[Plugin]) -> None:
         self._plugins = plugins

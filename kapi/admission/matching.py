@@ -17,7 +17,7 @@ from kcore.meta.objects import Obj
 from kcore.meta.selectors import SelectorError, from_label_selector
 
 Equivalents = Callable[[Kind], Sequence[Kind]]
-"""All kinds that show the same objects as one."""
+"""A function that gives all kinds that serve the same objects as the given kind."""
 CONFIGURATION_GROUP = 'admissionregistration.k8s.io'
 CONFIGURATIONS = frozenset({
     'mutatingwebhookconfigurations', 'validatingwebhookconfigurations', 'validatingadmissionpolicies',
@@ -27,7 +27,11 @@ VIRTUAL = frozenset({'authorization.k8s.io', 'authentication.k8s.io'})
 
 
 def exempt(a: Attributes) -> bool:
-    """The configurations themselves, so that a bad one can always be taken away; and questions, which store nothing."""
+    """Whether webhooks and policies never see this write.
+
+    That holds for their own configurations and the deletion of FaultRules, so that a bad one can always be removed, and
+    for reviews, which store nothing.
+    """
     r = a.kind.resource
     if a.operation == 'DELETE' and a.is_for(FAULTRULES.group, FAULTRULES.plural):
         return True  # the rule may have broken the webhook
@@ -60,14 +64,17 @@ def _resource(pattern: str, plural: str, subresource: str) -> bool:
 
 
 class Selection:
-    """Matches against what the cache knows of namespaces, and what is known of versions."""
+    """Matches writes against rules and selectors, using the cached namespaces and the served versions."""
 
     def __init__(self, cache: Cache, equivalents: Equivalents) -> None:
         self._cache = cache
         self._equivalents = equivalents
 
     def chosen(self, rules: Iterable[Obj] | None, a: Attributes, policy: str | None) -> Kind | None:
-        """As which kind the rules want the write: as it came if one names that, else as the first that one names."""
+        """The version in which `rules` match the write, or None.
+
+        The request's own version is preferred to the first equivalent one that a rule names.
+        """
         rules = rules or ()
         if any(_rule_matches(rule, a, a.asked.resource) for rule in rules):
             return a.asked
@@ -81,7 +88,7 @@ class Selection:
         return entry.obj if entry is not None else None
 
     def selected(self, a: Attributes, match: Mapping[str, Any]) -> bool:
-        """The namespace and object selectors of a webhook or of a policy's match constraints. Raises SelectorError."""
+        """Whether the write matches the namespace and object selectors of a webhook or policy. Raises SelectorError."""
         return self._namespace(a, match.get('namespaceSelector')) and _object(a, match.get('objectSelector'))
 
     def _namespace(self, a: Attributes, selector: Obj | None) -> bool:
@@ -97,9 +104,9 @@ class Selection:
         return from_label_selector(selector).matches(labels or {})
 
     def constrained(self, a: Attributes, match: Mapping[str, Any] | None) -> Kind | None:
-        """As which kind `matchConstraints` of a policy or `matchResources` of a binding want it; None: not at all.
+        """The version in which the write matches a policy's `matchConstraints` or a binding's `matchResources`.
 
-        Nothing said matches all.
+        Returns None if it does not match. An absent constraint matches everything.
         """
         if match is None:
             return a.asked

@@ -22,7 +22,7 @@ from kcore.meta.selectors import from_label_selector
 
 
 class PolicyError(CelError):
-    """A policy cannot work with any binding."""
+    """A policy is misconfigured in a way that affects all of its bindings."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,7 +33,7 @@ class Bound:
     policy: Obj
     binding: Obj
     wanted: Kind
-    """As which kind the policy wants to see the write."""
+    """The version in which the policy sees the write."""
 
     @property
     def rules(self) -> Obj:
@@ -80,7 +80,10 @@ class Policies:
                 yield Bound(self._kind, found.obj, entry.obj, wanted)
 
     def scopes(self, a: Attributes, bound: Bound, decisions: Decisions) -> Iterator[Scope | CelError]:
-        """One for each set of parameters whose conditions hold, or their error. Raises CelError, Undecided."""
+        """A scope for each parameter object whose match conditions hold, or the conditions' error.
+
+        Raises CelError, Undecided.
+        """
         namespace = None if a.is_for('', 'namespaces') else self._selection.namespace(a.namespace)
         variables = bound.rules.get('variables') or ()
         for params in self._params(a, bound.rules.get('paramKind'), bound.spec.get('paramRef')):
@@ -94,7 +97,7 @@ class Policies:
                 yield Scope(names | {'namespaceObject': namespace}, decisions, variables)
 
     def _params(self, a: Attributes, kind: Obj | None, ref: Obj | None) -> Iterator[Obj | None]:
-        """Raises CelError when there are none and that is no permission."""
+        """The parameter objects of a binding. Raises CelError if there are none and the binding does not allow that."""
         if not kind:
             yield None
             return

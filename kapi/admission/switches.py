@@ -1,4 +1,4 @@
-"""Which admission plugins judge: upstream's defaults, and what the operator turned on or off.
+"""Which admission plugins are enabled: upstream's defaults, and what the operator turned on or off.
 
 Source: pkg/kubeapiserver/options/plugins.go.
 """
@@ -13,16 +13,16 @@ from kcore.meta.programs import MachinePrograms
 from kcore.tasks import BadSetting
 
 OFF = frozenset({'AlwaysPullImages', 'DenyServiceExternalIPs', 'OwnerReferencesPermissionEnforcement'})
-"""Plugins that judge only where --enable-admission-plugins names them, as upstream's do."""
+"""Plugins that run only if --enable-admission-plugins names them, as upstream."""
 OWN = frozenset({'CertificateRequests', 'FaultRules', 'InProcess', 'MachinePrograms', 'RbacEscalation', 'TokenSecret'})
-"""Parts of the server that upstream has outside of admission, or under other names: nobody turns them off."""
+"""Plugins that cannot be disabled. Upstream has them outside of admission, or under other names."""
 GATED = frozenset({'ClusterTrustBundleAttest', 'PodTopologyLabels'})
-"""Upstream has these on, but they act only behind closed feature gates. The flags accept their names."""
+"""Plugins that upstream enables, but that act only behind closed feature gates. The flags accept their names."""
 
 
 @dataclass(frozen=True, slots=True)
 class Switches:
-    """What the operator turned on and off, by name."""
+    """The names of the admission plugins that the operator turned on and off."""
 
     on: tuple[str, ...] = ()
     off: tuple[str, ...] = ()
@@ -31,7 +31,7 @@ class Switches:
     machine_programs: MachinePrograms = 'allow'
 
     def chosen(self, plugins: Sequence[Plugin]) -> list[Plugin]:
-        """Raises BadSetting: a name that is unknown, or in both lists."""
+        """The enabled ones of `plugins`. Raises BadSetting for a name that is unknown, or in both lists."""
         names = {p.name for p in plugins} - OWN | GATED
         for flag, given in (('enable', self.on), ('disable', self.off)):
             if unknown := [n for n in given if n not in names]:

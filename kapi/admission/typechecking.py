@@ -1,4 +1,4 @@
-"""`status.typeChecking` of a policy: its expressions against the schemas of what it is about.
+"""Computes `status.typeChecking` of a policy, by checking its expressions against the schemas of the matched kinds.
 
 Source: apiserver pkg/admission/plugin/policy/validating/typechecking.go.
 """
@@ -25,7 +25,7 @@ _SCALARS = {
     'string': 'string', 'int32': 'int', 'int64': 'int', 'number': 'double', 'boolean': 'bool', 'time': 'timestamp',
     'micro-time': 'timestamp', 'bytes': 'bytes',
 }  # fmt: skip
-"""Quantities and int-or-string are `dyn`."""
+"""The CEL type of each scalar type of a schema. Quantities and int-or-string are `dyn`."""
 
 
 def _type_of(node: Node | None, name: str) -> Type:
@@ -52,7 +52,7 @@ class TypeChecking:
         self._node = node
 
     def status(self, policy: Obj) -> Obj:
-        """`{}` when nothing is wrong."""
+        """The policy's `status.typeChecking`; `{}` if there are no warnings."""
         spec = spec_of(policy)
         kinds = list(islice(self._kinds(spec), TYPES_MAX))
         warnings = []
@@ -65,7 +65,7 @@ class TypeChecking:
         return {'expressionWarnings': warnings} if warnings else {}
 
     def _kinds(self, spec: Obj) -> Iterator[Resource]:
-        """Named one by one; wild cards and subresources are left out."""
+        """The resources that the policy names explicitly; wildcards and subresources are left out."""
         seen = set()
         for rule in (spec.get('matchConstraints') or {}).get('resourceRules') or ():
             axes = (rule.get('apiGroups'), rule.get('apiVersions'), rule.get('resources'))
@@ -92,7 +92,7 @@ class TypeChecking:
 
 
 def _checked(text: str, names: Mapping[str, Type]) -> Type | str:
-    """Its type, or its mistakes."""
+    """The type of an expression, or the text of its compile errors."""
     try:
         return check(text, names, STORED - UNRELEASED).type
     except CompileError as e:

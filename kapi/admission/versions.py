@@ -1,4 +1,4 @@
-"""A write as seen in another version of its resource, for whoever's rules name that version.
+"""A write converted to another version of its resource, for the webhooks and policies that match that version.
 
 What admission gets is in the version that the client wrote in, or, of a built-in kind with several, in the stored one.
 Source: apiserver pkg/admission/plugin/webhook/generic/{webhook,conversion}.go.
@@ -25,7 +25,7 @@ async def seen_as(a: Attributes, kind: Kind) -> Attributes:
 
 
 async def take_over(a: Attributes, seen: Attributes) -> None:
-    """Let `a.obj` be what was made of it in another version. Raises as `seen_as`, and BadRequest."""
+    """Copy the object of `seen`, which is in another version, back to `a.obj`. Raises as `seen_as`, and BadRequest."""
     if seen is a or a.obj is None:
         return
     changed = seen.obj if a.shown is not None else await _converted(seen.obj, seen.kind, a.kind)

@@ -1,1 +1,1 @@
-"""Aggregation: groups that another server answers for, and how the API server reaches servers beside it."""
+"""API aggregation: the groups that other servers serve, and how the API server reaches those servers."""

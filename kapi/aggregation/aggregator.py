@@ -27,7 +27,7 @@ class Remote:
     group_priority: int = 0
     version_priority: int = 0
     resources: list[Obj] = field(default_factory=list)
-    """As aggregated discovery lists them; from the last successful probe."""
+    """The remote's resources in the form of aggregated discovery, from the last successful probe."""
     openapi_url: str = ''
     """`serverRelativeURL` of its OpenAPI v3 document, if it has one."""
 
@@ -81,21 +81,21 @@ class Aggregator:
             self.generation += 1
 
     def learned(self, group: str, version: str, resources: list[Obj], openapi_url: str) -> None:
-        """What a remote server says of itself."""
+        """Record the resources and the OpenAPI URL that a remote server reported."""
         remote = self._remotes.get((group, version))
         if remote is not None and (remote.resources, remote.openapi_url) != (resources, openapi_url):
             remote.resources, remote.openapi_url = resources, openapi_url
             self.generation += 1
 
     def remotes(self) -> list[Remote]:
-        """By priority: higher groups first, within a group the better version first."""
+        """All remote versions by priority: higher groups first, and within a group the preferred version first."""
         self.sync()
         return sorted(
             self._remotes.values(), key=lambda r: (-r.group_priority, r.group, -r.version_priority, r.version)
         )
 
     def remote_of(self, path: str) -> Remote | None:
-        """Who answers for a URL path; None: we do."""
+        """The remote that serves a URL path; None if this server does."""
         self.sync()
         if not self._remotes:
             return None

@@ -1,1 +1,1 @@
-"""Who did what, when: a policy chooses, a log keeps one JSON object a line."""
+"""Audit logging: a policy selects requests, and the log stores one JSON object per line."""

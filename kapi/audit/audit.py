@@ -35,7 +35,7 @@ RULE_FIELDS = frozenset(
     )
 )  # fmt: skip
 PATCH_ANNOTATION = 'patch.webhook.admission.k8s.io/'
-"""Begins the annotation that holds what a webhook changed; only for levels that keep the request's body."""
+"""The prefix of the annotation that holds a webhook's patch. Only levels that keep the request's body record it."""
 log = structlog.get_logger('kapi.audit')
 FILE_BYTES_MAX = 100 * 1024 * 1024
 
@@ -49,7 +49,7 @@ class BadPolicy(BadSetting):
 
 @dataclass(frozen=True, slots=True)
 class Decision:
-    """What is kept of one request; `omitted` are stages."""
+    """How one request is audited; `omitted` lists the stages that are not logged."""
 
     level: Level = 'None'
     omitted: frozenset[str] = frozenset()
@@ -75,7 +75,7 @@ class Policy:
 
     @staticmethod
     def load(path: Path, env: Env) -> Policy:
-        """Raises BadPolicy."""
+        """Read and validate a policy file. Raises BadPolicy."""
         try:
             document = yaml.safe_load(env.disk.read(path))
             rules = tuple(document['rules'])
@@ -88,7 +88,7 @@ class Policy:
         return Policy(rules, omitted, document.get('omitManagedFields') is True)
 
     def decide(self, info: RequestInfo, user: User) -> Decision:
-        """By the first rule that matches; a rule's word on managed fields goes before the policy's."""
+        """Decide by the first matching rule. A rule's `omitManagedFields` overrides the policy's."""
         for rule in self.rules:
             if _matches(rule, info, user):
                 level: Level = rule['level']
@@ -109,7 +109,7 @@ def secret(info: RequestInfo) -> bool:
 
 
 def _complaints(document: Obj) -> Iterator[str]:
-    """What upstream refuses a policy for, with the field's name."""
+    """The errors for which upstream refuses a policy, each with the field's name."""
     if document.get('apiVersion', API_VERSION) != API_VERSION or document.get('kind', 'Policy') != 'Policy':
         yield f'apiVersion, kind: {API_VERSION}, Policy expected'
     if not document['rules']:
@@ -134,7 +134,7 @@ def _complaints(document: Obj) -> Iterator[str]:
 
 
 def _listed(at: str, given: Obj, fields: frozenset[str]) -> Iterator[str]:
-    """Unknown fields and stages."""
+    """An error for each unknown field and each unknown stage."""
     for name in given:
         if name not in fields:
             yield f'{at}{name}: unknown field'
@@ -238,7 +238,7 @@ class AuditLog:
 
 
 def audit_log(policy_file: Path | None, path: Path | None, env: Env, rotation: Rotation) -> AuditLog | None:
-    """None without a path. Without a policy all requests are kept. Raises BadPolicy."""
+    """Open the audit log; None without a path. Without a policy all requests are logged. Raises BadPolicy."""
     if path is None:
         return None
     return AuditLog(Policy.load(policy_file, env) if policy_file is not None else EVERYTHING, path, env, rotation)

@@ -1,1 +1,1 @@
-"""Who is it? One file per authenticator."""
+"""Authentication: who sent a request. Each authenticator has its own file."""

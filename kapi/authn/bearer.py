@@ -1,6 +1,6 @@
-"""`Authorization: Bearer …`: one token, several authenticators that may know it; the first that does wins.
+"""Authenticates `Authorization: Bearer …`: the first authenticator that recognises the token wins.
 
-A token that nobody knows is 401 and never anonymous: whoever shows credentials wants to be somebody.
+An unknown token gets 401, and is never treated as anonymous.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ WEBSOCKET_PREFIX = 'base64url.bearer.authorization.k8s.io.'
 
 @dataclass(frozen=True, slots=True)
 class Identified:
-    """Whose token it is, and for which of the asked audiences."""
+    """The user of a token, and those of the requested audiences for which it is valid."""
 
     user: User
     audiences: tuple[str, ...] = ()
@@ -32,7 +32,10 @@ class TokenAuthenticator(Protocol):
     name: str
 
     async def identify(self, token: str, audiences: Sequence[str]) -> Identified | None:
-        """None: not one of mine. Raises BadToken: mine, and no good."""
+        """The token's user; None if this authenticator does not recognise the token.
+
+        Raises BadToken if it recognises the token as invalid.
+        """
 
 
 class Bearer:
@@ -58,7 +61,10 @@ class Bearer:
         return found.user
 
     async def identify(self, token: str, audiences: Sequence[str]) -> Identified | None:
-        """Raises BadToken when an authenticator knew the token as bad and no other knew it as good."""
+        """The token's user, or None.
+
+        Raises BadToken if one authenticator rejected the token and no other accepted it.
+        """
         bad: BadToken | None = None
         for authenticator in self.authenticators:
             try:
@@ -74,7 +80,10 @@ class Bearer:
 
 
 def token_of(request: web.BaseRequest) -> str:
-    """From the Authorization header; browsers cannot set it on WebSockets and use a protocol name instead."""
+    """The bearer token of a request.
+
+    Browsers cannot set the Authorization header on WebSockets, and put the token in a protocol name instead.
+    """
     scheme, _, token = request.headers.get('Authorization', '').partition(' ')
     if scheme.lower() == 'bearer':
         return token.strip()

@@ -31,7 +31,7 @@ log = structlog.get_logger('kapi.authn')
 
 @dataclass(frozen=True, slots=True)
 class Authentication:
-    """Who asks (`union`), whose token it is (`bearer`), and the issuer of tokens."""
+    """The authenticator of requests (`union`), that of tokens (`bearer`), and the issuer of tokens."""
 
     union: Union
     bearer: Bearer
@@ -50,7 +50,10 @@ def build(
     note_use: Callable[[dict[str, Any]], Awaitable[None]],
     note_expiry: Callable[[float], None],
 ) -> Authentication:
-    """note_use is called with each Secret whose token is used, note_expiry with the seconds left to a certificate.
+    """Build the authenticators.
+
+    `note_use` is called with each Secret whose token is used, and `note_expiry` with the seconds until a client
+    certificate expires.
 
     Raises BadKey, BadTokenFile, BadRemote and OSError, each naming the file.
     """

@@ -26,7 +26,7 @@ PrivateKey = ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey
 PublicKey = ec.EllipticCurvePublicKey | rsa.RSAPublicKey
 log = structlog.get_logger('kapi.authn.keys')
 RELOAD_S = 1.0
-"""How often, at most, the files are looked at."""
+"""The shortest interval between two checks of the key files."""
 _CURVES = {'secp256r1': 'ES256', 'secp384r1': 'ES384', 'secp521r1': 'ES512'}
 
 
@@ -64,7 +64,7 @@ def verifier(key: PublicKey) -> Verifier:
 
 @dataclass(frozen=True, slots=True)
 class KeySet:
-    """The signing key and everything that may have signed."""
+    """The signing key, and all keys whose signatures are accepted."""
 
     signing: PrivateKey
     signer: Verifier
@@ -82,7 +82,10 @@ def new_key() -> ec.EllipticCurvePrivateKey:
 
 class KeySource(Protocol):
     def current(self, *, now: bool = False) -> KeySet:
-        """The keys; the same object as long as they are the same. `now`: look, though we looked a moment ago."""
+        """The current keys, as the same object while they are unchanged.
+
+        `now` checks the files even within RELOAD_S.
+        """
 
 
 @dataclass(frozen=True, slots=True)
@@ -102,7 +105,7 @@ class KeyFiles:
     """
 
     def __init__(self, signing: Path, others: Sequence[Path], env: Env) -> None:
-        """Raises BadKey, OSError."""
+        """Load the key files. Raises BadKey, OSError."""
         self._files = (signing, *others)
         self._env = env
         self._contents = self._read()
@@ -135,12 +138,12 @@ class KeyFiles:
 
 
 def _blocks(data: bytes) -> list[bytes]:
-    """The PEM blocks of a file; one of nothing when there is none."""
+    """The PEM blocks of a file, or the whole file if it has none."""
     return re.findall(rb'-----BEGIN .*?-----END [^-]+-----', data, re.DOTALL) or [data]
 
 
 def load_private(path: Path, data: bytes) -> PrivateKey:
-    """Raises BadKey naming the file."""
+    """Parse a private key. Raises BadKey, which names the file."""
     try:
         key = serialization.load_pem_private_key(data, None)
     except (ValueError, TypeError) as e:

@@ -119,7 +119,7 @@ class Oidc:
 
 
 def _issuer_of(token: str) -> str:
-    """Not verified; empty for text that is no JWT."""
+    """The unverified issuer of a token; empty for text that is not a JWT."""
     try:
         jwt.get_unverified_header(token)
         issuer = jwt.decode(token, options={'verify_signature': False}).get('iss')
@@ -140,7 +140,7 @@ class _Issuer:
         self._lock = asyncio.Lock()
 
     async def signed_claims(self, token: str, head: Obj) -> Obj:
-        """Checks only the signature. Raises BadToken."""
+        """The claims of a token, after checking only its signature. Raises BadToken."""
         if (claims := self._decode(token, head)) is not None:
             return claims
         async with self._lock:
@@ -153,7 +153,7 @@ class _Issuer:
         return claims
 
     def _decode(self, token: str, head: Obj) -> Obj | None:
-        """Tries every key when the token names none."""
+        """Decode a token with the key that it names, or with each key if it names none."""
         for key in self._keys:
             if not head.get('kid') or head['kid'] == key.key_id:
                 with contextlib.suppress(jwt.PyJWTError, TypeError):  # TypeError: a key for another algorithm

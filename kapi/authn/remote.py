@@ -32,7 +32,7 @@ CONNECTIONS_MAX = 32
 
 
 class RemoteError(Exception):
-    """No usable answer; the text says why."""
+    """The remote service gave no usable answer; the text says why."""
 
 
 class BadRemote(BadSetting):
@@ -47,7 +47,7 @@ class Credentials:
 
 
 class Remote:
-    """One service. `credentials` is called for each request, so that files can rotate."""
+    """The client of one remote service. `credentials` is called for each request, so that files can rotate."""
 
     def __init__(self, url: str, credentials: Callable[[], Credentials], env: Env) -> None:
         self.url = url
@@ -69,7 +69,7 @@ class Remote:
         return found
 
     async def fetch(self, method: str, url: str, body: Obj | None = None, token: str = '') -> bytes:
-        """token: a bearer token for this request alone. Raises RemoteError."""
+        """Send a request and return the response's body. `token` is a bearer token for it alone. Raises RemoteError."""
         credentials = self._current()
         data = orjson.dumps(body) if body is not None else None
         headers = {'Content-Type': 'application/json'} if data is not None else {}
@@ -99,7 +99,7 @@ class Remote:
 
 
 def from_kubeconfig(path: Path, env: Env) -> Remote:
-    """The current context of a kubeconfig file. Raises BadRemote."""
+    """A client for the current context of a kubeconfig file. Raises BadRemote."""
     try:
         document = yaml.safe_load(env.disk.read(path))
         contexts = {c['name']: c['context'] for c in document['contexts']}

@@ -22,7 +22,7 @@ from kcore.meta.tokensecrets import INVALID_SINCE, TYPE
 
 GROUP = 'system:serviceaccounts'
 DELETED_GRACE = timedelta(seconds=60)
-"""A pod that is being deleted may still speak for its grace period and this much longer."""
+"""The token of a pod that is being deleted stays valid for the pod's grace period and this much longer."""
 _PREFIXES = {'Pod': '/registry/pods/', 'Secret': '/registry/secrets/', 'Node': '/registry/nodes/'}
 
 
@@ -36,7 +36,7 @@ class ServiceAccountTokens:
     def __init__(
         self, tokens: Tokens, cache: Cache, env: Env, note_use: Callable[[Obj], Awaitable[None]] = _nothing
     ) -> None:
-        """note_use: hears of every Secret whose token is shown."""
+        """note_use: is called with each Secret whose token is presented."""
         self._note_use = note_use
         self._tokens = tokens
         self._cache = cache

@@ -34,7 +34,7 @@ class StaticTokens:
     name = 'token file'
 
     def __init__(self, path: Path, env: Env) -> None:
-        """Raises BadTokenFile."""
+        """Read the token file. Raises BadTokenFile."""
         self._users: dict[str, User] = {}
         try:
             lines = env.disk.read(path).decode().splitlines()

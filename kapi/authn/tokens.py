@@ -1,4 +1,4 @@
-"""Service account tokens: JSON Web Tokens that name an account, an audience, an end, and what they are bound to.
+"""Service account tokens: JSON Web Tokens that name an account, an audience, an expiry, and what they are bound to.
 
 Pure but for the clock: `issue` signs claims, `check` takes a token apart and refuses what is not ours, not now or not
 for this audience. Whether the account and the bound object still exist is asked by `service_account.py`.
@@ -23,18 +23,18 @@ LEGACY = 'kubernetes.io/serviceaccount'
 TOKEN_BYTES_MAX = 16 * 1024
 """A longer token is refused unread."""
 VERIFIED_MAX = 4_096
-"""Tokens whose signature was checked once and need not be again; the oldest goes first."""
+"""The most tokens whose verified signature is cached; the oldest is evicted first."""
 LEEWAY_S = 10
 """Tolerated difference between two API servers' clocks."""
 
 
 class BadToken(Exception):
-    """The token claims to be ours and is no good; the text is for the log and for TokenReview."""
+    """The token names this cluster's issuer but is invalid; the text is for the log and for TokenReview."""
 
 
 @dataclass(frozen=True, slots=True)
 class Bound:
-    """What a token dies with: a Pod, Secret or Node."""
+    """The Pod, Secret or Node whose deletion invalidates a token."""
 
     kind: str
     name: str
@@ -43,7 +43,7 @@ class Bound:
 
 @dataclass(frozen=True, slots=True)
 class Claims:
-    """What a good token says."""
+    """The claims of a valid token."""
 
     namespace: str
     account: str
@@ -56,12 +56,12 @@ class Claims:
 
 @dataclass(slots=True)
 class Tokens:
-    """Issues and checks; every API server with the same keys and issuer agrees."""
+    """Issues and checks service account tokens. All API servers with the same keys and issuer agree."""
 
     source: KeySource
     issuer: str
     audiences: tuple[str, ...]
-    """What the API itself answers to; also the default of a request."""
+    """The API server's own audiences, which are also the default of a token request."""
     env: Env
     _verified: dict[str, Obj] = field(default_factory=dict)
     _believed: KeySet | None = None
@@ -99,7 +99,10 @@ class Tokens:
         return self._sign(claims)
 
     def issue_legacy(self, account: Obj, secret_name: str) -> str:
-        """A token without an end, for a Secret of type service-account-token; it dies with the Secret."""
+        """Issue a token that never expires, for a Secret of type service-account-token.
+
+        It is valid while the Secret exists.
+        """
         meta = account['metadata']
         return self._sign(
             {
@@ -118,7 +121,7 @@ class Tokens:
         return jwt.encode(claims, keys.signing, algorithm=signer.algorithm, headers={'kid': signer.id})
 
     def ours(self, token: str) -> bool:
-        """Whether the token names one of our issuers; says nothing of its truth."""
+        """Whether the token names one of our issuers. The token is not verified."""
         if len(token) > TOKEN_BYTES_MAX or token.count('.') != 2:
             return False
         if token in self._verified:
@@ -130,7 +133,7 @@ class Tokens:
         return claims.get('iss') in {self.issuer, LEGACY_ISSUER}
 
     def check(self, token: str, audiences: Sequence[str]) -> Claims:
-        """Raises BadToken. `audiences`: at least one of them must be the token's."""
+        """Verify a token, which must have one of `audiences`, and return its claims. Raises BadToken."""
         self._with(self.source.current())
         claims = self._verified.get(token)
         if claims is None:

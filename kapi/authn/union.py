@@ -11,14 +11,14 @@ from kapi.authn.user import ANONYMOUS, User
 from kapi.errors import Unauthorized
 
 ANONYMOUS_PATHS = ('/healthz', '/livez', '/readyz', '/version')
-"""Open without credentials even when anonymous requests are refused: probes have none."""
+"""Paths that need no credentials even when anonymous requests are refused, because probes have none."""
 
 
 class Authenticator(Protocol):
     name: str
 
     async def authenticate(self, request: web.BaseRequest) -> User | None:
-        """None: these credentials are none of mine. Raises Unauthorized: they are, and they are no good."""
+        """The request's user; None if it has no credentials of this type. Raises Unauthorized for invalid ones."""
 
 
 class Union:

@@ -30,4 +30,4 @@ class User:
 
 ANONYMOUS = User('system:anonymous', (UNAUTHENTICATED,))
 SYSTEM = User('system:apiserver', (MASTERS, AUTHENTICATED))
-"""The API server's own writes (bootstrap objects)."""
+"""The user of the API server's own writes, such as those of the bootstrap objects."""

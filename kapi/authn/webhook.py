@@ -17,7 +17,10 @@ from kcore.meta.objects import Obj, status_of
 log = structlog.get_logger('kapi.authn.webhook')
 CACHE_S = 120.0
 CACHED_MAX = 4_096
-"""Answers kept; the oldest goes first. Keys are hashes, so that no token lies in memory longer than its request."""
+"""The most cached answers; the oldest is evicted first.
+
+Keys are hashes, so that no token stays in memory longer than its request.
+"""
 
 
 class WebhookTokens:

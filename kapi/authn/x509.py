@@ -30,7 +30,7 @@ from kcore.env import Env
 from kcore.meta import revocation
 
 PEERS_MAX = 1_024
-"""Certificates remembered, so that each is read once; the oldest is forgotten first."""
+"""The most cached certificates, each of which is parsed once; the oldest is evicted first."""
 CONFIGMAPS = '/registry/configmaps/'
 REVOKED_KEY = f'{CONFIGMAPS}kube-system/{revocation.CONFIGMAP}'
 EXTRA_PREFIX = 'x-remote-extra-'
@@ -38,7 +38,7 @@ EXTRA_PREFIX = 'x-remote-extra-'
 
 @dataclass(frozen=True, slots=True)
 class Peer:
-    """The far side of a TLS connection."""
+    """The client of a TLS connection, as its certificate describes it."""
 
     user: User | None
     name: str
@@ -57,10 +57,13 @@ class Peers:
         self._proxy_authorities()
         self._known: dict[bytes, Peer] = {}
         self._connected: WeakKeyDictionary[ssl.SSLObject, Peer] = WeakKeyDictionary()
-        """OpenSSL encodes the certificate anew each time that it is asked."""
+        """The peer of each connection. It is cached because OpenSSL encodes the certificate anew at each call."""
 
     def of(self, request: web.BaseRequest) -> Peer | None:
-        """None without a certificate. Raises Unauthorized when it has ended since the connection was made."""
+        """The request's peer; None without a certificate.
+
+        Raises Unauthorized if the certificate has expired since the connection was made.
+        """
         transport = request.transport
         tls = transport.get_extra_info('ssl_object') if transport is not None else None
         peer = None if tls is None else self._connected.get(tls) or self._identify(tls)
@@ -84,7 +87,7 @@ class Peers:
         return self._known[der]
 
     def _proxy_authorities(self) -> list[x509.Certificate]:
-        """As the file is now: authorities rotate."""
+        """The front-proxy CAs, read from the file each time because they rotate."""
         return x509.load_pem_x509_certificates(self._env.disk.read(self._proxy_ca)) if self._proxy_ca else []
 
     def _read(self, cert: x509.Certificate) -> Peer:

@@ -1,1 +1,1 @@
-"""May they? One file per authorizer."""
+"""Authorization: what a user may do. Each authorizer has its own file."""

@@ -22,7 +22,7 @@ class Allow:
     verbs: frozenset[str]
     group: str
     resources: frozenset[str]
-    """With subresource, `pods/status`; `*` is any."""
+    """The allowed resources. A subresource is written `pods/status`, and `*` matches any."""
 
 
 def _allow(verbs: frozenset[str], group: str, *resources: str) -> Allow:
@@ -63,7 +63,7 @@ def _below(path: str, roots: tuple[str, ...]) -> bool:
 
 
 class Components:
-    """The allow-list."""
+    """Authorizes the cluster's components by the allow-list."""
 
     name = 'components'
 
@@ -74,7 +74,10 @@ class Components:
 
 
 class Everyone:
-    """What default bindings give to all users, in case they are damaged. RBAC is asked first, for its reason."""
+    """Grants what the default bindings give to all users, in case those are damaged.
+
+    RBAC is asked first, so that its reason is reported.
+    """
 
     name = 'everyone'
 

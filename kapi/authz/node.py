@@ -1,4 +1,4 @@
-"""The Node authorizer: an agent reads what its own pods name, and nothing else of the kind.
+"""The Node authorizer: an agent may read only those Secrets, ConfigMaps and volumes that its own pods refer to.
 
 Secrets, ConfigMaps, claims and volumes are open to a node only while a pod bound to it refers to them; a graph of these
 references is kept up to date from the watch cache's history, so a decision is a look-up. Pods may be listed only by
@@ -47,7 +47,7 @@ RULES: dict[tuple[str, str], frozenset[str]] = {
     ('authentication.k8s.io', 'tokenreviews'): frozenset({'create'}),
     ('authorization.k8s.io', 'subjectaccessreviews'): frozenset({'create'}),
 }
-"""(group, resource) → verbs that every node has; what is written is the plugin's matter."""
+"""The verbs that every node has, by group and resource. The NodeRestriction plugin limits what it writes."""
 GRAPH = frozenset({'secrets', 'configmaps', 'persistentvolumeclaims', 'persistentvolumes', 'serviceaccounts'})
 
 
@@ -178,7 +178,7 @@ class NodeAuthorizer:
 
 
 def _no(why: str) -> Decision:
-    """Silence with a reason: another authorizer may still allow it."""
+    """A "no opinion" with a reason. Another authorizer may still allow the request."""
     return Decision('no opinion', why)
 
 

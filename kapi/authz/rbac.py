@@ -41,7 +41,7 @@ class Rule:
     paths: tuple[str, ...] = ()
 
     def covers(self, a: Attributes) -> bool:
-        """Whether the rule is about what is asked, whatever the object's name."""
+        """Whether the rule matches the request, ignoring the object's name."""
         if not _has(self.verbs, a.verb):
             return False
         if a.path:
@@ -90,7 +90,10 @@ class Grant:
 
     @property
     def reason(self) -> str:
-        """For reviews and the audit log. Source: `describeSubject` and the describers of rule.go."""
+        """The text that names this grant in reviews and the audit log.
+
+        Source: `describeSubject` and the describers of rule.go.
+        """
         namespace = self.binding['metadata'].get('namespace')
         kind, at = ('RoleBinding', f'/{namespace}') if namespace else ('ClusterRoleBinding', '')
         ref, who = self.binding['roleRef'], self.subject
@@ -102,7 +105,7 @@ class Grant:
 
 
 Verdict = Decision | Mapping[str, Decision]
-"""For every object, or by the names of those that may be touched."""
+"""One decision for all objects, or a decision for each name that is allowed."""
 
 
 class Rbac:
@@ -116,7 +119,7 @@ class Rbac:
         """subject → namespace (or EVERYWHERE) → what bindings give it."""
         self._verdicts: Memo[tuple[str | tuple[str, ...], ...], Verdict] = Memo()
         self._rules: dict[str, list[Rule]] = {}
-        """By the key of the role: all bindings of a role share one list."""
+        """The rules of each role, by its key. All bindings of a role share one list."""
 
     async def decide(self, a: Attributes) -> Decision:
         self._index()  # forgets the verdicts when it is built anew
@@ -128,7 +131,7 @@ class Rbac:
         return verdict if isinstance(verdict, Decision) else verdict.get(a.name) or self._refusal(a)
 
     def _refusal(self, a: Attributes) -> Decision:
-        """Its reason names the missing roles that the user is bound to."""
+        """The decision when no rule matches. Its reason names the missing roles that the user is bound to."""
         dangling = (g.binding for g in self._grants_for(a.user, a.namespace) if not g.rules)
         missing = {
             f'{b["roleRef"]["kind"].lower()}.rbac.authorization.k8s.io "{b["roleRef"]["name"]}" not found': None
@@ -157,7 +160,10 @@ class Rbac:
         return names
 
     def rules_for(self, user: User, namespace: str) -> Iterator[Rule]:
-        """What the user may do in `namespace`, cluster-wide grants first; none means cluster scope only."""
+        """The user's rules in `namespace`, cluster-wide grants first.
+
+        Without a namespace, only the cluster-wide ones.
+        """
         for grant in self._grants_for(user, namespace):
             yield from grant.rules
 
@@ -203,7 +209,7 @@ class Rbac:
         return self._rules.get(key)
 
     def _expanded(self, role: Obj, seen: set[str]) -> Iterator[Obj]:
-        """Its rules and those of the roles that it gathers, of which some may gather others. `seen` are names."""
+        """The rules of a role and, recursively, of the roles that it aggregates. `seen` holds the visited names."""
         yield from role.get('rules') or ()
         aggregation = role.get('aggregationRule')
         if not aggregation:
@@ -226,7 +232,7 @@ def uncovered(wanted: Sequence[Rule], held: Sequence[Rule]) -> Iterator[Rule]:
 
     @lru_cache(TARGETS_KEPT)
     def names_held(verb: str, group: str, resource: str) -> frozenset[str] | None:
-        """None stands for all names."""
+        """The object names for which `held` grants this verb on this resource; None means all names."""
         subresource = resource.partition('/')[2]
         patterns = (resource, '*', f'*/{subresource}') if subresource else (resource, '*')
         rules = [r for p in patterns for r in by_resource.get(p, ()) if _has(r.verbs, verb) and _has(r.groups, group)]

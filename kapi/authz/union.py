@@ -1,4 +1,4 @@
-"""Authorizers asked in order: the first opinion wins, silence is a refusal."""
+"""Asks the authorizers in order. The first that has an opinion decides; if none has, the request is denied."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ class Attributes(NamedTuple):
     name: str = ''
     path: str = ''
     field_selector: str = ''
-    """Of a list, watch or deletecollection."""
+    """The field selector of a list, watch or deletecollection."""
 
     @property
     def full_resource(self) -> str:

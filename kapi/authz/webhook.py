@@ -15,9 +15,9 @@ from kcore.meta.objects import Obj, status_of
 
 log = structlog.get_logger('kapi.authz.webhook')
 ALLOWED_S, OTHERS_S = 300.0, 30.0
-"""How long an answer is kept."""
+"""How long an answer is cached: one that allows, and any other."""
 CACHED_MAX = 4_096
-"""Answers kept; the oldest goes first."""
+"""The most cached answers; the oldest is evicted first."""
 
 
 class WebhookAuthorizer:

@@ -41,7 +41,7 @@ AUTHORIZER: Mapping[str, Type] = {
 
 
 def variables_type(declared: Mapping[str, Type]) -> Type:
-    """Of `variables`. It follows later changes of `declared`."""
+    """The type of the name `variables`. It follows later changes of `declared`."""
     return Type('kubernetes.variables', fields=lambda name: _simplified(declared[name]) if name in declared else None)
 
 

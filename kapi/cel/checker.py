@@ -25,13 +25,13 @@ class Typed:
     e: Expr
     type: Type
     parts: Sequence[Typed] = ()
-    """As those of `e`. Of a macro, its range and what `expand` gives."""
+    """The typed operands, parallel to those of `e`. A macro has its range and the results of `expand`."""
     overloads: Sequence[Overload] = ()
-    """All that may be called."""
+    """The overloads that this call may resolve to."""
 
 
 class Checker:
-    """One expression. Raises CompileError and RecursionError for one that is too large."""
+    """Type-checks one expression. Raises CompileError, and RecursionError for an expression that is too large."""
 
     def __init__(self, e: Expr, names: Mapping[str, Type], libraries: frozenset[str]) -> None:
         self._names = ChainMap(dict(names))

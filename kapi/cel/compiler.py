@@ -12,7 +12,7 @@ from kapi.cel.types import Type
 from kapi.cel.values import EvalError
 
 MISTAKES_MAX = 100
-"""Of one expression that are reported; cel-go's figure."""
+"""The most errors that are reported for one expression; cel-go's figure."""
 
 
 def check(source: str, names: Mapping[str, Type], libraries: frozenset[str]) -> Typed:

@@ -22,10 +22,10 @@ from kapi.cel.macros import RESULT
 from kapi.cel.types import OPTIONAL, Type
 
 ENDLESS = 2**64 - 1
-"""Where sums and products stop."""
+"""The value at which sums and products of costs saturate."""
 _BASE = {'list': 10, 'map': 30}
 _TRAVERSE, _REGEX = 0.1, 0.25
-"""Per character of a text, and of a pattern."""
+"""The cost per character of a string, and of a pattern."""
 _TEXTS = frozenset({'string', 'bytes'})
 _SCALARS = frozenset({'bool', 'double', 'duration', 'int', 'timestamp', 'uint'})
 _COMPARED_AT = {
@@ -65,11 +65,11 @@ _LOST = Decl('lost')
 @dataclass(frozen=True, slots=True)
 class _Value:
     cost: int
-    """The highest cost of computing it."""
+    """The highest cost of computing the value."""
     type: Type
     computed: Size | None = None
     path: Decl | None = None
-    """Where in the schema it comes from; None for what an expression made."""
+    """The value's place in the schema; None for a value that an expression computed."""
     elements: Size | None = None
     """The size of the elements of a list or a map that an expression made."""
 
@@ -98,7 +98,7 @@ def _times(a: int, b: int) -> int:
 
 
 def _share(number: int, factor: float) -> int:
-    """Rounded up, in floating point as upstream does."""
+    """`number` times `factor`, rounded up, in floating point as upstream does."""
     return min(math.ceil(float(number) * factor), ENDLESS)
 
 
@@ -149,7 +149,7 @@ class _Estimate:
         return self._call(node, given)
 
     def _step(self, on: _Value, pick: Callable[[Decl], Decl | None]) -> Decl:
-        """The path one step on; from a computed value it begins anew."""
+        """Follow a value's schema path by one step. For a computed value the path starts anew."""
         return self._root if on.path is None else pick(on.path) or _LOST
 
     def _within(self, names: dict[str, _Value], nodes: Sequence[Typed]) -> list[_Value]:
@@ -159,7 +159,7 @@ class _Estimate:
         return found
 
     def _optional_map(self, node: Typed) -> _Value:
-        """The source is computed twice: for `hasValue`, and for `value`."""
+        """Estimate an `optMap` or `optFlatMap`. Its source is computed twice: for `hasValue`, and for `value`."""
         source = self.of(node.parts[0])
         [body] = self._within({node.e.bound[0]: _Value(1, source.type)}, node.parts[1:])
         return _Value(_total((source, source, body), 2 + _BASE['list'] + (node.e.word == 'optMap')), node.type)

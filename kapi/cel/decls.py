@@ -13,7 +13,7 @@ from kapi.schemas.structural import EMBEDDED, INT_OR_STRING, Props
 
 REQUEST_BYTES = 3 * 1024 * 1024
 _DATE_BYTES, _MOMENT_BYTES, _SPAN_BYTES = 12, 32, 32
-"""The longest with their quotes."""
+"""The longest JSON of a date, a timestamp and a duration, including the quotes."""
 _BYTES_PER_CHAR = 4
 _LEAST = {'boolean': 4, 'integer': 1, 'number': 1, 'string': 2, 'date': 12, 'date-time': 21, 'duration': 3}
 _KINDS = {'boolean': 'bool', 'integer': 'int', 'number': 'double'}
@@ -24,17 +24,17 @@ class Decl:
     """The type of a value. `max` counts characters, bytes, items or entries; 0 where nothing is counted."""
 
     kind: str
-    """As CEL names it: int, string, list, map, …; `object` has named fields, `dyn` is anything."""
+    """The type's name in CEL: int, string, list, map, …; `object` has named fields, `dyn` is anything."""
     max: int = 0
     least: int = 2
     """Bytes of the shortest JSON."""
     items: Decl | None = None
-    """Of a list or the values of a map."""
+    """The type of a list's elements or a map's values."""
     properties: Mapping[str, Props] | None = None
     made: dict[str, Decl | None] = field(default_factory=dict, compare=False)
 
     def child(self, name: str) -> Decl | None:
-        """Made on demand: a rule at the top of a large schema reads few of its fields."""
+        """The declaration of a field. It is built on demand, because a rule on a large schema reads few fields."""
         if name not in self.made and self.properties and name in self.properties:
             self.made[name] = decl_of(self.properties[name])
         return self.made.get(name)
@@ -45,7 +45,7 @@ class Decl:
 
     @property
     def times_max(self) -> int:
-        """How often this may occur where nothing above it is limited."""
+        """The most occurrences of this value that fit a request, when no parent limits their number."""
         return REQUEST_BYTES // (self.least + 1)
 
 
@@ -53,7 +53,10 @@ STRING = Decl('string')
 
 
 def decl_of(props: Props, *, root: bool = False) -> Decl | None:
-    """None for what expressions cannot see: no type is given. `root`: a whole object, which has metadata."""
+    """The declaration of a schema; None without a type, which hides it from expressions.
+
+    `root` means a whole object, which has metadata.
+    """
     if props.get(INT_OR_STRING):
         return Decl('dyn', REQUEST_BYTES - 2, 1)
     kind = props.get('type')
@@ -99,7 +102,7 @@ def _object(props: Props, *, root: bool) -> Decl:
 
 
 def _names_itself(named: Mapping[str, Props]) -> bool:
-    """Whether the schema declares all that expressions can see of every object, so that its limits count."""
+    """Whether the schema declares apiVersion, kind, name and generateName itself, so that its own limits count."""
     metadata = named.get('metadata', {}).get('properties') or {}
     return {'apiVersion', 'kind'} <= named.keys() and {'name', 'generateName'} <= metadata.keys()
 

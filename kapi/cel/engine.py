@@ -18,14 +18,14 @@ from kapi.cel.prices import PRICES, TURNS
 from kapi.cel.values import NONE, TYPE_NAMES, EvalError, Maybe, NoOverload, UInt
 
 CALL_COST_MAX = 1_000_000
-"""Of one evaluation, in cel-go's units: 1 for an access or a simple call."""
+"""The cost limit of one evaluation, in cel-go's units: 1 for an access or a simple call."""
 BUDGET = 10_000_000
-"""Of all rules on one object, or of all expressions of one policy."""
+"""The cost limit of all rules on one object, or of all expressions of one policy."""
 _ABSENT = object()
 
 
 class OverBudget(Exception):
-    """Ends an evaluation. No operator ignores it."""
+    """The cost limit is exceeded. This ends the evaluation, and no operator ignores it."""
 
 
 class Budget:
@@ -37,7 +37,7 @@ class Budget:
         """The functions that were called in a way that Kubernetes does not have."""
 
     def evaluate(self, source: str, names: Mapping[str, Any]) -> Any:
-        """Raises CompileError, EvalError, OverBudget."""
+        """Evaluate an expression and charge its cost. Raises CompileError, EvalError, OverBudget."""
         allowed = min(self.left, CALL_COST_MAX)
         frame = _Frame(dict(names), allowed, self.extras)
         try:
@@ -103,7 +103,7 @@ def _compile(e: Expr) -> Step:
 
 
 def _is_constant(e: Expr) -> bool:
-    """Upstream builds such a list or map once, and searches it without a charge."""
+    """Whether a list or map literal is constant. Upstream builds such a value once, and searches it at no cost."""
     return e.kind == 'literal' or (
         e.kind in {'list', 'map', 'item'} and not e.optional and all(map(_is_constant, e.parts))
     )
@@ -172,7 +172,7 @@ def _look_up(on: Any, key: Any, *, optional: bool) -> Any:
 
 
 def _item(parts: list[Step], *, optional: bool) -> Step:
-    """Gives [value] or [key, value], or nothing for an optional item without a value."""
+    """Compile one item of a list or map literal. It gives [value] or [key, value], or nothing for an empty optional."""
 
     def run(f: _Frame) -> list[Any]:
         f.left -= 1

@@ -25,7 +25,7 @@ _SIMPLE_ESCAPES = dict(zip('abfnrtv\\?"\'`', '\a\b\f\n\r\t\v\\?"\'`', strict=Tru
 
 
 class CompileError(ValueError):
-    """Not an expression; the text is for its author."""
+    """The text is not a valid expression; the message is for its author."""
 
 
 def located(source: str, offset: int, why: str) -> str:
@@ -68,7 +68,7 @@ class Tokens:
         return self.error(self.next.offset, f"Syntax error: mismatched input '{self.next.text}' expecting {wanted}")
 
     def tolerate(self, offset: int, why: str) -> None:
-        """Refuses in a new expression what a stored one may have."""
+        """Report syntax that a stored expression may have. It is an error only in a new expression."""
         if self._strict:
             raise self.error(offset, why)
 
@@ -81,7 +81,7 @@ class Tokens:
         return self._source[self.next.offset + len(self.next.text) :].lstrip()[:1].isdigit()
 
     def take(self, *texts: str) -> Token | None:
-        """Consumes the next token if it is one of these."""
+        """Consume the next token if it is one of the given ones."""
         return self.advance() if self.next.text in texts else None
 
     def need(self, text: str) -> None:

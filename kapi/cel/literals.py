@@ -1,4 +1,4 @@
-"""What is refused about the constants of a well-typed expression.
+"""Checks on the literals of a well-typed expression.
 
 Source: cel-go cel/validator.go, ext/formatting.go, interpreter/decorators.go.
 """
@@ -42,7 +42,7 @@ def _columns(item: Typed) -> list[Any]:
 
 
 def malformed(node: Typed) -> Iterator[Mistake]:
-    """Durations, timestamps, patterns and format strings that are written out and wrong."""
+    """Errors for invalid literal durations, timestamps, patterns and format strings."""
     e = node.e
     arguments = node.parts[e.kind == 'method' :] if e.kind in {'call', 'method'} else ()
     if arguments and (first := arguments[0].e).kind == 'literal':

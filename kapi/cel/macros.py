@@ -12,7 +12,7 @@ RESULT = '@result'
 
 
 def expand(e: Expr) -> tuple[Expr, Expr, Expr, Expr]:
-    """The first value of `RESULT`, the condition of each turn, the next value, and the value of the macro."""
+    """Expand a macro into the first value of `RESULT`, the loop's condition, its step, and the macro's value."""
 
     def call(name: str, *parts: Expr) -> Expr:
         return Expr('call', e.offset, name, parts)

@@ -19,18 +19,18 @@ Kind = Literal[
     'literal', 'name', 'select', 'has', 'call', 'method', 'index', 'list', 'map', 'item', 'operator', 'choice', 'loop'
 ]
 DEPTH_MAX = 250
-"""Of the tree; cel-go's figure."""
+"""The depth limit of the syntax tree; cel-go's figure."""
 NESTING_MAX = 64
-"""Of brackets; each takes a dozen frames of Python's stack."""
+"""The nesting limit of brackets. Each level takes a dozen frames of Python's stack."""
 EXPRESSIONS_KEPT = 2_048
 _MACROS = {
     **{(name, 1 + n): n for name in ('all', 'exists', 'exists_one', 'existsOne') for n in (1, 2)},
     **dict.fromkeys((('map', 2), ('map', 3), ('filter', 2), ('optMap', 2), ('optFlatMap', 2)), 1),
     **{(name, n): 2 for name in ('transformList', 'transformMap', 'transformMapEntry') for n in (3, 4)},
 }
-"""The number of variables, by name and number of arguments."""
+"""The number of loop variables of each macro, by its name and number of arguments."""
 _BINARY = (('||',), ('&&',), ('==', '!=', '<', '<=', '>', '>=', 'in'), ('+', '-'), ('*', '/', '%'))
-"""Lowest precedence first."""
+"""The binary operators, lowest precedence first."""
 _OPERAND = (
     "{'[', '{', '(', '.', '-', '!', 'true', 'false', 'null', NUM_FLOAT, NUM_INT, NUM_UINT, STRING, BYTES, IDENTIFIER}"
 )
@@ -77,7 +77,7 @@ class Expr:
 
 @lru_cache(EXPRESSIONS_KEPT)
 def parse(source: str, *, strict: bool = False) -> Expr:
-    """`strict`: without what only earlier releases of Kubeling accepted. Raises CompileError."""
+    """Parse an expression. `strict` refuses syntax that only earlier releases accepted. Raises CompileError."""
     tokens = Tokens(source, strict=strict)
     try:
         tree = _choice(tokens)
@@ -164,7 +164,7 @@ def _member(t: Tokens, found: Expr) -> Expr:
 
 
 def _dotted(e: Expr) -> str:
-    """`a.b.c`; empty when the expression is more than a path."""
+    """The text of a path such as `a.b.c`; empty when the expression is more than a path."""
     path = ''
     for _ in range(DEPTH_MAX):
         if e.kind != 'select':
@@ -189,7 +189,7 @@ def _method(t: Tokens, receiver: Expr, name: str, offset: int) -> Expr:
 
 
 def _object(t: Tokens, name: str, offset: int) -> Expr:
-    """The object literals of mutating policies are maps."""
+    """Parse an object literal of a mutating policy, which is evaluated as a map."""
     if name.partition('.')[0] not in {'Object', 'JSONPatch'}:
         raise t.error(offset, f"undeclared reference to '{name}' (in container '')")
     return Expr('map', offset, name, _items(t, '}', lambda t: _literal(t.next.offset, unescape(t.name()))))

@@ -20,7 +20,7 @@ SINCE: Mapping[str, int] = {
 }  # fmt: skip
 """The minor release that introduced each library."""
 UNRELEASED = frozenset({'patches', 'extras'})
-"""Those of mutating policies, and what Kubeling 0.1 and 0.2 accepted beyond Kubernetes."""
+"""The libraries of mutating policies, and the functions that Kubeling 0.1 and 0.2 accepted beyond Kubernetes."""
 RELEASE = 33
 
 

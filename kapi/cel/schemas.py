@@ -43,7 +43,7 @@ def _field(decl: Decl, name: str, identifier: str) -> Type | None:
 
 
 def to_cel(props: Props | None, value: Any) -> Any:
-    """A field that is null counts as absent."""
+    """Convert a JSON value to the CEL value that its schema implies. A field that is null counts as absent."""
     if props is None:
         return value
     match value:

@@ -9,14 +9,14 @@ from dataclasses import dataclass, field
 from kapi.cel.lexer import CompileError
 
 TYPE_PARTS_MAX = 1_000
-"""A short expression can double the size of a type with each macro."""
+"""The size limit of a type. A short expression can double the size of a type with each macro."""
 _NEVER_NULL = frozenset({'bool', 'bytes', 'double', 'int', 'uint', 'string', 'list', 'map', 'type'})
 
 
 @dataclass(frozen=True, slots=True)
 class Type:
     name: str
-    """Objects are named after their place in the schema. A variable is a capital letter, or a number."""
+    """The type's name: an object's place in the schema, or a capital letter or number for a type variable."""
     of: tuple[Type, ...] = ()
     """The element of a list or an optional, or a map's key and value."""
     fields: Callable[[str], Type | None] | None = field(default=None, compare=False)
@@ -83,7 +83,7 @@ class Inference:
         return Type(t.name, tuple(self.instance(p, variables) for p in t.of)) if t.of else t
 
     def resolved(self, t: Type, unknown: Type | None = None) -> Type:
-        """`unknown` stands in for a variable of which nothing is known."""
+        """The type `t` with its variables substituted. `unknown` replaces a variable that is still unbound."""
         while t.variable:
             if t.name not in self._known:
                 return unknown or t
@@ -91,7 +91,7 @@ class Inference:
         return Type(t.name, tuple(self.resolved(p, unknown) for p in t.of)) if t.of else t
 
     def fit(self, pairs: Iterable[tuple[Type, Type]]) -> bool:
-        """Whether each pair may be of one type. Only a success teaches anything about the variables."""
+        """Whether each pair of types can be unified. The variables are bound only if all pairs can."""
         settled, learnt = self._known, dict[str, Type]()
         self._known = ChainMap(learnt, settled)
         fitting = all(self._fits(a, b) for a, b in pairs)

@@ -79,7 +79,7 @@ def type_name(python_type: Any) -> str:
 
 
 def equal(a: Any, b: Any) -> bool:
-    """As Python's `==`, except that a bool equals no number."""
+    """CEL's equality: Python's `==`, except that a bool equals no number."""
     if not a == b:  # noqa: SIM201 — Unordered defines only `==`
         return False
     if type(a) is type(b) is dict:
@@ -119,7 +119,7 @@ def uint64(number: int) -> UInt:
 
 
 def quotient(a: int, b: int) -> int:
-    """Rounded towards zero, as in Go."""
+    """Integer division that rounds towards zero, as in Go."""
     if not b:
         raise EvalError('division by zero')
     return a // b if (a < 0) == (b < 0) else -(-a // b)

@@ -14,7 +14,7 @@ _SEE = 'see https://github.com/kubernetes/enhancements/pull/1111'
 
 
 def approval(crd: Obj) -> tuple[str, str]:
-    """Reason and message of the condition; empty in any other group."""
+    """The reason and message of the approval condition; empty for a group outside the Kubernetes project."""
     if not f'.{spec_of(crd).get("group")}'.endswith(('.k8s.io', '.kubernetes.io')):
         return '', ''
     text, needed = annotations_of(crd).get(ANNOTATION), f'protected groups must have approval annotation "{ANNOTATION}"'

@@ -29,26 +29,26 @@ _PLAIN_LEAF = frozenset({
     'required', 'title', 'type',
 })  # fmt: skip
 _PLAIN_STRUCT, _PLAIN_TYPES = _PLAIN_LEAF | {'properties'}, set(TYPES) - {'array'}
-"""Most of a large schema is leaves and structs with only these, about which there is nothing to check."""
+"""Keywords and types that need no check. Most of a large schema is leaves and structs with only these."""
 
 
 @dataclass(frozen=True, slots=True)
 class _Context:
-    """What the schemas above a place mean for it."""
+    """The restrictions that a schema inherits from its parents."""
 
     times: int | None = 1
     uncorrelatable: str = ''
-    """These two are as in `Ruled`."""
+    """This field and the one before it mean the same as in `Ruled`."""
     in_metadata: bool = False
-    """Below apiVersion, kind or metadata of a resource."""
+    """Whether the schema lies below apiVersion, kind or metadata of a resource."""
     no_defaults: str = ''
-    """Why there may be none."""
+    """The reason why defaults are forbidden here; empty if they are allowed."""
     in_map: bool = False
     in_alternative: bool = False
 
 
 def check_schema(props: Props, at: str, *, has_status: bool = False, stored: Container[str] = ()) -> list[Invalid]:
-    """`stored` are the expressions that the definition had before an update."""
+    """All errors of one version's schema. `stored` are the expressions that the definition had before an update."""
     walk = _Walk()
     walk.visit(props, at, ROOT, _Context(), None, depth=0)
     errors = [*check_root(props, at, has_status=has_status), *walk.keywords]
@@ -73,7 +73,7 @@ class _Walk:
         self.ruled: list[Ruled] = []
 
     def visit(self, props: Props, at: str, level: str, context: _Context, decl: Decl | None, *, depth: int) -> None:
-        """`decl` is how a rule further up sees this place."""
+        """Check one schema and its children. `decl` is how a rule further up sees this place."""
         if depth > SCHEMA_DEPTH_MAX:
             self.keywords.append(forbidden(at, f'the schema is nested deeper than {SCHEMA_DEPTH_MAX} levels'))
             self.unsupported = True
@@ -160,7 +160,7 @@ def _default(props: Props, at: str, in_metadata: bool, rules: Compilation) -> It
 
 
 def _default_rules(props: Props, value: Any, at: str) -> list[Invalid]:
-    """A default must hold both when an object is created and when it stays as it is."""
+    """The CEL rules that a default value breaks. It must pass both on a create and on an update that keeps it."""
     try:
         tree = compile_tree(props)
     except RuleError:  # of a rule that was not compiled because of another error, which is reported

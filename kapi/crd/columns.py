@@ -79,7 +79,7 @@ def results(steps: tuple[Step, ...], obj: Any) -> list[Any]:
 
 
 def cell(steps: tuple[Step, ...], kind: str) -> CellOf:
-    """None where the object has no value, or one of the wrong type."""
+    """A function that reads a column's value from an object. It gives None for a missing value or a wrong type."""
 
     def value_of(obj: Obj, now: datetime) -> Any:
         found = results(steps, obj)

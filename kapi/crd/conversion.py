@@ -24,11 +24,11 @@ class Converter(Protocol):
     """Turns whole objects into another version."""
 
     async def convert(self, objects: Sequence[Obj], api_version: str) -> list[Obj]:
-        """Same order and number. Raises InternalError."""
+        """Convert the objects, keeping their order and number. Raises InternalError."""
 
 
 class Renaming:
-    """Strategy None: all versions have one shape."""
+    """The conversion strategy None, which changes only apiVersion because all versions have one shape."""
 
     async def convert(self, objects: Sequence[Obj], api_version: str) -> list[Obj]:
         return [{**o, 'apiVersion': api_version} for o in objects]
@@ -43,12 +43,12 @@ class VersionView:
         self._api_version = api_version
         self.storage_version = storage_version
         self._schemas = schemas
-        """By apiVersion."""
+        """The schema of each version, by apiVersion."""
         self._converter = converter
 
     @property
     def simple(self) -> bool:
-        """Whether every entry can be seen without asking anybody."""
+        """Whether every entry can be shown in this version without a webhook call."""
         return isinstance(self._converter, Renaming)
 
     def seen(self, entry: Entry) -> Entry | None:
@@ -64,7 +64,7 @@ class VersionView:
         return None
 
     async def served(self, entries: Sequence[Entry]) -> list[Entry]:
-        """Raises InternalError when the webhook fails."""
+        """The entries converted to this version. Raises InternalError when the webhook fails."""
         found = [self.seen(e) for e in entries]
         missing = [i for i, e in enumerate(found) if e is None]
         if missing:
@@ -79,7 +79,7 @@ class VersionView:
         return await self.converted(obj, self.storage_version)
 
     async def converted(self, obj: Obj, api_version: str) -> Obj:
-        """An object of this version in another one."""
+        """Convert an object of this version to another version."""
         if self._api_version == api_version:
             return obj
         version = obj['metadata'].get('resourceVersion')
@@ -106,7 +106,7 @@ class VersionView:
 
 
 def check_converted(before: Obj, after: Any, api_version: str) -> Obj:
-    """A webhook may not touch the identity of an object. Raises InternalError."""
+    """Check that a conversion webhook kept the object's identity. Raises InternalError."""
     if not isinstance(after, dict) or not isinstance(after.get('metadata'), dict):
         raise InternalError('conversion webhook returned something that is no object')
     if after.get('apiVersion') != api_version or after.get('kind') != before.get('kind'):

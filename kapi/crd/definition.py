@@ -20,7 +20,7 @@ ANYTHING: Props = {'type': 'object', PRESERVE: True}
 
 
 TERMINATING_VERBS = tuple(v for v in STANDARD_VERBS if v != 'create')
-"""What is left while the definition is being deleted."""
+"""The verbs that are still served while the definition is being deleted."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -89,7 +89,7 @@ def _subresources(declared: Obj) -> tuple[Status | Scale, ...]:
 
 
 def _deprecation(spec: Obj, version: Obj) -> str:
-    """The warning names the best later version that is served and not deprecated."""
+    """The deprecation warning of a version. It names the best later version that is served and not deprecated."""
     if not version.get('deprecated'):
         return ''
     group, kind = spec['group'], spec['names']['kind']

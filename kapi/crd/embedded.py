@@ -19,7 +19,10 @@ from kcore.meta.objects import Obj
 
 
 def check_embedded(props: Props, new: Any, old: Any, at: str = '') -> Iterator[Invalid]:
-    """Errors that the stored object has too are spared: earlier releases did not look for them."""
+    """The errors of embedded resources.
+
+    Those that the stored object has too are tolerated, because earlier releases did not check for them.
+    """
     found = list(_errors(props, new, at))
     stored = set(_errors(props, old, at)) if found and old is not MISSING else ()
     return (error for error in found if error not in stored)

@@ -25,9 +25,9 @@ from kapi.schemas.structural import Props, children
 EXPRESSION_CHARS_MAX = 10_000
 EXPRESSION_MAX = 10_000_000
 SCHEMA_MAX = 100_000_000
-"""Of all rules of one version. Units are cel-go's: 1 for an access or a call."""
+"""The limit of the estimated cost of all rules of one version. Units are cel-go's: 1 for an access or a call."""
 SHOWN_MAX = 4
-"""So many of the dearest expressions are named when the whole is too much."""
+"""How many of the most expensive rules are named when the total cost is too high."""
 _REASONS = ('FieldValueDuplicate', 'FieldValueForbidden', 'FieldValueInvalid', 'FieldValueRequired')
 
 
@@ -39,9 +39,9 @@ class Ruled:
     rules: list[Props]
     decl: Decl | None
     times: int | None
-    """How often it may occur in one object; None if nothing above limits that."""
+    """How often the part may occur in one object; None if no parent limits that."""
     uncorrelatable: str
-    """The outermost list above it whose elements cannot be followed through an update."""
+    """The outermost enclosing list whose elements cannot be matched with their old values on an update."""
 
 
 def expressions_of(props: Props) -> Iterator[str]:
@@ -52,7 +52,7 @@ def expressions_of(props: Props) -> Iterator[str]:
 
 
 def check_rule_fields(props: Props, at: str) -> Iterator[Invalid]:
-    """What can be said without compiling."""
+    """The errors in the rules' fields that can be found without compiling."""
     for i, raw in enumerate(props.get(RULES_WORD) or ()):
         where = f'{at}.{RULES_WORD}[{i}]'
         rule, message, path = (raw.get(key) or '' for key in ('rule', 'message', 'fieldPath'))
@@ -125,7 +125,7 @@ class Compilation:
             yield invalid(f'{at}.optionalOldSelf', raw['optionalOldSelf'], why)
 
     def _cost(self, source: str, key: str, names: Mapping[str, Type], decl: Decl) -> int:
-        """Raises CompileError with upstream's text."""
+        """Compile an expression and estimate its cost. Raises CompileError with upstream's text."""
         prefix, wanted = ('', BOOL) if key == 'rule' else (f'{key} ', STRING)
         try:
             if len(source) > EXPRESSION_CHARS_MAX:
@@ -140,7 +140,7 @@ class Compilation:
         return estimate(tree, decl)
 
     def total(self, at: str) -> Iterator[Invalid]:
-        """After `check` of every place."""
+        """The errors if all rules together cost too much. Call it after `check` of every place."""
         total = sum(cost for cost, _ in self._costs)
         if total <= SCHEMA_MAX:
             return

@@ -51,7 +51,7 @@ def _resource(props: Props) -> Json:
 
 
 def _published(props: Props) -> Json:
-    """With what the extensions for embedded resources and for a number or text imply."""
+    """The schema to publish, with the additions that the embedded-resource and int-or-string extensions imply."""
     made = dict(props)
     if props.get('properties'):
         made['properties'] = {key: _published(field) for key, field in props['properties'].items()}

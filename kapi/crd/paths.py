@@ -14,7 +14,7 @@ _ESCAPES = dict(zip("abfnrtv'\\", "\a\b\f\n\r\t\v'\\", strict=True))
 
 
 class BadPath(ValueError):
-    """The text is upstream's."""
+    """A field path does not fit the schema; the text is upstream's."""
 
 
 def follow(path: str, props: Props, *, brackets: bool = True) -> tuple[str, Props]:

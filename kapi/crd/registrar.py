@@ -33,11 +33,11 @@ WATCH_GRACE_S = 1.0
 
 @dataclass(slots=True)
 class Known:
-    """What is registered of one definition."""
+    """The registration of one CustomResourceDefinition."""
 
     rv: int
     edition: tuple[str, int, bool]
-    """uid, generation, whether it is terminating: only these change what is served."""
+    """The definition's uid, generation and whether it is terminating. Only these change what is served."""
     versions: tuple[Version, ...]
 
 
@@ -54,7 +54,7 @@ class Registrar:
         self._new_uid = new_uid
         self._changes = -1
         self._known: dict[str, Known] = {}
-        """By key in the store."""
+        """The registered definitions, by their key in the store."""
 
     def sync(self) -> None:
         resource = self._cache.resource(PREFIX)
@@ -69,7 +69,7 @@ class Registrar:
                 self._take(key, entry, known)
 
     async def settle(self) -> None:
-        """As `sync`, after the cache has caught up with the store. Raises StorageUnavailable."""
+        """Wait until the cache has caught up with the store, then `sync`. Raises StorageUnavailable."""
         await self._cache.fresh()
         self.sync()
 

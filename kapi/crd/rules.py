@@ -25,7 +25,7 @@ from kcore.meta.equality import equal
 
 RULES_WORD = 'x-kubernetes-validations'
 TOWARDS_RULES = frozenset({RULES_WORD, 'properties', 'additionalProperties', 'items'})
-"""A schema without any of these has no rules in or below it."""
+"""The keywords that can lead to rules. A schema without any of them has no rules in or below it."""
 MESSAGE_CHARS_MAX = 5 * 1024
 """A longer result of a messageExpression is not used."""
 
@@ -46,7 +46,7 @@ class Rule:
 
     @property
     def transition(self) -> bool:
-        """Runs only when there is an old value."""
+        """Whether this is a transition rule, which runs only when there is an old value."""
         return self.mentions_old and not self.optional_old
 
     @property
@@ -64,11 +64,14 @@ class RuleNode:
     values: RuleNode | None = None
     items: RuleNode | None = None
     mentions_old: bool = False
-    """Whether any of them does."""
+    """Whether any of these rules mentions `oldSelf`."""
 
 
 def _compile_rule(raw: Props, props: Props) -> Rule:
-    """Checks no types, so that a stored definition stays served when the checker gets stricter. Raises RuleError."""
+    """Compile one rule, without checking types.
+
+    So a stored definition stays served when the checker gets stricter. Raises RuleError.
+    """
     source = str(raw.get('rule') or '').strip()
     try:
         mentions_old = parse(source).mentions('oldSelf')
@@ -86,7 +89,7 @@ def _compile_rule(raw: Props, props: Props) -> Rule:
 
 
 def may_have_rules(props: Props) -> bool:
-    """Searching a schema's text is ten times as fast as walking it."""
+    """Whether a schema's text mentions rules. Searching the text is ten times as fast as walking the schema."""
     return RULES_WORD.encode() in orjson.dumps(props)
 
 
@@ -131,7 +134,10 @@ class Evaluation:
         return self._broken
 
     def _visit(self, node: RuleNode, new: Any, old: Any, at: str, same: Callable[[], bool]) -> None:
-        """`same` tells whether the nearest value above that has an old one is unchanged."""
+        """Evaluate the rules at and below `node`.
+
+        `same` is whether the nearest parent with an old value is unchanged.
+        """
         if new is None or self._stopped:
             return
         known = self._sound and equal(old, new)
@@ -175,7 +181,10 @@ class Evaluation:
         self._broken.append(Invalid(at or NO_FIELD, f'Invalid value: "{kind}": {why}'))
 
     def _message(self, rule: Rule, names: dict[str, Any]) -> str:
-        """Falls back to the plain message, as upstream does. Raises OverBudget."""
+        """The message of a failed rule.
+
+        As upstream, a failed messageExpression falls back to the plain message. Raises OverBudget.
+        """
         try:
             found = self._budget.evaluate(rule.message_expression or 'null', names)
         except (EvalError, CompileError):

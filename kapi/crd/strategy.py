@@ -23,11 +23,11 @@ from kcore.meta.objects import Obj, get_path
 
 INT32_MAX = 2**31 - 1
 SOUND_KEPT = 4_096
-"""Objects of one kind that are remembered to keep all rules."""
+"""How many objects of one kind are remembered as having passed all rules."""
 _BLOCKING = frozenset(
     {'FieldValueNotSupported', 'FieldValueRequired', 'FieldValueTooLong', 'FieldValueTooMany', 'FieldValueTypeInvalid'}
 )
-"""Rules rely on the absence of these."""
+"""The reasons of schema errors that prevent the evaluation of rules, because rules rely on a valid object."""
 _GO_TYPES = {str: 'string', int: 'int64', float: 'float64', bool: 'bool'}
 _NOT_CHECKED = invalid(
     NO_FIELD, 'null',
@@ -36,7 +36,7 @@ _NOT_CHECKED = invalid(
 
 
 class CustomStrategy(Strategy):
-    """Of one version of one definition."""
+    """The write strategy for one version of one CustomResourceDefinition."""
 
     unconditional_update = False
     status_keeps = ('*',)
@@ -97,7 +97,7 @@ class CustomStrategy(Strategy):
             self._sound.add(_digest(new))
 
     def _scaled(self, obj: Obj, *words: str) -> Iterator[Invalid]:
-        """The fields that /scale shows."""
+        """Validate the fields that the scale subresource exposes."""
         for word in words:
             path = self._scale.get(word)
             if not path or (value := get_path(obj, path[1:])) is None:
@@ -131,7 +131,7 @@ def _mistyped(path: str, value: object, wanted: str) -> str:
 
 
 def _digest(obj: Obj) -> int:
-    """Of all that rules can see."""
+    """A hash of the parts of an object that rules can see."""
     meta = obj['metadata']
     seen = obj | {'metadata': (meta.get('name'), meta.get('generateName'))}
     return hash(orjson.dumps(seen, option=orjson.OPT_SORT_KEYS))

@@ -87,7 +87,7 @@ def _root(props: Props, at: str) -> Iterator[Invalid]:
 
 
 def _declared(part: Props, at: str, props: Props | None, declared_at: str) -> Iterator[Invalid]:
-    """Alternatives may only speak of fields that the structure has. Upstream checks those of the root alone."""
+    """Errors for fields that an alternative names but the structure lacks. Upstream checks only the root's."""
     if props is None:
         yield required(declared_at, f'because it is defined in {at}')
         return

@@ -24,7 +24,7 @@ from kapi.schemas.structural import INT_OR_STRING, LIST_KEYS, LIST_TYPE, Props, 
 from kcore.meta.equality import equal
 
 MISSING: Any = object()
-"""There is no old value, or none that can be told to be the same element."""
+"""Marks that there is no old value, or that none can be matched with the new element."""
 NO_FIELD = '<nil>'
 """The field of an error about the whole object."""
 _INT64, _EXACT_MAX = range(-(2**63), 2**63), 2**53 - 1
@@ -36,7 +36,7 @@ _KEPT_WORDS = (
 
 
 class Values:
-    """One version's schema as a judge of values."""
+    """Validates values against one version's schema."""
 
     def __init__(self, props: Props) -> None:
         self.props = props
@@ -63,7 +63,7 @@ class Values:
         )
 
     def repetitions(self, new: Any, old: Any = MISSING) -> list[Invalid]:
-        """Elements that a set or a keyed list has twice. One in the stored object excuses all."""
+        """Errors for duplicates in a set or a keyed list. If the stored object has a duplicate, all are tolerated."""
         found = list(_repeated(self.props, new)) if self._unique_lists else []
         return [] if found and any(_repeated(self.props, old)) else found
 
@@ -140,7 +140,10 @@ def _shown(value: Any) -> str:
 
 
 class Judge:
-    """The walk. `base` is the field at which it starts, which errors name but their texts leave out."""
+    """Walks a value and reports how it violates its schema.
+
+    `base` is the field at which the walk starts. Errors name it, but their texts leave it out.
+    """
 
     def __init__(self, base: str = '') -> None:
         self._base = base
@@ -180,7 +183,7 @@ class Judge:
         return self._wrong(at, given, f'must be of type {wanted}: {shown(given)}', 'FieldValueTypeInvalid')
 
     def _type(self, props: Props, value: Any, at: str) -> Iterator[Invalid]:
-        """A string with a format may also be a list, as upstream."""
+        """Check the value's type. As upstream, a list is also accepted for a string with a format."""
         wanted, given = _types(props), _TYPE_NAMES.get(type(value), 'object')
         if not wanted or given in wanted or (value is None and props.get('nullable')):
             return
@@ -207,7 +210,7 @@ class Judge:
             yield self._mistyped(at, props['format'], value)
 
     def _number(self, props: Props, value: float, at: str) -> Iterator[Invalid]:
-        """The limits are cut to whole numbers for a whole number, as upstream."""
+        """Check the bounds of a number. As upstream, they are truncated to integers for an integer."""
         step, low, high = (type(value)(props[w]) if w in props else None for w in ('multipleOf', 'minimum', 'maximum'))
         if step is not None and step <= 0:
             why = f'factor MultipleOf declared for {at} must be positive: {_shown(step)}'
@@ -247,7 +250,10 @@ class Judge:
         yield from (required(self._field(f'{at}.{key}')) for key in props.get('required') or () if key not in value)
 
     def _junctors(self, props: Props, value: Any, old: Any, at: str) -> Iterator[Invalid]:
-        """Where no alternative fits, the errors of the one that reaches furthest into the value are shown."""
+        """Check allOf, anyOf, oneOf and not.
+
+        If no alternative fits, the errors of the one that reaches furthest into the value are shown.
+        """
 
         def complaint(rule: str) -> Invalid:
             return Invalid(self._field(''), f'Invalid value: "": "{at}" {rule}')
@@ -277,7 +283,10 @@ def _is_choice(value: Any, choice: Any) -> bool:
 
 
 def unchanged(props: Props, new: Any, old: Any) -> bool:
-    """As upstream: the order of a keyed list does not count, and a field without a schema has always changed."""
+    """Whether a value equals its old one, for validation ratcheting.
+
+    As upstream, the order of a keyed list does not count, and a field without a schema has always changed.
+    """
     if isinstance(new, dict) and isinstance(old, dict):
         return new.keys() == old.keys() and all(
             (below := child(props, key)) is not None and unchanged(below, item, old[key]) for key, item in new.items()
@@ -288,7 +297,7 @@ def unchanged(props: Props, new: Any, old: Any) -> bool:
 
 
 def _key(props: Props, item: Any) -> bytes:
-    """What tells an element of a set or of a keyed list from the others."""
+    """The identity of an element of a set or a keyed list."""
     if props[LIST_TYPE] == 'map':
         item = {key: item[key] for key in props.get(LIST_KEYS) or () if key in item} if isinstance(item, dict) else {}
     return orjson.dumps(item, option=orjson.OPT_SORT_KEYS)

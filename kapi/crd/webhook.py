@@ -37,7 +37,10 @@ class Webhook:
         self._new_uid = new_uid
 
     async def convert(self, objects: Sequence[Obj], api_version: str) -> list[Obj]:
-        """Raises InternalError: unreachable, failed, or changed what it must not."""
+        """Convert the objects through the webhook.
+
+        Raises InternalError if it is unreachable, fails, or changes what it must not.
+        """
         pending = [i for i, o in enumerate(objects) if o.get('apiVersion') != api_version]
         result = list(objects)
         if not pending:

@@ -16,7 +16,7 @@ from kcore.meta.objects import name_of, namespace_of
 from kcore.meta.status import CODES
 
 _REASONS = {code: reason for reason, code in CODES.items()}
-"""Of several reasons for one code the last wins: Conflict, Expired, InternalError."""
+"""The Status reason for each HTTP code. Where a code has several, the last wins: Conflict, Expired, InternalError."""
 _ENDING = ('expire', 'close')
 
 
@@ -40,7 +40,7 @@ class Faults:
                     watcher.wake()
 
     def remove(self, rule: Rule) -> None:
-        """A rule that is not there is fine. Delayed requests and events go on at once."""
+        """Remove a rule if it is present. The requests and events that it delays continue at once."""
         rule.removed.set()
         self.rules = [other for other in self.rules if other is not rule]
 
@@ -49,7 +49,7 @@ class Faults:
         return bool(self.rules or self._ending)
 
     async def inject(self, request: Request, *, applied: bool) -> None:
-        """Called before and after a request is carried out. Raises ApiError."""
+        """Inject the faults that match a request. It is called before and after the request runs. Raises ApiError."""
         for rule in tuple(self.rules):
             if not rule.watch and rule.applied == applied and self._strikes(rule, request):
                 await _delay(rule)

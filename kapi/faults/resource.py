@@ -10,7 +10,7 @@ from kcore.meta.times import parse_duration
 FAULTRULES = Resource('testing.kubeling.dev', 'v1', 'faultrules', 'FaultRule', namespaced=False)
 PREFIX = f'/registry/{FAULTRULES.group}/{FAULTRULES.plural}/'
 RULES_MAX = 100
-"""Each request is compared with each rule."""
+"""The most FaultRules of a cluster. Each request is compared with each rule."""
 
 
 def manages_rules(request: Request) -> bool:
@@ -18,7 +18,10 @@ def manages_rules(request: Request) -> bool:
 
 
 def rule_of(obj: Obj) -> Rule:
-    """Raises ValueError. The CRD can be edited, so the types of the fields are not certain."""
+    """Parse a FaultRule object.
+
+    Raises ValueError: the CRD can be edited, so the types of the fields are not certain.
+    """
     spec = spec_of(obj)
     try:
         match = spec['match']

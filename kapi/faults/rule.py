@@ -28,13 +28,16 @@ class Match:
 
     verbs: tuple[str, ...] = ()
     resources: tuple[str, ...] = ()
-    """`pods`, `deployments.apps`, `pods/status`. As in RBAC, a resource does not include its subresources."""
+    """The resources to match: `pods`, `deployments.apps`, `pods/status`.
+
+    As in RBAC, a resource does not include its subresources.
+    """
     namespace: str = ''
     name: str = ''
     """The name in the URL, which a create or a list does not have. For a watch event, the name of its object."""
     user: str = ''
     user_agent: str = ''
-    """Matches any part of the header."""
+    """A pattern that may match any part of the User-Agent header."""
 
     def __post_init__(self) -> None:
         for verb in self.verbs:
@@ -65,7 +68,10 @@ class Match:
 
 @dataclass(slots=True, eq=False)
 class Rule:
-    """Raises ValueError for a rule that could have no effect."""
+    """A fault to inject into matching requests.
+
+    The constructor raises ValueError for a rule that could have no effect.
+    """
 
     match: Match = field(default_factory=Match)
     status: int = 0
@@ -77,7 +83,7 @@ class Rule:
     """Act on the events of watches instead of on requests. `expire` and `close` also end open watches at once."""
     probability: float = 1.0
     skip: int = 0
-    """Matches that pass before the first fault."""
+    """How many matches pass before the first fault."""
     count: int | None = None
     """The most faults to inject."""
     matched: int = field(default=0, init=False)

@@ -8,7 +8,7 @@ from functools import cached_property
 
 
 class Deadline:
-    """As `asyncio.timeout`, for a plain `with` block, and without a timer of its own. Raises TimeoutError."""
+    """A timeout like `asyncio.timeout`, but for a plain `with` block and without its own timer. Raises TimeoutError."""
 
     __slots__ = ('_cancelling', '_deadlines', 'task')
 
@@ -30,7 +30,7 @@ class Deadline:
 
 
 class Deadlines:
-    """When which request must have ended."""
+    """The deadlines of all running requests."""
 
     def __init__(self) -> None:
         self.due: dict[Deadline, float] = {}

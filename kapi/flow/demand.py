@@ -1,4 +1,4 @@
-"""Seats that are lent: how many a level asks for, and who gets how many. Pure.
+"""Seat borrowing: how many seats each priority level wants, and how many it gets. Pure.
 
 Every level has its nominal seats. What it does not use of those that it may lend goes to levels that ask for more, in
 proportion to what they ask for and within their own bounds, reckoned anew every few seconds.
@@ -19,7 +19,7 @@ _STEPS = 100
 
 
 class Demand:
-    """Seats wanted over time, taken or waited for: average, deviation and highest since the last look."""
+    """The seats, taken or waited for, that a level wanted over time: average, deviation and peak of each period."""
 
     __slots__ = ('_monotonic', '_since', '_squares', '_start', '_sum', 'average', 'deviation', 'high', 'highest',
                  'now', 'smoothed')  # fmt: skip
@@ -31,10 +31,10 @@ class Demand:
         self.now = self.highest = 0
         self.average = self.deviation = self.smoothed = 0.0
         self.high = 0
-        """As the other figures: of the last whole period."""
+        """The peak of the last complete period. The average and the deviation are also of that period."""
 
     def note(self, seats: int, now: float = 0.0) -> None:
-        """From now on so many are wanted; `now` is asked for when it is not given."""
+        """Record that `seats` are wanted from now on. The clock is read if `now` is not given."""
         now = now or self._monotonic()
         took, was = now - self._since, self.now
         self._since = now
@@ -65,7 +65,9 @@ class Claim:
 
 
 def share_out(total: int, claims: Sequence[Claim]) -> tuple[list[float], float]:
-    """(seats of each, the fraction of its target that a level within its bounds gets); they add up to `total`.
+    """Divide `total` seats among the levels.
+
+    Returns the seats of each, and the fraction of its target that a level within its bounds gets.
 
     When the bounds do not allow that, each level gets its nearest bound.
     """

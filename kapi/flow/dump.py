@@ -1,4 +1,4 @@
-"""`/debug/api_priority_and_fairness/dump_*`: who has seats and who waits, as columns for people. Pure.
+"""The text tables of `/debug/api_priority_and_fairness/dump_*`: the requests that have seats or wait. Pure.
 
 Source: apiserver pkg/util/flowcontrol/apf_controller_debug.go.
 """
@@ -40,7 +40,7 @@ def levels(all_levels: Iterable[Level], counts: Counts) -> Iterator[Row]:
 
 
 def queues(all_levels: Iterable[Level]) -> Iterator[Row]:
-    """Seats belong to levels here, so what executes is not reported by queue."""
+    """The rows of `dump_queues`. Seats belong to levels here, so running requests are not reported by queue."""
     yield QUEUES
     for lv in all_levels:
         if lv.exempt:
@@ -54,7 +54,7 @@ def queues(all_levels: Iterable[Level]) -> Iterator[Row]:
 
 
 def requests(all_levels: Iterable[Level], arrived: Callable[[float], str]) -> Iterator[Row]:
-    """`arrived`: a moment of the monotonic clock as a date."""
+    """The rows of `dump_requests`. `arrived` converts a monotonic time to a date."""
     yield REQUESTS
     for lv in all_levels:
         for index, place, r in lv.requests():
@@ -63,7 +63,7 @@ def requests(all_levels: Iterable[Level], arrived: Callable[[float], str]) -> It
 
 
 def table(rows: Iterable[Row]) -> str:
-    """Cells with commas and padded, as a tab writer does it."""
+    """Format rows as comma-separated, padded columns, as Go's tabwriter does."""
     text = [[*(f'{c},' for c in row[:-1]), row[-1]] for row in rows]
     widths = [max(CELL_MIN, *(len(c) + 1 for c in column)) for column in zip(*text, strict=True)]
     return ''.join(''.join(c.ljust(w) for c, w in zip(row[:-1], widths, strict=False)) + row[-1] + '\n' for row in text)

@@ -1,4 +1,4 @@
-"""API Priority and Fairness: where which request belongs, and its way in.
+"""API Priority and Fairness: classifies requests and admits them.
 
 A request is classified by the FlowSchema that matches first, which names a priority level and tells flows apart (by
 user or namespace). `levels.py` queues requests within a level, and `turns.py` shares the thread.
@@ -34,17 +34,17 @@ QUEUES, HAND_SIZE, QUEUE_LENGTH = 64, 8, 50
 
 @dataclass(frozen=True, slots=True)
 class Ticket:
-    """Where a request belongs."""
+    """The classification of a request: its priority level and its flow."""
 
     headers: Mapping[str, str]
-    """Of the response: they name the schema and the level."""
+    """The response headers that name the FlowSchema and the priority level."""
     level: Level
     flow: str
     stats: Stats
 
 
 class Seat:
-    """What a request has taken."""
+    """The seats that a running request holds."""
 
     __slots__ = ('_begun', '_monotonic', '_ticket', '_width', 'queued_s')
 
@@ -66,7 +66,7 @@ class Seat:
             stats.widths.add(width)
 
     def leave(self) -> None:
-        """Give it back; a second time is nothing."""
+        """Release the seats. A second call does nothing."""
         ticket, self._ticket = self._ticket, None
         if ticket is None:
             return
@@ -87,7 +87,7 @@ class Fairness:
         self.turns = LoopBudget(lambda: cache.notified)
         cache.batches.backlog = self.turns.backlog
         self.stats: dict[tuple[str, str], Stats] = {}
-        """By schema and level."""
+        """The metrics for each FlowSchema and priority level."""
         self.levels: dict[str, Level] = {}
         self.fair_fraction = 0.0
         self._seen: tuple[int, int] = (-1, -1)
@@ -148,7 +148,7 @@ class Fairness:
         return Ticket(headers if uid else {}, level, f'{name}/{flow[:FLOW_CHARS_MAX]}', stats)
 
     def refresh(self) -> None:
-        """Take in what has changed of the stored objects."""
+        """Reload the FlowSchemas and priority levels if they have changed."""
         seen = (self._schema_cache.changes, self._level_cache.changes)
         if seen == self._seen:
             return
@@ -194,7 +194,7 @@ class Fairness:
         return found
 
     def adjust(self) -> None:
-        """Lend seats by what was asked for since the last time."""
+        """Redistribute seats among the levels, by their demand since the last call."""
         self.refresh()
         for level in self.levels.values():
             level.demand.look()

@@ -1,4 +1,4 @@
-"""In-flight limits: so many reads and so many writes at once, the rest gets 429 and comes back.
+"""In-flight limits: caps on concurrent reads and on concurrent writes. Further requests get 429 and retry.
 
 Watches and streams do not count; neither do the requests by which the cluster stays alive (leases, node status,
 health), so that a flood of ordinary requests never looks like dead nodes or lost leaders.
@@ -28,14 +28,14 @@ def exempt(info: RequestInfo, user: User) -> bool:
 
 
 class InFlight:
-    """Two counters with a bound each."""
+    """Counts the reads and the writes in flight, each against its limit."""
 
     def __init__(self, reads_max: int, writes_max: int) -> None:
         self.limits = {'readOnly': reads_max, 'mutating': writes_max}
         self.counts = {'readOnly': 0, 'mutating': 0}
 
     def enter(self, info: RequestInfo) -> str:
-        """The counter that was raised, for `leave`. Raises Refused."""
+        """Admit a request, and return the name of its counter for `leave`. Raises Refused."""
         kind = 'readOnly' if info.verb in _READS else 'mutating'
         if self.counts[kind] >= self.limits[kind]:
             raise Refused('concurrency-limit', f'the limit is {self.limits[kind]} {kind} requests at once')

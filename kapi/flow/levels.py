@@ -1,10 +1,10 @@
-"""One priority level at run time: seats, and queues for those that find none. Sans-IO but for the futures that wait.
+"""One priority level at run time: its seats, and the queues of requests that wait for one.
 
-What finds no seat, or no place in the present turn, waits in one of the level's queues, which flows share by shuffle
-sharding: each flow is dealt a hand of queues and takes the shortest, so a flood fills its own hand and leaves room in
-the queues of others. Flows take turns, those of whom nothing waited first, however many queues they fill. A request as
-wide as n seats takes n of them, and its flow is passed over n - 1 times.
-Source: apiserver pkg/util/flowcontrol, KEP-1040.
+A request that finds no seat, or no place in the current event-loop turn, waits in one of the level's queues. Flows
+share them by shuffle sharding: each flow is dealt a hand of queues and takes the shortest, so a flood fills its own
+hand and leaves room in the others. Flows take turns, however many queues they fill, and a flow that had nothing queued
+goes first. A request of width n takes n seats, and its flow is skipped n - 1 times. The module does no I/O, apart from
+its futures. Source: apiserver pkg/util/flowcontrol, KEP-1040.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ QUEUE_WAIT_S_MAX = 15.0
 """A request that found no seat by then gets 429 (a quarter of the request deadline, as upstream)."""
 RETRY_AFTER_S = 1
 HANDS_MAX = 4_096
-"""Flows whose queues are remembered; beyond it they are dealt anew, with the same result."""
+"""The most flows whose hand of queues is cached. Beyond it, hands are dealt again with the same result."""
 
 
 @dataclass(slots=True, eq=False)
@@ -44,16 +44,19 @@ Queue = deque[Waiting]
 
 @dataclass(slots=True, eq=False)
 class Flow:
-    """What waits of one flow, in all its queues, in the order in which it came."""
+    """The waiting requests of one flow, across all its queues, in order of arrival."""
 
     requests: deque[Waiting] = field(default_factory=deque)
     owed: int = 0
-    """Turns to let pass, because the last request was wide."""
+    """How many turns the flow must skip, because its last request took several seats."""
 
 
 @dataclass(slots=True, eq=False)
 class Level:
-    """Seats and queues. `limit` seats are its own for now; `nominal` is what its shares come to."""
+    """A priority level with its seats and queues.
+
+    `limit` is its current number of seats; `nominal` follows from its shares.
+    """
 
     name: str
     turns: LoopBudget
@@ -65,10 +68,10 @@ class Level:
     upper: int = 1
     limit: int = 1
     width_max: int = 1
-    """The widest that a request may be."""
+    """The most seats that one request may take."""
     queue_count: int = 0
     queues: dict[int, Queue] = field(default_factory=lambda: defaultdict(deque))
-    """Only those that are not empty."""
+    """The queues that are not empty, by index."""
     hand: int = 8
     length_max: int = 50
     busy: int = 0
@@ -81,7 +84,10 @@ class Level:
     _round: Round[str] = field(default_factory=Round)
 
     def enter(self, flow: str, width: int, now: float) -> bool:
-        """Take seats at once, if they and a place in this turn are free. Raises Refused: no, and no queues."""
+        """Take seats at once if they and a place in this turn are free, and return whether that worked.
+
+        Raises Refused if no seat is free and the level has no queues.
+        """
         if not self.exempt:
             if not self.queue_count:
                 if not self._fits(width):
@@ -94,7 +100,7 @@ class Level:
         return True
 
     def _fits(self, width: int) -> bool:
-        """A request wider than the level is let in alone."""
+        """Whether `width` seats are free. A request wider than the level is admitted when it is alone."""
         return self.busy + width <= self.limit or not self.busy
 
     def _may_begin(self, flow: str) -> bool:
@@ -148,7 +154,7 @@ class Level:
             self.turns.join(self)
 
     def begin(self) -> bool:
-        """Let the next request in turn begin, if there is a seat; whether one did."""
+        """Start the next waiting request if a seat is free. Returns whether one started."""
         flow = self._next() if self.waiting else None
         if flow is None or not self._fits(flow.requests[0].width):
             return False
@@ -201,7 +207,7 @@ class Level:
         self.waiting_seats -= request.width
 
     def _forget(self) -> None:
-        """The order of flows matters only while requests wait."""
+        """Reset the order of flows, which matters only while requests wait."""
         if not self.waiting:
             self._round.clear()
             self._flows.clear()
@@ -216,7 +222,7 @@ class Level:
         return hand[lengths.index(least := min(lengths))], least
 
     def requests(self) -> Iterator[tuple[int, int, Waiting]]:
-        """(queue, place in it, request) of all that wait."""
+        """Every waiting request, as (queue, position in the queue, request)."""
         for index, queue in sorted(self.queues.items()):
             for place, request in enumerate(queue):
                 yield index, place, request

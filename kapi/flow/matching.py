@@ -14,7 +14,7 @@ def matches(schema: Obj, info: RequestInfo, user: User) -> bool:
 
 
 def flow_of(schema: Obj, info: RequestInfo, user: User) -> str:
-    """What tells the request from others of its schema: user, namespace or nothing."""
+    """The flow distinguisher of a request under a FlowSchema: its user, its namespace, or nothing."""
     match (schema['spec'].get('distinguisherMethod') or {}).get('type'):
         case 'ByUser':
             return user.name
@@ -35,7 +35,10 @@ def _rule(rule: Obj, info: RequestInfo, user: User) -> bool:
 
 
 def _subject(subject: Obj, user: User) -> bool:
-    """A subject without the fields of its kind, stored by an earlier release, matches no user."""
+    """Whether a subject matches the user.
+
+    One without the fields of its kind, stored by an earlier release, matches no user.
+    """
     match subject:
         case {'kind': 'User', 'user': {'name': name}}:
             return name in {'*', user.name}

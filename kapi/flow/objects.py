@@ -1,8 +1,8 @@
-"""Flow schemas and levels as stored: those that every cluster has, and whether a schema leads anywhere. Pure.
+"""Keeps the built-in FlowSchemas and priority levels up to date, and computes the Dangling condition. Pure.
 
-Mandatory objects are as this release wants them. Of suggested ones the annotation `autoupdate-spec` tells whose they
-are: `true` ours, `false` the administrator's; without it they are ours as long as their spec is unchanged.
-Source: apiserver pkg/registry (flowcontrol/ensurer), pkg/util/flowcontrol/apf_controller.go.
+Mandatory objects always get this release's spec. For suggested ones the annotation `autoupdate-spec` decides: with
+`true` the server owns the spec, and with `false` the administrator does. Without it, the server owns a spec that was
+never changed. Source: apiserver pkg/registry (flowcontrol/ensurer), pkg/util/flowcontrol/apf_controller.go.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ DANGLING = 'Dangling'
 
 
 def updated(have: Obj, wanted: Obj) -> Obj:
-    """`have` with the spec of `wanted` where it is ours, and with the annotation that says so."""
+    """`have` with the spec of `wanted` if the server owns the spec, and with the annotation that states the owner."""
     meta = have['metadata']
     mark = (meta.get('annotations') or {}).get(AUTOUPDATE)
     if meta['name'] in MANDATORY:
@@ -45,6 +45,6 @@ def dangling(schema: Obj, levels: Container[str], now: datetime) -> Obj:
 
 
 def dangling_is_current(schema: Obj, levels: Container[str]) -> bool:
-    """Whether the condition is present and correct."""
+    """Whether the FlowSchema's Dangling condition is present and correct."""
     found = get_condition(schema, DANGLING)
     return found is not None and found.get('status') == ('False' if level_of(schema) in levels else 'True')

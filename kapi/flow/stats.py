@@ -1,4 +1,4 @@
-"""Figures of priority and fairness under upstream's names, counted in plain numbers and put in form when asked for.
+"""The metrics of priority and fairness, under upstream's names. They are plain numbers until they are scraped.
 
 Source: apiserver pkg/util/flowcontrol/metrics.
 """
@@ -31,17 +31,17 @@ class Stats:
     level: str
     dispatched: int = 0
     unaccommodated: int = 0
-    """Of those dispatched: had to wait."""
+    """The dispatched requests that had to wait."""
     refused: Counter[str] = field(default_factory=Counter)
-    """By reason."""
+    """The refused requests, by reason."""
     waiting: int = 0
     waiting_seats: int = 0
     executing: int = 0
     executing_seats: int = 0
     waits: Buckets = field(default_factory=lambda: Buckets(WAIT_BUCKETS_S))
-    """Of those dispatched, in seconds."""
+    """The waiting times of dispatched requests, in seconds."""
     lost_waits: Buckets = field(default_factory=lambda: Buckets(WAIT_BUCKETS_S))
-    """Of those refused."""
+    """The waiting times of refused requests."""
     executions: Buckets = field(default_factory=lambda: Buckets(WAIT_BUCKETS_S))
     widths: Buckets = field(default_factory=lambda: Buckets(WIDTH_BUCKETS))
 

@@ -27,26 +27,26 @@ from kapi.flow.deadlines import Deadlines
 PLACES, PLACES_BESIDE_WATCHERS = 1, 4
 """Places of a normal turn, and of one that notified many watchers. A place is some tenths of a millisecond."""
 READS_OF_FLOW = 2
-"""Requests of one flow that are read in a turn as they come, more than usually begin in it."""
+"""How many requests of one flow are parsed on arrival in a turn. This is more than usually start in a turn."""
 READS_HELD = 2
-"""Held requests, of all flows together, that are also read in a turn."""
+"""How many held requests, of all flows together, are also parsed in a turn."""
 MANY_WATCHERS = 50
-"""Notifying them costs more than four requests of the usual kind."""
+"""Notifying this many watchers costs more than four ordinary requests."""
 PLACES_ALONE, COMPANY_TURNS = 8, 300
-"""Places when all requests of so many turns (about 0.1 s) came from one flow."""
+"""The places of a turn once a flow is alone, and the turns (about 0.1 s) without another flow that make it so."""
 READS_ALONE = 7
-"""Both limits on reads for such a flow. It is less than its places, so that its requests need no queue."""
+"""Replaces both limits on reads while a flow is alone. It is less than PLACES_ALONE, so that no request is queued."""
 NEWCOMERS = 1
-"""How many newcomers may begin in it besides."""
+"""The extra places of a turn for flows that had nothing queued."""
 
 T = TypeVar('T')
 
 
 class Round(Generic[T]):
-    """Who is next: newcomers first, then the others one after another.
+    """A round-robin order in which newcomers go first.
 
-    One that was served stays among the others until its turn shows that it wants nothing more, so coming back again
-    and again does not make a newcomer. Source: the idea of new and old flows in FQ-CoDel, RFC 8290.
+    An item that was served stays in the order until its next turn finds it idle, so returning again and again does not
+    make it a newcomer. Source: the idea of new and old flows in FQ-CoDel, RFC 8290.
     """
 
     __slots__ = ('_new', '_old')
@@ -67,11 +67,11 @@ class Round(Generic[T]):
             self._new.setdefault(item)
 
     def first(self) -> T:
-        """Raises StopIteration when the round is empty."""
+        """The item that is next. Raises StopIteration when the round is empty."""
         return next(iter(self._new or self._old))
 
     def served(self, item: T) -> None:
-        """Goes behind all others."""
+        """Move an item behind all others."""
         self.drop(item)
         self._old[item] = None
 
@@ -85,13 +85,13 @@ class Round(Generic[T]):
 
 
 class Standing(Protocol):
-    """What stands in line for places."""
+    """A queue of work that waits for places in a turn."""
 
     def begin(self) -> bool:
-        """Let one of those that wait begin; whether one did."""
+        """Start one waiting unit of work. Returns whether one started."""
 
     def ready(self) -> bool:
-        """Whether another one could."""
+        """Whether a waiting unit of work could start now."""
 
 
 class LoopBudget:
@@ -109,11 +109,11 @@ class LoopBudget:
         self._places, self._newcomers = PLACES, NEWCOMERS
         self._line: Round[Standing] = Round()
         self._open = False
-        """Whether something has begun in this turn, or wants to in the next."""
+        """Whether work has started in this turn, or waits for the next."""
 
     @cached_property
     def loop(self) -> asyncio.AbstractEventLoop:
-        """Before Python 3.12, each look-up is a system call."""
+        """The running event loop. It is cached because each look-up is a system call before Python 3.12."""
         return asyncio.get_running_loop()
 
     def take(self, *, newcomer: bool = False) -> bool:
@@ -137,18 +137,18 @@ class LoopBudget:
             self._flow, self._company = flow, COMPANY_TURNS
 
     def join(self, standing: Standing) -> None:
-        """`standing` has one that waits and could begin."""
+        """Register a queue that has work ready to start."""
         self._line.join(standing)
         self.soon()
 
     def soon(self) -> None:
-        """Be called when the next turn begins."""
+        """Schedule `_next` for the next iteration of the event loop."""
         if not self._open:
             self._open = True
             self.loop.call_soon(self._next)
 
     def _next(self) -> None:
-        """The next turn begins."""
+        """Begin a turn: renew its places, and give them to the waiting queues."""
         self._open = False
         places = self._shared_out()
         self.reads.next(alone=not self._company)
@@ -166,7 +166,7 @@ class LoopBudget:
             self.soon()
 
     def _shared_out(self) -> int:
-        """Places of the turn that begins."""
+        """The number of places in the turn that begins."""
         notified, before = self._notified(), self._notified_before
         self._notified_before = notified
         if not self._company:
@@ -176,7 +176,7 @@ class LoopBudget:
 
 
 class Line:
-    """What needs no seat and waits for its turn in the order in which it came."""
+    """A first-in, first-out queue for work that needs a place in a turn but no seat."""
 
     def __init__(self, turns: LoopBudget) -> None:
         self._turns = turns
@@ -205,13 +205,13 @@ class Line:
 
 
 class Reader(Protocol):
-    """A connection with bytes that wait."""
+    """A connection with received bytes that are not parsed yet."""
 
     def read(self) -> None: ...
 
 
 class Reads:
-    """How much of each flow was read in this turn, and what waits to be read."""
+    """Limits how many requests of each flow are parsed in a turn, and holds the connections that must wait."""
 
     def __init__(self, turns: LoopBudget) -> None:
         self._turns = turns
@@ -230,13 +230,13 @@ class Reads:
         return True
 
     def hold(self, flow: str, reader: Reader) -> None:
-        """Let it read when its flow has its turn."""
+        """Hold a connection's unparsed bytes until its flow has its turn."""
         self.held.setdefault(flow, deque()).append(reader)
         self._round.join(flow)
         self._turns.soon()
 
     def next(self, *, alone: bool) -> None:
-        """A turn begins."""
+        """Begin a turn: reset the counts, and let some held connections parse a request."""
         self._reads_of_flow = READS_ALONE if alone else READS_OF_FLOW
         self._read.clear()
         if not self.held:

@@ -23,7 +23,10 @@ def width_max(nominal: int, hand: int) -> int:
 
 
 def width(info: RequestInfo, stored: int, most: int) -> int:
-    """Seats of a list, or of a watch that begins with one, of a resource with `stored` objects; at most `most`."""
+    """The seats that a request takes, at most `most`.
+
+    Only lists, and watches that begin with one, take more than one, depending on the `stored` objects.
+    """
     if info.name or (info.verb == 'watch' and not flag(info.query, 'sendInitialEvents')):
         return 1
     return max(1, min(most, math.ceil(_looked_at(info, stored) / OBJECTS_PER_SEAT)))

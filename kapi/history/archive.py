@@ -1,8 +1,8 @@
 """The segments of one API server, oldest first. Each is complete in itself, so expiry only deletes files.
 
-Their age is the time for which the server has run since, so no clock makes them expire early. Their order is that of
-their numbers: where the clock was set back, a later segment has earlier times.
-Methods block. One task writes, and any number of threads may read meanwhile.
+A segment's age is the time for which the server has run since, so no clock makes them expire early. Their order is
+that of their numbers: where the clock was set back, a later segment has earlier times. Methods block. One task
+writes, and any number of threads may read meanwhile.
 """
 
 from __future__ import annotations
@@ -64,7 +64,7 @@ class Archive:
 
     @property
     def failure(self) -> str:
-        """Set if the newest changes were lost with their segment."""
+        """The error message if the newest changes were lost with their segment."""
         return _LOST if self._active is not None and not self._active.usable else ''
 
     async def run(self, call: Callable[[], T]) -> T:
@@ -117,7 +117,7 @@ class Archive:
         self._close_finished()
 
     def append(self, records: Iterable[Record], end: int, rv: int) -> None:
-        """Raises FAILURES."""
+        """Append records to the active segment. Raises FAILURES."""
         assert self._active is not None
         span = self._active.span
         span = span._replace(end=max(end, span.end), rv=max(rv, span.rv))
@@ -187,7 +187,10 @@ class Archive:
         ]
 
     def state(self, scopes: Sequence[str], at: int) -> dict[str, Record]:
-        """As `Segment.state`. Inside a gap, this is the state at the gap's start."""
+        """The objects at a past time, as `Segment.state` gives them.
+
+        Inside a gap, this is the state at the gap's start.
+        """
         segments = self._up_to(at)
         return segments[-1].state(scopes, at) if segments else {}
 

@@ -61,12 +61,12 @@ class Change:
 
     @cached_property
     def old(self) -> Obj:
-        """Empty if there is no readable earlier version."""
+        """The version before the change; empty if there is no readable one."""
         return self._decoded(self._previous)
 
     @cached_property
     def new(self) -> Obj:
-        """For a deletion, the last version."""
+        """The version after the change; for a deletion, the last version."""
         return self._decoded(self.record)
 
     @cached_property
@@ -88,7 +88,7 @@ class Change:
         return Cause.parse(note_of(self.record).cause)
 
     def author(self) -> Obj:
-        """Without a note, managedFields may still name the program."""
+        """Who made the change. Without a note of the request, managedFields may still name the program."""
         known = meta(self.old).get('managedFields') or ()
         entries = [e for e in meta(self.new).get('managedFields') or () if e not in known]
         if not self.old:

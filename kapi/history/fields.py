@@ -23,7 +23,10 @@ _SECRET_PARTS = ('data', 'stringData', 'metadata.annotations')
 
 
 def changed_fields(old: Obj, new: Obj, *, secret: bool = False) -> list[Obj]:
-    """Each has a `path`, and `old` unless it was added, and `new` unless it was removed. Metadata and status last."""
+    """The changed fields, with metadata and status last.
+
+    Each has a `path`, and `old` unless it was added, and `new` unless it was removed.
+    """
     found = sorted(_differences(old, new), key=lambda f: (is_status(f), f['path'].startswith('metadata')))
     for field in found if secret else ():
         if field['path'].startswith(_SECRET_PARTS):
@@ -56,7 +59,7 @@ def _differences(first: Obj, second: Obj) -> Iterator[Obj]:
 
 
 def _parts(old: Any, new: Any) -> tuple[Obj, Obj] | None:
-    """Both values by path step; None if they are compared as a whole."""
+    """The children of both values, keyed by path step; None if the values are compared as a whole."""
     if not (old or new):
         return None
     if isinstance(old, dict | None) and isinstance(new, dict | None):
@@ -76,7 +79,7 @@ def _by_key(value: Obj) -> Obj:
 
 
 def _by_label(items: list[Any], label: str) -> Obj | None:
-    """None unless every item has a label of its own."""
+    """The items of a list, keyed by their field `label`; None unless every item has a distinct one."""
     found = {
         f'[{item[label]}]': {k: v for k, v in item.items() if k != label}
         for item in items
@@ -86,7 +89,10 @@ def _by_label(items: list[Any], label: str) -> Obj | None:
 
 
 def summary(fields: Sequence[Obj]) -> str:
-    """`spec.replicas: 2 → 5`. Timestamps are named last, and annotations only if nothing else changed."""
+    """A short text for a change, such as `spec.replicas: 2 → 5`.
+
+    Timestamps are named last, and annotations only if nothing else changed.
+    """
     main = [f for f in fields if not f['path'].startswith('metadata.annotations')] or fields
     first = sorted(main, key=lambda f: f['path'].endswith(('Time', 'At')))[:SUMMARY_FIELDS]
     text = ', '.join(f'{f["path"]}: {_short(f.get("old"))} → {_short(f.get("new"))}' for f in first)

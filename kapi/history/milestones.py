@@ -24,7 +24,7 @@ class Milestone(NamedTuple):
 
 
 def milestones(event: Event) -> list[Milestone]:
-    """For a key under one of PREFIXES. Most changes of pods are ruled out without decoding them."""
+    """The milestones in a change of a key under PREFIXES. Most changes of pods are ruled out without decoding them."""
     value = event.value
     if event.key.startswith(_PODS) and (event.prev is None or _is_calm(value)):
         return []

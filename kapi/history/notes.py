@@ -30,7 +30,10 @@ PUBLISH_S = 0.5
 """The pause after a batch."""
 KEY_TTL_S = 1200
 NOTES_MAX = 20_000
-"""Notes that wait for their change, and notes that wait for the store. Beyond this, changes lose their author."""
+"""The limit for notes that wait for their change, and for those that wait for the store.
+
+Beyond it, changes lose their author.
+"""
 
 
 class Notes:
@@ -45,7 +48,7 @@ class Notes:
         self._stored: Versioned | None = None
 
     def add(self, rv: int, at: int) -> None:
-        """The current request wrote this revision."""
+        """Note that the current request wrote revision `rv`."""
         note = REQUEST.get()
         if len(self.by_revision) < NOTES_MAX:
             self.by_revision[rv] = at, note

@@ -101,7 +101,7 @@ def _author(reader: Reader, ref: Ref, item: Obj, start: int, end: int) -> Obj:
 
 
 async def timeline(reader: Reader, namespace: str, since: int, until: int, limit: int) -> Obj:
-    """Oldest first. Nodes and the control plane's leaders concern every namespace."""
+    """The milestones of a period, oldest first. Those of nodes and control plane leaders appear in every namespace."""
     archive = reader.history.archive
     records = await reader.history.read(
         lambda: list(islice(archive.backwards(MILESTONE + REGISTRY, since, until), MILESTONES_MAX))

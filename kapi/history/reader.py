@@ -37,7 +37,7 @@ class Reader:
         self._births: dict[str, int] = {}
 
     def ref(self, key: str) -> Ref | None:
-        """None unless the key is that of an object of a served resource."""
+        """The object that a store key names; None unless it belongs to a served resource."""
         prefix = resource_prefix(key) if key.count('/') > 2 else ''
         namespace, name = split_key(key.removeprefix(prefix))
         resource = self.resources.get(prefix)
@@ -68,18 +68,21 @@ class Reader:
         return self._decisions[ref, subresource]
 
     async def may(self, ref: Ref) -> bool:
-        """As `allowed`, and a refusal is added to `denied`."""
+        """Whether the user may read `ref`, as `allowed` decides. A refusal is added to `denied`."""
         if not (allowed := await self.allowed(ref)):
             self.denied[f'{"get" if ref.name else "list"} {ref.resource.qualified}'] = None
         return allowed
 
     async def require(self, ref: Ref, subresource: str = '') -> None:
-        """Raises Forbidden."""
+        """Raise Forbidden unless the user may read `ref`."""
         if not await self.allowed(ref, subresource):
             raise forbidden(self._question(ref, subresource))
 
     async def earliest(self, ref: Ref) -> int:
-        """Rights in a namespace do not reach back into an earlier namespace of the same name."""
+        """The earliest time that the user may see.
+
+        Rights in a namespace do not extend to an earlier one of the same name.
+        """
         namespace = ref.name if ref.resource == NAMESPACES else ref.namespace
         if not namespace or await self.allowed(Ref(ref.resource)):
             return 0
@@ -95,7 +98,7 @@ class Reader:
     # — the present —
 
     async def get(self, ref: Ref) -> Obj | None:
-        """None if the object is missing or forbidden. It is shared: do not change it."""
+        """The current object; None if it is missing or forbidden. It is shared: do not change it."""
         entry = self._cache.peek(ref.key) if await self.may(ref) else None
         return entry.obj if entry is not None else None
 
@@ -103,7 +106,7 @@ class Reader:
         return await self.may(ref) and self._cache.peek(ref.key) is None
 
     async def objects(self, resource: Resource, namespace: str = '', *, containing: str = '') -> list[Obj]:
-        """Empty if forbidden. Only objects whose JSON contains the text are decoded and returned."""
+        """The current objects of a resource whose JSON contains `containing`; empty if the user may not list them."""
         ref, needle = Ref(resource, namespace), containing.encode()
         entries = self._cache.resource(key_prefix(resource)).select(ref.key) if await self.may(ref) else ()
         found: list[Obj] = []
@@ -117,7 +120,7 @@ class Reader:
     # — the past —
 
     def changes(self, ref: Ref, earliest: int, until: int = FOREVER) -> Iterator[Change]:
-        """Newest first. Blocks, and checks no rights: for queries that `History.read` runs."""
+        """The changes of an object, newest first. It blocks and checks no rights, so only `History.read` may run it."""
         versions = (r for r in self.history.archive.versions(ref.key, until) if _is_visible(r, earliest))
         for record, previous in pairwise(chain(versions, [None])):
             assert record is not None
@@ -132,7 +135,7 @@ class Reader:
         )
 
     async def remarks(self, ref: Ref, kind: Type, since: int) -> list[Record]:
-        """Newest first."""
+        """The remarks of one kind about an object, newest first."""
         if not await self.may(ref):
             return []
         since, archive = max(since, await self.earliest(ref)) - 1, self.history.archive
@@ -159,5 +162,8 @@ class Reader:
 
 
 def _is_visible(record: Record, earliest: int) -> bool:
-    """A deletion at the time of a namespace's birth belongs to its predecessor: one snapshot revealed both."""
+    """Whether a record is not older than `earliest`.
+
+    A deletion at the time of a namespace's creation belongs to its predecessor, because one snapshot revealed both.
+    """
     return record.at > earliest or (record.at == earliest and record.type != 'deleted')

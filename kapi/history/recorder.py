@@ -45,7 +45,7 @@ _SPECIAL = (*UNRECORDED, LEASES)
 
 
 class Recorder(Observer):
-    """The cache's observer while `run` runs."""
+    """Receives the watch cache's changes while `run` runs, and writes them to the archive."""
 
     def __init__(
         self, cache: Cache, clock: Clock, archive: Archive, notes: Notes, seal: Callable[[str, bytes], bytes]
@@ -138,7 +138,7 @@ class Recorder(Observer):
             await self._finish()
 
     async def _record(self) -> None:
-        """Returns or raises after a failure."""
+        """Open the archive, catch up, and record changes. This returns or raises only after a failure."""
         at, snapshot = self._snapshot(self.failure or 'this API server was not running')
         self._queue, self._queue_bytes, self.failure, self._writing = [], 0, '', True
         last = await self._archive.run(self._archive.open)

@@ -17,12 +17,15 @@ NOTES = '/registry/historynotes/'
 LEASES = '/registry/coordination.k8s.io/leases/'
 UNRECORDED = ('/registry/events/', MASTER_LEASES, NOTES, RANGES)
 REMARK, MILESTONE = '!', '@'
-"""These precede an object's key in the key of a remark about it, and of an item of the timeline."""
+"""The prefixes before an object's key in the key of a remark about it, and of an item of the timeline."""
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _HOLDER = re.compile(rb'"holderIdentity":"[^"]*"')
 
 Type = Literal['created', 'updated', 'deleted', 'observed', 'refused', 'verdicts', 'milestone']
-"""`observed` is a version in a snapshot. `refused` and `verdicts` are remarks: requests that changed nothing."""
+"""The type of a record.
+
+`observed` is a version in a snapshot. `refused` and `verdicts` are remarks: requests that changed nothing.
+"""
 
 
 class Note(NamedTuple):
@@ -35,7 +38,7 @@ class Note(NamedTuple):
     subresource: str = ''
     audit_id: str = ''
     cause: str = ''
-    """The unparsed header."""
+    """The request's cause header, unparsed."""
 
 
 class Record(NamedTuple):
@@ -49,7 +52,7 @@ class Record(NamedTuple):
 
 
 class Gap(NamedTuple):
-    """Changes between these times may be missing."""
+    """A period in which changes may be missing."""
 
     start: int
     end: int
@@ -61,7 +64,7 @@ class Gap(NamedTuple):
 
 
 def is_recorded(event: Event) -> bool:
-    """False for Events, for the servers' own keys, and for a Lease that keeps its holder."""
+    """Whether the history keeps a change. It skips Events, the servers' own keys, and renewals of a Lease."""
     if event.key.startswith(LEASES) and event.prev is not None and not event.deleted:
         return _HOLDER.findall(event.value) != _HOLDER.findall(event.prev)
     return not event.key.startswith(UNRECORDED)

@@ -85,7 +85,7 @@ class Segment:
         return self._connection
 
     def close(self) -> None:
-        """A file is opened again by the next call."""
+        """Close the database. The next call of another method opens its file again."""
         with self._lock:
             if self._connection is not None:
                 self._connection.close()
@@ -110,7 +110,7 @@ class Segment:
         return Damaged(f'{self.path}: {why}')
 
     def load(self) -> None:
-        """Raises Damaged, also if the snapshot was never committed."""
+        """Read the segment's span from its file. Raises Damaged, also if the snapshot was never committed."""
         rows = self._rows('SELECT start, "end", rv, gap FROM span')
         if not rows:
             raise self._damaged('no snapshot')
@@ -140,7 +140,7 @@ class Segment:
         return int(self._rows('SELECT max(until) FROM blocks')[0][0] or self.span.start)
 
     def append(self, records: Iterable[Record], span: Span, ran_s: float) -> None:
-        """All or nothing. Raises sqlite3.Error, Damaged."""
+        """Append records in one transaction. Raises sqlite3.Error, Damaged."""
         self.verify()
         with self._lock:
             with self._using() as db, db:
@@ -195,11 +195,11 @@ class Segment:
 
 
 cached_block = lru_cache(CACHED_BLOCKS)(Segment.block)
-"""A query of many objects meets the same blocks again and again. The archive clears this after each query."""
+"""A cache of decoded blocks, which a query of many objects reads repeatedly. The archive clears it after each query."""
 
 
 def _insert(db: sqlite3.Connection, block: Sequence[Record]) -> int:
-    """Returns the checksum of its entries in the index."""
+    """Insert a block, and return the checksum of its entries in the index."""
     data, until = zstd.compress(msgpack.packb(block), options=_ZSTD), block[-1].at
     number = db.execute('INSERT INTO blocks (until, data) VALUES (?, ?)', (until, data)).lastrowid
     keys = sorted({record.key for record in block})

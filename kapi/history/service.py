@@ -24,11 +24,11 @@ from kcore.env import Env
 T = TypeVar('T')
 
 MEMORY_MIB_MAX = 32
-"""The size limit without a directory."""
+"""The size limit of a history that has no directory and lives in memory."""
 QUERIES_MAX = 2
-"""Queries that read at once. Others wait."""
+"""How many queries may read at once. Others wait."""
 REMARKS_MAX: dict[Type, int] = {'refused': 120, 'verdicts': 10_000}
-"""Kept per user and minute."""
+"""How many remarks of each type are kept per user and minute."""
 FLUSH_WAIT_S = 10.0
 
 

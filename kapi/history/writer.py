@@ -17,7 +17,7 @@ from kapi.storage.entries import Entry
 
 
 class Snapshot(NamedTuple):
-    """Starts a segment."""
+    """A copy of all objects, with which a segment starts."""
 
     entries: Sequence[Entry]
     rv: int
@@ -25,7 +25,7 @@ class Snapshot(NamedTuple):
 
 
 Queued = tuple[int, Event | Record | Snapshot]
-"""When the server saw it, and a change, a remark or a snapshot."""
+"""The time at which the server saw an item, and the item: a change, a remark or a snapshot."""
 Noted = Mapping[int, tuple[int, tuple[str, ...]]]
 
 
@@ -33,10 +33,13 @@ class Writer:
     def __init__(self, archive: Archive, seal: Callable[[str, bytes], bytes]) -> None:
         self._archive, self._seal = archive, seal
         self.latest = 0
-        """No further record gets an earlier time."""
+        """The time of the last record. No later record gets an earlier time."""
 
     def write(self, items: Sequence[Queued], notes: Noted, end: int, rv: int) -> None:
-        """With these items, the history is complete up to `end` and `rv`. Blocks. Raises the archive's FAILURES."""
+        """Write items that complete the history up to time `end` and revision `rv`.
+
+        Blocks. Raises the archive's FAILURES.
+        """
         records: list[Record] = []
         at = self.latest
         for (_, item), estimate in zip(items, _times(items, notes), strict=True):
@@ -68,7 +71,10 @@ class Writer:
 
 
 def _times(items: Sequence[Queued], notes: Noted) -> list[int]:
-    """A change happened before it was seen, before its request was answered, and before every later change."""
+    """Estimate the time of each change.
+
+    It happened before it was seen, before its request was answered, and before every later change.
+    """
     times = [seen for seen, _ in items]
     bound = max(times, default=0)
     for index in range(len(items) - 1, -1, -1):

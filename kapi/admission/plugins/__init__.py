@@ -52,7 +52,7 @@ from kcore.meta.schema import Node
 
 @dataclass(frozen=True, slots=True)
 class Needs:
-    """What plugins may use of the server."""
+    """The parts of the server that plugins may use."""
 
     cache: Cache
     env: Env
@@ -65,14 +65,14 @@ class Needs:
     equivalents: Equivalents
     webhooks: WebhookClient
     conform: Conform
-    """An object as its schema wants it, after a webhook changed it. Raises BadRequest."""
+    """Normalises an object by its schema after a webhook has changed it. Raises BadRequest."""
     node: Callable[[Resource], Node]
     """The structural schema of a type, by which apply configurations of policies merge."""
     kinds: Iterable[Kind]
 
 
 def chain(needs: Needs, switches: Switches) -> Chain:
-    """Raises BadSetting, BadModule."""
+    """Build the admission chain from the enabled plugins. Raises BadSetting, BadModule."""
     cache = needs.cache
     authz = needs.authz
     selection = Selection(cache, needs.equivalents)

@@ -1,4 +1,4 @@
-"""CertificateSigningRequests: the server writes who asks; approving and signing need a permission on the signer.
+"""CertificateSigningRequests: the server records the requester; approving and signing need a right on the signer.
 
 Source: plugin/pkg/admission/certificates/{approval,signing,subjectrestriction}, pkg/registry/certificates.
 """
@@ -51,7 +51,7 @@ class CertificateRequests(Plugin):
 
 
 def _decisions(request: Obj) -> dict[str, Obj]:
-    """Only the subresource `approval` writes these conditions."""
+    """The Approved and Denied conditions, which only the subresource `approval` may write."""
     return {c['type']: c for c in status_of(request).get('conditions') or () if c.get('type') in {'Approved', 'Denied'}}
 
 
@@ -63,7 +63,7 @@ class _SignerPermission(Plugin):
         self._authz = authz
 
     async def _need(self, a: Attributes, verb: str) -> None:
-        """On `signers` with the signer's name, or `domain/*`."""
+        """Require that the user may `verb` the resource `signers`, under the signer's name or `domain/*`."""
         signer = str(spec_of(a.old or {}).get('signerName') or '')
         for name in (signer, f'{signer.partition("/")[0]}/*'):
             question = Question(a.user, verb, GROUP, '*', 'signers', '', '', name)

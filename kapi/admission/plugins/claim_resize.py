@@ -35,7 +35,7 @@ class ClaimResize(Plugin):
             )  # fmt: skip
 
     def _growing(self, name: str) -> bool:
-        """Whether there is such a class, and its volumes may grow."""
+        """Whether the StorageClass exists and allows volume expansion."""
         entry = self._cache.peek(DefaultStorageClass.classes + name) if name else None
         return entry is not None and entry.obj.get('allowVolumeExpansion') is True
 

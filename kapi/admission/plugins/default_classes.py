@@ -1,4 +1,4 @@
-"""DefaultStorageClass and DefaultIngressClass: who names no class gets the newest one that is marked as default.
+"""DefaultStorageClass and DefaultIngressClass: an object that names no class gets the newest default class.
 
 Source: plugin/pkg/admission/storage/storageclass/setdefault, plugin/pkg/admission/network/defaultingressclass.
 """
@@ -12,16 +12,16 @@ from kapi.storage.cache import Cache
 
 
 class _DefaultClass(Plugin):
-    """An absent class is filled in. An empty name is a choice: none."""
+    """Fills in an absent class name. An empty name is kept, because it means "no class"."""
 
     operations: frozenset[Operation] = frozenset({'CREATE'})
     classes: ClassVar[str]
-    """Where they are stored."""
+    """The key prefix under which the classes are stored."""
     marks: ClassVar[tuple[str, ...]]
-    """Annotations that say `true` on a default one."""
+    """The annotations that mark a class as the default when they are `true`."""
     field: ClassVar[str]
     old_annotation: ClassVar[str]
-    """Named a class before there was a field."""
+    """The annotation that named the class before the field existed."""
 
     def __init__(self, cache: Cache) -> None:
         self._cache = cache

@@ -25,7 +25,7 @@ _MARK = '__kubeling_admission__'
 class Mark:
     phase: Literal['mutate', 'validate']
     resources: tuple[str, ...]
-    """`pods`, `deployments.apps`, `pods/status`, or `*`."""
+    """The resources that the function handles: `pods`, `deployments.apps`, `pods/status`, or `*`."""
     operations: tuple[Operation, ...]
 
     def concerns(self, a: Attributes) -> bool:
@@ -66,7 +66,7 @@ class InProcess(Plugin):
 
     @staticmethod
     def load(modules: Iterable[str]) -> InProcess:
-        """Raises BadModule."""
+        """Import the modules and collect their marked functions. Raises BadModule."""
         found: list[Function] = []
         for name in modules:
             try:

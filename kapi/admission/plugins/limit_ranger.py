@@ -93,14 +93,14 @@ def _of_pod(limit: Obj, spec: Obj) -> Iterator[str]:
 
 
 def _total(spec: Obj, containers: list[Obj], side: Side) -> Obj:
-    """Without overhead. Each sum has the notation of its first part."""
+    """The pod's total requests or limits, without overhead. Each sum has the notation of its first part."""
     first = {k: v for c in (*reversed(containers), spec) for k, v in (get_path(c, f'resources.{side}') or {}).items()}
     total = pod_total(spec | {'overhead': None}, side, exactly)
     return {name: quantity.format(amount, quantity.format_of(first[name])) for name, amount in total.items()}
 
 
 def _bounds(limit: Obj, bound: str, sides: dict[str, Obj]) -> Iterator[str]:
-    """The first of `sides` must state each bounded resource."""
+    """The violations of a limit's `min` or `max`. The first of `sides` must state each bounded resource."""
     needed, beyond = next(iter(sides)), operator.lt if bound == 'min' else operator.gt
     for name, allowed in (limit.get(bound) or {}).items():
         rule = f'{bound}imum {name} usage per {limit["type"]} is {allowed}'

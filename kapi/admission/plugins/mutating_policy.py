@@ -29,7 +29,7 @@ from kcore.meta.schema import Node
 
 
 class NotApplicable(Exception):
-    """A mutation whose outcome fits no object; the text is for the client."""
+    """The result of a mutation cannot be applied to the object; the text is for the client."""
 
 
 class MutatingPolicies(Plugin):
@@ -50,7 +50,7 @@ class MutatingPolicies(Plugin):
         if a.obj is None or exempt(a):
             return
         again: list[Bound] = []
-        """Asked for another turn, and something changed since their own."""
+        """The policies to reinvoke: they ask for it, and the object has changed since they ran."""
         ran: list[Bound] = []
         decisions = Decisions(self._authz, a)
         for bound in self._policies.bound(a):
@@ -62,7 +62,7 @@ class MutatingPolicies(Plugin):
             await self._turn(a, bound, decisions)
 
     async def _turn(self, a: Attributes, bound: Bound, decisions: Decisions) -> bool:
-        """Whether the object changed."""
+        """Run one bound policy. Returns whether the object changed."""
         seen = await seen_as(a, bound.wanted)
         changed = await decisions.during(partial(self._run, seen, bound, decisions))
         if changed:
@@ -90,7 +90,7 @@ class MutatingPolicies(Plugin):
         return a.obj != before
 
     def _mutate(self, a: Attributes, mutation: Obj, scope: Scope) -> None:
-        """Raises CelError, NotApplicable."""
+        """Apply one mutation to the object. Raises CelError, NotApplicable."""
         assert a.obj is not None
         if mutation.get('patchType') == 'JSONPatch':
             operations = scope.value((mutation.get('jsonPatch') or {}).get('expression') or '')

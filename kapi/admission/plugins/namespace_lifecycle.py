@@ -1,4 +1,4 @@
-"""NamespaceLifecycle: nothing is created in a namespace that is missing or going; some namespaces never go."""
+"""NamespaceLifecycle: refuses creates in a missing or terminating namespace, and the deletion of system namespaces."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ class NamespaceLifecycle(Plugin):
         self._cache = cache
 
     async def mutate(self, a: Attributes) -> None:
-        """Upstream decides before other plugins change anything, so this does too."""
+        """Check the namespace in the mutating phase, as upstream does, before other plugins change anything."""
         if a.operation == 'DELETE':
             if a.is_for('', 'namespaces') and a.name in IMMORTAL:
                 raise Forbidden.on(NAMESPACES, a.name, 'this namespace may not be deleted')

@@ -1,4 +1,4 @@
-"""NodeRestriction: a node agent writes its own Node, its own Lease, and pods that are bound to it; nothing else's.
+"""NodeRestriction: a node agent writes its own Node, its own Lease, and pods that are bound to it, and no others.
 
 Reading is limited by the Node authorizer (`kapi/authz/node.py`). Source: plugin/pkg/admission/noderestriction.
 """
@@ -99,7 +99,7 @@ class NodeRestriction(Plugin):
                 raise self._refusal(a, f'node "{node}" cannot update labels through pod status')
 
     async def _check_mirror(self, a: Attributes, node: str) -> None:
-        """A pod made by a node stands for one that runs there already: it is the node's own and names nothing else."""
+        """Check a mirror pod: it must belong to the node that creates it, and refer to no other object."""
         spec, meta = spec_of(a.obj or {}), (a.obj or {}).get('metadata', {})
         if 'kubernetes.io/config.mirror' not in (meta.get('annotations') or {}) or spec.get('nodeName') != node:
             raise self._refusal(a, f'node "{node}" can only create mirror pods bound to itself')
@@ -153,7 +153,7 @@ class NodeRestriction(Plugin):
         await self._check_audience(a, pod)
 
     async def _check_audience(self, a: Attributes, pod: Obj) -> None:
-        """Those that the pod's volumes ask for, and what somebody has granted the node by RBAC."""
+        """Allow only an audience that the pod's volumes ask for, or that RBAC grants to the node."""
         audiences = spec_of(a.obj or {}).get('audiences') or ['']
         if len(audiences) > 1:
             raise self._refusal(a, 'node may only request 0 or 1 audiences')
@@ -166,7 +166,7 @@ class NodeRestriction(Plugin):
             raise self._refusal(a, f'audience "{audience}" not found in pod spec volume, {why}')
 
     def _audiences(self, pod: Obj) -> Iterator[str]:
-        """For whom the pod's volumes want tokens; '' is the API server."""
+        """The audiences for which the pod's volumes need tokens; '' is the API server."""
         for volume in pod['spec'].get('volumes') or ():
             for source in (volume.get('projected') or {}).get('sources') or ():
                 if 'serviceAccountToken' in source:
@@ -197,7 +197,10 @@ def _labels(obj: Obj) -> Obj:
 
 
 def _forbidden_label(key: str) -> bool:
-    """Labels by which workloads choose their nodes are not the node's own to set, but for a few it must know."""
+    """Whether a node may not set this label on itself.
+
+    Workloads choose their nodes by such labels; a few that the node must report are allowed.
+    """
     domain = key.partition('/')[0] if '/' in key else ''
     if domain == RESTRICTED or domain.endswith(f'.{RESTRICTED}'):
         return True

@@ -1,7 +1,7 @@
-"""OwnerReferencesPermissionEnforcement: who makes something depend on an owner must be able to delete the dependant,
-and who blocks an owner's deletion must be allowed to set the owner's finalizers.
+"""OwnerReferencesPermissionEnforcement: changing owner references needs further permissions.
 
-Source: plugin/pkg/admission/gc/gc_admission.go.
+Setting an owner needs the right to delete the dependant. Blocking an owner's deletion needs the right to set the
+owner's finalizers. Source: plugin/pkg/admission/gc/gc_admission.go.
 """
 
 from __future__ import annotations
@@ -54,7 +54,7 @@ class OwnerReferences(Plugin):
                 raise Forbidden.on(r, a.name, f'{why}: {owner.get("kind")} {owner.get("name")}')
 
     async def _may(self, a: Attributes, verb: str, what: tuple[str, str, str], namespace: str, name: str) -> bool:
-        """`what`: group, plural, subresource."""
+        """Whether the user may `verb` the resource `what`, given as group, plural and subresource."""
         group, plural, sub = what
         question = Question(a.user, verb, group, '*', plural, sub, namespace, name)
         return (await self._authz.decide(question)).verdict == 'allow'

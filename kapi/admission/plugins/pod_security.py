@@ -51,7 +51,7 @@ class PodSecurity(Plugin):
             _judge(a, labels, a.obj if pod else template_of(a.obj), pod=pod)
 
     def _tightened(self, namespace: Obj, old: Obj | None) -> Iterator[str]:
-        """Warnings about pods that are there already and that the new level to enforce would refuse."""
+        """Warnings about existing pods that a newly raised `enforce` level would refuse."""
         (level, version), (before, version_before) = (_policy(labels_of(n or {}), 'enforce') for n in (namespace, old))
         if old is None or (version == version_before and LEVELS.index(level) <= LEVELS.index(before)):
             return
@@ -98,7 +98,7 @@ def _judge(a: Attributes, labels: Obj, template: Obj, *, pod: bool) -> None:
 
 
 def _judged(pod: Obj) -> tuple[object, ...]:
-    """An update of a pod is judged again only if it changes these: the images, and the choice of the network."""
+    """The parts of a pod whose change makes an update be checked again: the images, and the choice of the network."""
     spec = spec_of(pod)
     images = [
         c.get('image') for key in ('containers', 'initContainers', 'ephemeralContainers') for c in spec.get(key) or ()
@@ -117,7 +117,10 @@ def _later_versions(namespace: Obj, old: Obj | None) -> Iterator[str]:
 
 
 def _check_labels(namespace: Obj, old: Obj | None) -> None:
-    """Labels that changed; what was let in earlier is no reason to refuse everything else."""
+    """Validate the pod security labels that changed.
+
+    An invalid label that is already stored does not block an update.
+    """
     labels = namespace['metadata'].get('labels') or {}
     before = ((old or {}).get('metadata') or {}).get('labels') or {}
     broken = []

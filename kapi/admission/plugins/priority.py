@@ -27,7 +27,7 @@ class Priority(Plugin):
         self._changes = -1
 
     def concerns(self, phase: Phase, a: Attributes) -> Concern:
-        """It mutates pods and validates classes."""
+        """The plugin mutates pods and validates PriorityClasses."""
         return super().concerns(phase, a) if (phase == 'mutate') == a.is_for('', 'pods') else 'never'
 
     def may_change(self, a: Attributes) -> bool:

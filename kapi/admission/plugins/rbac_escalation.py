@@ -1,4 +1,4 @@
-"""Nobody hands out more than they hold: roles and bindings are refused that grant what their author may not do.
+"""Prevents privilege escalation: refuses roles and bindings that grant rights which their author lacks.
 
 The verbs `escalate` (on the role) and `bind` (on the role bound) lift this.
 Source: pkg/registry/rbac/escalation_check.go.
@@ -22,7 +22,7 @@ GROUP = 'rbac.authorization.k8s.io'
 ROLES = frozenset({'roles', 'clusterroles'})
 BINDINGS = frozenset({'rolebindings', 'clusterrolebindings'})
 EVERYTHING = [Rule(('*',), ('*',), ('*',)), Rule(('*',), paths=('*',))]
-"""What somebody must hold who decides what an aggregated role gathers."""
+"""The rights that a user needs to set the aggregation rule of a ClusterRole."""
 COLLECTED = frozenset({'ownerReferences', 'finalizers', 'managedFields', 'resourceVersion', 'generation'})
 
 

@@ -1,4 +1,4 @@
-"""ResourceQuota: a namespace holds no more than its quotas allow, exactly, whatever happens at once.
+"""ResourceQuota: a namespace never exceeds its quotas, even under concurrent writes.
 
 The arithmetic is in `kcore/meta/quota.py`, the books are kept in `kapi/admission/quota`. Runs last, so that nothing
 else can refuse after a place was taken. Source: plugin/pkg/admission/resourcequota.

@@ -11,7 +11,7 @@ from kcore.meta.podresources import exactly
 
 CLASSES = '/registry/node.k8s.io/runtimeclasses/'
 MERGED_MAX = 200
-"""Each toleration is compared with every other one, so a longer list only loses its repetitions."""
+"""The most tolerations that are compared pairwise. A longer list only loses its duplicates."""
 
 
 class RuntimeClass(Plugin):
@@ -64,7 +64,7 @@ def _schedule(a: Attributes, spec: Obj, scheduling: Obj) -> None:
 
 
 def _without_redundant(tolerations: list[Obj]) -> list[Obj]:
-    """Without repetitions, and without those that another one covers. Source: pkg/util/tolerations."""
+    """The tolerations without duplicates, and without those that another covers. Source: pkg/util/tolerations."""
     distinct = list({frozenset(t.items()): t for t in tolerations}.values())
     if len(distinct) > MERGED_MAX:
         return distinct

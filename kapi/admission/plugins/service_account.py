@@ -21,7 +21,7 @@ DEFAULT = 'default'
 MOUNT_PATH = '/var/run/secrets/kubernetes.io/serviceaccount'
 VOLUME_PREFIX = 'kube-api-access-'
 TOKEN_LIFETIME_S = 3_607
-"""An hour and an odd rest, by which auditors tell tokens mounted by default (upstream's figure)."""
+"""An hour and seven seconds. Auditors recognise tokens mounted by default by this odd figure, which is upstream's."""
 TOKEN_PROJECTION: Obj = {
     'sources': [
         {'serviceAccountToken': {'expirationSeconds': TOKEN_LIFETIME_S, 'path': 'token'}},
@@ -34,7 +34,7 @@ TOKEN_PROJECTION: Obj = {
     ],
     'defaultMode': 0o644,
 }
-"""Nearly every pod has it, so validation recognises it and does not check it again."""
+"""The default token volume. Nearly every pod has it, so validation recognises it and does not check it again."""
 MIRROR = 'kubernetes.io/config.mirror'
 ENFORCE_SECRETS = 'kubernetes.io/enforce-mountable-secrets'
 
@@ -51,7 +51,7 @@ class ServiceAccount(Plugin):
         self._env = env
 
     def concerns(self, phase: Phase, a: Attributes) -> Concern:
-        """Of updates, it validates only those that add ephemeral containers."""
+        """The plugin skips updates, except that it validates those that add ephemeral containers."""
         if a.operation == 'UPDATE' and (phase == 'mutate' or not a.subresource):
             return 'never'
         return super().concerns(phase, a)
@@ -84,7 +84,7 @@ class ServiceAccount(Plugin):
             _check_secrets(a, spec, await self._account(a, spec))
 
     async def _account(self, a: Attributes, spec: Obj) -> Obj:
-        """Empty for a `default` account that does not exist yet."""
+        """The pod's ServiceAccount; empty for a `default` account that does not exist yet."""
         if not (name := spec.get('serviceAccountName')):
             raise a.forbidden(f'no service account specified for pod {a.namespace}/{a.name}')
         account = await look_up(self._cache, f'/registry/serviceaccounts/{a.namespace}/{name}')
@@ -113,7 +113,7 @@ def _mirror(pod: Obj) -> bool:
 
 
 def _check_mirror(a: Attributes, spec: Obj) -> None:
-    """A mirror pod's containers run without the API, so it may name nothing of it."""
+    """Refuse a mirror pod that refers to API objects, because its containers run without the API."""
     if spec.get('serviceAccountName'):
         raise a.forbidden('a mirror pod may not reference service accounts')
     if any(resource == 'secrets' and name for resource, name in named_in(spec, a.name)):

@@ -28,12 +28,12 @@ ANNOTATION_CHARS_MAX = 10 * 1024
 
 @dataclass(frozen=True, slots=True)
 class Broken:
-    """A validation that did not hold, or could not be evaluated."""
+    """A validation that failed, or could not be evaluated."""
 
     message: str
     reason: str = 'Invalid'
     index: int = 0
-    """Of the expression."""
+    """The position of the expression in the policy's validations."""
 
 
 class ValidatingPolicies(Plugin):

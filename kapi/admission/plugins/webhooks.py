@@ -1,4 +1,4 @@
-"""MutatingAdmissionWebhook and ValidatingAdmissionWebhook: other services change and judge objects.
+"""MutatingAdmissionWebhook and ValidatingAdmissionWebhook: external services change and check objects.
 
 Mutating webhooks run one after another, by the name of their configuration; one that asks for it (`IfNeeded`) runs once
 more when a later one changed the object. Validating ones run all at once, and the first refusal in order is told.
@@ -40,7 +40,7 @@ log = structlog.get_logger('kapi.admission.webhook')
 
 @dataclass(frozen=True, slots=True)
 class Hook:
-    """One webhook, and where it stands among all of its kind."""
+    """One webhook, with its index among all mutating or all validating webhooks."""
 
     spec: Obj
     configuration: str
@@ -56,12 +56,12 @@ class Hook:
 
 
 class _Webhooks(Plugin):
-    """What both kinds share: which webhooks a write concerns, and one call."""
+    """The base of both webhook plugins: selects the webhooks that match a write, and calls one."""
 
     operations = frozenset(OPERATIONS)
     plural = ''
     kind = ''
-    """As annotations name it."""
+    """The type of webhook, as audit annotations spell it."""
 
     def __init__(
         self, cache: Cache, env: Env, client: WebhookClient, authz: Union, *,
@@ -74,7 +74,7 @@ class _Webhooks(Plugin):
         self._authz = authz
 
     def hooks(self, a: Attributes) -> Iterator[Hook]:
-        """All of them in order; none where none may judge."""
+        """All configured webhooks in order; none if the write is exempt from webhooks."""
         if exempt(a):
             return
         index = 0
@@ -84,9 +84,9 @@ class _Webhooks(Plugin):
                 index += 1
 
     async def seen(self, hook: Hook, a: Attributes, decisions: Decisions) -> Attributes | None:
-        """The write as the webhook wants to see it; None when it does not concern it.
+        """The write in the version that the webhook asks for; None if the webhook does not match it.
 
-        Raises Forbidden or InternalError when that cannot be told and the webhook insists.
+        Raises Forbidden or InternalError if the matching fails and the webhook's failurePolicy is Fail.
         """
         wanted = self._selection.chosen(hook.spec.get('rules'), a, hook.spec.get('matchPolicy'))
         if wanted is None:
@@ -112,7 +112,10 @@ class _Webhooks(Plugin):
             raise Forbidden.on(a.asked.resource, a.name, str(e)) from None
 
     async def ask(self, hook: Hook, a: Attributes, round_: int = 0) -> Obj | None:
-        """The response of a webhook that allows; None when it failed and may. Raises what refuses."""
+        """Call a webhook and return its response if it allows the write.
+
+        Returns None for a failure that its failurePolicy ignores, and raises for a denial.
+        """
         request = {'uid': self._env.new_uid(), **cel_request(a), 'object': a.obj, 'oldObject': a.old}
         try:
             response = await self._client.call(hook.spec, request)
@@ -127,7 +130,7 @@ class _Webhooks(Plugin):
         return response
 
     def passed_over(self, hook: Hook, a: Attributes, round_: int, why: CallFailed) -> None:
-        """A webhook did not do its work. Raises InternalError unless it may fail."""
+        """Record that a call failed. Raises InternalError unless the webhook's failurePolicy is Ignore."""
         if not hook.may_fail:
             raise InternalError(f'failed calling webhook "{hook.name}": {why}') from None
         log.warning('webhook failed and was passed over', webhook=hook.name, err=str(why))
@@ -136,7 +139,7 @@ class _Webhooks(Plugin):
 
 
 def _denial(webhook: str, told: Obj) -> Denied:
-    """A webhook's no, with its own code, reason and details. Source: webhook/errors/statuserror.go."""
+    """The error for a webhook's denial, with its code, reason and details. Source: webhook/errors/statuserror.go."""
     code = told.get('code')
     good = isinstance(code, int) and not isinstance(code, bool) and 400 <= code < 600
     why = told.get('message') or told.get('reason') or ''
@@ -162,7 +165,7 @@ class MutatingWebhooks(_Webhooks):
 
     async def mutate(self, a: Attributes) -> None:
         again: list[Hook] = []
-        """Asked for another turn, and something changed since their own."""
+        """The webhooks to reinvoke: they ask for it, and the object has changed since they ran."""
         ran: list[Hook] = []
         decisions = Decisions(self._authz, a)
         for hook in self.hooks(a):
@@ -177,7 +180,7 @@ class MutatingWebhooks(_Webhooks):
             await self._turn(hook, a, decisions, 1)
 
     async def _turn(self, hook: Hook, a: Attributes, decisions: Decisions, round_: int) -> bool | None:
-        """Whether the object changed; None when the webhook is not concerned."""
+        """Run one webhook. Returns whether the object changed, or None if the webhook does not match."""
         seen = await self.seen(hook, a, decisions)
         if seen is None:
             return None
@@ -187,7 +190,7 @@ class MutatingWebhooks(_Webhooks):
         return changed
 
     async def _apply(self, hook: Hook, a: Attributes, round_: int) -> bool:
-        """Whether the object changed."""
+        """Call the webhook and apply its patch. Returns whether the object changed."""
         changed = False
         place = f'round_{round_}_index_{hook.index}'
         about = {'configuration': hook.configuration, 'webhook': hook.name}
@@ -204,7 +207,7 @@ class MutatingWebhooks(_Webhooks):
         return changed
 
     def _operations(self, hook: Hook, a: Attributes, round_: int, response: Obj) -> list[Any] | None:
-        """The patch of an answer; None where there is none or it cannot be read and need not be."""
+        """The JSON patch of a response; None if there is none, or if it is unreadable and the failure is ignored."""
         patch: bytes = response.get('patch') or b''
         try:
             operations = orjson.loads(patch) if patch else None
@@ -216,7 +219,10 @@ class MutatingWebhooks(_Webhooks):
         return operations
 
     def _patch(self, hook: Hook, a: Attributes, operations: list[Any]) -> bool:
-        """Whether the object changed. Raises InternalError, also for a webhook that may fail: it has answered."""
+        """Apply a webhook's patch, and return whether the object changed.
+
+        Raises InternalError whatever the failurePolicy is, because the webhook did answer.
+        """
         if a.obj is None:
             why = 'attempted to modify the object, which is not supported for this operation'
             raise InternalError(f'admission webhook "{hook.name}" {why}')

@@ -20,7 +20,7 @@ LEVELS: tuple[Level, ...] = ('privileged', 'baseline', 'restricted')
 
 @dataclass(frozen=True, slots=True)
 class Violation:
-    """`reason` names the rule, `detail` who breaks it."""
+    """A broken rule of the standards: `reason` names the rule, and `detail` the parts of the pod that break it."""
 
     reason: str
     detail: str
@@ -31,19 +31,19 @@ class Violation:
 
 Version = tuple[int, int]
 LATEST: Version = (1, 33)
-"""What `latest` means: the standards of the release whose API is served. Who names a later one gets that."""
+"""The version that `latest` means: that of the served API. A later version in a label is treated as this one."""
 NEVER: Version = (1 << 16, 0)
 WINDOWS_KNOWN: Version = (1, 25)
-"""From here on pods of Windows need not set what only Linux has."""
+"""From this version on, Windows pods need not set Linux-only fields."""
 USER_NAMESPACES_KNOWN: Version = (1, 35)
-"""From here on root in a user namespace is nobody outside."""
+"""From this version on, a pod in a user namespace may run as root, which has no rights outside it."""
 _VERSION = re.compile(r'v1\.(0|[1-9][0-9]*)')
 Check = Callable[[Obj, Obj, Version], 'Violation | None']
-"""(metadata, spec, version of the standards) of a pod or a template."""
+"""A check takes the metadata and spec of a pod or template, and the version of the standards."""
 
 
 def version_of(text: str) -> Version | None:
-    """`latest` or `v1.25`; None for anything else."""
+    """Parse a version such as `latest` or `v1.25`; None for anything else."""
     if text == 'latest':
         return LATEST
     found = _VERSION.fullmatch(text)
@@ -58,7 +58,7 @@ SELINUX_TYPES: dict[str, Version] = {
     '': (1, 0), 'container_t': (1, 0), 'container_init_t': (1, 0), 'container_kvm_t': (1, 0),
     'container_engine_t': (1, 31),
 }  # fmt: skip
-"""Since when each is allowed."""
+"""The allowed SELinux types, each with the version that first allowed it."""
 SYSCTLS: dict[str, Version] = {
     'kernel.shm_rmid_forced': (1, 0), 'net.ipv4.ip_local_port_range': (1, 0), 'net.ipv4.tcp_syncookies': (1, 0),
     'net.ipv4.ping_group_range': (1, 0), 'net.ipv4.ip_unprivileged_port_start': (1, 0),
@@ -71,7 +71,7 @@ VOLUMES = frozenset({
     'configMap', 'csi', 'downwardAPI', 'emptyDir', 'ephemeral', 'image', 'persistentVolumeClaim', 'projected', 'secret',
 })  # fmt: skip
 PROFILES = frozenset({'RuntimeDefault', 'Localhost'})
-"""Of seccomp and AppArmor."""
+"""The allowed profile types of seccomp and AppArmor."""
 SECCOMP_FIELD: Version = (1, 19)
 SECCOMP_NOTE = 'seccomp.security.alpha.kubernetes.io/'
 APPARMOR_PREFIX = 'container.apparmor.security.beta.kubernetes.io/'
@@ -98,7 +98,7 @@ def named(found: Sequence[Obj]) -> str:
 
 
 def setters(thing: Obj, bad: Callable[[Obj], bool]) -> str:
-    """`pod and container "c"`: whose security context is bad; '' when nobody's is."""
+    """Name the parts whose security context is `bad`, as in `pod and container "c"`; '' if there are none."""
     found = [c for c in containers(thing) if bad(context(c))]
     return ' and '.join([*(['pod'] if bad(context(thing)) else []), *([named(found)] if found else [])])
 
@@ -159,7 +159,7 @@ def host_path(_: Obj, spec: Obj, __: Version) -> Violation | None:
 
 
 def _using(spec: Obj, of: Callable[[Obj], set[str]]) -> tuple[list[Obj], set[str]]:
-    """The containers of which `of` finds something, and all that it finds."""
+    """The containers for which `of` returns any values, and the union of those values."""
     found = [(c, own) for c in containers(spec) if (own := of(c))]
     return [c for c, _ in found], set().union(*(own for _, own in found))
 
@@ -255,7 +255,7 @@ def seccomp_baseline(meta: Obj, spec: Obj, version: Version) -> Violation | None
 
 
 def _seccomp_notes(meta: Obj, spec: Obj) -> Violation | None:
-    """Before there was a field, annotations told it."""
+    """Check the seccomp annotations, which named the profile before the field existed."""
     keys = [f'{SECCOMP_NOTE}pod', *(f'container.{SECCOMP_NOTE}{c.get("name")}' for c in containers(spec))]
     notes = meta.get('annotations') or {}
     fine = ('runtime/default', 'docker/default')
@@ -380,7 +380,7 @@ _REPLACES: dict[Check, Check] = {
     drop_all: capabilities, seccomp_restricted: seccomp_baseline, volume_types: host_path,
     proc_mount_restricted: proc_mount,
 }  # fmt: skip
-"""Checks of restricted that say more strictly what one of baseline says."""
+"""Each check of the level restricted that replaces a weaker check of baseline."""
 
 
 def violations(level: Level, version: Version, meta: Obj, spec: Obj) -> list[Violation]:

@@ -30,9 +30,9 @@ from kcore.meta.quota import PENDING, Amounts, in_scope, pending_of, sum_up, usa
 
 QUOTAS = '/registry/resourcequotas/'
 UNDER_WAY_S = 75.0
-"""No create can still be under way after this long: the longest request plus the longest store write."""
+"""The longest time that a create can be in flight: the longest request plus the longest store write."""
 PENDING_MAX = 1_000
-"""Reservations of one quota under way at once; more are refused as if the quota were exceeded."""
+"""The most pending reservations of one quota; more are refused as if the quota were exceeded."""
 
 
 class Exceeded(Exception):
@@ -53,13 +53,16 @@ class Ledger:
         self._cache = cache
         self._env = env
         self._locks: dict[str, asyncio.Lock] = {}
-        """One writer a quota and server, so that only servers contend; dropped when nobody waits."""
+        """One lock per quota, so that only different servers contend.
+
+        A lock is dropped when no request waits for it.
+        """
 
     def quotas(self, namespace: str) -> list[Obj]:
         return [e.obj for e in self._cache.resource(QUOTAS).select(f'{QUOTAS}{namespace}/')]
 
     async def reserve(self, key: str, change: Change, *, dry_run: bool) -> None:
-        """Raises Exceeded. A quota that is gone limits nothing."""
+        """Reserve the change's amounts in the quota under `key`. Raises Exceeded. A deleted quota limits nothing."""
         lock = self._locks.setdefault(key, asyncio.Lock())
         try:
             async with lock:
@@ -104,7 +107,7 @@ class Ledger:
         status['used'] = {k: format(after.get(k, Decimal(0)), format_of(hard[k])) for k in hard}
 
     async def give_back(self, key: str, changed_key: str) -> None:
-        """The write came to nothing: strike its reservation off, so that nobody waits for its deadline."""
+        """Release the reservation of a failed write, so that other writes need not wait for it to expire."""
 
         async def put(current: Versioned) -> bytes:
             quota = decode(current.value, current.rv)
@@ -165,7 +168,7 @@ def _amounts(entry: list[Any]) -> Amounts:
 
 
 def kinds_of(hard: Iterable[str]) -> list[Resource]:
-    """The resources whose objects the names of a quota's `hard` speak of."""
+    """The resources that the entries of a quota's `hard` count."""
     found: dict[tuple[str, str], None] = {}
     for name in hard:
         if name.startswith('count/'):

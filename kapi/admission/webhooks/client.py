@@ -18,14 +18,14 @@ from kcore.meta.objects import Obj
 
 TIMEOUT_S = 10
 VERSIONS = ('v1', 'v1beta1')
-"""Of AdmissionReview; a webhook gets the first of its list that is one of them."""
+"""The supported versions of AdmissionReview. A webhook gets the first one of its list that is supported."""
 ANSWER_BYTES_MAX = 3 * 1024 * 1024
 """A longer answer is a failure of the webhook."""
 USER_AGENT = 'kube-apiserver-admission'
 
 
 class CallFailed(Exception):
-    """No usable answer; the text says why."""
+    """The webhook gave no usable answer; the text says why."""
 
 
 class WebhookClient:

@@ -40,12 +40,12 @@ class Overload:
     library: str
     method: bool
     parameters: tuple[Type, ...] | None
-    """A receiver comes first. None: any."""
+    """The parameter types, with the receiver first; None accepts any arguments."""
     result: Type
     call: Callable[..., Any]
 
     def accepts(self, names: Sequence[str]) -> bool:
-        """At run time, when the elements of a list or a map are not looked at."""
+        """Whether the overload takes arguments of these type names. This run-time check ignores element types."""
         return self.parameters is None or (
             len(names) == len(self.parameters)
             and all(p.name == name or p.variable or p == DYN for p, name in zip(self.parameters, names, strict=True))
@@ -54,7 +54,7 @@ class Overload:
 
 @cache
 def _type(text: str) -> Type:
-    """A map is the only type with two parameters, and its key has none."""
+    """Parse a type of a signature. A map is the only type with two parameters, and its key has none."""
     name, _, inner = text.removesuffix('>').partition('<')
     return Type(name, tuple(map(_type, inner.split(',', name == 'map'))) if inner else ())
 
@@ -86,7 +86,7 @@ FUNCTIONS = _collect()
 
 @lru_cache(4_096)
 def implementation(name: str, *types: type) -> Overload:
-    """The one for arguments of these Python types. Raises NoOverload."""
+    """The function's overload for arguments of the given Python types. Raises NoOverload."""
     names = [type_name(t) for t in types]
     for overload in FUNCTIONS.get(name, ()):
         if overload.accepts(names):

@@ -1,4 +1,7 @@
-"""`authorizer.group('').resource('pods').check('get')`. Source: apiserver pkg/cel/library/authz.go."""
+"""CEL's authorizer library: `authorizer.group('').resource('pods').check('get')`.
+
+Source: apiserver pkg/cel/library/authz.go.
+"""
 
 from __future__ import annotations
 
@@ -25,10 +28,10 @@ class Decision:
 
 @dataclass(frozen=True, slots=True)
 class Check:
-    """A question under construction. The subclasses are its stages."""
+    """An authorization check under construction. The subclasses are its stages."""
 
     decide: Callable[[Check, str], Decision]
-    """Answers a question for a verb."""
+    """Makes the authorization decision for a check and a verb."""
     account: tuple[str, str] | None = None
     """Namespace and name of a service account; None for the requester."""
     path: str = ''

@@ -56,7 +56,7 @@ _DOUBLE = re.compile(
 
 
 def text(value: Any) -> str:
-    """`string(value)`."""
+    """Implements `string(value)`."""
     match value:
         case bool():
             return 'true' if value else 'false'
@@ -78,7 +78,7 @@ def _plain(amount: Decimal) -> str:
 
 
 def _number(value: float) -> str:
-    """As Go's `%g`: the shortest text that is the same number, with an exponent below -4 and above 5."""
+    """Format a number as Go's `%g` does: the shortest exact text, with an exponent below -4 and above 5."""
     if not isfinite(value):
         return {'inf': '+Inf', '-inf': '-Inf'}.get(str(value), 'NaN')
     exact = Decimal(repr(value))
@@ -136,7 +136,7 @@ def check_clause(verb: str, given: str) -> None:
 
 
 def format_text(template: str, values: list[Any]) -> str:
-    """`template.format(values)`."""
+    """Implements `template.format(values)`."""
     filled = iter(
         [_clause(c['verb'], c['digits'] or '6', values[i]) for i, c in enumerate(clauses(template, len(values)))]
     )
@@ -157,7 +157,7 @@ def _clause(verb: str, digits: str, value: Any) -> str:
 
 
 def _real(value: float | str, digits: int, *, scientific: bool) -> str:
-    """In the American way. The precision of the scientific form sets its width instead, as upstream."""
+    """Format a double in the en-US locale. As upstream, the precision of the scientific form sets its width."""
     if isinstance(value, str) and value not in {'NaN', 'Infinity', '-Infinity'}:
         raise EvalError('error during formatting: the clause can only be used on doubles, was given string')
     number = float(value)
@@ -184,7 +184,7 @@ def _shown(value: Any) -> str:
 
 
 def _literal(value: Any) -> str:
-    """An element of a list or a map."""
+    """Format a value as an element of a list or a map."""
     match value:
         case str():
             return json.dumps(value, ensure_ascii=False)

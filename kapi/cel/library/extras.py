@@ -21,7 +21,7 @@ from kapi.cel.values import INT_MIN, UINT_MAX, EvalError, UInt, identity, int64
 
 
 def _spread(function: Callable[[list[Any]], Any]) -> Callable[..., Any]:
-    """Takes a list, or its elements."""
+    """Wrap `function` so that it takes either a list or the list's elements as arguments."""
     return lambda *given: function(given[0] if len(given) == 1 and isinstance(given[0], list) else list(given))
 
 

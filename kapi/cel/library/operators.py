@@ -51,7 +51,7 @@ def _unwrap(items: list[Any]) -> list[Any]:
 
 
 def _syntax(*_: Any) -> Any:
-    """Stands for what the evaluator does itself, so that the checker has a signature."""
+    """A placeholder that gives the checker a signature for an operation that the evaluator does itself."""
     raise NoOverload
 
 

@@ -12,7 +12,7 @@ Table = Mapping[str, Callable[..., Any]]
 
 
 def succeeds(parse: Callable[..., object]) -> Callable[..., bool]:
-    """Makes `isURL` of `url`."""
+    """Turn a parser into a predicate, for example `url` into `isURL`."""
 
     def check(*arguments: Any) -> bool:
         try:

@@ -56,7 +56,7 @@ class Duration:
 class Timestamp:
     cel_type = 'timestamp'
     ns: int
-    """Since 1970."""
+    """Nanoseconds since 1970."""
     zone: tzinfo = field(default=UTC, compare=False)
 
     def __post_init__(self) -> None:
@@ -95,7 +95,7 @@ def timestamp(text: str) -> Timestamp:
 
 
 def _no_duration(_: int) -> Duration:
-    """cel-go declares this conversion, and lacks it."""
+    """Fail the conversion to a duration that cel-go declares but does not implement."""
     raise EvalError("type conversion error from 'int' to 'google.protobuf.Duration'")
 
 

@@ -25,12 +25,15 @@ class Quantity:
     cel_type = 'kubernetes.Quantity'
     amount: Fraction
     whole: bool = field(compare=False)
-    """Upstream holds it as an integer, which depends on how it was written: `1000m` and `1.5Gi` are none."""
+    """Whether upstream holds the quantity as an integer.
+
+    That depends on the notation: `1000m` and `1.5Gi` are not integers.
+    """
 
 
 @dataclass(frozen=True, slots=True, order=True)
 class Semver:
-    """The order of the fields is the order of precedence."""
+    """A semantic version. The order of the fields is the order of precedence."""
 
     cel_type = 'kubernetes.Semver'
     major: int
