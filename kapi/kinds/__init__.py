@@ -1,4 +1,4 @@
-"""Every built-in kind; the list is the documentation. One declaration stands in one file."""
+"""The list of every built-in kind. Each kind is declared in a file of its own."""
 
 from __future__ import annotations
 
@@ -133,5 +133,8 @@ GOVERNING: tuple[Kind, ...] = (
     flowschema.KIND,
     prioritylevelconfiguration.KIND,
 )
-"""Kinds that change how the server itself behaves. To be served only by a server that honours them: a webhook
-configuration that is stored and never called would be a hole, not a feature."""
+"""Kinds that change how the server itself behaves.
+
+Only a server that enforces them may serve them: a webhook configuration that is stored but never called would be a
+security hole.
+"""

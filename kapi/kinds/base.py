@@ -24,7 +24,7 @@ class BuiltinStrategy(Strategy):
 
     name_check: names.NameCheck = staticmethod(names.dns_subdomain)
     rechecks_name = True
-    """An update that changes `generateName` has it checked as a create does."""
+    """Whether an update that changes `generateName` has it checked as a create does."""
 
     def adapt(self, new: Obj, old: Obj | None, gates: Collection[str] = ()) -> list[str]:
         drop_gated(new, old, gates)
@@ -66,7 +66,7 @@ class BuiltinStrategy(Strategy):
         return _run(new, old, checks) and _run(new, self._defaulted(old), checks)
 
     def new_errors(self, new: Obj, old: Obj, *checks: Callable[[Field], None]) -> Iterator[Invalid]:
-        """The errors of an update, less those of an update that changes nothing."""
+        """The errors of an update, except those that an update without changes would have too."""
         if found := self.errors(new, old, *checks):
             old = self._defaulted(old)
             stored = set(_run(old, old, checks))

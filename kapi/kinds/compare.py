@@ -23,7 +23,7 @@ def differences(old: Any, new: Any, path: str = '') -> list[str]:
 
 
 def _is_same_amount(old: Any, new: Any) -> bool:
-    """The key of a label may look like the path of an amount, so its value need not be one."""
+    """Whether two texts are the same quantity. They need not be quantities: a label's key can look like such a path."""
     try:
         return isinstance(old, str) and isinstance(new, str) and parse(old) == parse(new)
     except QuantityError:

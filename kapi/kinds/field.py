@@ -21,11 +21,14 @@ NOT_NEGATIVE = 'must be greater than or equal to 0'
 POSITIVE = 'must be greater than zero'
 INT32_MAX = 2**31 - 1
 _blank = object.__new__
-"""The two methods that make most cursors fill them in directly: `__init__` would double their cost."""
+"""Creates a cursor without `__init__`, which would double the cost of the two methods that make most cursors."""
 
 
 class Field:
-    """`spec['replicas'].at_least(0)`. A field is true when its value is; iteration yields the items of a list."""
+    """A cursor on one field, used as in `spec['replicas'].at_least(0)`.
+
+    It is true when its value is, and iteration yields the items of a list.
+    """
 
     __slots__ = ('key', 'parent', 'value')
 
@@ -160,7 +163,7 @@ class Field:
         self.report(broken.invalid(self.path, '' if self.value is None else self.value, detail))
 
     def wrong(self, detail: str) -> None:
-        """Invalid, without showing the value."""
+        """Report the field as invalid, without showing its value."""
         self.report(Invalid(self.path, f'Invalid value: {detail}'))
 
     def forbidden(self, detail: str) -> None:
@@ -187,7 +190,7 @@ class Field:
     # — checking —
 
     def require(self, detail: str = '') -> bool:
-        """Whether the field is filled; an error if it is not."""
+        """Report an error if the field is empty. Returns whether it is filled."""
         if not self.value:
             self.required(detail)
         return bool(self.value)
@@ -197,44 +200,44 @@ class Field:
             self.forbidden(detail)
 
     def matches(self, check: names.NameCheck) -> None:
-        """An absent text is checked as the empty one."""
+        """Report the complaints of `check` about the text. An absent text is checked as the empty one."""
         for complaint in check(self.value or ''):
             self.invalid(complaint)
 
     def name(self, check: names.NameCheck = names.dns_subdomain) -> None:
-        """A required text of a format."""
+        """Require a text that passes `check`."""
         if self.value:
             self.matches(check)
         else:
             self.required()
 
     def optional(self, check: names.NameCheck = names.dns_subdomain) -> None:
-        """A text of a format that may be absent or empty."""
+        """Check the text's format, unless it is absent or empty."""
         if self.value:
             self.matches(check)
 
     def if_set(self, check: names.NameCheck = names.dns_subdomain) -> None:
-        """A text of a format that may be absent, but not empty."""
+        """Check the text's format, unless it is absent. An empty text is checked too."""
         if self.value is not None:
             self.matches(check)
 
     def one_of(self, *supported: str) -> None:
-        """An enumeration that may be absent."""
+        """Require one of the given values, unless the field is absent."""
         if self.value is not None and self.value not in supported:
             self.unsupported(*supported)
 
     def choice(self, *supported: str) -> None:
-        """A required enumeration."""
+        """Require one of the given values."""
         if self.value not in supported and self.require():
             self.unsupported(*supported)
 
     def exactly(self, *supported: str) -> None:
-        """An enumeration whose empty value is reported as unsupported, not as missing."""
+        """Require one of the given values, and report an empty field as unsupported rather than as missing."""
         if self.value not in supported:
             self.unsupported(*supported)
 
     def has_name(self, key: str, check: names.NameCheck) -> None:
-        """`self[key].name(check)`. Like the other `has` methods, it makes a cursor only for an error."""
+        """Do `self[key].name(check)`. Like the other `has` methods, this makes a cursor only for an error."""
         if not self.value or not (text := self.value.get(key)) or check(text):
             self[key].name(check)
 
@@ -259,7 +262,7 @@ class Field:
             self.invalid(detail or f'must be between {low} and {high}, inclusive')
 
     def positive(self, detail: str = POSITIVE) -> None:
-        """An absent number counts as zero."""
+        """Require a number of at least 1. An absent number counts as zero."""
         self.holding(self.number).at_least(1, detail)
 
     def not_negative(self, *keys: str) -> None:
@@ -267,7 +270,7 @@ class Field:
             field.at_least(0)
 
     def port(self) -> None:
-        """A required port, by number or by name."""
+        """Require a valid port, by number or by name."""
         if isinstance(self.value, str):
             self.matches(names.port_name)
         elif not 0 < self.number < 2**16:
@@ -278,7 +281,7 @@ class Field:
             self.report(broken.too_many(self.path, len(self), limit))
 
     def max_bytes(self, limit: int) -> None:
-        """Of a text, or of the keys and values of a map together."""
+        """Limit the size of a text, or of the keys and values of a map together."""
         parts = (*self.value, *self.value.values()) if isinstance(self.value, dict) else (self.text,)
         if sum(len(part.encode()) for part in parts) > limit:
             self.too_long(limit)

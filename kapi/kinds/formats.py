@@ -54,7 +54,7 @@ def parse_cidr(text: str) -> Network | None:
 
 
 def family(text: str) -> str:
-    """Of an address or a range."""
+    """The IP family of an address or a range."""
     return 'IPv6' if ':' in text else 'IPv4'
 
 
@@ -67,12 +67,15 @@ def ip(text: str) -> Complaints:
 
 
 def without_leading_zeros(text: str) -> str:
-    """Upstream reads `010.0.0.1` as decimal. Other programs read it as octal, or refuse it."""
+    """Strip the leading zeros of an IPv4 address.
+
+    Upstream reads `010.0.0.1` as decimal; other programs read it as octal, or refuse it.
+    """
     return _LEADING_ZEROS.sub('', text) if '.' in text else text
 
 
 def legacy_ip(text: str) -> Complaints:
-    """For the fields that are older than the ban on leading zeros."""
+    """Check an IP address in a field that is older than the ban on leading zeros."""
     return ip(without_leading_zeros(text))
 
 
@@ -81,7 +84,7 @@ def cidr(text: str) -> Complaints:
 
 
 def endpoint_ip(text: str) -> Complaints:
-    """Loopback addresses are allowed, unlike upstream: pods have them."""
+    """Check the IP address of an endpoint. Unlike upstream, loopback addresses are allowed, because pods have them."""
     address = parse_ip(text)
     if address is None:
         return ip(text)

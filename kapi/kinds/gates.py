@@ -30,11 +30,11 @@ _CONTAINERS = 'containers|initContainers|ephemeralContainers'
 @dataclass(frozen=True)
 class Gate:
     opens: int | None
-    """The first minor release that has it open by default; None if none has yet."""
+    """The first minor release in which the gate is open by default; None if there is none yet."""
     fields: Mapping[str, Sequence[str]] = field(default_factory=dict)
     """Paths by kind, or by `PodSpec` for all kinds that have one. A path passes through lists; `|` gives a choice."""
     drop: Callable[[Obj], None] | None = None
-    """Takes the object or its pod spec, where more than the field has to go."""
+    """Drops the feature from the object or its pod spec, for gates that must remove more than their fields."""
     works: bool = False
     """Kubeling implements the feature, so `--feature-gates` may open the gate."""
 
@@ -144,7 +144,10 @@ def drop_gated(new: Obj, old: Obj | None, opened: Collection[str] = ()) -> None:
 
 
 def _is_of_deployment(replica_set: Obj) -> bool:
-    """Its template must stay equal to its owner's, which may be older than the gate. Else the owner makes another."""
+    """Whether a Deployment controls the ReplicaSet.
+
+    Its template must then stay equal to its owner's, which may be older than the gate, or the owner makes another.
+    """
     return (controller_of(replica_set) or {}).get('kind') == 'Deployment'
 
 

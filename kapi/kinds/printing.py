@@ -44,12 +44,12 @@ def number(path: str, default: int = 0) -> Cell:
 
 
 def flag(path: str) -> Cell:
-    """True or False; an absent field is False."""
+    """A cell that shows the boolean at `path`; an absent field is False."""
     return lambda obj, _now: bool(get_path(obj, path))
 
 
 def boolean(path: str) -> TextOf:
-    """For field selectors: `true` or `false`; an absent field is false."""
+    """The boolean at `path` as the text `true` or `false`, for field selectors. An absent field is false."""
     return lambda obj: 'true' if get_path(obj, path) else 'false'
 
 

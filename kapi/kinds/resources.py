@@ -72,7 +72,7 @@ def check_resource_name(name: Field) -> None:
 
 
 def check_amount(entry: Field) -> None:
-    """A quantity whose key is the name of its resource."""
+    """Validate a quantity whose key is the name of its resource."""
     if entry.amount < 0:
         entry.invalid(NOT_NEGATIVE)
     if (
@@ -82,7 +82,7 @@ def check_amount(entry: Field) -> None:
 
 
 def check_container_amounts(holder: Field, entries: Sequence[Field]) -> None:
-    """Requests and limits."""
+    """Validate the names and amounts in a container's requests or limits."""
     huge = False
     for entry in entries:
         check_amount(entry)
@@ -105,12 +105,12 @@ def _whole_pages(entry: Field) -> bool:
 
 
 def check_overhead(overhead: Field) -> None:
-    """Upstream checks it as the limits of a container, and names it so."""
+    """Validate a pod's overhead. Upstream checks it as the limits of a container, and its errors name it so."""
     check_resources(overhead.holding({'limits': overhead.value}))
 
 
 def _is_ordinary(limits: Obj, requests: Obj) -> bool:
-    """Only standard resources, with 0 ≤ request ≤ limit."""
+    """Whether there are only standard resources, each with 0 ≤ request ≤ limit."""
     for name in limits | requests:
         if name not in CONTAINER_RESOURCES:
             return False
@@ -121,7 +121,7 @@ def _is_ordinary(limits: Obj, requests: Obj) -> bool:
 
 
 def check_resources(resources: Field) -> None:
-    """A ResourceRequirements."""
+    """Validate a ResourceRequirements."""
     if _is_ordinary(resources.get('limits') or {}, resources.get('requests') or {}):
         return
     limits, requests = resources['limits'], resources['requests'].entries()

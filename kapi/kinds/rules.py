@@ -21,7 +21,7 @@ _INTEGER = re.compile('[-+]?[0-9]{1,18}')
 
 
 def check_reference(ref: Field) -> None:
-    """A reference to an object by kind and name."""
+    """Validate a reference to an object by kind and name."""
     ref['apiGroup'].if_set()
     ref['kind'].name(names.path_segment)
     ref['name'].name(names.path_segment)
@@ -47,7 +47,10 @@ def check_selector(selector: Field) -> None:
 
 
 def check_requirement(requirement: Field, *, numeric: bool = False) -> None:
-    """The key, the operator and the number of values. Node selectors are `numeric`: they also know Gt and Lt."""
+    """Validate a selector requirement's key, operator and number of values.
+
+    Node selectors are `numeric`: they also know Gt and Lt.
+    """
     operator, values = requirement['operator'], requirement['values']
     if operator.value in {'In', 'NotIn'}:
         values.require("must be specified when `operator` is 'In' or 'NotIn'")
@@ -62,7 +65,7 @@ def check_requirement(requirement: Field, *, numeric: bool = False) -> None:
 
 
 def check_int_or_percent(field: Field, *, capped: bool = True) -> int:
-    """Returns the number, or the percentage without its sign. `capped`: at most 100%."""
+    """Validate a number or a percentage, and return it without the percent sign. `capped` allows at most 100%."""
     if not isinstance(field.value, str):
         field.at_least(0)
         return field.number
@@ -86,7 +89,7 @@ def check_token_lifetime(seconds: Field) -> None:
 
 
 def check_conditions(conditions: Field) -> None:
-    """A list of metav1.Condition."""
+    """Validate a list of metav1.Condition."""
     unique(conditions, 'type')
     for condition in conditions:
         condition['type'].matches(names.label_key)
@@ -103,7 +106,7 @@ def check_conditions(conditions: Field) -> None:
 
 
 def check_named_ports(ports: Field) -> None:
-    """What the ports of Services and Endpoints share."""
+    """Validate the fields that the ports of Services and Endpoints share."""
     for port in ports:
         if port['name'] or len(ports) > 1:
             port['name'].name(names.dns_label)

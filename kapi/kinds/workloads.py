@@ -1,4 +1,4 @@
-"""What kinds share that keep pods of one template running. Source: pkg/apis/apps/validation/validation.go."""
+"""Rules shared by the kinds that keep pods of one template running. Source: pkg/apis/apps/validation/validation.go."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ def check_counts(status: Field) -> None:
 
 
 def check_replica_set_spec(spec: Field) -> None:
-    """What Deployments share with ReplicaSets. The template of an invalid selector is not looked at."""
+    """Validate the spec fields that Deployments and ReplicaSets share. An invalid selector skips the template."""
     spec.not_negative('replicas', 'minReadySeconds')
     if check_workload_selector(spec, 'deployment'):
         check_template(spec['template'])
@@ -55,7 +55,7 @@ def check_replica_set_spec(spec: Field) -> None:
 
 
 def check_workload_selector(spec: Field, kind: str) -> bool:
-    """Returns whether the selector is well-formed. An absent one is, and selects nothing."""
+    """Validate the selector, and return whether it is well-formed. An absent one is, and selects nothing."""
     selector, labels = spec['selector'], spec['template']['metadata']['labels']
     if not selector.given and kind != 'daemonset':
         selector.required()

@@ -41,14 +41,14 @@ class Addons:
         self._parsed: dict[str, list[Obj]] = {}
 
     async def run(self) -> NoReturn:
-        """Writes what the start could not: refused objects, and custom resources of new definitions."""
+        """Keep installing what the start could not: refused objects, and custom resources of new definitions."""
         with Changes(self._own.cache, PREFIX) as changes:
             while True:
                 await self.install()
                 await changes.wait(RETRY_S if self._pending else None)
 
     async def install(self) -> None:
-        """Raises StorageUnavailable."""
+        """Install the pending add-ons. Raises StorageUnavailable."""
         self._registrar.sync()
         for name in list(self._pending):
             try:
@@ -74,7 +74,7 @@ class Addons:
         del self._pending[name]
 
     async def _write(self, wanted: Obj, installed: bool) -> bool:
-        """False if the object must wait for its kind."""
+        """Create or upgrade one object of an add-on. Returns False if it must wait until its kind is served."""
         group, _, version = wanted['apiVersion'].rpartition('/')
         kind = self._catalog.by_kind(group, version, wanted['kind'])
         if kind is None:

@@ -65,7 +65,7 @@ class ApiServices:
         self._aggregator = aggregator
         self._transport = transport
         self._generation = -1
-        """Of the catalog whose groups are all registered."""
+        """The generation of the catalog whose groups are all registered."""
 
     async def run(self) -> NoReturn:
         with Changes(self._own.cache, PREFIX) as changes:
@@ -170,7 +170,7 @@ class ApiServices:
                 return reply.status, None
 
     async def _learn(self, remote: Remote) -> None:
-        """Its resources, for aggregated discovery, and where its OpenAPI is."""
+        """Fetch a remote's resources, for aggregated discovery, and the URL of its OpenAPI document."""
         try:
             resources = await self._resources(remote)
             status, index = await self._fetch(remote, '/openapi/v3')

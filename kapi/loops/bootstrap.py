@@ -58,7 +58,7 @@ class Defaults:
         await every(RESTORE_S, 'defaults', self.ensure)
 
     async def ensure(self) -> None:
-        """Raises StorageUnavailable."""
+        """Create the missing default objects. Raises StorageUnavailable."""
         own = self._own
         for name in NAMESPACES:
             await own.ensure(namespace.KIND, {'metadata': {'name': name}})
@@ -79,7 +79,10 @@ class Defaults:
 
 
 async def _attempt(*writes: Awaitable[object]) -> bool:
-    """Whether all writes were admitted. A refusal must not stop the start: a webhook's pod needs this server to run."""
+    """Run the writes, and return whether all were admitted.
+
+    A refusal must not stop the start: a webhook's pod needs this server to run.
+    """
     errors = [e for e in await asyncio.gather(*writes, return_exceptions=True) if isinstance(e, BaseException)]
     for error in errors:
         if not isinstance(error, ApiError):
@@ -90,7 +93,10 @@ async def _attempt(*writes: Awaitable[object]) -> bool:
 
 
 async def ensure_flows(own: OwnWrites) -> None:
-    """Levels come first, so that no schema refers to a missing one."""
+    """Write the default priority levels and FlowSchemas.
+
+    Levels come first, so that no schema refers to a missing one.
+    """
     await _attempt(*(own.reconcile(prioritylevelconfiguration.KIND, o, updated) for o in flow_defaults.LEVELS))
     await _attempt(*(own.reconcile(flowschema.KIND, o, updated) for o in flow_defaults.SCHEMAS))
 

@@ -1,4 +1,4 @@
-"""What the API server does about definitions: accept their names, establish them, and empty them before they go.
+"""The control loop of CustomResourceDefinitions: accepts their names, establishes them, and deletes their objects.
 
 Every API server runs this loop. Its writes depend only on stored objects, so the servers agree.
 Source: apiextensions-apiserver pkg/controller/{status,establish,finalizer}.
@@ -32,7 +32,7 @@ log = structlog.get_logger('kapi.crd')
 RETRY_S = 0.5
 """Pause before what failed is tried again."""
 ESTABLISH_S = 0.02
-"""From accepted names to a served kind, about as long as upstream takes. A client that does not wait gets 404."""
+"""The delay from accepted names to a served kind, about as long as upstream's. A client that does not wait gets 404."""
 DELETES_AT_ONCE = 16
 """Custom resources that are deleted concurrently when their definition goes."""
 
@@ -48,10 +48,16 @@ class Definitions:
         self._emptying: set[str] = set()
         self._installing: set[str] = set()
         self._due: set[str] = set()
-        """These two hold uids: of definitions whose pause before `Established` has begun, and has ended."""
+        """The uids of definitions whose pause before `Established` has ended.
+
+        The set before it holds those whose pause has begun.
+        """
 
     async def run(self) -> NoReturn:
-        """Reacts to every change, for ever. The definitions of add-ons, which exist by now, need no pause."""
+        """React to every change of a definition.
+
+        Those of add-ons, which exist by now, are established without a pause.
+        """
         self._due = {uid_of(entry.obj) for entry in self._own.cache.resource(PREFIX).entries.values()}
         async with asyncio.TaskGroup() as group:
             with Changes(self._own.cache, PREFIX) as changes:
@@ -132,7 +138,10 @@ class Definitions:
         set_condition(crd, 'Terminating', 'True', self._own.clock.wall(), reason=reason, message=message)
 
     async def _delete_all(self, kind: Kind) -> None:
-        """Returns when the last custom resource is gone. Those with finalizers wait for their controllers."""
+        """Delete all custom resources of a kind, and wait until they are gone.
+
+        Those with finalizers wait for their controllers.
+        """
         cache, prefix = self._own.cache, key_prefix(kind.resource)
         await cache.fresh()
         slots = asyncio.Semaphore(DELETES_AT_ONCE)

@@ -84,7 +84,7 @@ async def _publish(own: OwnWrites) -> None:
 
 
 async def _publish_slices(own: OwnWrites, subsets: list[Obj]) -> None:
-    """One slice per port. The slice of a port on which no server listens any more is deleted."""
+    """Write one EndpointSlice per port, and delete the slice of a port on which no server listens any more."""
     labels = {'kubernetes.io/service-name': SERVICE['name']}
     ready = {'ready': True, 'serving': True, 'terminating': False}
     wanted = {f'kubernetes-{s["ports"][0]["port"]}' if len(subsets) > 1 else 'kubernetes': s for s in subsets}

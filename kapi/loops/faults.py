@@ -80,7 +80,10 @@ class FaultRules:
         self._load()
 
     def _stored(self) -> dict[Edition, Obj]:
-        """A deleted rule ends at once, even if it keeps the owner of its finalizer from working."""
+        """The stored FaultRules that are not being deleted.
+
+        A deleted rule ends at once, even if it keeps the owner of its finalizer from working.
+        """
         entries = self._own.cache.resource(PREFIX).select(PREFIX)
         return {_edition(entry.obj): entry.obj for entry in entries if not deleting(entry.obj)}
 

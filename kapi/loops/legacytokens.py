@@ -18,11 +18,11 @@ log = structlog.get_logger('kapi.authn')
 
 
 async def note_use(own: OwnWrites, secret: Obj) -> None:
-    """Writes at most once a day. The token stays valid if the write fails."""
+    """Label a token Secret with today's date, at most once a day. The token stays valid if the write fails."""
     now = own.clock.wall()
 
     def is_noted(found: Obj) -> bool:
-        """A later day stays: a clock that is behind must not make the token look unused."""
+        """Whether the label names today or a later day. A clock that is behind must not make the token look unused."""
         used = labels_of(found).get(LAST_USED)
         return parse_day(used) is not None and str(used) >= day(now)
 

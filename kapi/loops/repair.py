@@ -28,25 +28,29 @@ log = structlog.get_logger('kapi.repair')
 SERVICES = '/registry/services/'
 REPAIR_S = 5.0
 ORPHAN_S = 120.0
-"""Longer than any request lives: a claim without a Service for this long has leaked."""
+"""A claim that has had no Service for this long has leaked. It is longer than any request lives."""
 
 
 @dataclass(frozen=True, slots=True)
 class Findings:
-    """Pairs are (claim's key, Service)."""
+    """The mismatches between claims and Services. Each pair is a claim's key and a Service."""
 
     orphans: frozenset[str] = frozenset()
     """Claims that no Service has."""
     lost: list[tuple[str, Obj]] = field(default_factory=list)
     """Addresses in use without a claim; the oldest Service has the right to each."""
     doubles: list[tuple[str, Obj]] = field(default_factory=list)
-    """Services whose address is another's."""
+    """Services whose address is claimed by another Service."""
     outside: list[tuple[str, Obj]] = field(default_factory=list)
     """Services whose address is in no range that this cluster gives away."""
 
 
 def compare(users: Mapping[str, list[Obj]], claims: Mapping[str, Obj], inside: Iterable[str]) -> Findings:
-    """`users`: key of a claim → Services with that address. `inside`: those of these keys that are within a range."""
+    """Find the mismatches between claims and Services.
+
+    `users` maps a claim's key to the Services with that address, and `inside` holds those of these keys that are within
+    a range.
+    """
     found, within = Findings(frozenset(claims.keys() - users.keys())), frozenset(inside)
     for key, services in users.items():
         owner = claims.get(key, {}).get('owner')
@@ -63,7 +67,7 @@ def compare(users: Mapping[str, list[Obj]], claims: Mapping[str, Obj], inside: I
 
 
 class AddressRepair:
-    """Every server repairs; the store's conditional writes and the events' fixed names make that the same as one."""
+    """The repair loop, which every server runs. Conditional writes and fixed event names make several act as one."""
 
     def __init__(self, own: OwnWrites, addresses: ServiceAddresses) -> None:
         self._own = own
@@ -75,7 +79,7 @@ class AddressRepair:
         await every(REPAIR_S, 'address repair', self.run_once)
 
     async def run_once(self) -> None:
-        """Raises StorageError, ApiError."""
+        """Compare and repair once. Raises StorageError, ApiError."""
         cache, addresses = self._own.cache, self._addresses
         claims = dict(cache.resource(RANGES).entries)
         users: dict[str, list[Obj]] = {}

@@ -1,1 +1,1 @@
-"""The generic resource: what a Kind is and what every Kind does alike."""
+"""The generic registry: the declaration of a Kind, and the behaviour that all kinds share."""

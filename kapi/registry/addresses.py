@@ -160,7 +160,7 @@ class ServiceAddresses:
         raise InternalError('failed to allocate: range is full')
 
     async def _take(self, key: str, new: Obj, claimed: list[str], *, dry_run: bool) -> None:
-        """An address that the client names."""
+        """Claim an address that the client has chosen."""
         in_range = self.gives(key)
         if in_range and await self._create(key, new, claimed, dry_run=dry_run):
             return
@@ -209,7 +209,7 @@ class ServiceAddresses:
         return True
 
     def gives(self, key: str) -> bool:
-        """Whether the claim of that key is for an address within the ranges."""
+        """Whether the claim under `key` is for an address within the allocated ranges."""
         prefix, _, address = key.rpartition('/')
         if f'{prefix}/' == PORTS:
             return int(address) in self._ports
@@ -230,7 +230,7 @@ def _shown_key(claim: str) -> str:
 
 
 def _is_manual(spec: Obj) -> bool:
-    """A headless Service without a selector may have endpoints of any family."""
+    """Whether the Service is headless and has no selector. Such a one may have endpoints of any IP family."""
     return spec.get('clusterIP') == 'None' and not spec.get('selector')
 
 

@@ -1,4 +1,4 @@
-"""The words of a 422: one constructor per way in which a field can be wrong.
+"""The field errors of a 422: one constructor for each way in which a field can be wrong.
 
 Source of texts: apimachinery/pkg/util/validation/field/errors.go.
 """

@@ -29,9 +29,9 @@ class Catalog:
     def __init__(self, kinds: Iterable[Kind]) -> None:
         self._kinds: dict[tuple[str, str, str], Kind] = {}
         self._stored: dict[str, dict[tuple[str, str], Kind]] = {}
-        """By where their objects live in the store, group and version."""
+        """The kinds by their key prefix in the store, and then by group and version."""
         self._named: dict[tuple[str, str, str], Kind] = {}
-        """By group, version and kind; made on demand."""
+        """The kinds by group, version and kind name; filled on demand."""
         self.generation = 0
         for kind in kinds:
             self.add(kind)

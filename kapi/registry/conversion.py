@@ -13,11 +13,11 @@ class Conversion(Protocol):
     """How objects that are stored in one version are seen in another (custom resources)."""
 
     storage_version: str
-    """As an apiVersion."""
+    """The version in which objects are stored, as an apiVersion."""
 
     @property
     def simple(self) -> bool:
-        """Whether `seen` always knows."""
+        """Whether `seen` can convert every entry without a webhook."""
 
     def seen(self, entry: Entry) -> Entry | None:
         """The entry in this version; None when a webhook must be called first."""

@@ -122,7 +122,10 @@ class EarlierObjects:
             return value
 
     def _normal_revision(self, revision: Obj) -> None:
-        """Our earlier controllers, and no others, wrote `$patch` as the last key of the template."""
+        """Normalise the template of a ControllerRevision that an earlier release wrote.
+
+        Only those have `$patch` as the last key of the template.
+        """
         template = get_path(revision, 'data.spec.template')
         if isinstance(template, dict) and list(template)[-1:] == ['$patch']:
             directive = template.pop('$patch')
@@ -144,7 +147,10 @@ def _normalise(kind: Kind, obj: Obj) -> None:
 
 
 def _keep_open(props: Obj) -> None:
-    """`additionalProperties: true` used to keep whole values. Now it prunes them, so the next write would lose data."""
+    """Turn `additionalProperties: true` of an earlier schema into preserving unknown fields.
+
+    The keyword used to keep whole values. Now it prunes them, so the next write would lose data.
+    """
     if props.get('additionalProperties') is True:
         del props['additionalProperties']
         props[PRESERVE] = True
@@ -153,7 +159,7 @@ def _keep_open(props: Obj) -> None:
 
 
 def _mended(node: Node | None, value: Any) -> Any:
-    """With the nearest valid value in place of one that only the earlier releases accepted."""
+    """Replace each value that only earlier releases accepted by the nearest valid one."""
     if node is None or value is None:
         return value
     if isinstance(value, dict):
@@ -169,7 +175,7 @@ def _mended(node: Node | None, value: Any) -> Any:
 
 
 def _keeping_template(value: bytes, normal: bytes, stored: bytes) -> bytes:
-    """`value` in the earlier form and with the template of `stored`, unless it has another than `normal`."""
+    """`value` in the earlier form and with the template of `stored`, unless the write changes the template."""
     new, old = orjson.loads(value), orjson.loads(stored)
     if new['kind'] == 'ControllerRevision':  # its data cannot change
         new['data'] = old.get('data')

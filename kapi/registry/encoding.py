@@ -46,7 +46,7 @@ def unstored(obj: Obj, kept: str) -> bytes:
 def unless_same(value: bytes, stored: bytes, new: Obj, old: Obj) -> bytes:
     """`stored` where `value` says the same in another order, as a protobuf client's does: that is no change.
 
-    A heartbeat also keeps its length. The objects behind the values rule it out without decoding.
+    A heartbeat keeps the value's length too. Comparing the objects `new` and `old` rules that out without decoding.
     """
     if len(value) != len(stored) or value == stored:
         return value

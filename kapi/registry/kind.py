@@ -36,12 +36,12 @@ class Col:
 
     name: str
     value: str | CellOf
-    """A dotted path into the object, or a function."""
+    """The cell's source: a dotted path into the object, or a function."""
     type: str = 'string'
     """OpenAPI type: string, integer, number, boolean, date."""
     format: str = ''
     priority: int = 0
-    """0 is always shown, 1 only with `-o wide`."""
+    """The column's priority: 0 is always shown, 1 only with `-o wide`."""
     description: str = ''
 
 
@@ -81,14 +81,17 @@ class Kind:
     resource: Resource
     strategy: Strategy = field(default_factory=Strategy)
     singular: str = ''
-    """Lower-case kind when empty."""
+    """The singular name; if empty, the kind in lower case."""
     short: tuple[str, ...] = ()
     categories: tuple[str, ...] = ()
     verbs: tuple[str, ...] = STANDARD_VERBS
     subresources: tuple[Status | Scale, ...] = ()
-    """The generic ones. Subresources with handlers or rules of their own are in `kapi/server/routes.py`."""
+    """The generic subresources. Those with handlers or rules of their own are in `kapi/server/routes.py`."""
     columns: tuple[Col, ...] = ()
-    """Without Name, which every Table begins with (but see `name_first`); Age only when declared."""
+    """The Table's columns after Name, with which every Table begins (but see `name_first`).
+
+    Age appears only if listed.
+    """
     name_first: bool = True
     """False for the rare Table (events) that declares its own Name column elsewhere."""
     row_conditions: RowConditionsOf | None = None
@@ -99,9 +102,9 @@ class Kind:
     selectable: Mapping[str, str | TextOf] = field(default_factory=dict)
     """Field selector label → dotted path or function, beyond metadata.name and metadata.namespace."""
     conversion: Conversion | None = None
-    """None: what is stored is what is served."""
+    """Converts between the stored and the served version; None if they are the same."""
     storage: Resource | None = None
-    """Where another resource's objects are shown under this group (events.k8s.io/v1 over v1 events)."""
+    """The resource under which the objects are stored, if that is another one (v1 events for events.k8s.io/v1)."""
     alias: Alias | None = None
     """Set when this is another group's or version's view of a built-in kind; see `kapi.registry.alias`."""
 

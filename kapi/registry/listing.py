@@ -51,7 +51,7 @@ class _Range:
     resource: ResourceCache
     scope: str
     narrowed: str
-    """The scope, or the one key in it that the selector names."""
+    """The key prefix to read, or the one key that the field selector names."""
     selection: Selection
 
 
@@ -65,7 +65,7 @@ def scope_of(kind: Kind, namespace: str, name: str | None = None) -> tuple[str, 
 
 
 async def list_objects(cache: Cache, kind: Kind, namespace: str, options: ListOptions) -> Listed:
-    """Raises BadRequest (selector, token), Expired, TooLargeVersion."""
+    """One page of a list. Raises BadRequest (selector, token), Expired, TooLargeVersion."""
     selection = select(kind, options)
     prefix, scope = scope_of(kind, namespace)
     if kind.conversion is not None and selection.asks:
@@ -168,7 +168,7 @@ async def _stored(cache: Cache, scope: str, selection: Selection, rv: int, *, af
 
 
 def _token(rv: int, after: str, scope: str) -> str:
-    """rv 0 means: go on at whatever is newest."""
+    """Encode a continue token. An `rv` of 0 continues at the newest version."""
     body = orjson.dumps({'v': 'meta.k8s.io/v1', 'rv': rv, 'start': after, 'scope': scope})
     return base64.urlsafe_b64encode(body).rstrip(b'=').decode()
 

@@ -70,7 +70,10 @@ def wipe(metadata: Obj, *, dry_run: bool) -> None:
 
 
 def drop_repeated_owners(obj: Obj, warnings: list[str], when: str = '') -> None:
-    """Source: apiserver pkg/endpoints/handlers/rest.go, dedupOwnerReferences."""
+    """Remove duplicate owner references, with a warning.
+
+    Source: apiserver pkg/endpoints/handlers/rest.go, dedupOwnerReferences.
+    """
     owners = obj['metadata'].get('ownerReferences')
     if not owners or len(owners) == 1:
         return
@@ -102,7 +105,7 @@ def repair_admitted(obj: Obj, entries: list[Obj] | None, warnings: list[str]) ->
 
 
 def stamp_new(obj: Obj, uid: str, now: datetime) -> None:
-    """System fields of an object about to be created."""
+    """Set the system fields of an object that is about to be created."""
     metadata = obj['metadata']
     metadata['uid'] = uid
     metadata['creationTimestamp'] = format_time(now)
@@ -135,7 +138,7 @@ _IMMUTABLE = ('uid', 'deletionTimestamp', 'deletionGracePeriodSeconds')
 
 
 def carry_over(new: Obj, old: Obj) -> None:
-    """Server-owned metadata is the stored object's. What remains different, `validate_change` refuses."""
+    """Copy the server-owned metadata from the stored object. `validate_change` refuses what still differs."""
     given, stored = new['metadata'], old['metadata']
     for field in ('creationTimestamp', 'deletionTimestamp', 'generation', 'resourceVersion'):
         if field in stored:
@@ -159,7 +162,7 @@ def validate_new(kind: Kind, obj: Obj) -> Iterator[Invalid]:
 
 
 def unsafe_names(metadata: Obj) -> list[Invalid]:
-    """What no kind allows, because a name is a part of a path. Most kinds have stricter rules, which come first."""
+    """Errors for names that cannot be a segment of a URL path. Most kinds have stricter rules, which come first."""
     name, prefix = metadata.get('name') or '', metadata.get('generateName')
     found = complaints('metadata.name', name, names.path_segment(name))
     return complaints('metadata.generateName', prefix, names.path_segment(f'{prefix}a')) + found if prefix else found
@@ -186,7 +189,7 @@ def validate_change(kind: Kind, new: Obj, old: Obj) -> Iterator[Invalid]:
 
 
 def validate_embedded(metadata: Obj) -> Iterator[Invalid]:
-    """Of an object inside a custom resource, which needs no name."""
+    """Validate the metadata of an object embedded in a custom resource, which needs no name."""
     for key, check in (
         ('generateName', names.path_segment),
         ('name', names.path_segment),
@@ -202,7 +205,10 @@ def validate_embedded(metadata: Obj) -> Iterator[Invalid]:
 
 
 def validate_common(given: Obj, stored: Obj) -> Iterator[Invalid]:
-    """What equals the stored value has passed before."""
+    """Validate the metadata fields that all objects have.
+
+    A field that equals the stored one has passed before, and is skipped.
+    """
     if (labels := given.get('labels')) and labels != stored.get('labels'):
         for offender, why in names.labels(labels):
             yield invalid('metadata.labels', offender, why)
@@ -266,7 +272,7 @@ def _finalizers(kind: Kind, added: Sequence[str]) -> Iterator[Invalid]:
 
 
 def bump_generation(new: Obj, old: Obj, counted: Sequence[str] = ()) -> None:
-    """One more when anything but metadata and status changed, or one of the `counted` fields of the metadata."""
+    """Raise the generation if anything but metadata and status changed, or one of the metadata's `counted` fields."""
     changed = any(
         new.get(k) != old.get(k)
         for k in new.keys() | old.keys()

@@ -19,7 +19,10 @@ _FRACTION = re.compile(rb'[0-9]{7}[mun]"')
 
 
 def normalise(kind: Kind, obj: Obj, old: Obj | None = None, *, spec_is_normal: bool = False) -> None:
-    """In place, after defaults and `prepare`. What equals a part of the stored object has its normal form already."""
+    """Bring an object into the normal form, in place, after defaults and `prepare`.
+
+    Parts that equal the stored object's are normal already.
+    """
     r = kind.resource
     schema = find(r.group, r.version, r.kind)
     if schema is None:

@@ -28,13 +28,13 @@ def text(query: Query, name: str) -> str:
 
 
 def flag(query: Query, name: str) -> bool:
-    """Only absence, `0` and `false` are false."""
+    """A boolean query parameter. Only absence, `0` and `false` are false."""
     values = query.get(name)
     return bool(values) and values[0].lower() not in {'0', 'false'}  # type: ignore[index]
 
 
 def number(query: Query, name: str) -> int | None:
-    """A 64-bit integer. Raises BadRequest."""
+    """A query parameter that is a 64-bit integer. Raises BadRequest."""
     value = text(query, name)
     if not value:
         return None
@@ -48,7 +48,7 @@ def number(query: Query, name: str) -> int | None:
 
 @dataclass(slots=True)
 class WriteOptions:
-    """Of create, update and patch."""
+    """The options of a create, update or patch."""
 
     dry_run: bool = False
     field_manager: str = ''
@@ -57,7 +57,7 @@ class WriteOptions:
 
 
 def write_options(query: Query, kind: str, user_agent: str, *, applies: bool = False) -> WriteOptions:
-    """`kind`: CreateOptions, UpdateOptions or PatchOptions, named in the 422."""
+    """Parse a write's options. `kind` is CreateOptions, UpdateOptions or PatchOptions, and is named in the 422."""
     agent = user_agent.partition('/')[0][:FIELD_MANAGER_CHARS_MAX]
     if not query and not applies:
         return WriteOptions(field_manager=agent)
@@ -91,7 +91,7 @@ def manager_errors(field: str, name: str) -> Iterator[Invalid]:
 
 
 def admission_options(operation: str, options: WriteOptions | DeleteOptions) -> dict[str, Any]:
-    """The object that admission is shown of them: CreateOptions, UpdateOptions or DeleteOptions."""
+    """The options as admission sees them: a CreateOptions, UpdateOptions or DeleteOptions object."""
     found: dict[str, Any] = {'kind': f'{operation.capitalize()}Options', 'apiVersion': 'meta.k8s.io/v1'}
     if options.dry_run:
         found['dryRun'] = ['All']
@@ -194,7 +194,7 @@ def cannot_unmarshal(value: Any, target: str) -> str:
 
 @dataclass(frozen=True, slots=True)
 class ListOptions:
-    """Of list, watch and deletecollection."""
+    """The options of a list, watch or deletecollection."""
 
     label_selector: str = ''
     field_selector: str = ''
@@ -213,7 +213,7 @@ class ListOptions:
 
 
 def list_options(query: Query) -> ListOptions:
-    """Raises InvalidObject (ListOptions) for combinations that make no sense, BadRequest for malformed numbers."""
+    """Parse a list's options. Raises InvalidObject for invalid combinations, and BadRequest for malformed numbers."""
     options = ListOptions(
         label_selector=text(query, 'labelSelector'),
         field_selector=text(query, 'fieldSelector'),

@@ -33,7 +33,7 @@ class OwnWrites:
         self.clock = clock
 
     def of_additions(self) -> OwnWrites:
-        """For objects that upstream lacks. They yield to a user's of the same name."""
+        """A writer for the objects that upstream lacks. Those yield to a user's object of the same name."""
         return OwnWrites(self._registry, self.clock, addons.MANAGER)
 
     def cached(self, kind: Kind, obj: Obj) -> Obj | None:
@@ -66,7 +66,7 @@ class OwnWrites:
         await self._update(kind, obj, edit, Write(SYSTEM, self._options))
 
     async def apply_status(self, kind: Kind, obj: Obj, status: Obj, *, manager: str) -> None:
-        """A forced server-side apply."""
+        """Write a status by a forced server-side apply."""
         options = WriteOptions(field_manager=manager, force=True)
         write = Write(
             SYSTEM, options, subresource='status', rules=STATUS, operation='Apply', recorded=True, replaces=True

@@ -22,17 +22,20 @@ UNKNOWN = 'unknown'
 
 
 class Ownership:
-    """Fields are named as the version of the request names them."""
+    """Maintains `metadata.managedFields`. Fields are named as the version of the request names them."""
 
     def __init__(self, env: Env, node_of: Callable[[Resource], Node], catalog: Catalog) -> None:
         self._env = env
         self._node_of = node_of
         self._catalog = catalog
         self._endpoints: dict[tuple[str, str, str], tuple[Node, fields.Endpoint]] = {}
-        """Of built-in kinds, by apiVersion, kind and subresource."""
+        """The cached schema and ownable fields of built-in kinds, by apiVersion, kind and subresource."""
 
     def record(self, kind: Kind, new: Obj, old: Obj | None, write: Write) -> None:
-        """What the request changes becomes the writer's. Call it before admission and the strategy change more."""
+        """Make the writer the manager of the fields that it changes.
+
+        Call this before admission and the strategy change more.
+        """
         if write.recorded:
             return
         metadata = new['metadata']
@@ -47,7 +50,7 @@ class Ownership:
             metadata.pop('managedFields', None)
 
     def apply(self, kind: Kind, old: Obj | None, config: Obj, write: Write) -> Obj:
-        """`old` (None: nothing) merged with what `write`'s manager applies. Raises Conflict, BadRequest."""
+        """Merge the applied `config` into `old`, which is None for a new object. Raises Conflict, BadRequest."""
         node, endpoint = self._endpoint(kind, write)
         who, now = _manager(kind, write), self._env.clock.wall()
 

@@ -25,7 +25,7 @@ class Selection:
     name: str | None
     """The one name that can match, when the field selector says so."""
     filter: Filter | None
-    """None matches everything."""
+    """The test for a cache entry; None matches everything."""
     asks: bool = False
     """Whether entries must be converted before `matches` can test them."""
 
@@ -35,7 +35,7 @@ class Selection:
 
 
 def select(kind: Kind, options: ListOptions) -> Selection:
-    """Raises BadRequest: unparsable selector, field that cannot be selected."""
+    """Compile the selectors of a request. Raises BadRequest for bad syntax or a field that cannot be selected."""
     if (size := len(options.label_selector) + len(options.field_selector)) > SELECTOR_CHARS_MAX:
         raise BadRequest(f'the selectors are too long: {size} characters, the limit is {SELECTOR_CHARS_MAX}')
     try:
@@ -90,7 +90,7 @@ def _unsupported(kind: Kind, field: str) -> str:
 
 
 def _seen(conversion: Conversion | None, matches: Matches | None) -> Matches | None:
-    """`matches` on what readers of the version see."""
+    """Wrap `matches` so that it tests an entry after its conversion to the requested version."""
     if conversion is None or matches is None:
         return matches
     seen = conversion.seen

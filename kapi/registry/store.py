@@ -1,4 +1,4 @@
-"""The generic registry: create, update and delete as every kind does them. Where a 409 comes from.
+"""The generic registry: create, update and delete as every kind does them, with their 409 conflicts.
 
 The order of a write, for every kind: default → managed fields → mutating admission → default again → a new object's
 name and uid → the kind's `prepare` → normal form → metadata rules → its `validate` → addresses → validating admission →
@@ -39,7 +39,7 @@ from kcore.meta.objects import Obj
 from kcore.meta.schema import Node
 
 Transform = Callable[[Obj], Awaitable[Obj]]
-"""From a draft of the stored object (see `Rules.draft`) to the wanted one; may run several times."""
+"""Turns a draft of the stored object (see `Rules.draft`) into the wanted one. It may run several times."""
 
 GENERATE_ATTEMPTS_MAX = 8
 DELETE_ATTEMPTS_MAX = 20
@@ -71,7 +71,7 @@ class _Moved(Exception):
 
 
 class Registry:
-    """All kinds' writes, over one cache."""
+    """Carries out the writes of all kinds, over one watch cache."""
 
     def __init__(
         self, cache: Cache, env: Env, admission: Chain, node_of: Callable[[Resource], Node], catalog: Catalog
@@ -82,7 +82,7 @@ class Registry:
         self.ownership = Ownership(env, node_of, catalog)
         self._validating = asyncio.Lock()
         self.hooks: dict[str, Hooks] = {}
-        """By qualified resource name."""
+        """The hooks of each resource that has any, by its qualified name."""
         self.ttl_s: dict[str, int] = {}
         """Seconds to live by qualified resource name (Events)."""
         self.gates: frozenset[str] = frozenset()
@@ -95,7 +95,7 @@ class Registry:
     # — read —
 
     async def get(self, kind: Kind, namespace: str, name: str, *, any_version: bool = False) -> Entry:
-        """Linearizable unless `any_version`. Raises NotFound."""
+        """Read one object, linearizably unless `any_version` is set. Raises NotFound."""
         if not any_version:
             await self.cache.fresh()
         entry = self.cache.peek(self.key(kind, namespace, name))
@@ -120,7 +120,10 @@ class Registry:
     # — create —
 
     async def create(self, kind: Kind, namespace: str, obj: Obj, write: Write) -> Entry:
-        """Raises AlreadyExists, InvalidObject, and what admission raises. `obj` is changed."""
+        """Store a new object, changing `obj` in place.
+
+        Raises AlreadyExists, InvalidObject, and what admission raises.
+        """
         metadata.wipe(metadata.place(kind, obj, namespace), dry_run=write.options.dry_run)
         if kind.has_status and not kind.strategy.status_on_create:
             obj.pop('status', None)
@@ -188,7 +191,10 @@ class Registry:
     # — update —
 
     async def update(self, kind: Kind, namespace: str, name: str, transform: Transform, write: Write) -> Entry:
-        """Change the stored object by `transform`. Raises NotFound, Conflict, InvalidObject, and what both raise."""
+        """Change the stored object by `transform`.
+
+        Raises NotFound, Conflict, InvalidObject, and the errors of `transform` and admission.
+        """
         key = self.key(kind, namespace, name)
         hooks = self.hooks.get(kind.resource.qualified) if not write.subresource else None
         while True:
@@ -295,7 +301,10 @@ class Registry:
     async def delete(
         self, kind: Kind, namespace: str, name: str, options: DeleteOptions, write: Write
     ) -> tuple[Entry, bool]:
-        """Remove or mark. Returns the object and whether it is gone. Raises NotFound, Conflict."""
+        """Remove an object, or mark it for deletion.
+
+        Returns the object and whether it is gone. Raises NotFound, Conflict.
+        """
         key = self.key(kind, namespace, name)
         entry = self.cache.peek(key)
         current = entry.versioned if entry is not None else None
@@ -381,7 +390,7 @@ def _refuse(kind: Kind, obj: Obj, broken: list[Invalid]) -> None:
 
 
 def served(entry: Entry) -> Obj:
-    """The object of an entry, also of a dry run's, which has no version."""
+    """The decoded object of an entry. This also works for the entry of a dry run, which has no version."""
     obj: Obj = entry.obj if entry.rv else orjson.loads(entry.value)
     return obj
 

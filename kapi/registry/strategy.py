@@ -45,11 +45,11 @@ class Strategy:
     create_on_update = False
     """A PUT of a missing object creates it (Lease, Event)."""
     default_propagation: Literal['Background', 'Orphan', 'Unsupported'] = 'Background'
-    """`Unsupported` ignores the policy of a request (Event)."""
+    """The propagation policy of a DELETE that names none. `Unsupported` ignores the request's policy (Event)."""
     graceful = False
     """The object is marked before it is removed, even if it has nothing to wait for (Pod)."""
     orphan_warning = ''
-    """The warning when a DELETE leaves the policy to a kind that keeps what it owns."""
+    """The warning for a DELETE without a propagation policy, if the kind orphans its dependants by default."""
     status_on_create = False
     """A create may bring its status along (Node: the agent registers itself with one)."""
     keeps_normal_spec = False
@@ -57,18 +57,18 @@ class Strategy:
     status_keeps: tuple[str, ...] = ()
     """Fields of the metadata that a write through /status leaves as they were; `*` is all of them."""
     unowned: Mapping[str, Obj] = MappingProxyType({})
-    """By subresource: further fields, as in `fieldsV1`, that no writer through it comes to own."""
+    """Further fields, as in `fieldsV1` and by subresource, that a write through that subresource never comes to own."""
     returns_deleted_object = False
     """DELETE answers with the object instead of a Status."""
 
     deletion_finalizers: tuple[str, ...] = ()
-    """Put on the object when its deletion begins, for a cleanup of the server's own."""
+    """Finalizers that are added when the object's deletion begins, for a cleanup by the server itself."""
 
     def default(self, obj: Obj) -> None:
         """Fill in the API's defaults, in place; idempotent. Runs on every write and after mutating admission."""
 
     def default_status(self, obj: Obj) -> None:
-        """As `default`, for a write that takes the spec from the stored object."""
+        """Fill in the defaults for a write that takes the spec from the stored object."""
         self.default(obj)
 
     def adapt(self, new: Obj, old: Obj | None, gates: Collection[str] = ()) -> list[str]:
@@ -82,7 +82,7 @@ class Strategy:
         """Reset what a client may not set, in place; `old` is None on create. `status` is handled by the registry."""
 
     def prepare_status(self, new: Obj, old: Obj) -> None:
-        """As `prepare`, for a write through /status; `spec` and most metadata are the old object's already."""
+        """Reset what a client may not set through /status. `spec` and most metadata are the old object's already."""
 
     def stamp_status(self, new: Obj, old: Obj, now: Callable[[], datetime]) -> None:
         """Set the times that the server keeps in the status, for a write through a subresource."""
@@ -106,7 +106,7 @@ class Strategy:
         """Runs when `deletion_finalizers` are added. `marked` shares all but its metadata with the stored object."""
 
     def status_warnings(self, new: Obj) -> Iterable[str]:
-        """As `warnings`, for a write through /status."""
+        """The warnings for a write through /status."""
         return ()
 
     def deletion_refusal(self, obj: Obj) -> str:

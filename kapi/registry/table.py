@@ -84,7 +84,7 @@ def table(
     version: str = 'v1',
     header: bool = True,
 ) -> Obj:
-    """`header` False leaves out the column definitions (later events of a watch)."""
+    """Build the Table of some objects. Without `header` it has no column definitions, as in a watch's later events."""
     return {
         'kind': 'Table',
         'apiVersion': f'meta.k8s.io/{version}',

@@ -90,9 +90,9 @@ class Part(Rules):
     """A write that changes some fields and ignores the rest of the request."""
 
     copy: Callable[[Obj, Obj], None]
-    """(requested object, copy of the stored one): copies the writable fields from the first to the second."""
+    """Copies the writable fields from the requested object to a copy of the stored one."""
     validate: Callable[[Obj, Obj], Iterable[Invalid]] | None = None
-    """(new object, old object). Replaces the kind's own validation."""
+    """Validates the new object against the old one, instead of the kind's own validation."""
     counts_generation: bool = True
     """A change of the spec raises `metadata.generation`."""
     fields: Obj = field(default_factory=dict)
@@ -116,9 +116,9 @@ class Part(Rules):
 
 
 WHOLE: Rules = _Whole()
-"""Everything except the status, if the kind has a status subresource."""
+"""The rules of a write to the main resource: all may change except the status, if that is a subresource."""
 STATUS: Rules = _Status()
-"""The status, and the metadata that the kind allows."""
+"""The rules of a write through /status: the status may change, and the metadata that the kind allows."""
 
 
 @dataclass(slots=True)
@@ -129,11 +129,11 @@ class Write:
     options: WriteOptions = field(default_factory=WriteOptions)
     warnings: list[str] = field(default_factory=list)
     annotations: dict[str, str] = field(default_factory=dict)
-    """Set by admission, for the audit log."""
+    """Annotations that admission sets for the audit log."""
     subresource: str = ''
     rules: Rules = WHOLE
     operation: Literal['Update', 'Apply'] = 'Update'
-    """As recorded in the managed fields."""
+    """The operation, as the managed fields record it."""
     recorded: bool = False
     """The handler has brought the managed fields up to date."""
     admitted: bool = False
@@ -144,7 +144,7 @@ class Write:
     """The kind of the URL, where that is a view of the one that is written."""
 
     def view_errors(self, new: Obj, old: Obj | None) -> Iterable[Invalid]:
-        """A view may have stricter rules than the stored kind."""
+        """The errors under the rules of the requested view, which may be stricter than those of the stored kind."""
         return self.asked.strategy.validate(new, old) if self.asked and self.asked.alias else ()
 
 

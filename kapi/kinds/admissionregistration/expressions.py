@@ -22,15 +22,16 @@ CONDITIONS_MAX = 64
 
 
 class Expressions:
-    """Those of one object. One that the stored object has may use what earlier releases accepted.
+    """Compiles the expressions of one object.
 
-    lenient:  so may every other.
+    An expression that the stored object has may use what earlier releases accepted. With `lenient`, every expression
+    may.
     """
 
     def __init__(self, obj: Field, *, lenient: bool = False) -> None:
         self._stored, self._lenient = set(_texts(obj.old)), lenient
         self._changed = obj['spec']['paramKind'].changed or obj['spec']['variables'].changed
-        """Only then can an update break a stored expression."""
+        """Whether paramKind or the variables changed. Only then can an update break a stored expression."""
         self._names = {**ALWAYS, **({'params': DYN} if obj['spec']['paramKind'].given else {})}
         if lenient:
             self._names |= {'params': DYN, 'variables': DYN}
@@ -43,7 +44,7 @@ class Expressions:
             self.require(condition['expression'], BOOL, missing='')
 
     def declare(self, variables: Field) -> None:
-        """Each variable can use those before it."""
+        """Compile a policy's variables and record their types. Each variable can use those before it."""
         declared: dict[str, Type] = {}
         if variables:
             self._names['variables'] = variables_type(declared)
@@ -55,7 +56,7 @@ class Expressions:
         return self.compile(field, *wanted) if field.holding(field.text.strip()).require(detail) else DYN
 
     def compile(self, field: Field, *wanted: Type, more: Mapping[str, Type] = AUTHORIZER) -> Type:
-        """Without `wanted`, a result of any type is accepted."""
+        """Compile the expression in `field` and return its type. Without `wanted`, a result of any type is accepted."""
         lenient = self._lenient or field.text in self._stored
         try:
             if len(field.text.encode()) > EXPRESSION_BYTES_MAX:

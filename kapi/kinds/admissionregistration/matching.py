@@ -10,7 +10,7 @@ from kcore.meta.objects import Obj
 
 
 def default_match(match: Obj | None) -> None:
-    """Of a webhook, or of the MatchResources of a policy or binding."""
+    """Fill in the defaults of a webhook, or of the MatchResources of a policy or binding."""
     if match is not None:
         put_defaults(match, matchPolicy='Equivalent', namespaceSelector={}, objectSelector={})
         for key in ('rules', 'resourceRules', 'excludeResourceRules'):
@@ -19,7 +19,7 @@ def default_match(match: Obj | None) -> None:
 
 
 def check_match(match: Field, *, deletes: bool = True) -> None:
-    """Without `deletes`, DELETE requests cannot be selected."""
+    """Validate the match policy, selectors and rules. Without `deletes`, DELETE requests cannot be selected."""
     match['matchPolicy'].one_of('Equivalent', 'Exact')
     for selector in match.present('namespaceSelector', 'objectSelector'):
         check_selector(selector)
@@ -45,7 +45,10 @@ def _rule(rule: Field) -> None:
 
 
 def _resources(resources: Field) -> None:
-    """Upstream refuses an entry that an earlier wildcard covers, but not one that a later wildcard covers."""
+    """Validate a rule's `resources`.
+
+    Upstream refuses an entry that an earlier wildcard covers, but not one that a later wildcard covers.
+    """
     seen: set[str] = set()
     last_plain = ''
     for item in resources:

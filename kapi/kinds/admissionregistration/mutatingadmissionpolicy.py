@@ -1,4 +1,4 @@
-"""MutatingAdmissionPolicy: changes in CEL that objects get. Generally available since 1.36."""
+"""MutatingAdmissionPolicy: mutations of objects, written in CEL. Generally available since 1.36."""
 
 from __future__ import annotations
 

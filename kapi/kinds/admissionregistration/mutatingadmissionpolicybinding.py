@@ -1,4 +1,4 @@
-"""MutatingAdmissionPolicyBinding: where a policy works, with which parameters."""
+"""MutatingAdmissionPolicyBinding: the resources to which a policy applies, and its parameters."""
 
 from __future__ import annotations
 

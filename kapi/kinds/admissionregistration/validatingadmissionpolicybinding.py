@@ -1,4 +1,4 @@
-"""ValidatingAdmissionPolicyBinding: where a policy holds, with which parameters."""
+"""ValidatingAdmissionPolicyBinding: the resources to which a policy applies, and its parameters."""
 
 from __future__ import annotations
 

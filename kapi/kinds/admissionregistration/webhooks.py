@@ -70,7 +70,7 @@ def check_review_versions(versions: Field, *, missing: str) -> None:
 
 
 def check_client(config: Field) -> None:
-    """Source: apiserver pkg/util/webhook/validation.go."""
+    """Validate a webhook's `clientConfig`. Source: apiserver pkg/util/webhook/validation.go."""
     if ('url' in config) == ('service' in config):
         config.required('exactly one of url or service is required')
     elif 'url' in config:

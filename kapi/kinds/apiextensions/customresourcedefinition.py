@@ -24,7 +24,7 @@ from kcore.meta.objects import Obj, condition_is, get_path, set_condition, spec_
 
 FINALIZER = 'customresourcecleanup.apiextensions.k8s.io'
 QUICK_BYTES_MAX = 128 * 1024
-"""A spec of this size takes some ten milliseconds to validate."""
+"""The largest spec that is validated on the event loop. That takes about ten milliseconds."""
 NO_SCHEMA_PRESERVE = (
     'cannot set to true, set x-kubernetes-preserve-unknown-fields to true in spec.versions[*].schema instead'
 )
@@ -135,7 +135,7 @@ def _names(found: Field) -> None:
 
 
 def _conversion(conversion: Field) -> None:
-    """Errors have the paths of upstream's internal form."""
+    """Validate `spec.conversion`. Errors have the paths of upstream's internal form."""
     conversion['strategy'].choice('None', 'Webhook')
     config = conversion['webhookClientConfig'].holding(conversion['webhook'].get('clientConfig'))
     versions = conversion['conversionReviewVersions'].holding(

@@ -1,6 +1,6 @@
 """The checks of a definition's versions. Source: apiextensions-apiserver pkg/apis/apiextensions/validation.
 
-Upstream's internal form holds once what all versions have in common, so errors about that name a path below `spec`.
+Upstream's internal form stores a field once if all versions agree on it, so its errors name a path below `spec`.
 """
 
 from __future__ import annotations
@@ -28,13 +28,13 @@ _RULE_NUMBER = re.compile(r'(?<=x-kubernetes-validations)\[\d+\]')
 
 
 def joined_label(text: str) -> names.Complaints:
-    """A definition reports all complaints about a name as one."""
+    """Check a DNS-1035 label. A definition reports all complaints about a name as one."""
     found = names.dns_1035_label(text)
     return (','.join(found),) if found else ()
 
 
 def check_versions(spec: Field) -> None:
-    """All but their schemas."""
+    """Validate a definition's versions, apart from their schemas."""
     versions = spec['versions']
     listed = versions.holding([version.get('name') for version in versions])
     if len(set(listed.value)) < len(listed):
@@ -64,7 +64,7 @@ def _schema(version: Obj) -> Props | None:
 
 
 def _hoisted(spec: Field, key: str) -> list[tuple[Field, Obj]]:
-    """The field of each version, or one for all; with its version."""
+    """The field `key` of each version, with that version. If all agree, it appears once, at a path below `spec`."""
     found = [(version[key], version.value) for version in spec['versions']]
     if found and all(field.value == found[0][0].value for field, _ in found):
         return [(spec[key].holding(found[0][0].value), found[0][1])]
@@ -125,7 +125,10 @@ def _selectable(fields: Field, props: Props) -> None:
 
 
 def schema_errors(versions: list[Obj], before: list[Obj]) -> Iterator[Invalid]:
-    """`before` are the stored versions. An error that one of their schemas has is spared, wherever the rule moves."""
+    """The errors in the versions' schemas.
+
+    An error that a schema of the stored versions (`before`) has too is tolerated, even if its rule has moved.
+    """
     known = _schemas(before)
     stored = {text for _, props, _ in known for text in expressions_of(props)}
 
@@ -140,7 +143,7 @@ def schema_errors(versions: list[Obj], before: list[Obj]) -> Iterator[Invalid]:
 
 
 def _schemas(versions: list[Obj]) -> list[tuple[str, Props, bool]]:
-    """Path and schema, and whether it has a status subresource."""
+    """Each version's schema as (path, schema, whether the version has a status subresource)."""
     found = [
         (f'spec.versions[{i}].schema.openAPIV3Schema', props, get_path(version, 'subresources.status') is not None)
         for i, version in enumerate(versions)

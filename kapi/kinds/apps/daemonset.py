@@ -35,7 +35,7 @@ class DaemonSetStrategy(WorkloadStrategy):
         default_template(spec.setdefault('template', {}))
 
     def prepare(self, new: Obj, old: Obj | None) -> None:
-        """An annotation counts the versions of the template; the controller labels pods with it."""
+        """Count the versions of the template in an annotation. The controller labels pods with that count."""
         known = annotations_of(old or new).get(TEMPLATE_GENERATION, '')
         count = int(known) if re.fullmatch('[1-9][0-9]{0,17}', known) else 1
         if old is not None and differences(old['spec'].get('template'), new['spec'].get('template')):

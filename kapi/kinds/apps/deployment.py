@@ -1,4 +1,4 @@
-"""Deployment: a rolling, reversible way from one pod template to the next."""
+"""Deployment: rolling updates and rollbacks between pod templates."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""ReplicaSet: so many pods of one template."""
+"""ReplicaSet: a fixed number of pods from one template."""
 
 from __future__ import annotations
 

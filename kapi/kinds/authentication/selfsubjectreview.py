@@ -12,4 +12,4 @@ KIND = Kind(
     verbs=('create',),
 )
 BETA = replace(KIND, resource=replace(KIND.resource, version='v1beta1'))
-"""What kubectl 1.27 asks."""
+"""The v1beta1 version, which kubectl 1.27 requests."""

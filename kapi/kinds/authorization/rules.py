@@ -12,7 +12,7 @@ from kcore.meta.selectors import SelectorError, parse_field_selector, parse_labe
 
 
 class AccessReviewStrategy(PlainStrategy):
-    """`own`: the review is about the caller. `local`: it is about the namespace of its URL."""
+    """Validates access reviews. With `own` a review is about the caller, and with `local` about its URL's namespace."""
 
     name_check = staticmethod(names.path_segment)
 
@@ -41,7 +41,7 @@ class AccessReviewStrategy(PlainStrategy):
 
 
 def _selector(selector: Field) -> None:
-    """An unknown operator is allowed, because the asking server may be newer."""
+    """Validate a review's selector. An unknown operator is allowed, because the asking server may be newer."""
     raw, requirements = selector['rawSelector'], selector['requirements']
     if not raw:
         requirements.require(f'when {selector.path} is specified, requirements or rawSelector is required')

@@ -55,7 +55,10 @@ def write_annotations(metrics: list[Obj], behavior: Obj | None, status: Obj) -> 
 
 
 def take_annotations(notes: dict[str, str], stored: Resource) -> Obj:
-    """Remove them from `notes`, and return the values by their paths in `stored`. A malformed one is ignored."""
+    """Remove v1's annotations from `notes`, and return their values by their paths in v2.
+
+    Malformed ones are ignored.
+    """
     found = {}
     for key, (path, convert) in _READERS.items():
         if (text := notes.pop(PREFIX + key, None)) is not None:
@@ -73,7 +76,7 @@ def _ordered(value: Obj, keys: tuple[str, ...]) -> Obj:
 
 
 def _rules_as_v1(rules: Obj | None) -> Obj | None:
-    """Upstream writes its internal type, whose fields have Go's names."""
+    """Convert scaling rules for v1's annotation. Upstream writes its internal type, whose fields have Go's names."""
     if rules is None:
         return None
     written = {key[0].upper() + key[1:]: rules.get(key) for key in _RULES}
@@ -104,7 +107,7 @@ def _metric_as_v1(metric: Obj, side: str) -> Obj:
 
 
 def _metrics_as_v2(metrics: Any, side: str) -> Any:
-    """What has the wrong shape is passed on, for the schema to refuse."""
+    """Convert the metrics of an annotation to v2. A value of the wrong shape is passed on, for the schema to refuse."""
     for metric in metrics if isinstance(metrics, list) else ():
         for source in _FIELDS.keys() & metric if isinstance(metric, dict) else ():
             if isinstance(fields := metric[source], dict) and not _is_v2(fields, side):
@@ -113,7 +116,7 @@ def _metrics_as_v2(metrics: Any, side: str) -> Any:
 
 
 def _is_v2(fields: Obj, side: str) -> bool:
-    """Earlier releases wrote v2's form into the annotations, and manifests may have been saved with it."""
+    """Whether a metric in an annotation has v2's form. Earlier releases wrote that, and saved manifests may have it."""
     return 'metric' in fields or ('name' in fields and side in fields)
 
 

@@ -58,7 +58,7 @@ class CronJobStrategy(BuiltinStrategy):
 
 
 def _schedule(schedule: Field) -> None:
-    """A stored schedule that names a zone may go on naming one."""
+    """Validate a cron schedule. It may name a time zone only if the stored schedule does."""
     try:
         cron.parse(schedule.text)
     except ValueError as e:

@@ -88,7 +88,7 @@ def _times(status: Field, *, complete: bool, may_restart: bool) -> None:
 
 
 def _moment(field: Field) -> int:
-    """Whole seconds since the epoch: clients write one moment in several ways."""
+    """A timestamp in whole seconds since the epoch, because clients write the same time in several ways."""
     try:
         return int(parse_time(field.text).timestamp())
     except ValueError:

@@ -1,4 +1,4 @@
-"""CertificateSigningRequest: a key asks for a certificate; a person or a controller decides."""
+"""CertificateSigningRequest: a request for a certificate, which a person or a controller approves or denies."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ FINAL = frozenset({'Approved', 'Denied', 'Failed'})
 
 
 class CertificateSigningRequestStrategy(PlainStrategy):
-    """The spec never changes. Admission fills in the requester, and guards the decisions."""
+    """Keeps a request's spec immutable. Admission fills in the requester, and guards approval and denial."""
 
     name_check = staticmethod(names.path_segment)
     unowned = MappingProxyType({
@@ -80,7 +80,7 @@ class CertificateSigningRequestStrategy(PlainStrategy):
 
 
 def _conditions(conditions: Field) -> None:
-    """A final condition is true and is never taken back. Approved and Denied exclude each other."""
+    """Validate the conditions: a final one must be true and stay, and Approved and Denied exclude each other."""
     unique(condition['type'] for condition in conditions)
     seen = set()
     for condition in conditions:

@@ -34,7 +34,7 @@ def check_data_keys(data: Field) -> None:
 
 
 def decoded_size(data: Field) -> int:
-    """Of the base64 values of a map."""
+    """The total size in bytes of a map's base64 values, once decoded."""
     return sum(len(text.rstrip('=')) * 3 // 4 for text in (data.value or {}).values())
 
 

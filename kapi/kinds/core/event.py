@@ -1,4 +1,4 @@
-"""Event: something worth telling a person; the same objects appear as v1 and as events.k8s.io/v1."""
+"""Event: a report about an object. The same objects appear as v1 and as events.k8s.io/v1."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ class EventStrategy(PlainStrategy):
 
 
 def check_event(obj: Field, controller: str) -> None:
-    """`controller` is the name of the field `reportingComponent` in the request's group."""
+    """Validate an Event. `controller` is the name of the field `reportingComponent` in the request's group."""
     about, home = obj['involvedObject']['namespace'], namespace_of(obj.value)
     if not obj['eventTime']:
         if home != (about.text or 'default'):

@@ -19,7 +19,7 @@ _ORDERED = (
     ('min', 'default', 'default', 'min value {} is greater than default value {}'),
     ('default', 'max', 'default', 'default value {} is greater than max value {}'),
 )
-"""The lower amount, the higher one, the one that is blamed, and the message."""
+"""Pairs that must be in order: the lower amount, the higher one, the field that is blamed, and the message."""
 
 
 class LimitRangeStrategy(PlainStrategy):

@@ -40,7 +40,7 @@ class NodeStrategy(PlainStrategy):
             status['allocatable'] = dict(status['capacity'])
 
     def prepare(self, new: Obj, old: Obj | None) -> None:
-        """The fields of dynamic kubelet configuration, which was removed, stay only where they are stored."""
+        """Drop the fields of dynamic kubelet configuration, which was removed, unless the stored node has them."""
         if spec_of(old or {}).get('configSource') is None:
             spec_of(new).pop('configSource', None)
         if old is None:

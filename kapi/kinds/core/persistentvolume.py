@@ -122,7 +122,7 @@ def check_volume_mode(spec: Field) -> None:
 
 
 def check_volume_spec(spec: Field, name: str) -> None:
-    """What also holds for the inline volume of a VolumeAttachment."""
+    """Validate a PersistentVolume's spec, or the inline volume of a VolumeAttachment."""
     check_storage_modes(spec)
     if 'local' in spec and 'nodeAffinity' not in spec:
         spec['nodeAffinity'].required('Local volume requires node affinity')
@@ -131,7 +131,7 @@ def check_volume_spec(spec: Field, name: str) -> None:
 
 
 def access_modes(modes: list[str] | None) -> str:
-    """`RWO,ROX`: each once, in one order."""
+    """Abbreviate access modes as in `RWO,ROX`, without duplicates and in a fixed order."""
     return ','.join(short for mode, short in _SHORT_MODES.items() if mode in (modes or ()))
 
 

@@ -96,7 +96,7 @@ def _check_size(size: Field) -> None:
 
 
 def _is_resizable(name: Field) -> bool:
-    """An error if it is not."""
+    """Whether the name is that of a resizable resource. If it is not, this reports an error."""
     if names.label_key(name.text):
         name.matches(names.label_key)
     elif name.value != 'storage' and not is_extended(name.text):

@@ -116,7 +116,7 @@ class PodStrategy(BuiltinStrategy):
             warn_pod(obj)
 
     def grace_period_s(self, obj: Obj, requested_s: int | None) -> int:
-        """The request's, else the spec's; an unscheduled or finished pod has nothing to wait for."""
+        """The request's grace period, or else the spec's. An unscheduled or finished pod gets none."""
         spec = spec_of(obj)
         wanted = requested_s
         if wanted is None:
@@ -128,7 +128,7 @@ class PodStrategy(BuiltinStrategy):
 
 
 def _address_warnings(new: Obj, old: Obj) -> list[str]:
-    """The only warnings of a write through /status."""
+    """Warnings about the pod's IP addresses, the only ones that a write through /status gets."""
     root, before = Root(new), status_of(old)
     for key in ('podIPs', 'hostIPs'):
         if status_of(new).get(key) != before.get(key):

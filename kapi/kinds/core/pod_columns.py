@@ -138,7 +138,7 @@ _COMPLETED = {'Succeeded': 'The pod has completed successfully.', 'Failed': 'The
 
 
 def row_conditions(pod: Obj) -> list[Obj]:
-    """`kubectl get` can leave out rows that are completed."""
+    """The conditions of a pod's Table row, by which `kubectl get` can leave out completed pods."""
     phase = status_of(pod).get('phase')
     if phase not in _COMPLETED:
         return []

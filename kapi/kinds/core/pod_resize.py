@@ -63,7 +63,7 @@ def _container(container: Field, spec: Field) -> None:
 
 
 def _rest(c: Obj) -> tuple[object, ...]:
-    """What of a container's resources has to stay."""
+    """The parts of a container's resources that a resize must not change."""
     resources = c.get('resources') or {}
     kept = tuple({k: v for k, v in (resources.get(side) or {}).items() if k not in COMPUTE} for side in SIDES)
     return *kept, resources.get('claims') or [], c.get('resizePolicy') or []

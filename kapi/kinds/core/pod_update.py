@@ -91,7 +91,7 @@ def check_ephemeral_update(pod: Field) -> None:
 
 
 def check_pod_status(status: Field) -> None:
-    """Nodes write this often, so only what changed is checked."""
+    """Validate a pod's status. Nodes write it often, so only what changed is checked."""
     before = status.old or {}
     for key, value in (status.value or {}).items():
         if key in _STATUS_CHECKS and value != before.get(key):

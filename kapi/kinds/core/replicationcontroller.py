@@ -1,4 +1,4 @@
-"""ReplicationController: the ReplicaSet of older days, with a plain map as selector."""
+"""ReplicationController: the predecessor of ReplicaSet, with a plain map as selector."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ class ReplicationControllerStrategy(WorkloadStrategy):
         check_keeps_running(template['spec'], 'ReplicationController')
 
     def check_update(self, obj: Field) -> None:
-        """The selector may change."""
+        """Accept every update. Unlike a ReplicaSet's, the selector may change."""
 
     def warn(self, obj: Field) -> None:
         if obj.old is None:

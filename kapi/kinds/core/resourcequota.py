@@ -54,7 +54,10 @@ class ResourceQuotaStrategy(PlainStrategy):
 
 
 def _amounts(amounts: Field, spared: Collection[str] = ()) -> None:
-    """The status repeats the entries of the spec, which are `spared` because they may be older than a rule."""
+    """Validate a quota's amounts.
+
+    The status repeats the entries of the spec, which are `spared` because they may be older than a rule.
+    """
     for entry in amounts.entries():
         if entry.key in spared and entry.amount >= 0:
             continue

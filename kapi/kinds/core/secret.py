@@ -71,7 +71,7 @@ def _is_json_object(encoded: str) -> bool:
 
 
 def _key_pair_problem(data: Field) -> str:
-    """In the words of Go's crypto/tls, without the details of its parsers."""
+    """Why a TLS Secret's certificate and key are unusable, in the words of Go's crypto/tls without parser details."""
     chain, secret = (base64.b64decode(data[key].text) for key in ('tls.crt', 'tls.key'))
     for part, pem in (('certificate', chain), ('key', secret)):
         if b'-----BEGIN ' not in pem:

@@ -70,7 +70,7 @@ def check_service(obj: Field) -> None:
 
 
 def check_cluster_ips(obj: Field) -> None:
-    """The rules that the allocator checks before all others."""
+    """Validate the cluster IPs. The allocator checks these rules before all others."""
     spec = obj['spec']
     if not has_cluster_ip(spec.value):
         return

@@ -66,7 +66,7 @@ def _to_stored(obj: Obj) -> Obj:
 
 
 def _served_column(column: Col) -> Col:
-    """A Table is made of objects in their served form."""
+    """Adapt a column to objects in their served form, of which a Table is made."""
     cell = column.value
     return replace(column, value=lambda obj, now: cell(_to_stored(obj), now)) if callable(cell) else column
 

@@ -18,7 +18,7 @@ SHARES = 30
 QUEUES, HAND_SIZE, QUEUE_LENGTH = 64, 8, 50
 QUEUES_MAX = 10_000_000
 HASH_BITS = 60
-"""Of a flow's hash; that many hands of queues can be told apart."""
+"""The bits of a flow's hash, which limit how many hands of queues can be told apart."""
 
 
 class PriorityLevelConfigurationStrategy(FlowControlStrategy):

@@ -39,7 +39,7 @@ class ServiceCidrStrategy(PlainStrategy):
             cidrs.invalid('may specify no more than one IP for each IP family, i.e 192.168.0.0/24 and 2001:db8::/64')
 
     def check_update(self, obj: Field) -> None:
-        """A range of the other family may be added."""
+        """Validate an update, which may only add a range of the other IP family."""
         cidrs = obj['spec']['cidrs']
         if len(cidrs) < len(cidrs.old or ()) or len(cidrs) > 2:
             cidrs.invalid('field is immutable')

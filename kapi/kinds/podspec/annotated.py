@@ -62,7 +62,7 @@ def check_pod_annotations(notes: Field, spec: Field) -> None:
 
 
 def _tolerations(notes: Field) -> None:
-    """No component reads this annotation any more, but it is still validated."""
+    """Validate the old tolerations annotation, though no component reads it any more."""
     try:
         spec = {'tolerations': orjson.loads(notes.get(_TOLERATIONS))}
         pod, _ = conform({'spec': spec}, schema_for(PODS), 'Ignore')

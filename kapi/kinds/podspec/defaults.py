@@ -110,7 +110,10 @@ def default_container(container: Obj) -> None:
 
 
 def pull_policy(image: str) -> str:
-    """Always for the tag `latest`, which an image without tag and digest has too. A malformed image has no tag."""
+    """The default imagePullPolicy: Always for the tag `latest`, and for an image without tag and digest.
+
+    A malformed image has no tag.
+    """
     name, _, digest = image.partition('@')
     _, colon, tag = name.rpartition('/')[2].partition(':')
     if tag != 'latest' and (colon or digest):

@@ -66,7 +66,7 @@ def _value_from(source: Field) -> None:
 
 
 def check_field_ref(ref: Field, supported: Sequence[str]) -> None:
-    """A field of the pod, or one label or annotation as `metadata.labels['key']`."""
+    """Validate a `fieldRef`: a field of the pod, or one label or annotation as `metadata.labels['key']`."""
     path = ref['fieldPath']
     if not path.require():
         return

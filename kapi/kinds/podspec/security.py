@@ -16,7 +16,7 @@ _NAMESPACED_SYSCTLS = {
     'hostNetwork': re.compile(r'net[./].*'),
     'hostIPC': re.compile(r'kernel[./](sem|shm(all|max|mni|_rmid_forced)?|msg(max|mnb|mni)?)|fs[./]mqueue[./].*'),
 }
-"""Source: component-helpers node/util/sysctl/namespace.go."""
+"""The sysctls that belong to each host namespace. Source: component-helpers node/util/sysctl/namespace.go."""
 _LINUX_ONLY = (
     'allowPrivilegeEscalation', 'appArmorProfile', 'capabilities', 'fsGroup', 'fsGroupChangePolicy', 'privileged',
     'procMount', 'readOnlyRootFilesystem', 'runAsGroup', 'runAsUser', 'seLinuxChangePolicy', 'seLinuxOptions',

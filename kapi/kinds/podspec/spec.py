@@ -29,7 +29,7 @@ def check_template(template: Field) -> None:
 
 
 def check_template_metadata(template: Field) -> None:
-    """Upstream's paths leave out `metadata` here."""
+    """Validate a template's labels and annotations. Upstream's error paths leave out `metadata` here."""
     check_labels(template['labels'].holding(template['metadata'].get('labels')))
     if notes := template['annotations'].holding(template['metadata'].get('annotations')):
         check_annotations(notes)
@@ -126,4 +126,4 @@ _CHECKS: dict[str, Callable[[Field], None]] = {
     'tolerations': check_tolerations,
     'topologySpreadConstraints': check_spread,
 }
-"""By field, so that a pod pays only for the fields that it has."""
+"""The check of each field of a pod spec. Only the fields that a pod has are checked."""

@@ -16,7 +16,7 @@ from kcore.meta.objects import Obj, name_of
 
 
 def check_volumes(volumes: Field) -> dict[str, Obj]:
-    """Returns the valid ones by name. A mount of any other one is an error, too."""
+    """Validate the volumes, and return the valid ones by name. A mount of any other volume is an error too."""
     valid: dict[str, Obj] = {}
     for volume in volumes:
         before = volumes.reported
@@ -55,7 +55,7 @@ def _mode(holder: Field, key: str) -> None:
 
 
 def _files(source: Field, name_key: str) -> None:
-    """A source that maps keys or pod fields to files. Errors in a pod field's item do not name the item."""
+    """Validate a source that maps keys or pod fields to files. Errors in a pod field's item do not name the item."""
     if source.key != 'downwardAPI':
         source.has(name_key)
     for item in source['items']:
@@ -109,7 +109,7 @@ def _claim_template(template: Field) -> None:
 
 
 def check_volumes_of_pod(pod: Field) -> None:
-    """The rules that do not apply to templates."""
+    """Check the volume rules that apply to Pods but not to templates."""
     spec = pod['spec']
     if spec.get('serviceAccountName') and not [v for v in spec.get('volumes') or () if 'ephemeral' in v]:
         return

@@ -34,7 +34,7 @@ _ANNOTATIONS = {
 }
 _FILE_SOURCES = {'configMap': 'ConfigMap', 'secret': 'Secret', 'downwardAPI': 'DownwardAPI', 'projected': 'Projected'}
 _COMPARED_MAX, _WARNINGS_MAX = 16, 1_000
-"""Clashes are reported in pairs, so these bounds keep the work linear."""
+"""Limits on the items compared and on the warnings. Clashes are reported in pairs, so these keep the work linear."""
 
 
 def warn_name(obj: Field, use: str = 'Pod names and hostnames') -> None:
@@ -56,7 +56,7 @@ def warn_node_terms(terms: Iterable[Field]) -> None:
 
 
 def warn_pod(pod: Field) -> None:
-    """`pod` is a Pod or a template."""
+    """Add the warnings about a Pod or a pod template."""
     spec = pod['spec']
     containers = spec.each(*CONTAINER_LISTS)
     if spec.present('nodeSelector', 'affinity', 'topologySpreadConstraints'):
@@ -146,7 +146,7 @@ def _describe(key: str, source: Obj) -> str:
 
 
 def _overlaps(files: list[tuple[str, str]]) -> Iterator[str]:
-    """Each file with the earlier ones that it contains or is in. `files`: paths, and where each comes from."""
+    """Warnings about files whose paths contain each other. `files` holds each path, and where it comes from."""
     files = [(f'{bare}/', origin) for path, origin in files if (bare := path.rstrip('/'))]
     outer, involved = '\0', set()
     for path, _ in sorted(files):
@@ -162,7 +162,10 @@ def _overlaps(files: list[tuple[str, str]]) -> Iterator[str]:
 
 
 def _ports(ports: Sequence[Field]) -> None:
-    """Each port is compared with the earlier ones of its number, and with the first one of its name."""
+    """Warn about clashing ports.
+
+    Each is compared with the earlier ones of its number, and with the first one of its name.
+    """
     by_number: dict[Hashable, list[Field]] = {}
     by_name: dict[str, Field] = {}
     for port in ports:

@@ -1,4 +1,4 @@
-"""ClusterRoleBinding: who may do what a role says anywhere in the cluster."""
+"""ClusterRoleBinding: grants a ClusterRole to subjects in the whole cluster."""
 
 from __future__ import annotations
 

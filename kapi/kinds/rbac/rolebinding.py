@@ -1,4 +1,4 @@
-"""RoleBinding: who may do what a role says in a namespace."""
+"""RoleBinding: grants a role to subjects in one namespace."""
 
 from __future__ import annotations
 

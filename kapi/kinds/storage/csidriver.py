@@ -1,4 +1,4 @@
-"""CSIDriver: what a storage driver can do and wants."""
+"""CSIDriver: the capabilities and requirements of a storage driver."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""CSIStorageCapacity: how much a driver has left, and where."""
+"""CSIStorageCapacity: how much storage a driver has left in a part of the topology."""
 
 from __future__ import annotations
 
