@@ -16,7 +16,7 @@ import uvloop
 
 from bench.api import PODS, Connection, Server, connected, pod, request, serving
 from bench.common import Figures, Settings, emit, kstore, now
-from kcore.meta.causes import HEADER, Cause
+from kcore.contracts.causes import HEADER, Cause
 
 CLIENTS, ROUNDS, WRITES = 10, 10, 500
 TIMELINE = '/kubeling/timeline'

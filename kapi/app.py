@@ -21,8 +21,8 @@ from kapi.storage.urls import open_storage
 from kcore import tasks
 from kcore.config import split_address
 from kcore.env import Env
+from kcore.network.tls import Identity
 from kcore.process import Ready
-from kcore.tls import Identity
 
 log = structlog.get_logger('kapi')
 

@@ -19,12 +19,12 @@ from typing import Any, NamedTuple
 from urllib.parse import urlsplit
 
 from kapi.storage.cache import Cache
-from kcore import http
+from kcore.contracts.simulation import is_simulated_address
 from kcore.env import Env
+from kcore.env.net import Network
 from kcore.meta.objects import Obj, spec_of
-from kcore.meta.simulation import is_simulated_address
-from kcore.net import Network
-from kcore.trust import foreign_client
+from kcore.network import http
+from kcore.network.trust import foreign_client
 
 CONNECTIONS_MAX = 256
 """The most concurrent requests to all backends together; further ones wait for a free connection."""

@@ -11,7 +11,7 @@ from pydantic_settings import SettingsConfigDict
 
 from kapi.addons import names as addon_names
 from kcore.config import Address, Config
-from kcore.meta.programs import MachinePrograms
+from kcore.contracts.programs import MachinePrograms
 
 OIDC_ALGORITHMS = ('RS256', 'RS384', 'RS512', 'ES256', 'ES384', 'ES512', 'PS256', 'PS384', 'PS512')
 

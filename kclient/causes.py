@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
 
-from kcore.meta.causes import Cause
+from kcore.contracts.causes import Cause
 
 CURRENT: ContextVar[Cause | None] = ContextVar('cause', default=None)
 

@@ -15,7 +15,7 @@ from kclient.errors import ConfigError
 from kclient.kubefile import Entry, KubeFiles
 from kclient.servers import servers_of
 from kcore.env import Env
-from kcore.trust import foreign_client
+from kcore.network.trust import foreign_client
 
 
 @dataclass(frozen=True, slots=True)

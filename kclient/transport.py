@@ -22,9 +22,9 @@ from kclient import causes
 from kclient.errors import ConfigError, Timeout, Unavailable, failure
 from kclient.kubeconfig import ClientConfig
 from kclient.proxies import proxy_for
-from kcore import http
+from kcore.contracts.causes import HEADER as CAUSE
 from kcore.env import Env
-from kcore.meta.causes import HEADER as CAUSE
+from kcore.network import http
 
 log = structlog.get_logger('kclient.transport')
 

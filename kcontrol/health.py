@@ -19,7 +19,7 @@ from kcontrol.metrics import Metrics
 from kcontrol.runner import Runner
 from kcore.env import Env
 from kcore.metrics import CONTENT_TYPE, render
-from kcore.serving import serving
+from kcore.network.serving import serving
 from kcore.tasks import start_essential
 
 

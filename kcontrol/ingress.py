@@ -19,8 +19,8 @@ from kclient.api import Client
 from kclient.informer import InformerSet, strip_managed_fields
 from kcontrol.config import ControlConfig
 from kcore.backoff import Backoff
+from kcore.contracts.ingress import GATEWAYS, INGRESSES
 from kcore.env import Env, Process
-from kcore.meta.ingress import GATEWAYS, INGRESSES
 from kcore.meta.objects import Obj
 from kcore.tasks import first, start_restarting
 

@@ -26,8 +26,8 @@ from kcontrol.figures import RUNNING
 from kcontrol.metrics import Metrics
 from kcontrol.templates import FEDERATION, WORKLOAD_CONTROLLERS, Templates
 from kcontrol.triggers import Triggers, trigger_of
+from kcore.contracts.causes import Cause, reference
 from kcore.env import Env
-from kcore.meta.causes import Cause, reference
 from kcore.meta.gvk import PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES, Resource
 from kcore.meta.objects import Obj
 from kcore.tasks import start_essential, start_restarting

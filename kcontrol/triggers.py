@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from kcore.meta.causes import reference
+from kcore.contracts.causes import reference
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, deleting, key_of
 

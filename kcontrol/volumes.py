@@ -9,8 +9,8 @@ from collections.abc import Iterable, Mapping
 from decimal import Decimal
 
 from kcontrol.scheduler.terms import parse_node_term
+from kcore.contracts.localvolumes import claim_key
 from kcore.meta import quantity
-from kcore.meta.localvolumes import claim_key
 from kcore.meta.objects import (
     Obj,
     annotations_of,

@@ -1,7 +1,17 @@
-"""Foundation of Kubeling: clock, randomness, disk, network and processes behind `Env`; tasks; logs; API basics.
+"""Foundation of Kubeling. It imports no component of the cluster.
 
-Imports no component of the cluster. Shared HTTP code is in `http`, `serving` and `upgrade`.
+- `env` gives a component its clock, randomness, disk, network and processes. `sim` simulates them.
+- `network` has HTTP and TLS.
+- `meta` is Kubernetes' API machinery, and `contracts` is what our components agree on.
+- `logql` is the query language of the log store.
+- Each file beside them is one small tool, such as `tasks`, `config` or `log`.
 """
+
+import sys
+
+from kcore.released import MOVED, Finder
+
+sys.meta_path.append(Finder(MOVED))
 
 __version__ = '0.2.1'
 KUBERNETES = '1.33.1'

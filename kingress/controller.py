@@ -9,10 +9,10 @@ from typing import NoReturn
 from kclient.api import Client
 from kclient.election import LeaderElector
 from kclient.informer import InformerSet, by_namespace, strip_managed_fields
-from kcore.meta import ingress
+from kcore.contracts import ingress
+from kcore.contracts.simulation import REAL_NODES
 from kcore.meta.gvk import ENDPOINTSLICES, NAMESPACES, NODES, SECRETS, SERVICES, Resource
 from kcore.meta.objects import Obj, key_of
-from kcore.meta.simulation import REAL_NODES
 from kcore.process import Ready
 from kcore.tasks import start_essential, start_restarting
 from kingress.endpoints import Endpoints

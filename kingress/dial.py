@@ -10,8 +10,8 @@ from ipaddress import IPv4Address
 
 import structlog
 
+from kcore.contracts.balancer import INGRESS_CLIENT
 from kcore.env import Env
-from kcore.meta.balancer import INGRESS_CLIENT
 from knode import userns
 from knode.errors import NetworkError
 from knode.machine import short_hash

@@ -19,10 +19,10 @@ from kclient.api import Client
 from kclient.events import EventRecorder, EventType, Pace
 from kclient.informer import Informer
 from kclient.metrics import RequestMetrics
+from kcore.contracts.capabilities import ANNOTATION as CAPABILITIES
+from kcore.contracts.localvolumes import SIMULATED, STORE
 from kcore.env import Env
-from kcore.meta.capabilities import ANNOTATION as CAPABILITIES
 from kcore.meta.gvk import PODS
-from kcore.meta.localvolumes import SIMULATED, STORE
 from kcore.process import Ready, Run
 from kcore.tasks import first, start, start_detached, start_essential, start_restarting, stop
 from knode import userns

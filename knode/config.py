@@ -10,8 +10,8 @@ from pydantic import Field, model_validator
 from pydantic_settings import SettingsConfigDict
 
 from kcore.config import Address, Config, IpAddress
+from kcore.contracts.programs import MachinePrograms
 from kcore.meta import quantity
-from kcore.meta.programs import MachinePrograms
 from knode.eviction.thresholds import thresholds
 
 

@@ -25,12 +25,12 @@ from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 from kclient.api import Client
 from kclient.errors import ClientError
 from kclient.kubeconfig import ClientConfig
-from kcore import http
+from kcore.contracts.jointoken import SIGNATURE, JoinToken, vouched
+from kcore.contracts.revocation import BACKDATE
 from kcore.env import Env
 from kcore.meta.gvk import CONFIGMAPS
-from kcore.meta.jointoken import SIGNATURE, JoinToken, vouched
-from kcore.meta.revocation import BACKDATE
 from kcore.meta.times import format_time
+from kcore.network import http
 
 ANSWER_S = 20.0
 ANSWER_BYTES_MAX = 4 * 1024 * 1024

@@ -27,9 +27,9 @@ from kclient.certificates import NODE_CLIENT_SIGNER, NODE_SERVING_SIGNER, REQUES
 from kclient.errors import ClientError
 from kclient.kubeconfig import ClientConfig
 from kclient.servers import extensions
+from kcore.contracts.users import NODE_USER, NODES_GROUP
 from kcore.env import Env
 from kcore.meta.gvk import CONFIGMAPS
-from kcore.meta.users import NODE_USER, NODES_GROUP
 from knode.discovery import Discovery, Invitation, JoinError, authority_of, discover
 
 log = structlog.get_logger('knode.join')

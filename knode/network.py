@@ -19,13 +19,13 @@ from kclient.api import Client
 from kclient.events import EventRecorder
 from kclient.informer import Informer, strip_managed_fields
 from kcore.config import split_address
+from kcore.contracts.balancer import LOWEST_PORT_ANNOTATION, RESERVED_ANNOTATION
+from kcore.contracts.clusterdns import ADDRESS_ANNOTATION, DOMAIN, PORT
+from kcore.contracts.clusterset import CARRIER_ANNOTATION
+from kcore.contracts.simulation import REAL_NODES
 from kcore.env import Env
-from kcore.meta.balancer import LOWEST_PORT_ANNOTATION, RESERVED_ANNOTATION
-from kcore.meta.clusterdns import ADDRESS_ANNOTATION, DOMAIN, PORT
-from kcore.meta.clusterset import CARRIER_ANNOTATION
 from kcore.meta.gvk import ENDPOINTSLICES, NAMESPACES, NETWORKPOLICIES, NODES
 from kcore.meta.objects import labels_of
-from kcore.meta.simulation import REAL_NODES
 from kcore.tasks import start_detached, start_restarting, stop
 from knode.addresses import AddressPool
 from knode.config import NodeConfig

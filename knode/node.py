@@ -20,10 +20,10 @@ from kclient.events import EventType
 from kclient.informer import Informer
 from kcore import routine
 from kcore.backoff import Backoff
+from kcore.contracts.machines import taint_of
 from kcore.env import Env
 from kcore.meta import quantity
 from kcore.meta.gvk import LEASES, NODES
-from kcore.meta.machines import taint_of
 from kcore.meta.objects import Obj, owner_ref, status_of
 from kcore.meta.times import format_micro
 from kcore.statefile import unseal, write_state

@@ -20,8 +20,8 @@ from multidict import CIMultiDict
 
 from kcore.env import Env
 from kcore.meta.times import parse_time
-from kcore.serving import serving
-from kcore.tls import Identity
+from kcore.network.serving import serving
+from kcore.network.tls import Identity
 from knode.access import Access
 from knode.config import NodeConfig
 from knode.errors import BadRequestError, NotFoundError, ProtocolRefused

@@ -11,10 +11,10 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
+from kcore.contracts.localvolumes import SIMULATED, STORE
+from kcore.contracts.programs import is_machine_program
 from kcore.env import Clock, Env
-from kcore.meta.localvolumes import SIMULATED, STORE
 from kcore.meta.objects import Obj
-from kcore.meta.programs import is_machine_program
 from knode.config import NodeConfig
 from knode.errors import ImageError
 from knode.eviction.thresholds import Level

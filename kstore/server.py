@@ -10,9 +10,9 @@ import structlog
 
 from kcore.config import split_address
 from kcore.env import Env
+from kcore.network.tls import Identity
 from kcore.process import Ready
 from kcore.tasks import DataLost, causes, start_essential
-from kcore.tls import Identity
 from kstore import datadir
 from kstore.config import StoreConfig
 from kstore.engine.disk import LmdbBackend

@@ -15,9 +15,9 @@ from pathlib import Path
 
 import psutil
 
+from kcore.contracts.simulation import PREFIX
 from kcore.env import Env
 from kcore.meta.objects import Obj
-from kcore.meta.simulation import PREFIX
 from kctl.local.components import everyone
 from kctl.local.layout import Layout
 from kctl.local.processes import running

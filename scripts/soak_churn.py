@@ -16,6 +16,7 @@ from typing import Any
 from kclient.api import Client
 from kclient.errors import AlreadyExists, ApiError, Conflict, NotFound
 from kcontrol.kinds import DAEMONSETS, JOBS, STATEFULSETS
+from kcore.contracts.simulation import node_name
 from kcore.meta.gvk import CONFIGMAPS, DEPLOYMENTS, ENDPOINTSLICES, NODES, PODS, REPLICASETS, SERVICES, Resource
 from kcore.meta.objects import (
     Obj,
@@ -28,7 +29,6 @@ from kcore.meta.objects import (
     spec_of,
     status_of,
 )
-from kcore.meta.simulation import node_name
 from knode.fleet.objects import STATE
 from scripts.localcluster import workload
 

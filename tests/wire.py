@@ -12,8 +12,8 @@ from typing import Any
 import orjson
 from aiohttp import web
 
-from kcore.net import RealNetwork
-from kcore.serving import serving
+from kcore.env.net import RealNetwork
+from kcore.network.serving import serving
 
 PIECES = 20
 

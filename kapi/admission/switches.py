@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from kapi.admission.chain import Plugin
-from kcore.meta.programs import MachinePrograms
+from kcore.contracts.programs import MachinePrograms
 from kcore.tasks import BadSetting
 
 OFF = frozenset({'AlwaysPullImages', 'DenyServiceExternalIPs', 'OwnerReferencesPermissionEnforcement'})

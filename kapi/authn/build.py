@@ -21,7 +21,7 @@ from kapi.authn.webhook import WebhookTokens
 from kapi.authn.x509 import ClientCertificate, FrontProxy, Peers
 from kapi.storage.cache import Cache
 from kcore.env import Env
-from kcore.trust import foreign_client
+from kcore.network.trust import foreign_client
 
 if TYPE_CHECKING:
     from kapi.config import ApiConfig

@@ -18,11 +18,11 @@ import orjson
 import structlog
 import yaml
 
-from kcore import http
 from kcore.env import Env
 from kcore.meta.objects import Obj
+from kcore.network import http
+from kcore.network.trust import foreign_client
 from kcore.tasks import BadSetting
-from kcore.trust import foreign_client
 
 log = structlog.get_logger('kapi.authn')
 TIMEOUT_S = 10.0

@@ -15,10 +15,10 @@ from kapi.authn.bearer import Identified
 from kapi.authn.tokens import BadToken, Bound, Claims, Tokens
 from kapi.authn.user import AUTHENTICATED, CREDENTIAL_ID, User
 from kapi.storage.cache import Cache
+from kcore.contracts.tokensecrets import INVALID_SINCE, TYPE
 from kcore.env import Env
 from kcore.meta.objects import Obj
 from kcore.meta.times import parse_time
-from kcore.meta.tokensecrets import INVALID_SINCE, TYPE
 
 GROUP = 'system:serviceaccounts'
 DELETED_GRACE = timedelta(seconds=60)

@@ -17,8 +17,8 @@ from typing import Any
 from kapi.authn.bearer import Identified
 from kapi.authn.user import AUTHENTICATED, User
 from kapi.storage.cache import Cache
+from kcore.contracts.jointoken import TOKEN
 from kcore.env import Env
-from kcore.meta.jointoken import TOKEN
 from kcore.meta.times import parse_time
 from kcore.tasks import BadSetting
 

@@ -26,8 +26,8 @@ from cryptography.x509.oid import NameOID
 from kapi.authn.user import AUTHENTICATED, CREDENTIAL_ID, User
 from kapi.errors import Unauthorized
 from kapi.storage.cache import Cache
+from kcore.contracts import revocation
 from kcore.env import Env
-from kcore.meta import revocation
 
 PEERS_MAX = 1_024
 """The most cached certificates, each of which is parsed once; the oldest is evicted first."""

@@ -14,11 +14,11 @@ from collections.abc import Iterator
 from kapi.authz.masters import ALLOW
 from kapi.authz.union import NO_OPINION, Attributes, Decision
 from kapi.storage.cache import Cache
-from kcore.meta.localvolumes import LOCALVOLUMES
+from kcore.contracts.localvolumes import LOCALVOLUMES
+from kcore.contracts.users import NODE_USER, NODES_GROUP
 from kcore.meta.objects import Obj, spec_of
 from kcore.meta.podrefs import named_in
 from kcore.meta.selectors import SelectorError, parse_field_selector
-from kcore.meta.users import NODE_USER, NODES_GROUP
 
 Ref = tuple[str, str, str, str]
 """(node, resource, namespace, name): a pod of the node refers to it."""

@@ -15,8 +15,8 @@ import orjson
 from kapi.backends import SUCCESS, Backend, EndpointUnknown, Transport
 from kapi.crd.conversion import check_converted
 from kapi.errors import InternalError
-from kcore.http import failure_text, read_all
 from kcore.meta.objects import Obj
+from kcore.network.http import failure_text, read_all
 
 TIMEOUT_S = 30
 """Upstream's deadline of one conversion."""

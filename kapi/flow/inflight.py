@@ -9,7 +9,7 @@ from __future__ import annotations
 from kapi.authn.user import MASTERS, User
 from kapi.flow.levels import Refused
 from kapi.requestinfo import RequestInfo
-from kcore.meta.users import NODES_GROUP
+from kcore.contracts.users import NODES_GROUP
 
 _READS = frozenset({'get', 'list', 'watch', 'head'})
 EXEMPT_PATHS = ('/healthz', '/livez', '/readyz')

@@ -11,10 +11,10 @@ from kapi.history.records import Note, Record, time_text
 from kapi.registry.catalog import key_prefix
 from kapi.storage.codec import decode
 from kapi.storage.encryption import PREFIXES as SEALED
-from kcore.meta.causes import Cause
+from kcore.contracts.causes import Cause
+from kcore.contracts.users import NODE_USER
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, deleting, meta, name_of, namespace_of
-from kcore.meta.users import NODE_USER
 
 
 class Ref(NamedTuple):

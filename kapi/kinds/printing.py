@@ -7,7 +7,7 @@ from datetime import datetime
 from typing import Any
 
 from kapi.registry.kind import Col, TextOf
-from kcore.meta import balancer
+from kcore.contracts import balancer
 from kcore.meta.objects import Obj, get_path
 from kcore.meta.selectors import format_selector
 from kcore.meta.times import age

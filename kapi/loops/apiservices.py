@@ -24,8 +24,8 @@ from kapi.loops.triggers import Changes
 from kapi.registry.catalog import Catalog
 from kapi.registry.own import OwnWrites
 from kapi.storage.base import StorageError
-from kcore.http import failure_text, read_all
 from kcore.meta.objects import Obj, condition_is, get_condition, set_condition, spec_of
+from kcore.network.http import failure_text, read_all
 
 log = structlog.get_logger('kapi.aggregation')
 

@@ -26,8 +26,8 @@ from kapi.kinds.scheduling import priorityclass
 from kapi.loops.triggers import every
 from kapi.registry.addresses import ServiceAddresses
 from kapi.registry.own import OwnWrites
+from kcore.contracts.tokensecrets import SINCE, TRACKING, day
 from kcore.meta.objects import Obj, name_of, set_condition, status_of
-from kcore.meta.tokensecrets import SINCE, TRACKING, day
 
 log = structlog.get_logger('kapi.bootstrap')
 

@@ -11,8 +11,8 @@ from kapi.errors import ApiError
 from kapi.kinds.core.secret import KIND
 from kapi.registry.own import OwnWrites
 from kapi.storage.base import StorageError
+from kcore.contracts.tokensecrets import LAST_USED, day, parse_day
 from kcore.meta.objects import Obj, key_of, labels_of
-from kcore.meta.tokensecrets import LAST_USED, day, parse_day
 
 log = structlog.get_logger('kapi.authn')
 

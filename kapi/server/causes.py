@@ -9,7 +9,7 @@ from kapi.errors import AlreadyExists, ApiError, Conflict, NotFound, to_status
 from kapi.history.notes import OWN_WRITE, REQUEST
 from kapi.history.records import UNRECORDED, Note, Type
 from kapi.server.context import Context
-from kcore.meta.causes import CHARS_MAX, HEADER, Cause
+from kcore.contracts.causes import CHARS_MAX, HEADER, Cause
 
 ANNOTATION = 'kubeling.dev/cause'
 NAME_CHARS_MAX, MESSAGE_CHARS_MAX, CAUSES_MAX = 256, 1_024, 10

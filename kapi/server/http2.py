@@ -21,10 +21,10 @@ from yarl import URL
 from kapi.flow.turns import Reads
 from kapi.server.connection import Connection, Serve
 from kcore import tasks
-from kcore.http2.fields import OF_CONNECTION, Field, Head
-from kcore.http2.frames import Code, StreamViolation
-from kcore.http2.server import STREAMS_MAX, ServerConnection
-from kcore.http2.streams import Stream
+from kcore.network.http2.fields import OF_CONNECTION, Field, Head
+from kcore.network.http2.frames import Code, StreamViolation
+from kcore.network.http2.server import STREAMS_MAX, ServerConnection
+from kcore.network.http2.streams import Stream
 
 log = structlog.get_logger('kapi.listener')
 

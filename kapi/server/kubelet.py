@@ -12,12 +12,12 @@ from yarl import URL
 from kapi.config import ApiConfig
 from kapi.errors import BadRequest, InternalError
 from kapi.usage.figures import Unreachable
-from kcore import http
+from kcore.contracts.simulation import is_simulated
 from kcore.env import Env
 from kcore.logql.model import AGENT_PATH, SEARCH_S, Search
 from kcore.meta.objects import Obj, name_of, status_of
-from kcore.meta.simulation import is_simulated
-from kcore.tls import Identity
+from kcore.network import http
+from kcore.network.tls import Identity
 
 KUBELET_PORT = 10250
 CONNECTIONS_MAX = 256

@@ -22,7 +22,7 @@ from kapi.flow.turns import LoopBudget
 from kapi.server.connection import Connection, Serve
 from kapi.server.http2 import Http2Connection, Shared
 from kcore import routine, tasks
-from kcore.net import Acceptor, Incoming, Network
+from kcore.env.net import Acceptor, Incoming, Network
 
 log = structlog.get_logger('kapi.listener')
 

@@ -18,10 +18,10 @@ from yarl import URL
 from kapi.errors import ApiError
 from kapi.server.kubelet import Kubelets, url_of
 from kapi.storage.cache import Cache
-from kcore import upgrade
-from kcore.http import CONNECT_TIMEOUT_S, NetworkConnector
+from kcore.env.net import Network, ProtocolFactory, RealNetwork
 from kcore.meta.objects import spec_of
-from kcore.net import Network, ProtocolFactory, RealNetwork
+from kcore.network import upgrade
+from kcore.network.http import CONNECT_TIMEOUT_S, NetworkConnector
 
 REFUSAL_BYTES_MAX = 4096
 

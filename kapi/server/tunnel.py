@@ -14,8 +14,8 @@ from kapi.errors import TooManyRequests
 from kapi.server import audit
 from kapi.server.context import Context
 from kapi.server.relay import HOP_BY_HOP
-from kcore import upgrade
-from kcore.net import Network
+from kcore.env.net import Network
+from kcore.network import upgrade
 
 ANSWER_TIMEOUT_S = 30.0
 """Until the other server has agreed, and again for the text of its refusal."""

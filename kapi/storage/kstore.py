@@ -32,7 +32,7 @@ from kapi.storage.leases import Leases
 from kapi.storage.retry import delete_loop, update_loop
 from kcore.config import split_address
 from kcore.env import Env
-from kcore.tls import Identity
+from kcore.network.tls import Identity
 from kstore import errors
 from kstore.client import StoreClient, WatchStream, prefix_end
 from kstore.model import KeyValue

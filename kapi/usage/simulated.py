@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from datetime import datetime
 
+from kcore.contracts.simulation import scripted
 from kcore.meta import quantity
 from kcore.meta.objects import Obj, annotations_of, spec_of, status_of
-from kcore.meta.simulation import scripted
 from kcore.meta.times import format_time
 
 WINDOW_S = 10

@@ -10,8 +10,8 @@ from kapi.history.changes import Ref
 from kapi.history.reader import Reader
 from kapi.history.records import micros
 from kapi.why.findings import Finding, ago, counted, listed, pairs
+from kcore.contracts.causes import Verdict
 from kcore.meta import quantity
-from kcore.meta.causes import Verdict
 from kcore.meta.gvk import NODES, PODS
 from kcore.meta.objects import Obj, get_condition, is_pod_finished, meta, name_of, spec_of, status_of
 from kcore.meta.podresources import exactly, pod_total

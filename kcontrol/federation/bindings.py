@@ -10,7 +10,7 @@ from datetime import datetime, timedelta
 from kcontrol.federation import placement
 from kcontrol.federation.model import Ref, Verdict, digest, pod_spec_of, replicas_of
 from kcontrol.federation.placement import Shares, Unschedulable
-from kcore.meta.federation import BINDINGS, NAMESPACE
+from kcore.contracts.federation import BINDINGS, NAMESPACE
 from kcore.meta.objects import Obj, condition_is, deleting, get_path, name_of, namespace_of
 from kcore.meta.podrefs import named_in
 from kcore.meta.times import format_time, parse_time

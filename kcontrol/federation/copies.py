@@ -12,7 +12,7 @@ from typing import Any
 import orjson
 
 from kcontrol.federation.model import Ref, digest, kind_of
-from kcore.meta.federation import GROUP, HUB_LABEL, POLICY_ANNOTATION
+from kcore.contracts.federation import GROUP, HUB_LABEL, POLICY_ANNOTATION
 from kcore.meta.objects import Obj, annotations_of, labels_of
 
 COPY_OF, FIELDS, DIGEST = f'{GROUP}/copy-of', f'{GROUP}/fields', f'{GROUP}/digest'

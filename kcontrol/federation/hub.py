@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from kcontrol.controller import Ctx
 from kcontrol.federation.member import Member
 from kcontrol.federation.workers import Pending
-from kcore.meta.federation import MEMBERS
+from kcore.contracts.federation import MEMBERS
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, condition_is, name_of, status_of
 

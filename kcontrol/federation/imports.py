@@ -16,8 +16,15 @@ from kcontrol.federation.member import Member
 from kcontrol.federation.model import Ref, Verdict, conditions, digest
 from kcontrol.federation.routes import Source
 from kcontrol.federation.workers import RETRY_CAP_S, Pending, filled
-from kcore.meta.clusterset import EXPORTED_ANNOTATION, ROSTER_ANNOTATION, SERVICE_LABEL, SOURCE_LABEL, Roster, prefix_of
-from kcore.meta.federation import EXPORTS, GROUP, IMPORTS
+from kcore.contracts.clusterset import (
+    EXPORTED_ANNOTATION,
+    ROSTER_ANNOTATION,
+    SERVICE_LABEL,
+    SOURCE_LABEL,
+    Roster,
+    prefix_of,
+)
+from kcore.contracts.federation import EXPORTS, GROUP, IMPORTS
 from kcore.meta.gvk import CONFIGMAPS, ENDPOINTSLICES, NAMESPACES, NODES, SERVICES, Resource
 from kcore.meta.objects import (
     Obj,

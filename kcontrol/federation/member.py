@@ -15,7 +15,7 @@ from kclient.queue import WorkQueue
 from kcontrol.federation import copies, namespaces
 from kcontrol.federation.model import Ref
 from kcontrol.federation.workers import RETRY_CAP_S, Pending, filled, work
-from kcore.meta.federation import HUB_LABEL, IMPORTS
+from kcore.contracts.federation import HUB_LABEL, IMPORTS
 from kcore.meta.gvk import NAMESPACES, Resource
 from kcore.meta.objects import Obj, deleting, get_path, name_of, status_of, uid_of
 from kcore.tasks import start_essential

@@ -18,8 +18,8 @@ from kcontrol.federation.model import Ref, Verdict, conditions
 from kcontrol.federation.propagation import STAY
 from kcontrol.federation.routes import agents_of
 from kcontrol.federation.workers import Pending, filled, log
-from kcore.meta.clusterset import MAPPED
-from kcore.meta.federation import (
+from kcore.contracts.clusterset import MAPPED
+from kcore.contracts.federation import (
     ACCOUNT,
     FINALIZER,
     GRANTS,
@@ -33,8 +33,8 @@ from kcore.meta.federation import (
 from kcore.meta.gvk import NAMESPACES, NODES, SECRETS, SERVICEACCOUNTS
 from kcore.meta.objects import Obj, annotations_of, condition_is, deleting, name_of, status_of, uid_of
 from kcore.meta.times import format_time, parse_time
+from kcore.network.tls import trouble
 from kcore.tasks import start_detached, start_restarting, stop
-from kcore.tls import trouble
 
 PROBE_S = 5.0
 """Between probes, and the deadline of one."""

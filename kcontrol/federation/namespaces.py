@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from kcontrol.federation.model import Ref
+from kcore.contracts.programs import ENFORCE, enforced_level
 from kcore.meta.gvk import NAMESPACES
 from kcore.meta.objects import Obj, labels_of, name_of
-from kcore.meta.programs import ENFORCE, enforced_level
 
 LEVELS = 'privileged', 'baseline', 'restricted'
 

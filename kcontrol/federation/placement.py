@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from datetime import datetime
 
 from kcontrol.federation.policies import admits
-from kcore.meta.federation import GROUP
+from kcore.contracts.federation import GROUP
 from kcore.meta.objects import Obj, deleting, get_condition, get_path, name_of
 from kcore.meta.times import parse_time
 from kcore.meta.tolerations import tolerates

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from kcontrol.federation.model import kind_of
-from kcore.meta.federation import GROUP, HUB_LABEL, NAMESPACE
+from kcore.contracts.federation import GROUP, HUB_LABEL, NAMESPACE
 from kcore.meta.objects import Obj, controller_of, labels_of, name_of, namespace_of
 from kcore.meta.selectors import SelectorError, from_label_selector
 

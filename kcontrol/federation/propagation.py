@@ -16,7 +16,7 @@ from kcontrol.federation.member import CONTAINERS, Member
 from kcontrol.federation.model import Ref, Verdict, conditions, kind_of, replicas_of
 from kcontrol.federation.overrides import override
 from kcontrol.federation.workers import RETRY_CAP_S, Pending, filled
-from kcore.meta.federation import (
+from kcore.contracts.federation import (  # fmt: skip
     BINDINGS,
     CLUSTER_OVERRIDES,
     CLUSTER_POLICIES,
@@ -25,7 +25,7 @@ from kcore.meta.federation import (
     OVERRIDES,
     POLICIES,
     POLICY_ANNOTATION,
-)  # fmt: skip
+)
 from kcore.meta.gvk import NAMESPACES, NODES, PERSISTENTVOLUMECLAIMS, PODS, REPLICASETS, Resource
 from kcore.meta.objects import (
     Obj,

@@ -7,8 +7,8 @@ from dataclasses import dataclass
 from ipaddress import IPv4Address
 
 from kcore.config import split_address
-from kcore.meta.balancer import entries_of, served_port
-from kcore.meta.clusterset import CARRIER_ANNOTATION, Agent, Roster, moved, prefix_of
+from kcore.contracts.balancer import entries_of, served_port
+from kcore.contracts.clusterset import CARRIER_ANNOTATION, Agent, Roster, moved, prefix_of
 from kcore.meta.objects import Obj, annotations_of, condition_is, name_of, spec_of, status_of
 
 NODES_MAX = 100

@@ -18,7 +18,15 @@ from kcontrol.federation.membership import Membership
 from kcontrol.federation.model import Ref, conditions, kind_of
 from kcontrol.federation.propagation import Propagation
 from kcontrol.federation.workers import RETRY_CAP_S, work
-from kcore.meta.federation import BINDINGS, CLUSTER_OVERRIDES, CLUSTER_POLICIES, EXPORTS, MEMBERS, OVERRIDES, POLICIES
+from kcore.contracts.federation import (
+    BINDINGS,
+    CLUSTER_OVERRIDES,
+    CLUSTER_POLICIES,
+    EXPORTS,
+    MEMBERS,
+    OVERRIDES,
+    POLICIES,
+)
 from kcore.meta.gvk import CONFIGMAPS, NAMESPACES, PERSISTENTVOLUMECLAIMS, SECRETS, SERVICEACCOUNTS, Resource
 from kcore.meta.objects import Obj, condition_is, labels_of, name_of, namespace_of, spec_of, status_of, uid_of
 from kcore.tasks import start_essential

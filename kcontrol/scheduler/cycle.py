@@ -45,8 +45,8 @@ from kcontrol.scheduler.podinfo import PodInfo
 from kcontrol.scheduler.queue import Place
 from kcontrol.volumes import SELECTED_NODE, reservation
 from kcore.backoff import Backoff
+from kcore.contracts.causes import Cause, reference
 from kcore.env import Env
-from kcore.meta.causes import Cause, reference
 from kcore.meta.gvk import (
     NAMESPACES,
     NODES,

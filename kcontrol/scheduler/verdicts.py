@@ -7,7 +7,7 @@ from operator import add
 
 from kcontrol.scheduler.attempt import Attempt
 from kcontrol.scheduler.nodeset import members, refine, regroup
-from kcore.meta.causes import Verdict
+from kcore.contracts.causes import Verdict
 
 NAMED = (200, 50, 10, 1)
 """How many nodes of a group are named: the first number with which the text fits."""

@@ -28,8 +28,8 @@ from kcontrol.volumes import (
     matches,
     reserved_for,
 )
+from kcore.contracts.localvolumes import STORE, store_of
 from kcore.meta import quantity
-from kcore.meta.localvolumes import STORE, store_of
 from kcore.meta.objects import Obj, annotations_of, controller_of, deleting, get_path, key_of, name_of, uid_of
 from kcore.meta.selectors import from_label_selector
 

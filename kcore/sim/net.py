@@ -16,7 +16,7 @@ from collections import deque
 from contextvars import Context, copy_context
 from typing import TYPE_CHECKING, Any
 
-from kcore.net import Incoming, ProtocolFactory
+from kcore.env.net import Incoming, ProtocolFactory
 
 if TYPE_CHECKING:
     from aiohttp import BaseConnector
@@ -321,7 +321,7 @@ class SimNetwork:
         return [SimAcceptor(self._switch, host, port)]
 
     def connector(self, connections: int, idle_s: float) -> BaseConnector:
-        from kcore.http import NetworkConnector  # noqa: PLC0415 — simulations of the store need no aiohttp
+        from kcore.network.http import NetworkConnector  # noqa: PLC0415 — simulations of the store need no aiohttp
 
         return NetworkConnector(self, **pool_options(connections, idle_s))
 

@@ -22,9 +22,10 @@ from yarl import URL
 from kclient.errors import Timeout, Unavailable, failure
 from kclient.kubeconfig import ClientConfig
 from kclient.transport import CONNECT_TIMEOUT_S, Call, HttpTransport
-from kcore import __version__, upgrade
+from kcore import __version__
 from kcore.env import Env
-from kcore.serving import serving
+from kcore.network import upgrade
+from kcore.network.serving import serving
 from kctl.api.http import Headers
 from kctl.errors import CliError
 

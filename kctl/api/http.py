@@ -22,7 +22,7 @@ from urllib.parse import quote, unquote, urlencode, urlsplit
 from kclient.kubeconfig import ClientConfig
 from kclient.proxies import proxy_for
 from kcore import __version__
-from kcore.meta import causes
+from kcore.contracts import causes
 from kcore.meta.objects import Obj
 from kctl.errors import Unreachable, refusal
 

@@ -14,8 +14,8 @@ import sys
 from collections.abc import Iterable, Sequence
 from datetime import timedelta
 
+from kcore.contracts.jointoken import SIGNATURE, detached_signature
 from kcore.env import Env
-from kcore.meta.jointoken import SIGNATURE, detached_signature
 from kcore.meta.objects import Obj
 from kcore.meta.times import format_time
 from kctl.api.grants import PUBLIC_INFO

@@ -78,7 +78,7 @@ def _fetched(url: str) -> bytes:
     from urllib.error import HTTPError  # noqa: PLC0415 — few manifests come from afar
     from urllib.request import urlopen  # noqa: PLC0415
 
-    from kcore.trust import foreign_client  # noqa: PLC0415
+    from kcore.network.trust import foreign_client  # noqa: PLC0415
 
     try:
         with urlopen(url, timeout=FETCH_S, context=foreign_client()) as answer:  # noqa: S310 — http or https, as the caller has seen

@@ -11,7 +11,7 @@ from urllib.parse import urlsplit
 
 from kclient.kubeconfig import ClientConfig
 from kcore.env import Env
-from kcore.upgrade import Address, Duplex, UpgradeError, dial
+from kcore.network.upgrade import Address, Duplex, UpgradeError, dial
 from kctl.errors import CliError, Unreachable, refusal
 from knode.streams.spdy import DATA, RST_STREAM, SYN_STREAM, Spdy, SpdyError, control, data_frame
 

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import orjson
 
-from kcore.meta.localvolumes import LOCALVOLUMES, STORE, claim_key
+from kcore.contracts.localvolumes import LOCALVOLUMES, STORE, claim_key
 from kcore.meta.objects import Obj, controller_of, get_path, is_pod_finished, name_of, namespace_of
 from kstore import wire
 from kstore.engine.disk import LmdbBackend

@@ -7,8 +7,8 @@ from collections.abc import Callable, Iterable, Iterator
 import orjson
 from pydantic import BaseModel, Field, NonNegativeInt, ValidationError
 
+from kcore.contracts.localvolumes import LOCALVOLUMES, SIMULATED, claim_key, directory_of, store_of, store_of_node
 from kcore.meta.gvk import NODES, PERSISTENTVOLUMES, Resource
-from kcore.meta.localvolumes import LOCALVOLUMES, SIMULATED, claim_key, directory_of, store_of, store_of_node
 from kcore.meta.objects import Obj, condition_is, name_of, status_of
 from kctl.api.http import Http
 from kctl.backup.file import Part, Writer

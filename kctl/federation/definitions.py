@@ -7,7 +7,7 @@ from functools import cache
 
 import yaml
 
-from kcore.meta import federation
+from kcore.contracts import federation
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, get_path, spec_of
 

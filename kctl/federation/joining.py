@@ -8,7 +8,7 @@ from collections.abc import Callable, Mapping, Sequence
 
 from kclient.api import Client
 from kclient.errors import AlreadyExists, NotFound
-from kcore.meta.federation import (
+from kcore.contracts.federation import (  # fmt: skip
     ACCOUNT,
     FINALIZER,
     GRANTS,
@@ -19,7 +19,7 @@ from kcore.meta.federation import (
     NAMESPACE,
     RELEASED_ANNOTATION,
     TOKEN_REQUEST,
-)  # fmt: skip
+)
 from kcore.meta.gvk import CRDS, NAMESPACES, SECRETS, SERVICEACCOUNTS, Resource
 from kcore.meta.names import dns_label
 from kcore.meta.objects import (

@@ -6,7 +6,7 @@ from collections.abc import Iterable
 
 import orjson
 
-from kcore.meta.capabilities import ANNOTATION
+from kcore.contracts.capabilities import ANNOTATION
 from kcore.meta.objects import Obj
 from kctl.printers import aligned
 

@@ -13,8 +13,8 @@ from typing import Any
 
 import psutil
 
+from kcore.contracts import simulation
 from kcore.env import Env
-from kcore.meta import simulation
 from kctl.local import claims, clusters, configfile, intact
 from kctl.local.clusters import SUPERVISOR
 from kctl.local.components import Component, Plan

@@ -17,10 +17,10 @@ from urllib.parse import urlencode, urlsplit
 
 from kcore import imports, process
 from kcore.config import Config
+from kcore.contracts import simulation
+from kcore.contracts.users import NODE_USER, NODES_GROUP
 from kcore.env import Env
-from kcore.meta import simulation
-from kcore.meta.users import NODE_USER, NODES_GROUP
-from kcore.tls import Identity
+from kcore.network.tls import Identity
 from kctl.local import intact
 from kctl.local.images import node_flags
 from kctl.local.layout import DNS_PORT, HEALTHZ_PORT, LOCALHOST, ClusterError, Layout, MachineLayout, Role, join

@@ -14,7 +14,7 @@ from kapi.storage.etcd import settings
 from kapi.storage.etcd.driver import EtcdStorage
 from kapi.storage.etcd.members import EtcdMembers
 from kcore.env import Env
-from kcore.tls import BadCertificate
+from kcore.network.tls import BadCertificate
 from kctl.local.layout import ClusterError
 from kctl.printers import aligned
 

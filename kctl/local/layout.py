@@ -17,7 +17,7 @@ Allocation of 127.0.0.0/8 (`ADDRESSES`, `PORTS`). A cluster listens elsewhere on
     127.128–159     nodes: AGENT_PORTS, or from 80 above the base on where those are taken; node ports, host ports
     127.160–191     nodes that join by `kctl agent`: the same
     127.192–223     load balancers: their Services' ports; the first address is the ingress's: 80 and 443
-    127.224–254     pods of the other members of a federation (`kcore.meta.clusterset`)
+    127.224–254     pods of the other members of a federation (`kcore.contracts.clusterset`)
 
 A cluster has one /16 of each range, selected by the hundreds of its port base. Joined nodes share one range. The blocks
 repeat every 3,200 ports: `claims.py` keeps two clusters with the same block from running at once.
@@ -33,9 +33,9 @@ from typing import Any, Literal, Self
 
 import orjson
 
+from kcore.contracts.machines import NO_PODS_TAINT
+from kcore.contracts.simulation import simulator_of
 from kcore.env import Env
-from kcore.meta.machines import NO_PODS_TAINT
-from kcore.meta.simulation import simulator_of
 from kcore.statefile import seal, unseal
 
 PORT_BASE = 6440

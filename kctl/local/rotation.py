@@ -1,6 +1,6 @@
 """Exchange the cluster's keys and certificates while it runs: `kctl cluster rotate`.
 
-Every process reads its files anew by itself (`kcore/tls.py`, `kclient/transport.py`, `kapi/authn/keys.py`,
+Every process reads its files anew by itself (`kcore/network/tls.py`, `kclient/transport.py`, `kapi/authn/keys.py`,
 `kapi/storage/encryption.py`), so this
 only writes files, in an order that makes each certificate trusted before it is used.
 """

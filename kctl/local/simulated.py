@@ -7,9 +7,9 @@ import contextlib
 
 from kclient.api import Client
 from kclient.errors import ClientError, NotFound
+from kcore.contracts.simulation import SIMULATOR, node_number, simulator_of
 from kcore.meta.gvk import NODES
 from kcore.meta.objects import name_of
-from kcore.meta.simulation import SIMULATOR, node_number, simulator_of
 from kctl.local.layout import ClusterError
 from kctl.local.progress import Progress
 

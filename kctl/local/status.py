@@ -14,9 +14,9 @@ import psutil
 from kclient.api import Client
 from kclient.errors import ClientError
 from kclient.kubeconfig import load
+from kcore.contracts.simulation import REAL_NODES, node_name, nodes_of
 from kcore.env import Env
 from kcore.meta.gvk import LEASES, NODES
-from kcore.meta.simulation import REAL_NODES, node_name, nodes_of
 from kcore.meta.times import human_duration
 from kctl.local import clusters
 from kctl.local.backups.journal import Journal

@@ -10,9 +10,9 @@ import os
 
 from kclient.api import Client
 from kclient.kubeconfig import load
+from kcore.contracts.simulation import REAL_NODES, SIMULATED
 from kcore.env import Env
 from kcore.meta.gvk import NODES
-from kcore.meta.simulation import REAL_NODES, SIMULATED
 from kcore.tasks import start
 from kctl.local.capabilities import tables
 from kctl.local.components import name_of

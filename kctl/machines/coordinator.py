@@ -21,11 +21,11 @@ from kclient.api import Client
 from kclient.errors import ClientError
 from kclient.informer import Informer
 from kcore.config import Config
+from kcore.contracts.machines import NO_PODS_TAINT, ROLE_LABEL, taint_of
 from kcore.env import Env
+from kcore.env.net import BACKLOG
 from kcore.meta.gvk import CONFIGMAPS, NODES
-from kcore.meta.machines import NO_PODS_TAINT, ROLE_LABEL, taint_of
 from kcore.meta.objects import annotations_of
-from kcore.net import BACKLOG
 from kcore.process import Ready
 from kcore.tasks import start_essential, start_restarting
 from kctl.local.layout import ClusterError, MachineLayout

@@ -10,8 +10,8 @@ from pathlib import Path
 from kclient.api import Client
 from kclient.kubeconfig import load
 from kcore import __version__
+from kcore.contracts.revocation import SERVER_GROUP
 from kcore.env import Env
-from kcore.meta.revocation import SERVER_GROUP
 from kctl.local.components import Plan
 from kctl.local.layout import HEALTHZ_PORT, LOCALHOST, ClusterError, Layout, MachineLayout, join
 from kctl.local.pki import Authority, Leaf

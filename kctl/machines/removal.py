@@ -13,8 +13,8 @@ from dataclasses import replace
 from kclient.api import Client
 from kclient.errors import AlreadyExists, Conflict, NotFound, TooManyRequests
 from kclient.kubeconfig import load
+from kcore.contracts import revocation
 from kcore.env import Env
-from kcore.meta import revocation
 from kcore.meta.gvk import CONFIGMAPS, NODES, PERSISTENTVOLUMES, PODS
 from kcore.meta.objects import (
     Obj,

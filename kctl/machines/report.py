@@ -8,8 +8,8 @@ from typing import Any
 
 import orjson
 
+from kcore.contracts.machines import NETWORK_ANNOTATION
 from kcore.env import Env
-from kcore.meta.machines import NETWORK_ANNOTATION
 from kcore.meta.objects import Obj, annotations_of, condition_is, get_path
 from kcore.meta.times import format_time, human_duration, parse_time
 from kctl.local.backups.journal import Journal

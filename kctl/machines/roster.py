@@ -19,9 +19,9 @@ from kclient.api import Client
 from kclient.errors import ClientError, NotFound
 from kclient.kubeconfig import ClientConfig
 from kclient.retry import retry_on_conflict
+from kcore.contracts.jointoken import SIGNATURE, detached_signature
 from kcore.env import Env
 from kcore.meta.gvk import CONFIGMAPS, SECRETS
-from kcore.meta.jointoken import SIGNATURE, detached_signature
 from kcore.statefile import seal, unseal
 from kctl.api.jointokens import ROSTER_ENTRY, description
 from kctl.local.layout import PORTS, ClusterError, Layout

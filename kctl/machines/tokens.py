@@ -6,9 +6,9 @@ import asyncio
 
 from kclient.api import Client
 from kclient.kubeconfig import ClientConfig
+from kcore.contracts.jointoken import SIGNATURE, JoinToken
 from kcore.env import Env
 from kcore.meta.gvk import CONFIGMAPS, SECRETS
-from kcore.meta.jointoken import SIGNATURE, JoinToken
 from kcore.meta.objects import name_of, owner_ref
 from kcore.meta.times import parse_time
 from kctl.api.grants import grant

@@ -19,7 +19,7 @@ from kcontrol.manager import choose, scheduler_policy
 from kcontrol.runner import Runner
 from kcontrol.scheduler.cycle import run_scheduler
 from kcore import tasks
-from kcore.net import BACKLOG
+from kcore.env.net import BACKLOG
 from kcore.sim.net import NEVER_S
 from kctl.testing.errors import as_usage
 from kctl.testing.machine import Machine, cancel

@@ -10,7 +10,7 @@ from kapi.faults.rule import Request
 from kapi.history.records import NOTES
 from kapi.storage.base import Event
 from kapi.storage.cache import MASTER_LEASES, Observer, resource_prefix
-from kcore.meta.users import NODE_USER
+from kcore.contracts.users import NODE_USER
 from kctl.testing.calls import Call
 from kctl.testing.clock import Clock
 

@@ -12,8 +12,8 @@ from dataclasses import dataclass, field
 
 from kapi.storage.cache import Cache
 from kcore.config import split_address
+from kcore.contracts.users import NODE_USER
 from kcore.meta.objects import Obj, key_of, status_of, uid_of
-from kcore.meta.users import NODE_USER
 from kctl.testing.errors import ClusterFailed
 from kctl.testing.machine import Machine
 from kctl.testing.world import World

@@ -20,10 +20,10 @@ from pydantic import ValidationError
 from kapi.config import ApiConfig
 from kcontrol.config import ControlConfig
 from kcore.config import Config, explain
+from kcore.contracts.simulation import USER as SIMULATOR
+from kcore.contracts.users import NODE_USER, NODES_GROUP
 from kcore.env import Env, RealClock
-from kcore.meta.simulation import USER as SIMULATOR
-from kcore.meta.users import NODE_USER, NODES_GROUP
-from kcore.net import BACKLOG
+from kcore.env.net import BACKLOG
 from kctl.local.layout import LOCALHOST, TEST_PORT_BASE, Layout
 from kctl.local.pki import Authority, Leaf
 from kctl.testing import deadlock

@@ -18,9 +18,9 @@ from aiohttp.client_proto import ResponseHandler
 
 from kclient.api import Client, WatchEvent
 from kclient.kubeconfig import ClientConfig
-from kcore import http
 from kcore.env import Env, RealDisk, RealProcesses
-from kcore.net import ProtocolFactory, RealNetwork
+from kcore.env.net import ProtocolFactory, RealNetwork
+from kcore.network import http
 from kcore.sim.net import SimNetwork, Switch, pool_options
 from kctl.testing.clock import Clock
 from kctl.testing.shape import Shape

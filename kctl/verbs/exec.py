@@ -77,8 +77,8 @@ async def _run(session: Session, path: str, params: list[tuple[str, str]], optio
         import aiohttp  # noqa: PLC0415
 
         from kclient.proxies import proxy_for  # noqa: PLC0415
-        from kcore import http  # noqa: PLC0415
         from kcore.env import Env  # noqa: PLC0415
+        from kcore.network import http  # noqa: PLC0415
 
     config, server = session.config, session.http.server
     async with http.session(Env.real(), headers=session.http.headers, raise_for_status=_check_upgrade) as web:

@@ -12,9 +12,9 @@ from functools import partial
 import click
 
 from kcore import imports
+from kcore.contracts.federation import BINDINGS, CLUSTER_OVERRIDES, CLUSTER_POLICIES, MEMBERS, OVERRIDES, POLICIES
 from kcore.env import Env
 from kcore.meta import names
-from kcore.meta.federation import BINDINGS, CLUSTER_OVERRIDES, CLUSTER_POLICIES, MEMBERS, OVERRIDES, POLICIES
 from kcore.meta.objects import Obj, condition_is, deleting, get_condition, key_of, name_of, status_of
 from kctl.durations import seconds
 from kctl.errors import CliError, Refused

@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING
 import click
 
 from kcore import imports
-from kcore.meta.clusterdns import NAMESPACE, SERVICE
-from kcore.meta.jointoken import SIGNATURE, JoinToken
+from kcore.contracts.clusterdns import NAMESPACE, SERVICE
+from kcore.contracts.jointoken import SIGNATURE, JoinToken
 from kctl.api.jointokens import (
     ALPHABET,
     PUBLIC,

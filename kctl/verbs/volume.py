@@ -8,9 +8,9 @@ from pathlib import Path
 import click
 
 from kcore import imports
+from kcore.contracts.localvolumes import DRIVER, LOCALVOLUMES, SNAPSHOTCONTENTS, claim_key, directory_of, shown
 from kcore.env import Env
 from kcore.meta.gvk import PERSISTENTVOLUMES
-from kcore.meta.localvolumes import DRIVER, LOCALVOLUMES, SNAPSHOTCONTENTS, claim_key, directory_of, shown
 from kcore.meta.objects import Obj, annotations_of, get_path, name_of, status_of
 from kctl.errors import CliError, Refused, Unreachable
 from kctl.printers import aligned

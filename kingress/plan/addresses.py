@@ -11,9 +11,9 @@ from collections.abc import Callable, Iterable
 from functools import partial
 from ipaddress import ip_network
 
-from kcore.meta.balancer import CONDITION, entries_of, served_port
+from kcore.contracts.balancer import CONDITION, entries_of, served_port
+from kcore.contracts.ingress import LABELS, is_managed
 from kcore.meta.gvk import SERVICES
-from kcore.meta.ingress import LABELS, is_managed
 from kcore.meta.objects import Obj, annotations_of, controller_of, get_condition, key_of, spec_of
 from kcore.meta.patch import merge_patch
 from kingress.plan.model import Plan, Write

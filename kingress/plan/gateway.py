@@ -10,8 +10,8 @@ import re
 import ssl
 from collections import defaultdict
 
+from kcore.contracts.ingress import GATEWAYS, GROUP, Verdict, conditions
 from kcore.meta.gvk import NAMESPACES
-from kcore.meta.ingress import GATEWAYS, GROUP, Verdict, conditions
 from kcore.meta.objects import Obj, get_path, labels_of, name_of, namespace_of, owner_ref, spec_of, status_of
 from kcore.meta.selectors import NOTHING, SelectorError, from_label_selector
 from kingress.plan.addresses import Frontend

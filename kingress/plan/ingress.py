@@ -6,9 +6,9 @@ from collections import defaultdict
 from dataclasses import replace
 from typing import Any
 
-from kcore.meta.balancer import INGRESS_ANNOTATION, entries_of
+from kcore.contracts.balancer import INGRESS_ANNOTATION, entries_of
+from kcore.contracts.ingress import CONTROLLER, INGRESSCLASSES, INGRESSES
 from kcore.meta.gvk import SERVICES
-from kcore.meta.ingress import CONTROLLER, INGRESSCLASSES, INGRESSES
 from kcore.meta.objects import Obj, annotations_of, get_path, key_of, name_of, namespace_of, spec_of, uid_of
 from kingress.plan.addresses import Frontend
 from kingress.plan.annotations import Annotations

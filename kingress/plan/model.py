@@ -16,11 +16,11 @@ from itertools import islice
 from typing import Literal, NamedTuple
 
 from kclient.informer import Store
-from kcore.meta.balancer import entries_of
-from kcore.meta.clusterdns import DOMAIN
+from kcore.contracts.balancer import entries_of
+from kcore.contracts.clusterdns import DOMAIN
+from kcore.contracts.ingress import EXTERNAL_NAMES_ANNOTATION, GROUP, REFERENCEGRANTS, Verdict
+from kcore.contracts.machines import ROLE_LABEL
 from kcore.meta.gvk import NAMESPACES, NODES, SECRETS, SERVICES, Resource
-from kcore.meta.ingress import EXTERNAL_NAMES_ANNOTATION, GROUP, REFERENCEGRANTS, Verdict
-from kcore.meta.machines import ROLE_LABEL
 from kcore.meta.objects import Obj, annotations_of, key_of, labels_of, namespace_of, spec_of, status_of, uid_of
 from kingress.plan.shares import Shares
 from kingress.routing import certificates

@@ -2,8 +2,17 @@
 
 from __future__ import annotations
 
+from kcore.contracts.ingress import (
+    CONTROLLER,
+    GATEWAYCLASSES,
+    GATEWAYS,
+    GROUP,
+    GRPCROUTES,
+    HTTPROUTES,
+    Verdict,
+    conditions,
+)
 from kcore.meta.gvk import Resource
-from kcore.meta.ingress import CONTROLLER, GATEWAYCLASSES, GATEWAYS, GROUP, GRPCROUTES, HTTPROUTES, Verdict, conditions
 from kcore.meta.objects import Obj, deleting, key_of, namespace_of, spec_of, status_of, uid_of
 from kingress.plan.gateway import Gateway, Listener
 from kingress.plan.model import Plan

@@ -9,7 +9,7 @@ from os.path import commonprefix
 from typing import NamedTuple
 from urllib.parse import unquote_to_bytes
 
-from kcore.meta.ingress import Verdict
+from kcore.contracts.ingress import Verdict
 from kcore.meta.objects import Obj, get_path, spec_of
 from kcore.meta.times import parse_duration
 from kingress.plan.model import Plan, Unusable

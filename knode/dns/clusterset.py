@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from kclient.informer import Store
-from kcore.meta.clusterset import DOMAIN, SERVICE_LABEL, SOURCE_LABEL
+from kcore.contracts.clusterset import DOMAIN, SERVICE_LABEL, SOURCE_LABEL
 from kcore.meta.objects import Obj, labels_of, namespace_of
 from knode.dns.zone import UNKNOWN, Answer, Sources, Zone
 from knode.proxy.imported import current

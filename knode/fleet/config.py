@@ -9,8 +9,8 @@ from pydantic import AfterValidator, Field, model_validator
 from pydantic_settings import SettingsConfigDict
 
 from kcore.config import Config
+from kcore.contracts.simulation import NODES_MAX, node_name, nodes_of, simulator_of
 from kcore.meta import quantity
-from kcore.meta.simulation import NODES_MAX, node_name, nodes_of, simulator_of
 
 
 def _amount(text: str) -> str:

@@ -17,9 +17,9 @@ from kclient.api import Client
 from kclient.errors import AlreadyExists, ClientError, NotFound
 from kclient.informer import Informer
 from kclient.queue import WorkQueue
+from kcore.contracts.simulation import SIMULATOR, is_simulated
 from kcore.meta.gvk import LEASES, NODES
 from kcore.meta.objects import Obj, name_of, spec_of, uid_of
-from kcore.meta.simulation import SIMULATOR, is_simulated
 from kcore.meta.times import format_micro, parse_time
 from kcore.tasks import start_essential
 from knode.fleet.config import FleetConfig

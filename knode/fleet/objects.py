@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from datetime import datetime
 
-from kcore.meta import localvolumes
+from kcore.contracts import localvolumes
+from kcore.contracts.simulation import PREFIX, SIMULATED, SIMULATOR, address, node_number
 from kcore.meta.objects import Obj, annotations_of, labels_of, name_of, spec_of, status_of
-from kcore.meta.simulation import PREFIX, SIMULATED, SIMULATOR, address, node_number
 from knode.fleet.config import FleetConfig
 from knode.node_status import PRESSURES, Machine, conditions, extended, labels, node_status, simulated_machine
 

@@ -6,9 +6,9 @@ An unreachable node forgets its pods. When it returns, they continue from their 
 from __future__ import annotations
 
 from kclient.informer import Informer
+from kcore.contracts.simulation import address, is_simulated, node_number
 from kcore.env import Env
 from kcore.meta.objects import Obj, deleting, is_pod_finished, name_of, status_of, uid_of
-from kcore.meta.simulation import address, is_simulated, node_number
 from knode.addresses import AddressPool
 from knode.fleet.life import Life, Site
 from knode.fleet.objects import UNREACHABLE, state_of

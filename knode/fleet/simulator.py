@@ -11,9 +11,9 @@ import contextlib
 from kclient.api import Client
 from kclient.informer import InformerSet, strip_managed_fields
 from kclient.kubeconfig import load
+from kcore.contracts.simulation import SIMULATOR
 from kcore.env import Env
 from kcore.meta.gvk import NODES, PODS
-from kcore.meta.simulation import SIMULATOR
 from kcore.process import Ready
 from kcore.tasks import start_essential
 from knode.fleet.config import FleetConfig

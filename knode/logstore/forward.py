@@ -7,9 +7,9 @@ from typing import NoReturn
 
 import aiohttp
 
-from kcore import http, trust
 from kcore.backoff import Backoff
 from kcore.env import Env
+from kcore.network import http, trust
 from kcore.tasks import BadSetting
 from knode.config import NodeConfig
 from knode.logstore.collector import BATCH_S, LogCollector

@@ -14,9 +14,9 @@ from ipaddress import IPv4Network
 
 from kclient.api import Client
 from kclient.informer import Informer
-from kcore.meta.clusterset import ROSTER_ANNOTATION, Roster, moved
+from kcore.contracts.clusterset import ROSTER_ANNOTATION, Roster, moved
 from kcore.meta.objects import Obj, annotations_of, name_of, namespace_of
-from kcore.tls import Identity
+from kcore.network.tls import Identity
 from knode.config import NodeConfig
 from knode.mesh.carrier import Carrier
 from knode.mesh.exports import Exports, authorities

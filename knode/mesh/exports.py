@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from kclient.informer import Informer
-from kcore.meta.clusterset import Roster, moved, prefix_of
+from kcore.contracts.clusterset import Roster, moved, prefix_of
 from kcore.meta.objects import Obj
 from knode.mesh import offers
 from knode.mesh.frames import Open

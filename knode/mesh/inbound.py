@@ -10,7 +10,7 @@ from functools import partial
 
 import structlog
 
-from kcore.meta.users import NODE_USER, NODES_GROUP
+from kcore.contracts.users import NODE_USER, NODES_GROUP
 from knode.access import subject
 from knode.mesh.frames import Kind, Open
 from knode.mesh.link import Link

@@ -7,7 +7,7 @@ from typing import Protocol, cast
 
 import structlog
 
-from kcore.net import keep_alive
+from kcore.env.net import keep_alive
 from knode.mesh.frames import HEAD, Kind, Reader
 
 log = structlog.get_logger('knode.mesh')

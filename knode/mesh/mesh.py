@@ -12,10 +12,10 @@ from ipaddress import IPv4Address, IPv4Network
 from kclient.api import Client
 from kclient.informer import Informer
 from kcore.config import split_address
+from kcore.contracts.machines import CARRIER_ANNOTATION, NETWORK_ANNOTATION
 from kcore.env import Env
-from kcore.meta.machines import CARRIER_ANNOTATION, NETWORK_ANNOTATION
 from kcore.meta.objects import Obj, namespace_of, uid_of
-from kcore.tls import Identity
+from kcore.network.tls import Identity
 from knode.addresses import AddressPool
 from knode.config import NodeConfig
 from knode.mesh import ingress, offers

@@ -11,8 +11,8 @@ import structlog
 
 from kcore.backoff import Backoff
 from kcore.env import Env
+from kcore.network.tls import trouble
 from kcore.tasks import first
-from kcore.tls import trouble
 from knode.mesh import offers
 from knode.mesh.frames import Kind
 from knode.mesh.link import Link

@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 from ipaddress import IPv4Address, IPv4Network
 
 from kcore.config import split_address
-from kcore.meta.machines import CARRIER_ANNOTATION, NETWORK_ANNOTATION, ROLE_LABEL
+from kcore.contracts.machines import CARRIER_ANNOTATION, NETWORK_ANNOTATION, ROLE_LABEL
 from kcore.meta.objects import Obj, annotations_of, labels_of, name_of, spec_of, status_of
 
 CLUSTER_PREFIX = 16

@@ -12,7 +12,7 @@ import socket
 from collections.abc import Iterator
 from ipaddress import IPv4Network
 
-from kcore.meta.balancer import INGRESS_CLIENT
+from kcore.contracts.balancer import INGRESS_CLIENT
 from knode.netns import nft
 from knode.netns.links import LOOPBACK
 from knode.netns.netlink import Message, Netlink

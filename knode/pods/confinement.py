@@ -17,9 +17,9 @@ import structlog
 from yarl import URL
 
 from kclient.errors import ClientError
+from kcore.contracts.programs import ENFORCE, enforced_level, is_machine_program, needs_machine
 from kcore.meta.gvk import NAMESPACES
 from kcore.meta.objects import Obj
-from kcore.meta.programs import ENFORCE, enforced_level, is_machine_program, needs_machine
 from knode.errors import ContainerConfigError, ImageError, RunError, os_text
 from knode.images.catalogue import Image
 from knode.images.confined import confined, installed

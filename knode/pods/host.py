@@ -8,10 +8,10 @@ from pathlib import Path
 from typing import Any, Protocol
 
 from kclient.events import EventRecorder
+from kcore.contracts.programs import MachinePrograms
 from kcore.env import Env
 from kcore.meta.gvk import CONFIGMAPS, RUNTIMECLASSES, SECRETS, Resource
 from kcore.meta.objects import Obj
-from kcore.meta.programs import MachinePrograms
 from kcore.turns import Turns
 from knode.addresses import AddressPool
 from knode.errors import ShimError

@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from typing import Literal
 
+from kcore.contracts.programs import NETWORK, is_machine_program
 from kcore.meta.objects import Obj
-from kcore.meta.programs import NETWORK, is_machine_program
 from knode.errors import ShimError
 from knode.pods.model import Verdict, containers_of
 

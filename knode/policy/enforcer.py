@@ -8,8 +8,8 @@ from ipaddress import IPv4Address, IPv4Network
 from typing import NoReturn
 
 from kclient.informer import Informer, by_namespace
+from kcore.contracts import peers
 from kcore.env import Clock
-from kcore.meta import peers
 from kcore.meta.objects import Obj, key_of, labels_of, namespace_of, spec_of, uid_of
 from kcore.tasks import start_detached, stop
 from knode.addresses import AddressPool

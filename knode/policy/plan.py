@@ -9,8 +9,8 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import cache
 from ipaddress import IPv4Address, IPv4Network
 
+from kcore.contracts.peers import Group, is_named, named_ports, protocol_of, rules_of, selector_of
 from kcore.meta.objects import Obj, labels_of, namespace_of, spec_of
-from kcore.meta.peers import Group, is_named, named_ports, protocol_of, rules_of, selector_of
 from knode.netns.permits import Permit, Permits, Ranges, contains, merged
 
 Slices = Callable[[str], Iterable[Obj]]

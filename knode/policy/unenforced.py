@@ -10,9 +10,9 @@ from kclient.api import Client
 from kclient.errors import Conflict, NotFound
 from kclient.events import EventRecorder
 from kclient.informer import Informer
+from kcore.contracts.peers import NOT_ENFORCED, OWN_NETWORK, selector_of
 from kcore.meta.gvk import PODS
 from kcore.meta.objects import Obj, get_condition, labels_of, name_of, namespace_of, status_of
-from kcore.meta.peers import NOT_ENFORCED, OWN_NETWORK, selector_of
 from knode.pods.workers import Workers
 from knode.policy.enforcer import NAMESPACE_INDEX
 

@@ -13,9 +13,9 @@ import aiohttp
 from multidict import CIMultiDict
 from yarl import URL
 
-from kcore import http
 from kcore.env import Env
 from kcore.meta.objects import Obj
+from kcore.network import http
 from knode.errors import os_text
 
 Outcome = tuple[bool, str]

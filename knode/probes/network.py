@@ -10,9 +10,9 @@ from functools import partial
 import aiohttp
 
 from kcore.env import Env
-from kcore.http import NetworkConnector
-from kcore.net import ProtocolFactory, RealNetwork
-from kcore.trust import foreign_client
+from kcore.env.net import ProtocolFactory, RealNetwork
+from kcore.network.http import NetworkConnector
+from kcore.network.trust import foreign_client
 from knode.pods.state import PodState
 
 

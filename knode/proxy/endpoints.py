@@ -8,8 +8,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 
+from kcore.contracts.simulation import is_simulated_address
 from kcore.meta.objects import Obj, name_of
-from kcore.meta.simulation import is_simulated_address
 from knode.proxy.model import Backend
 
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
 
-from kcore.meta.clusterset import EXPORTED_ANNOTATION, SERVICE_LABEL
+from kcore.contracts.clusterset import EXPORTED_ANNOTATION, SERVICE_LABEL
 from kcore.meta.objects import Obj, annotations_of, labels_of, namespace_of
 
 EXPORT_INDEX = 'export'

@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
-from kcore.meta.balancer import entries_of, shifted_ports
-from kcore.meta.ingress import is_managed
+from kcore.contracts.balancer import entries_of, shifted_ports
+from kcore.contracts.ingress import is_managed
 from kcore.meta.objects import Obj, key_of
 from knode.proxy.model import LOOPBACK, Backend, Frontend, Target
 

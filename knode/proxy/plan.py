@@ -13,7 +13,7 @@ from dataclasses import dataclass, replace
 from functools import cache
 from itertools import islice
 
-from kcore.meta.balancer import entries_of, shifted_ports
+from kcore.contracts.balancer import entries_of, shifted_ports
 from kcore.meta.objects import (
     Obj,
     annotations_of,

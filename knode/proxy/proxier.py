@@ -18,8 +18,8 @@ from prometheus_client import CollectorRegistry
 
 from kclient.events import EventRecorder, EventType
 from kclient.informer import Informer
+from kcore.contracts.balancer import CONDITION, entries_of, served_port
 from kcore.env import Env
-from kcore.meta.balancer import CONDITION, entries_of, served_port
 from kcore.meta.objects import Obj, get_condition, key_of, labels_of, namespace_of, status_of
 from kcore.tasks import start, start_restarting
 from knode.proxy.backlog import Backlog, Slicer

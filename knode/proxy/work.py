@@ -8,8 +8,8 @@ import socket
 from collections.abc import Callable
 from typing import Protocol
 
+from kcore.contracts.clusterset import MAPPED
 from kcore.env import Clock
-from kcore.meta.clusterset import MAPPED
 from knode.netns.listening import has_listener
 from knode.netns.networks import PodNetworks
 from knode.proxy.listeners import Listeners

@@ -13,8 +13,8 @@ from dataclasses import dataclass, field
 from pathlib import Path, PurePosixPath
 from typing import Any
 
+from kcore.contracts.simulation import PREFIX, scripted
 from kcore.meta import quantity
-from kcore.meta.simulation import PREFIX, scripted
 from kcore.meta.times import parse_duration
 from knode.runtime.driver import Mount
 

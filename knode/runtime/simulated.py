@@ -17,8 +17,8 @@ from typing import Any
 import structlog
 
 from kcore import tasks
+from kcore.contracts.simulation import PREFIX
 from kcore.env import Env
-from kcore.meta.simulation import PREFIX
 from knode.errors import ShimError, ShimGone
 from knode.runtime import reach, scripts
 from knode.runtime.driver import (

@@ -15,8 +15,8 @@ from kclient.errors import ClientError, Conflict, NotFound
 from kclient.informer import Informer, strip_managed_fields
 from kclient.queue import WorkQueue
 from kcore import routine
+from kcore.contracts.localvolumes import CAPACITY, LOCALVOLUMES, STORE, shown
 from kcore.meta import quantity
-from kcore.meta.localvolumes import CAPACITY, LOCALVOLUMES, STORE, shown
 from kcore.meta.objects import Obj, name_of, status_of
 from kcore.tasks import start_restarting
 from knode.config import NodeConfig

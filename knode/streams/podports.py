@@ -12,8 +12,8 @@ import ssl
 
 from aiohttp import web
 
-from kcore import upgrade
-from kcore.trust import foreign_client
+from kcore.network import upgrade
+from kcore.network.trust import foreign_client
 from knode.errors import os_text
 from knode.pods.state import PodState
 from knode.runtime.driver import LOCALHOST

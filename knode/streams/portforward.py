@@ -15,8 +15,8 @@ import aiohttp
 import structlog
 from aiohttp import web
 
+from kcore.network.upgrade import Upgraded
 from kcore.tasks import start_detached, stop
-from kcore.upgrade import Upgraded
 from knode.streams.channels import HEARTBEAT_S, MESSAGE_BYTES_MAX
 from knode.streams.podports import Connection, PodPorts
 from knode.streams.spdy import DATA, RST_STREAM, SYN_STREAM, Frame, SpdyError

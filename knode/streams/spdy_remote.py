@@ -15,7 +15,7 @@ import orjson
 import structlog
 from aiohttp import web
 
-from kcore.upgrade import Duplex, Upgraded
+from kcore.network.upgrade import Duplex, Upgraded
 from knode.errors import BadRequestError
 from knode.streams.remote import ERROR, RESIZE, STDERR, STDIN, STDOUT, RemoteStreams
 from knode.streams.spdy import DATA, RST_STREAM, SYN_STREAM, Frame, SpdyError

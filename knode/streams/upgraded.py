@@ -13,7 +13,7 @@ from typing import Protocol
 from aiohttp import web
 from multidict import CIMultiDictProxy
 
-from kcore.upgrade import Duplex, take_over
+from kcore.network.upgrade import Duplex, take_over
 from knode.errors import ProtocolRefused
 from knode.streams.spdy import PING, RST_STREAM, SYN_REPLY, Frame, Spdy, control, data_frame
 

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from kcore.meta.clusterdns import DOMAIN
+from kcore.contracts.clusterdns import DOMAIN
 from kcore.meta.objects import Obj
 
 HOSTNAME_CHARS_MAX = 63

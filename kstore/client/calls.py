@@ -15,8 +15,8 @@ from typing import Any, Self
 import structlog
 
 from kcore.env import Env
+from kcore.network.tls import ClientTls
 from kcore.tasks import start_detached, stop
-from kcore.tls import ClientTls
 from kstore.client.connector import DIAL_TIMEOUT_S, SILENCE_S, Connector, Hooks
 from kstore.client.link import ClientLink
 from kstore.client.watchstream import WatchStream, WatchTable

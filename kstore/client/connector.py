@@ -15,7 +15,7 @@ import structlog
 from kcore.backoff import Backoff
 from kcore.config import split_address
 from kcore.env import Env
-from kcore.tls import BadCertificate, ClientTls, trouble
+from kcore.network.tls import BadCertificate, ClientTls, trouble
 from kstore.client.link import ClientLink
 from kstore.errors import (
     StoreError,

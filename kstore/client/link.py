@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Callable
 from typing import Any, cast
 
-from kcore.tls import lost
+from kcore.network.tls import lost
 from kstore.errors import ProtocolError
 from kstore.wire import FrameReader, Hello, Role, unpack
 

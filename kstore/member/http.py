@@ -14,9 +14,9 @@ from aiohttp import web
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, HistogramMetricFamily, Metric
 
 from kcore.buckets import Buckets
+from kcore.env.net import Network
 from kcore.metrics import CONTENT_TYPE, CollectorRegistry, render
-from kcore.net import Network
-from kcore.serving import serving
+from kcore.network.serving import serving
 from kstore import __version__
 from kstore.errors import StoreError
 from kstore.member.member import Member

@@ -14,8 +14,8 @@ import structlog
 
 from kcore.config import is_address, split_address
 from kcore.env import Env
+from kcore.network.tls import ClientTls
 from kcore.tasks import start_essential
-from kcore.tls import ClientTls
 from kstore import __version__
 from kstore.config import StoreConfig
 from kstore.engine.layers import Engine

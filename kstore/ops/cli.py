@@ -17,7 +17,7 @@ from typing import Any
 from kcore import log
 from kcore.config import split_address
 from kcore.env import Env
-from kcore.tls import BadCertificate, ClientTls, Identity
+from kcore.network.tls import BadCertificate, ClientTls, Identity
 from kstore.client import StoreClient
 from kstore.errors import StoreError
 from kstore.model import (

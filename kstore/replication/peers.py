@@ -15,8 +15,8 @@ import structlog
 
 from kcore.backoff import Backoff
 from kcore.env import Env
+from kcore.network.tls import BadCertificate, ClientTls, lost, trouble
 from kcore.tasks import start_essential
-from kcore.tls import BadCertificate, ClientTls, lost, trouble
 from kstore.errors import ProtocolError
 from kstore.raft.messages import Message
 from kstore.wire import HELLO_BYTES_MAX, FrameReader, Hello, Peer, Role, frame, pack

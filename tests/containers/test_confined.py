@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
+from kcore.contracts.programs import ENFORCE
 from kcore.env import Env
 from kcore.meta.gvk import NAMESPACES, SECRETS
-from kcore.meta.programs import ENFORCE
 from kctl.local import pki
 from tests.conformance.pods import says
 from tests.hush import hushed

@@ -18,7 +18,7 @@ from pathlib import Path
 
 import pytest
 
-from kcore.meta.balancer import entries_of, served_port
+from kcore.contracts.balancer import entries_of, served_port
 from kcore.meta.gvk import ENDPOINTSLICES, NAMESPACES, NETWORKPOLICIES, PODS, SERVICES
 from tests.conformance.pods import WITHIN_S, open_world
 from tests.containers import prober

@@ -11,7 +11,7 @@ from http.client import HTTPException
 import psutil
 import pytest
 
-from kcore.meta.balancer import entries_of, served_port
+from kcore.contracts.balancer import entries_of, served_port
 from tests.containers.conftest import ORDINARY
 from tests.e2e.conftest import LocalCluster
 from tests.kingress.lab import fetch

@@ -18,7 +18,7 @@ from pathlib import Path
 import aiohttp
 import pytest
 
-from kcore.trust import foreign_client
+from kcore.network.trust import foreign_client
 from kctl.local.layout import PORT_BASE
 from tests.e2e.conftest import ROOT, LocalCluster
 from tests.support.ports import free_ports

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kcore.meta.federation import EXPORTS, POLICIES
+from kcore.contracts.federation import EXPORTS, POLICIES
 from tests.testing.objects import obj
 
 WEB = {'apiVersion': 'apps/v1', 'kind': 'Deployment', 'name': 'web'}

@@ -13,10 +13,10 @@ import pytest
 
 from kclient.api import Client
 from kclient.kubeconfig import load
+from kcore.contracts.federation import ACCOUNT, EXPORTS, NAMESPACE, POLICIES, POLICY_ANNOTATION
+from kcore.contracts.programs import ENFORCE
 from kcore.env import Env
-from kcore.meta.federation import ACCOUNT, EXPORTS, NAMESPACE, POLICIES, POLICY_ANNOTATION
 from kcore.meta.objects import annotations_of, get_condition, labels_of, name_of
-from kcore.meta.programs import ENFORCE
 from kctl.errors import CliError
 from kctl.federation import joining
 from kctl.federation.definitions import definition

@@ -12,7 +12,7 @@ import dns.message
 import dns.query
 import pytest
 
-from kcore.meta.clusterset import moved, prefix_of
+from kcore.contracts.clusterset import moved, prefix_of
 from scripts.lab import Lab
 from scripts.labcluster import LabCluster, until
 from tests.containers import prober

@@ -17,7 +17,7 @@ from kclient.kubeconfig import ClientConfig
 from kcore import tasks
 from kcore.env import Env
 from kcore.meta.gvk import CONFIGMAPS
-from kcore.serving import serving
+from kcore.network.serving import serving
 from kcore.sim import World
 from tests.wire import awkward_json
 

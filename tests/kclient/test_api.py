@@ -114,7 +114,7 @@ async def test_a_crowd_of_requests_shares_a_few_connections(api, client):
 
 
 async def test_a_burst_of_requests_opens_its_connections_a_few_at_a_time(client, monkeypatch):
-    monkeypatch.setattr('kcore.http.OPENING_PATIENCE_S', 60)
+    monkeypatch.setattr('kcore.network.http.OPENING_PATIENCE_S', 60)
     create, steps = aiohttp.TCPConnector._create_connection, []
 
     async def counted(*args):

@@ -6,7 +6,7 @@ import pytest
 
 from kcontrol.config import ControlConfig
 from kcontrol.controllers.clusterdns.plan import subsets
-from kcore.meta.clusterdns import ADDRESS_ANNOTATION
+from kcore.contracts.clusterdns import ADDRESS_ANNOTATION
 from kcore.meta.gvk import ENDPOINTS, ENDPOINTSLICES, NODES, SERVICES
 
 DNS = 'kube-dns'

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from kcontrol.config import ControlConfig
 from kcontrol.ingress import Proxies
-from kcore.meta.ingress import INGRESSES
+from kcore.contracts.ingress import INGRESSES
 
 
 class Child:

@@ -6,7 +6,7 @@ import pytest
 
 from kcontrol.controllers.loadbalancer.plan import Settings, assign
 from kcontrol.controllers.loadbalancer.pool import Pool
-from kcore.meta.balancer import INGRESS_ANNOTATION, entries_of, printed
+from kcore.contracts.balancer import INGRESS_ANNOTATION, entries_of, printed
 from kcore.meta.gvk import CONFIGMAPS, EVENTS, NODES, SERVICES
 
 NET = '127.192.0'

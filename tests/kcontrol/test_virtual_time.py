@@ -13,10 +13,10 @@ import pytest
 from kcontrol.controllers.cronjob.plan import SCHEDULED_AT
 from kcontrol.controllers.horizontalpodautoscaler import metrics
 from kcontrol.kinds import CRONJOBS, HORIZONTALPODAUTOSCALERS, JOBS, VOLUMEATTACHMENTS
+from kcore.contracts.tokensecrets import ACCOUNT, INVALID_SINCE, LAST_USED, TYPE
 from kcore.meta.gvk import DEPLOYMENTS, NODES, PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES, PODS, SECRETS, SERVICEACCOUNTS
 from kcore.meta.objects import condition_is, deleting, get_condition, labels_of, name_of
 from kcore.meta.times import format_time, parse_time
-from kcore.meta.tokensecrets import ACCOUNT, INVALID_SINCE, LAST_USED, TYPE
 from tests.support.plane import Nodes, Plane, run_virtually
 
 EVICTS = 'node.kubernetes.io/unreachable'

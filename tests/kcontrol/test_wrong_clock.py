@@ -8,9 +8,9 @@ from datetime import timedelta
 
 import pytest
 
+from kcore.contracts.tokensecrets import ACCOUNT, INVALID_SINCE, TYPE
 from kcore.meta.objects import labels_of
 from kcore.meta.times import format_time
-from kcore.meta.tokensecrets import ACCOUNT, INVALID_SINCE, TYPE
 from kctl.testing import Cluster
 from tests.support.damage import YEAR_S, WrongClock
 from tests.testing.objects import obj, pod, pod_spec, script

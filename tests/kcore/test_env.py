@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from kcore import env
 from kcore.env import Env
+from kcore.env import disk as files
 
 ENV = Env.real()
 
@@ -26,7 +26,7 @@ def test_replace_is_whole_or_nothing_and_leaves_no_draft(tmp_path: Path) -> None
 
 def test_a_new_name_is_on_the_disk_before_anybody_relies_on_it(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     synced: list[Path] = []
-    monkeypatch.setattr(env, '_sync_directory', synced.append)
+    monkeypatch.setattr(files, '_sync_directory', synced.append)
     ENV.disk.replace(tmp_path / 'f', b'x')
     ENV.disk.rename(tmp_path / 'f', tmp_path / 'g')
     ENV.disk.open_append(tmp_path / 'log').close()
@@ -55,10 +55,10 @@ async def test_a_quick_disk_is_asked_at_once_until_it_is_slow_for_the_first_time
 ) -> None:
     took = 0.001
     clock = iter(range(1 << 20))
-    monkeypatch.setattr(env.time, 'perf_counter', lambda: (next(clock) + 1) // 2 * took)  # each call takes `took`
-    disk = env.RealDisk()
+    monkeypatch.setattr(files.time, 'perf_counter', lambda: (next(clock) + 1) // 2 * took)  # each call takes `took`
+    disk = files.RealDisk()
     loop_thread = threading.get_ident()
-    threads = [await disk.sync_soon(threading.get_ident) for _ in range(env.QUICK_CALLS + 1)]
+    threads = [await disk.sync_soon(threading.get_ident) for _ in range(files.QUICK_CALLS + 1)]
     assert loop_thread not in threads[:-1]
     assert threads[-1] == loop_thread
     took = 10.0
@@ -76,8 +76,8 @@ async def test_a_quick_disk_may_take_long_once_in_a_while_but_not_twice_in_a_row
         now += took / 2
         return now
 
-    monkeypatch.setattr(env.time, 'perf_counter', perf_counter)
-    disk = env.RealDisk()
+    monkeypatch.setattr(files.time, 'perf_counter', perf_counter)
+    disk = files.RealDisk()
     loop_thread = threading.get_ident()
 
     async def threads(calls: int, each_s: float) -> set[bool]:
@@ -85,13 +85,13 @@ async def test_a_quick_disk_may_take_long_once_in_a_while_but_not_twice_in_a_row
         took = each_s
         return {await disk.sync_soon(threading.get_ident) == loop_thread for _ in range(calls)}
 
-    assert await threads(env.QUICK_CALLS, 0.001) == {False}
+    assert await threads(files.QUICK_CALLS, 0.001) == {False}
     for _ in range(5):
-        assert await threads(env.SLOW_CALLS, 0.001) == {True}
+        assert await threads(files.SLOW_CALLS, 0.001) == {True}
         assert await threads(1, 0.03) == {True}
     assert await threads(1, 0.03) == {True}  # nobody knew yet
-    assert await threads(env.SLOW_CALLS, 0.001) == {False}
-    assert await threads(2 * env.SLOW_CALLS, 0.001) == {True}
+    assert await threads(files.SLOW_CALLS, 0.001) == {False}
+    assert await threads(2 * files.SLOW_CALLS, 0.001) == {True}
 
 
 async def test_a_disk_is_not_slow_because_the_processor_was_busy(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -104,14 +104,14 @@ async def test_a_disk_is_not_slow_because_the_processor_was_busy(monkeypatch: py
         waited += of_it_waited / 2
         return now
 
-    monkeypatch.setattr(env.time, 'perf_counter', perf_counter)
-    monkeypatch.setattr(env, '_waited_s', lambda: waited)
-    disk = env.RealDisk()
-    for _ in range(env.QUICK_CALLS):
+    monkeypatch.setattr(files.time, 'perf_counter', perf_counter)
+    monkeypatch.setattr(files, '_waited_s', lambda: waited)
+    disk = files.RealDisk()
+    for _ in range(files.QUICK_CALLS):
         await disk.sync_soon(threading.get_ident)
     assert disk.quick
     took, of_it_waited = 10.0, 9.999
-    for _ in range(10 * env.SLOW_CALLS):
+    for _ in range(10 * files.SLOW_CALLS):
         disk.sync_now(threading.get_ident)
     assert disk.quick
     of_it_waited = 9.9
@@ -120,9 +120,9 @@ async def test_a_disk_is_not_slow_because_the_processor_was_busy(monkeypatch: py
 
 
 def test_time_without_a_processor_is_counted_where_the_system_counts_it() -> None:
-    before = env._waited_s()
+    before = files._waited_s()
     assert before >= 0
-    assert env._waited_s() - before < 1
+    assert files._waited_s() - before < 1
 
 
 def test_preallocation_keeps_the_size(tmp_path: Path) -> None:
@@ -133,7 +133,7 @@ def test_preallocation_keeps_the_size(tmp_path: Path) -> None:
 
 
 def test_a_file_with_a_reservation_holds_zeros_ahead_of_its_data_until_it_is_closed(tmp_path: Path) -> None:
-    path, reserved = tmp_path / 'log', 2 * env.AHEAD_BYTES
+    path, reserved = tmp_path / 'log', 2 * files.AHEAD_BYTES
     file = ENV.disk.open_append(path, preallocate=reserved)
     written, sizes = b'', set()
     while len(written) < reserved + 1000:

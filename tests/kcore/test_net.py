@@ -9,8 +9,8 @@ import socket
 import aiohttp
 import pytest
 
-from kcore import http, net
-from kcore.env import Env
+from kcore.env import Env, net
+from kcore.network import http
 from scripts.lab import Lab
 
 

@@ -6,7 +6,7 @@ from functools import partial
 
 import yaml
 
-from kcore.meta.ingress import GATEWAYS, GROUP, HTTPROUTES, REFERENCEGRANTS
+from kcore.contracts.ingress import GATEWAYS, GROUP, HTTPROUTES, REFERENCEGRANTS
 from tests.kingress.lab import Lab, fetch
 
 WEB = {'name': 'web', 'port': 80, 'protocol': 'HTTP'}

@@ -30,12 +30,12 @@ from kcontrol.config import ControlConfig
 from kcontrol.controllers import CONTROLLERS
 from kcontrol.runner import Runner
 from kcore import tasks
+from kcore.contracts.balancer import CONDITION, LOWEST_PORT_ANNOTATION
+from kcore.contracts.ingress import INGRESSES
 from kcore.env import Env
-from kcore.meta.balancer import CONDITION, LOWEST_PORT_ANNOTATION
 from kcore.meta.gvk import ENDPOINTSLICES, EVENTS, NAMESPACES, NODES, SECRETS, SERVICES
-from kcore.meta.ingress import INGRESSES
 from kcore.meta.objects import get_condition, key_of, uid_of
-from kcore.serving import serving
+from kcore.network.serving import serving
 from kingress.controller import Controller
 from kingress.dial import from_host
 from kingress.routing import certificates

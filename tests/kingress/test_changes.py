@@ -8,7 +8,7 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 
-from kcore.meta.ingress import INGRESSES
+from kcore.contracts.ingress import INGRESSES
 from tests.kingress.lab import Lab, ask, connect, rules
 from tests.support.waiting import until_sync
 

@@ -7,8 +7,8 @@ import ssl
 
 import pytest
 
+from kcore.contracts.ingress import CONTROLLER, GATEWAYCLASSES, GATEWAYS, GROUP, HTTPROUTES, REFERENCEGRANTS
 from kcore.meta.gvk import NAMESPACES, SERVICES
-from kcore.meta.ingress import CONTROLLER, GATEWAYCLASSES, GATEWAYS, GROUP, HTTPROUTES, REFERENCEGRANTS
 from tests.kingress.gateways import WEB, gateway, grant, https, listeners, problems, route, rule, verdict
 from tests.kingress.lab import HTTP, NET, Lab, fetch
 from tests.support.waiting import until_sync

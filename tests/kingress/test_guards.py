@@ -6,8 +6,8 @@ import socket
 
 import pytest
 
+from kcore.contracts.ingress import INGRESSES
 from kcore.meta.gvk import NAMESPACES, SERVICES
-from kcore.meta.ingress import INGRESSES
 from tests.kingress.gateways import gateway, https, route, rule
 from tests.kingress.lab import NGINX, PODS, Lab, fetch, rules, to
 

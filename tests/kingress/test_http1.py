@@ -13,7 +13,7 @@ from http.client import IncompleteRead
 import pytest
 import websocket
 
-from kcore.meta.ingress import INGRESSES
+from kcore.contracts.ingress import INGRESSES
 from tests.kingress.lab import Lab, ask, connect, fetch, reply
 from tests.support.waiting import until_sync
 

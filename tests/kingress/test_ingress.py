@@ -9,10 +9,10 @@ from collections import Counter
 
 import pytest
 
-from kcore.meta.balancer import INGRESS_CLIENT, entries_of
+from kcore.contracts.balancer import INGRESS_CLIENT, entries_of
+from kcore.contracts.ingress import INGRESSCLASSES, INGRESSES
+from kcore.contracts.machines import ROLE_LABEL
 from kcore.meta.gvk import NODES, SERVICES
-from kcore.meta.ingress import INGRESSCLASSES, INGRESSES
-from kcore.meta.machines import ROLE_LABEL
 from tests.kingress.lab import HTTP, HTTPS, INGRESS, PODS, Lab, fetch, rules, to
 from tests.support.waiting import until_sync
 

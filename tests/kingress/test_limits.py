@@ -10,8 +10,8 @@ from unittest.mock import Mock
 import pytest
 import re2
 
+from kcore.contracts.ingress import INGRESSES
 from kcore.meta.gvk import SERVICES
-from kcore.meta.ingress import INGRESSES
 from kingress.plan.model import Plan
 from kingress.plan.shares import LIMITS
 from kingress.routing import certificates, filters, passwords

@@ -10,7 +10,7 @@ import grpc
 import pytest
 import websocket
 
-from kcore.meta.ingress import GRPCROUTES
+from kcore.contracts.ingress import GRPCROUTES
 from tests.kingress.gateways import WEB, filter_list, gateway, grant, https, route, rule
 from tests.kingress.lab import HTTP, HTTPS, INGRESS, PATIENCE_S, Lab, ask, connect
 from tests.support.waiting import until_sync

@@ -9,7 +9,7 @@ from types import SimpleNamespace
 import pytest
 
 from kclient.errors import ClientError
-from kcore.meta.programs import ENFORCE, HELLO
+from kcore.contracts.programs import ENFORCE, HELLO
 from knode.errors import ContainerConfigError, ImageError, RunError
 from knode.images.catalogue import program, stand_in
 from knode.images.registry.hosts import Hosts

@@ -15,7 +15,7 @@ import pytest
 from pydantic import ValidationError
 
 from kclient.api import Client
-from kcore.meta.balancer import RESERVED_ANNOTATION
+from kcore.contracts.balancer import RESERVED_ANNOTATION
 from kcore.meta.gvk import ENDPOINTSLICES, EVENTS, NODES, PODS, SERVICES
 from knode.config import NodeConfig
 from tests.knode.agent_world import NODE, World, connected, pod

@@ -18,7 +18,7 @@ import psutil
 import pytest
 
 from kcore.metrics import CollectorRegistry
-from kcore.upgrade import Address, Answer, dial
+from kcore.network.upgrade import Address, Answer, dial
 from knode.access import Access
 from knode.config import NodeConfig
 from knode.pods.checkpoint import Checkpoint

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from kcore.env import Env
-from kcore.tls import ClientTls, Identity
+from kcore.network.tls import ClientTls, Identity
 from kstore.errors import Unreachable
 from tests.support.certificates import Authority
 

@@ -16,10 +16,10 @@ from kcontrol.controllers import CONTROLLERS
 from kcontrol.controllers.localstorage.snapshots import SNAPSHOTS
 from kcontrol.kinds import STORAGECLASSES
 from kcontrol.scheduler.cycle import run_scheduler
+from kcore.contracts.localvolumes import DRIVER, LOCALVOLUMES, SIMULATED, SNAPSHOTCONTENTS, STORE
 from kcore.meta.gvk import EVENTS, NODES, PODS, SERVICEACCOUNTS
 from kcore.meta.gvk import PERSISTENTVOLUMECLAIMS as CLAIMS
 from kcore.meta.gvk import PERSISTENTVOLUMES as VOLUMES
-from kcore.meta.localvolumes import DRIVER, LOCALVOLUMES, SIMULATED, SNAPSHOTCONTENTS, STORE
 from knode.config import NodeConfig
 from knode.storage import keeper, operations, trees
 from knode.storage.__main__ import call

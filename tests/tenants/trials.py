@@ -11,10 +11,10 @@ import contextlib
 import aiohttp
 
 from kclient.errors import Forbidden
-from kcore.meta.federation import EXPORTS, POLICIES
+from kcore.contracts.federation import EXPORTS, POLICIES
+from kcore.contracts.localvolumes import LOCALVOLUMES
+from kcore.contracts.programs import HELLO, NETWORK
 from kcore.meta.gvk import CONFIGMAPS, ENDPOINTS, EVENTS, NAMESPACES, PODS, SERVICES, Resource
-from kcore.meta.localvolumes import LOCALVOLUMES
-from kcore.meta.programs import HELLO, NETWORK
 from tests.conformance.pods import PATIENTLY, World
 from tests.support.waiting import until
 from tests.tenants.world import MARKER, ROLES, Refused, tenant

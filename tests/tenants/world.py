@@ -13,9 +13,9 @@ import aiohttp
 
 from kclient.api import Client
 from kclient.kubeconfig import load
+from kcore.contracts.programs import ENFORCE, NETWORK
 from kcore.env import Env
 from kcore.meta.gvk import NAMESPACES, PODS, SERVICEACCOUNTS, Resource
-from kcore.meta.programs import ENFORCE, NETWORK
 from tests.conformance.pods import PATIENTLY, World, first
 from tests.e2e.conftest import LocalCluster
 from tests.support.servers import serving

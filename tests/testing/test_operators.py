@@ -16,7 +16,7 @@ from aiohttp import web
 from kclient.errors import ApiError, Forbidden
 from kcore.env import Env
 from kcore.meta.gvk import CONFIGMAPS, SECRETS
-from kcore.serving import serving
+from kcore.network.serving import serving
 from kctl.local.pki import Authority, Leaf
 from kctl.testing import CommandFailed, UsageError
 from tests.testing.objects import obj, pod, pod_spec

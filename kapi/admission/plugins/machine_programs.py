@@ -10,8 +10,8 @@ from kapi.admission.chain import Attributes, Operation, Plugin
 from kapi.admission.podsecurity.checks import named, with_new_images
 from kapi.admission.podsecurity.templates import TEMPLATES, template_of
 from kapi.authz.node import node_of
+from kcore.contracts.programs import needs_machine
 from kcore.meta.objects import spec_of
-from kcore.meta.programs import needs_machine
 
 
 class MachinePrograms(Plugin):

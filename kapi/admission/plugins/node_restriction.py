@@ -12,7 +12,7 @@ from kapi.authz import union
 from kapi.authz.node import node_of
 from kapi.errors import Forbidden
 from kapi.storage.cache import Cache
-from kcore.meta import simulation
+from kcore.contracts import simulation
 from kcore.meta.gvk import NODES, PODS
 from kcore.meta.objects import Obj, get_path, spec_of
 from kcore.meta.podrefs import named_in

@@ -17,9 +17,9 @@ from kapi.admission.podsecurity.templates import TEMPLATES, template_of
 from kapi.errors import InvalidObject
 from kapi.registry.strategy import Invalid
 from kapi.storage.cache import Cache
+from kcore.contracts.programs import NETWORK
 from kcore.meta.gvk import NAMESPACES
 from kcore.meta.objects import Obj, annotations_of, labels_of, name_of, spec_of
-from kcore.meta.programs import NETWORK
 
 PREFIX = 'pod-security.kubernetes.io/'
 MODES = ('enforce', 'audit', 'warn')

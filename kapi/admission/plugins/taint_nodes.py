@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from kapi.admission.chain import Attributes, Operation, Plugin
-from kcore.meta import simulation
+from kcore.contracts import simulation
 
 NOT_READY = {'key': 'node.kubernetes.io/not-ready', 'effect': 'NoSchedule'}
 

@@ -11,8 +11,8 @@ import base64
 from kapi.admission.chain import Attributes, Operation, Plugin, look_up
 from kapi.authn.tokens import Tokens
 from kapi.storage.cache import Cache
+from kcore.contracts.tokensecrets import ACCOUNT, ACCOUNT_UID, TYPE
 from kcore.meta.objects import annotations_of, uid_of
-from kcore.meta.tokensecrets import ACCOUNT, ACCOUNT_UID, TYPE
 
 
 class TokenSecret(Plugin):

@@ -11,8 +11,8 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Literal
 
+from kcore.contracts.programs import NETWORK, is_machine_program
 from kcore.meta.objects import Obj
-from kcore.meta.programs import NETWORK, is_machine_program
 
 Level = Literal['privileged', 'baseline', 'restricted']
 LEVELS: tuple[Level, ...] = ('privileged', 'baseline', 'restricted')

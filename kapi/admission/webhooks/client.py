@@ -13,8 +13,8 @@ import aiohttp
 import orjson
 
 from kapi.backends import SUCCESS, Backend, EndpointUnknown, Transport
-from kcore.http import failure_text, read_all
 from kcore.meta.objects import Obj
+from kcore.network.http import failure_text, read_all
 
 TIMEOUT_S = 10
 VERSIONS = ('v1', 'v1beta1')

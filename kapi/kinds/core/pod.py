@@ -26,7 +26,8 @@ from kapi.kinds.resources import normalize_resources
 from kapi.kinds.rules import warn_ip
 from kapi.registry.kind import Kind, Status
 from kapi.registry.strategy import Invalid
-from kcore.meta import gvk, simulation
+from kcore.contracts import simulation
+from kcore.meta import gvk
 from kcore.meta.objects import Obj, annotations_of, is_pod_finished, spec_of, status_of
 
 _GATED = {

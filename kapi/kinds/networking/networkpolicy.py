@@ -8,9 +8,9 @@ from kapi.kinds.field import Field
 from kapi.kinds.printing import AGE, selector_at
 from kapi.kinds.rules import check_selector, warn_cidr
 from kapi.registry.kind import Col, Kind
+from kcore.contracts.peers import NAMED_PAIRS_MAX, named_pairs
 from kcore.meta.gvk import NETWORKPOLICIES
 from kcore.meta.objects import Obj
-from kcore.meta.peers import NAMED_PAIRS_MAX, named_pairs
 
 SELECTORS_MAX = 1_000
 """Peers with selectors in one policy. Each becomes an EndpointSlice that all nodes watch."""

@@ -13,8 +13,8 @@ from kapi.kinds.base import ensure_spec, fill_empty, put_defaults
 from kapi.kinds.core.claim_spec import default_claim_spec
 from kapi.kinds.core.storage_sources import default_storage_source
 from kapi.kinds.resources import normalize_resources
+from kcore.contracts.programs import is_machine_program
 from kcore.meta.objects import Obj, annotations_of
-from kcore.meta.programs import is_machine_program
 from kcore.meta.quantity import QuantityError, canonical
 
 GRACE_PERIOD_S = 30

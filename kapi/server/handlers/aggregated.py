@@ -19,7 +19,7 @@ from kapi.backends import EndpointUnknown
 from kapi.errors import Unavailable
 from kapi.server.context import Context
 from kapi.server.relay import end_to_end, pass_back
-from kcore.http import VERBATIM
+from kcore.network.http import VERBATIM
 
 log = structlog.get_logger('kapi.aggregation')
 

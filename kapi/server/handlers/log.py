@@ -14,8 +14,8 @@ from kapi.server.context import Context, Reply
 from kapi.server.kubelet import url_of
 from kapi.server.relay import pour
 from kapi.server.websockets import Chunks, Messages, Sink
-from kcore import http
 from kcore.meta.objects import Obj, spec_of, status_of
+from kcore.network import http
 
 PASSED = ('follow', 'tailLines', 'previous', 'timestamps', 'sinceSeconds', 'sinceTime', 'limitBytes')
 ERROR_TEXT_BYTES_MAX = 64 * 1024

@@ -33,11 +33,11 @@ from kapi.server.links import PAGE_BYTES_MAX, Links
 from kapi.server.podnetwork import PodNetwork
 from kapi.server.relay import end_to_end, pass_back
 from kapi.server.websockets import offered
-from kcore.http import VERBATIM, failure_text, session
+from kcore.contracts.programs import enforced_level
+from kcore.contracts.simulation import is_simulated_address
 from kcore.meta.objects import Obj, spec_of, status_of
-from kcore.meta.programs import enforced_level
-from kcore.meta.simulation import is_simulated_address
-from kcore.trust import foreign_client
+from kcore.network.http import VERBATIM, failure_text, session
+from kcore.network.trust import foreign_client
 
 
 @dataclass(frozen=True, slots=True)

@@ -14,9 +14,9 @@ from kapi.server.lists import objects_reply
 from kapi.server.respond import obj_reply
 from kapi.usage import simulated
 from kapi.usage.objects import of_node, of_pods
+from kcore.contracts.simulation import PREFIX, is_simulated
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, condition_is, name_of, spec_of
-from kcore.meta.simulation import PREFIX, is_simulated
 
 NODES, PODS = '/registry/nodes/', '/registry/pods/'
 

@@ -12,10 +12,10 @@ from kapi.errors import Unavailable
 from kapi.server.context import Context
 from kapi.server.loki.access import grants
 from kapi.usage.figures import Unreachable
+from kcore.contracts.simulation import SIMULATED, is_simulated
 from kcore.logql.model import CUT, NO_ANSWER, Entry, QueryError, Search
 from kcore.logql.pipeline import LogQuery
 from kcore.meta.objects import Obj
-from kcore.meta.simulation import SIMULATED, is_simulated
 from kcore.tasks import start_detached, stop
 
 NODES = '/registry/nodes/'

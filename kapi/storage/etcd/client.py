@@ -16,8 +16,8 @@ from kapi.storage.etcd.grpc import Channel, GrpcError
 from kapi.storage.etcd.settings import Settings
 from kcore.backoff import Backoff
 from kcore.env import Env
+from kcore.network.tls import Identity
 from kcore.protobuf import by_number, message
-from kcore.tls import Identity
 
 ATTEMPT_S = 2.0
 """For a connection, and for the first reply. etcd itself waits 7 s for a write that a dead leader has dropped."""

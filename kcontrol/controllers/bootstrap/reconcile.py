@@ -9,8 +9,8 @@ from datetime import datetime
 
 from kclient.errors import NotFound
 from kcontrol.controller import Ctx, Result, Watching, controller
+from kcore.contracts.jointoken import SIGNATURE, detached_signature
 from kcore.meta.gvk import CONFIGMAPS, SECRETS
-from kcore.meta.jointoken import SIGNATURE, detached_signature
 from kcore.meta.objects import Obj, deleting, name_of, namespace_of
 from kcore.meta.times import parse_time
 

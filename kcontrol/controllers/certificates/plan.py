@@ -11,9 +11,9 @@ from datetime import datetime, timedelta
 from cryptography import x509
 from cryptography.x509.oid import NameOID
 
+from kcore.contracts.users import NODE_USER, NODES_GROUP
 from kcore.meta.objects import Obj, status_of
 from kcore.meta.times import parse_time
-from kcore.meta.users import NODE_USER, NODES_GROUP
 
 CLIENT = 'kubernetes.io/kube-apiserver-client'
 KUBELET_CLIENT = 'kubernetes.io/kube-apiserver-client-kubelet'

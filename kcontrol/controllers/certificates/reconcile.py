@@ -11,10 +11,10 @@ from kcontrol.controller import Ctx, Result, controller
 from kcontrol.controllers.certificates import plan as p
 from kcontrol.controllers.certificates.signing import Authority, authority
 from kcontrol.kinds import CERTIFICATESIGNINGREQUESTS
+from kcore.contracts.users import NODE_USER
 from kcore.meta.gvk import ENDPOINTS, NODES, SERVICES, Resource
 from kcore.meta.objects import Obj, status_of
 from kcore.meta.times import format_time
-from kcore.meta.users import NODE_USER
 
 REVIEWS = Resource('authorization.k8s.io', 'v1', 'subjectaccessreviews', 'SubjectAccessReview', namespaced=False)
 APPROVALS = {

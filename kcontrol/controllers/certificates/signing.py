@@ -14,7 +14,7 @@ from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
 from kcontrol.controllers.certificates.plan import alternatives
-from kcore.meta.revocation import BACKDATE
+from kcore.contracts.revocation import BACKDATE
 
 _EXTENDED = {
     'client auth': ExtendedKeyUsageOID.CLIENT_AUTH, 'server auth': ExtendedKeyUsageOID.SERVER_AUTH,

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from kcore.meta.clusterdns import ADDRESS_ANNOTATION, NAMESPACE, PORT, SERVICE
+from kcore.contracts.clusterdns import ADDRESS_ANNOTATION, NAMESPACE, PORT, SERVICE
 from kcore.meta.objects import Obj, annotations_of, condition_is, deleting, name_of
 
 LABELS = {'k8s-app': 'kube-dns', 'kubernetes.io/cluster-service': 'true', 'kubernetes.io/name': 'CoreDNS'}

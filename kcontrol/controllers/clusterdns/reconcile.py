@@ -7,10 +7,10 @@ from collections.abc import Iterable
 from kclient.errors import AlreadyExists
 from kcontrol.controller import Ctx, Result, Watching, controller, own_key
 from kcontrol.controllers.clusterdns.plan import LABELS, service, subsets
-from kcore.meta.clusterdns import NAMESPACE, SERVICE
+from kcore.contracts.clusterdns import NAMESPACE, SERVICE
+from kcore.contracts.simulation import is_simulated
 from kcore.meta.gvk import ENDPOINTS, NODES, SERVICES
 from kcore.meta.objects import Obj
-from kcore.meta.simulation import is_simulated
 
 KEY = f'{NAMESPACE}/{SERVICE}'
 

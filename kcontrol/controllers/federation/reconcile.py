@@ -6,7 +6,7 @@ import asyncio
 
 from kcontrol.controller import Ctx, loop
 from kcontrol.templates import FEDERATION
-from kcore.meta.federation import NAMESPACE
+from kcore.contracts.federation import NAMESPACE
 from kcore.meta.gvk import NAMESPACES
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from kcontrol.controller import Ctx, controller
-from kcore.meta.ingress import CONTROLLER, GATEWAYCLASSES, Verdict, conditions
+from kcore.contracts.ingress import CONTROLLER, GATEWAYCLASSES, Verdict, conditions
 from kcore.meta.objects import spec_of, status_of
 
 

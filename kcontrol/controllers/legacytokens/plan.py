@@ -11,9 +11,9 @@ from collections.abc import Collection
 from datetime import datetime, timedelta
 from typing import Literal
 
+from kcore.contracts.tokensecrets import ACCOUNT_UID, INVALID_SINCE, LAST_USED, SINCE, TYPE, day, parse_day
 from kcore.meta.objects import Obj, annotations_of, deleting, labels_of, name_of, uid_of
 from kcore.meta.times import parse_time
-from kcore.meta.tokensecrets import ACCOUNT_UID, INVALID_SINCE, LAST_USED, SINCE, TYPE, day, parse_day
 
 Step = Literal['leave', 'mark', 'delete']
 

@@ -11,10 +11,10 @@ import structlog
 from kclient.errors import ApiError, Conflict, NotFound
 from kcontrol.controller import Ctx, loop
 from kcontrol.controllers.legacytokens.plan import plan, tracked_long_enough
+from kcore.contracts.tokensecrets import ACCOUNT, INVALID_SINCE, TRACKING, TYPE, day
 from kcore.meta.gvk import CONFIGMAPS, PODS, SECRETS, SERVICEACCOUNTS
 from kcore.meta.objects import Obj, annotations_of, key_of, name_of, namespace_of, spec_of
 from kcore.meta.podrefs import named_in
-from kcore.meta.tokensecrets import ACCOUNT, INVALID_SINCE, TRACKING, TYPE, day
 
 log = structlog.get_logger('kcontrol.legacytokens')
 

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from itertools import chain
 
 from kcontrol.controllers.loadbalancer.pool import Pool
-from kcore.meta.balancer import INGRESS_ANNOTATION, PORT_SHIFT, entries_of
+from kcore.contracts.balancer import INGRESS_ANNOTATION, PORT_SHIFT, entries_of
 from kcore.meta.objects import Obj, annotations_of, key_of
 
 Port = tuple[int, str]

@@ -14,7 +14,8 @@ from kclient.errors import Conflict, NotFound
 from kcontrol.controller import Ctx, Result, Watching, controller, own_key
 from kcontrol.controllers.loadbalancer.plan import Assignment, Settings, assign
 from kcontrol.controllers.loadbalancer.pool import Pool
-from kcore.meta.balancer import CONDITION, LOWEST_PORT_ANNOTATION, RESERVED_ANNOTATION, entries_of
+from kcore.contracts.balancer import CONDITION, LOWEST_PORT_ANNOTATION, RESERVED_ANNOTATION, entries_of
+from kcore.contracts.simulation import is_simulated
 from kcore.meta.gvk import CONFIGMAPS, NODES, SERVICES
 from kcore.meta.objects import (
     Obj,
@@ -28,7 +29,6 @@ from kcore.meta.objects import (
     spec_of,
     status_of,
 )
-from kcore.meta.simulation import is_simulated
 
 KEY = 'all'
 SETTINGS = 'kube-system/load-balancer'

@@ -8,8 +8,8 @@ from kcontrol.controller import Ctx
 from kcontrol.controllers.localstorage.snapshots import SNAPSHOTS, data_of_claim, data_of_snapshot
 from kcontrol.controllers.localstorage.stores import Refusal, capacity, taken
 from kcontrol.volumes import allows, asked_of
+from kcore.contracts.localvolumes import LOCALVOLUMES, shown, store_of_node
 from kcore.meta.gvk import NODES
-from kcore.meta.localvolumes import LOCALVOLUMES, shown, store_of_node
 from kcore.meta.objects import Obj, condition_is, labels_of, name_of, namespace_of, spec_of
 
 

@@ -39,8 +39,7 @@ from kcontrol.volumes import (
     matches,
     size_of,
 )
-from kcore.meta.gvk import NODES, PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES, PODS
-from kcore.meta.localvolumes import (
+from kcore.contracts.localvolumes import (
     DRIVER,
     LOCALVOLUMES,
     SNAPSHOTCONTENTS,
@@ -50,6 +49,7 @@ from kcore.meta.localvolumes import (
     store_of,
     store_of_node,
 )
+from kcore.meta.gvk import NODES, PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES, PODS
 from kcore.meta.objects import (
     Obj,
     annotations_of,

@@ -11,8 +11,8 @@ from collections.abc import Iterable
 from kcontrol.controller import Ctx, Result, Watching, controller, no_keys
 from kcontrol.controllers.localstorage.stores import RETRY, Refusal, is_ready, nodes_of, order
 from kcontrol.volumes import BY_CONTROLLER, admits, by_used_claim
+from kcore.contracts.localvolumes import LOCALVOLUMES, STORE, claim_key, directory_of, store_of_node
 from kcore.meta.gvk import NODES, PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES, PODS
-from kcore.meta.localvolumes import LOCALVOLUMES, STORE, claim_key, directory_of, store_of_node
 from kcore.meta.objects import (
     Obj,
     annotations_of,

@@ -21,10 +21,10 @@ from kcontrol.controllers.localstorage.stores import (
     order,
     set_finalizer,
 )
+from kcore.contracts.localvolumes import DRIVER, LOCALVOLUMES
+from kcore.contracts.localvolumes import SNAPSHOTCONTENTS as CONTENTS
 from kcore.meta import quantity
 from kcore.meta.gvk import PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES, Resource
-from kcore.meta.localvolumes import DRIVER, LOCALVOLUMES
-from kcore.meta.localvolumes import SNAPSHOTCONTENTS as CONTENTS
 from kcore.meta.objects import Obj, annotations_of, deleting, get_path, key_of, name_of, namespace_of, status_of, uid_of
 from kcore.meta.times import format_time
 

@@ -10,9 +10,9 @@ from kclient.errors import AlreadyExists, NotFound
 from kcontrol.controller import Ctx, Result, Watching, controller
 from kcontrol.kinds import CSISTORAGECAPACITIES, STORAGECLASSES
 from kcontrol.selecting import selected
+from kcore.contracts.localvolumes import CAPACITY, DRIVER, LOCALVOLUMES, SIMULATED, STORE, store_of_node
 from kcore.meta import quantity
 from kcore.meta.gvk import NODES, Resource
-from kcore.meta.localvolumes import CAPACITY, DRIVER, LOCALVOLUMES, SIMULATED, STORE, store_of_node
 from kcore.meta.objects import Obj, annotations_of, condition_is, labels_of, name_of, status_of
 from kcore.meta.selectors import from_labels
 

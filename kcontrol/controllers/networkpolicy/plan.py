@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
 
-from kcore.meta.balancer import INGRESS_CLIENT
-from kcore.meta.clusterdns import PORT
+from kcore.contracts.balancer import INGRESS_CLIENT
+from kcore.contracts.clusterdns import PORT
+from kcore.contracts.peers import LABEL, NAMESPACE, Group, named_ports
 from kcore.meta.objects import Obj, is_pod_finished, labels_of, spec_of, status_of
-from kcore.meta.peers import LABEL, NAMESPACE, Group, named_ports
 
 MANAGED = {'endpointslice.kubernetes.io/managed-by': 'networkpolicy.kubeling.dev'}
 PER_ENDPOINT = 100

@@ -7,9 +7,9 @@ from collections.abc import Iterable
 from kcontrol.controller import Ctx, Result, controller
 from kcontrol.controllers.nodeipam.plan import allocate, capacity
 from kcontrol.figures import CIDRS_ALLOCATED, CIDRS_MAX, CIDRS_USED
+from kcore.contracts.simulation import is_simulated
 from kcore.meta.gvk import NODES
 from kcore.meta.objects import Obj, name_of, spec_of
-from kcore.meta.simulation import is_simulated
 
 RETRY_EXHAUSTED_S = 30.0
 

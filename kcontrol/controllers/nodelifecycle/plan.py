@@ -13,8 +13,8 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Literal
 
+from kcore.contracts.simulation import is_simulated
 from kcore.meta.objects import Obj, get_condition, labels_of, spec_of, status_of
-from kcore.meta.simulation import is_simulated
 from kcore.meta.times import format_time, parse_time
 
 NOT_READY = 'node.kubernetes.io/not-ready'

@@ -33,9 +33,9 @@ from kcontrol.controllers.nodelifecycle.plan import (
 )
 from kcontrol.figures import NODE_EVICTIONS, NODE_HEALTH_S, NODES_HEALTH_S, ZONE_HEALTH, ZONE_SICK, ZONE_SIZE
 from kcore import routine
+from kcore.contracts.simulation import is_simulated
 from kcore.meta.gvk import LEASES, NODES, PODS
 from kcore.meta.objects import Obj, name_of, namespace_of, spec_of, status_of, uid_of
-from kcore.meta.simulation import is_simulated
 
 log = structlog.get_logger('kcontrol.nodelifecycle')
 

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from kcontrol.controller import Ctx, Result, Watching, controller, own_key
+from kcore.contracts.simulation import is_simulated
 from kcore.meta.gvk import NODES
 from kcore.meta.objects import Obj, annotations_of, deleting, name_of
-from kcore.meta.simulation import is_simulated
 
 ANNOTATION = 'node.alpha.kubernetes.io/ttl'
 STEPS = ((0, 100, 0), (90, 500, 15), (450, 1000, 30), (900, 2000, 60), (1800, 2**31, 300))

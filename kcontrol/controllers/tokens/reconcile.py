@@ -12,9 +12,9 @@ from collections.abc import Iterable
 
 from kclient.errors import NotFound
 from kcontrol.controller import Ctx, Result, Watching, controller
+from kcore.contracts.tokensecrets import ACCOUNT, ACCOUNT_UID, TYPE
 from kcore.meta.gvk import SECRETS, SERVICEACCOUNTS
 from kcore.meta.objects import Obj, annotations_of, deleting, key_of, name_of, namespace_of, uid_of
-from kcore.meta.tokensecrets import ACCOUNT, ACCOUNT_UID, TYPE
 
 LASTS_S = 10 * 365 * 86400
 WAIT_S = 10.0

@@ -25,8 +25,8 @@ from kcontrol.volumes import (
     refers_to,
     reserved_for,
 )
+from kcore.contracts.localvolumes import directory_of
 from kcore.meta import quantity
-from kcore.meta.localvolumes import directory_of
 from kcore.meta.objects import Obj, annotations_of, deleting, get_path, labels_of, name_of, status_of, uid_of
 
 PROVISIONED_BY = 'pv.kubernetes.io/provisioned-by'

@@ -20,8 +20,8 @@ from kcontrol.volumes import (
     class_of,
     reservation,
 )
+from kcore.contracts.localvolumes import claim_key
 from kcore.meta.gvk import NODES, PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES, PODS
-from kcore.meta.localvolumes import claim_key
 from kcore.meta.objects import Obj, annotations_of, get_path, is_pod_finished, key_of, name_of, status_of
 
 RETRY_S = 15.0

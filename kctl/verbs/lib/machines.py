@@ -10,9 +10,9 @@ from pathlib import Path
 import click
 
 from kcore import imports
+from kcore.contracts.machines import TAINT_EFFECTS, taint_of
 from kcore.env import Env
 from kcore.meta import names
-from kcore.meta.machines import TAINT_EFFECTS, taint_of
 from kctl.errors import CliError
 from kctl.local.layout import ClusterError, Layout, MachineLayout
 from kctl.verbs.lib.clusters import DATA_DIR, one_line_errors

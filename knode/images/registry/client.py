@@ -17,7 +17,7 @@ import structlog
 from yarl import URL
 
 from kcore.env import Env
-from kcore.http import read_prefix
+from kcore.network.http import read_prefix
 from knode.errors import RegistryRefused, RegistryUnreachable
 from knode.images.registry.hosts import Endpoint, Hosts, is_local, proxy_of
 from knode.images.registry.keyring import TOKEN_USER, Keyring, Login

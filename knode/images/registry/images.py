@@ -10,7 +10,7 @@ from pathlib import Path
 import aiohttp
 
 from kcore.env import Env, is_full
-from kcore.http import session
+from kcore.network.http import session
 from knode import userns
 from knode.errors import ImageError
 from knode.images.catalogue import Image

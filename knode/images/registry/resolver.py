@@ -6,8 +6,8 @@ from dataclasses import dataclass
 
 import aiohttp
 
-from kcore.http import TooLarge, read_all
 from kcore.meta.objects import Obj
+from kcore.network.http import TooLarge, read_all
 from knode.errors import ImageError, RegistryRefused, RegistryUnreachable
 from knode.images.registry import manifests
 from knode.images.registry.client import BUSY, Repository

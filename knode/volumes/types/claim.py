@@ -6,7 +6,7 @@ import contextlib
 import os
 from pathlib import Path
 
-from kcore.meta.localvolumes import SIMULATED, store_of
+from kcore.contracts.localvolumes import SIMULATED, store_of
 from kcore.meta.objects import get_path, name_of
 from knode.errors import VolumeError
 from knode.storage.store import perform

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from kcore.meta.programs import HELLO, NETWORK
+from kcore.contracts.programs import HELLO, NETWORK
 
 CORE = '/api/v1/namespaces/default'
 PROGRAMS = ('host:/bin/sh', 'py://os:getcwd', 'venv:/srv/requirements.txt')

@@ -12,7 +12,7 @@ import pytest
 
 from kapi.authn import keys
 from kclient.certificates import key_pem
-from kcore.meta.tokensecrets import ACCOUNT_UID, INVALID_SINCE, LAST_USED, TRACKING
+from kcore.contracts.tokensecrets import ACCOUNT_UID, INVALID_SINCE, LAST_USED, TRACKING
 
 CORE = '/api/v1/namespaces/default'
 ACCOUNT = f'{CORE}/serviceaccounts/app'

@@ -18,8 +18,9 @@ from kapi.server.service import ApiServer
 from kapi.storage import memory
 from kapi.storage.encryption import encrypted
 from kapi.storage.urls import open_storage
-from kcore import http, tasks
+from kcore import tasks
 from kcore.meta.times import format_micro
+from kcore.network import http
 from kcore.sim import World
 from kctl.testing.world import InlineDisk
 from tests.kapi.conftest import Api

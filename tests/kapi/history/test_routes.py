@@ -6,7 +6,7 @@ import orjson
 import pytest
 
 from kapi.history.fields import changed_fields
-from kcore.meta.causes import HEADER, Cause
+from kcore.contracts.causes import HEADER, Cause
 from tests.kapi.history.servers import MAPS, user, virtual
 
 RBAC = '/apis/rbac.authorization.k8s.io/v1'

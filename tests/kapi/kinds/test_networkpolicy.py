@@ -1,7 +1,7 @@
 """The limit on the peer groups of one NetworkPolicy."""
 
 from kapi.kinds.networking.networkpolicy import KIND
-from kcore.meta.peers import groups_of
+from kcore.contracts.peers import groups_of
 from knode.policy.plan import Policy
 
 

@@ -16,8 +16,8 @@ from kapi.app import tls_context
 from kapi.flow.turns import READS_OF_FLOW, LoopBudget
 from kapi.server.http2 import HANDLERS_MAX
 from kapi.server.listener import Listener
-from kcore.http2 import fields, frames
-from kcore.http2.frames import Code, frame
+from kcore.network.http2 import fields, frames
+from kcore.network.http2.frames import Code, frame
 from tests.support.waiting import until
 
 CM = '/api/v1/namespaces/default/configmaps'

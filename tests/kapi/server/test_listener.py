@@ -16,7 +16,7 @@ from kapi.flow.turns import READS_OF_FLOW, LoopBudget
 from kapi.server.connection import HELD_BYTES_MAX
 from kapi.server.listener import HANDSHAKES, Door, Listener
 from kcore import tasks
-from kcore.net import RealNetwork
+from kcore.env.net import RealNetwork
 
 
 @contextlib.asynccontextmanager

@@ -16,7 +16,7 @@ from aiohttp import web
 from yarl import URL
 
 from kcore.env import Env
-from kcore.upgrade import Address, Upgraded, dial, take_over
+from kcore.network.upgrade import Address, Upgraded, dial, take_over
 from tests.support.waiting import WITHIN_S
 
 PODS = '/api/v1/namespaces/default/pods'

@@ -14,8 +14,8 @@ import uvloop
 
 from kapi.history.notes import OWN_WRITE, REQUEST
 from kcore import tasks
-from kcore.net import RealNetwork
-from kcore.upgrade import Duplex
+from kcore.env.net import RealNetwork
+from kcore.network.upgrade import Duplex
 
 MAPS = '/api/v1/namespaces/default/configmaps'
 

@@ -6,7 +6,7 @@ import pytest
 
 from kcontrol.scheduler.core import VERDICTS_S, Core
 from kcontrol.scheduler.plugins import DEFAULT_POLICY
-from kcore.meta.causes import CHARS_MAX, Cause, Verdict
+from kcore.contracts.causes import CHARS_MAX, Cause, Verdict
 
 
 def add_node(core: Core, number: int, taint: str) -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 
-from kcore.meta.capabilities import ANNOTATION
+from kcore.contracts.capabilities import ANNOTATION
 from kctl.local.capabilities import tables
 
 

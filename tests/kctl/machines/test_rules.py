@@ -4,7 +4,7 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from kcore.meta import revocation
+from kcore.contracts import revocation
 from kctl.machines.members import promotions
 from kctl.machines.versions import Release, obstacle
 

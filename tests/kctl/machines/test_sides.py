@@ -8,7 +8,7 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from kcore.env import Env
-from kcore.tls import Identity
+from kcore.network.tls import Identity
 from kctl.local.layout import ClusterError, Layout
 from kctl.local.pki import Authority, Leaf
 from kctl.machines import removal, split

@@ -7,7 +7,7 @@ import json
 
 import pytest
 
-from kcore.meta.jointoken import SIGNATURE, JoinToken, vouched
+from kcore.contracts.jointoken import SIGNATURE, JoinToken, vouched
 from kctl.api.jointokens import publish, token_secrets
 from kctl.verbs import token
 from kctl.verbs.lib.session import Flags, Session

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from kclient.informer import Store
-from kcore.meta.clusterset import EXPORTED_ANNOTATION, SERVICE_LABEL, SOURCE_LABEL
+from kcore.contracts.clusterset import EXPORTED_ANNOTATION, SERVICE_LABEL, SOURCE_LABEL
 from knode.dns.clusterset import ClusterSetZone
 from knode.dns.zone import Sources, Zone
 

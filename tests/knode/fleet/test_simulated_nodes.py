@@ -18,10 +18,10 @@ from kcontrol.expectations import _Expected
 from kcontrol.kinds import DAEMONSETS, JOBS, STATEFULSETS
 from kcontrol.scheduler.cycle import run_scheduler
 from kcore import tasks
-from kcore.meta import simulation
+from kcore.contracts import simulation
+from kcore.contracts.simulation import PREFIX
 from kcore.meta.gvk import DEPLOYMENTS, ENDPOINTSLICES, EVENTS, LEASES, NODES, PODS, SECRETS, SERVICES, Resource
 from kcore.meta.objects import get_condition, get_path, is_pod_ready, name_of
-from kcore.meta.simulation import PREFIX
 from kctl.local.progress import Progress
 from kctl.local.simulated import delete_surplus
 from knode.fleet.config import FleetConfig

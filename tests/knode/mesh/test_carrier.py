@@ -15,9 +15,9 @@ from hypothesis import given, seed
 from hypothesis import strategies as st
 
 from kclient.informer import Store
+from kcore.contracts.ingress import LABELS
 from kcore.env import Env
-from kcore.meta.ingress import LABELS
-from kcore.tls import Identity
+from kcore.network.tls import Identity
 from kctl.local.pki import Authority, Leaf
 from knode.mesh import ingress, offers
 from knode.mesh.carrier import Carrier

@@ -12,12 +12,12 @@ import pytest
 from kclient.informer import Informer
 from kclient.kubeconfig import ClientConfig
 from kclient.reflector import Begin, Commit, Delete, Put
+from kcore.contracts import clusterset
+from kcore.contracts.clusterset import Agent, Roster, moved
 from kcore.env import Env
-from kcore.meta import clusterset
-from kcore.meta.clusterset import Agent, Roster, moved
 from kcore.meta.gvk import ENDPOINTSLICES
+from kcore.network.tls import Identity
 from kcore.tasks import start_detached, stop
-from kcore.tls import Identity
 from kctl.local.pki import Authority, Leaf
 from knode.mesh.clusterset import ClusterSet
 from knode.mesh.frames import HEAD, Kind, Open

@@ -10,9 +10,9 @@ from pathlib import Path
 
 import pytest
 
-from kcore.meta.balancer import entries_of, served_port
-from kcore.meta.ingress import LABELS
-from kcore.meta.machines import NETWORK_ANNOTATION
+from kcore.contracts.balancer import entries_of, served_port
+from kcore.contracts.ingress import LABELS
+from kcore.contracts.machines import NETWORK_ANNOTATION
 from scripts.lab import Lab
 from scripts.labcluster import LabCluster, until
 from tests.containers import prober

@@ -10,7 +10,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from kcore.meta.ingress import LABELS
+from kcore.contracts.ingress import LABELS
 from knode.proxy.model import Backend, Frontend
 from knode.proxy.plan import Facts, host_ports, near, plan
 from tests.support.cost import steps

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from kcore.meta.jointoken import detached_signature, vouched
+from kcore.contracts.jointoken import detached_signature, vouched
 
 TOKEN = 'abcdef.0123456789abcdef'
 

@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
+from kcore.network.upgrade import READ_BUFFER_BYTES, Address, Duplex, UpgradeError, dial, join, unchunked
 from kcore.sim import World
-from kcore.upgrade import READ_BUFFER_BYTES, Address, Duplex, UpgradeError, dial, join, unchunked
 
 PORT = 7000
 SWITCH = b'HTTP/1.1 101 Switching Protocols\r\nUpgrade: x\r\nX-Many: a\r\nX-Many: b\r\n\r\n'

@@ -10,7 +10,7 @@ from typing import Any
 from aiohttp import web
 
 from kcore.config import split_address
-from kcore.net import Network
+from kcore.env.net import Network
 
 
 @asynccontextmanager

@@ -7,9 +7,9 @@ import aiohttp
 import pytest
 from aiohttp import web
 
-from kcore import http
 from kcore.env import Env
-from kcore.http import failure_text
+from kcore.network import http
+from kcore.network.http import failure_text
 from tests.support.ports import free_port
 from tests.wire import awkward_json, server
 
@@ -68,8 +68,8 @@ async def test_headers_are_limited_by_their_sum_and_the_body_does_not_count():
 
 
 def test_no_component_goes_around_the_shared_client_or_the_listeners_of_its_env():
-    root = Path(http.__file__).parent.parent
+    root = Path(http.__file__).parents[2]
     around = re.compile(r'(ClientSession|TCPConnector|TCPSite|create_default_context|content\.read)\(')
     files = [p for p in root.glob('k*/**/*.py') if 'agnhost' not in p.parts]  # agnhost runs inside containers
     found = {str(p.relative_to(root)) for p in files if around.search(p.read_text())}
-    assert found == {'kcore/http.py', 'kcore/net.py'}
+    assert found == {'kcore/network/http.py', 'kcore/env/net.py'}

@@ -1,220 +1,35 @@
-"""The three patch formats that carry a difference: JSON Patch, JSON Merge Patch and strategic merge.
+"""Strategic merge patch, which knows from the schema which lists join by a key.
 
-Strategic merge knows from the schema which lists join by a key, and takes directives: `$patch: delete|replace`,
-`$setElementOrder/<list>`, `$deleteFromPrimitiveList/<list>`, `$retainKeys`. They act only where the object has a value
-to merge with. No function changes its arguments; results share unchanged parts with them.
-Sources: RFC 6902 and RFC 7386 as evanphx/json-patch 4 reads them, apimachinery/pkg/util/strategicpatch/patch.go.
+Its directives are `$patch: delete|replace`, `$setElementOrder/<list>`, `$deleteFromPrimitiveList/<list>` and
+`$retainKeys`. They act only where the object has a value to merge with.
+Source: apimachinery/pkg/util/strategicpatch/patch.go.
 """
 
 from __future__ import annotations
 
-import re
 from collections import Counter, deque
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Collection
 from typing import Any, cast
 
-import orjson
-
-from kcore.meta.equality import equal
 from kcore.meta.objects import Obj
+from kcore.meta.patch.errors import SHOWN_CHARS_MAX, BadPatch, guarded
 from kcore.meta.schema import ANY, Node
 
-MAX_JSON_PATCH_OPERATIONS = 10_000
-COPIED_BYTES_MAX = 3 * 1024 * 1024
-"""Of JSON that the `copy` operations of one patch may add; each could double what is there (upstream's figure)."""
 REPEATS_MAX = 16
 """Items with one merge key and nested objects in a list of a strategic patch. Each goes over the whole stored item."""
-_SHOWN_CHARS_MAX = 200
-"""Of a failed operation's path in the message."""
-REJECTED = 'the server rejected our request due to an error in our request'
 
 _PATCH = '$patch'
 _RETAIN = '$retainKeys'
 _ORDER = '$setElementOrder/'
 _DELETE_FROM = '$deleteFromPrimitiveList/'
 _NESTED = (dict, list)
-_INDEX = re.compile(r'[+-]?[0-9]{1,18}')
-
-
-class PatchError(ValueError):
-    """The patch cannot be applied."""
-
-
-class BadPatch(PatchError):
-    """The patch itself is malformed (400)."""
-
-
-class PatchFailed(PatchError):
-    """A well-formed patch does not fit this object: a failed `test`, a path that is not there (422)."""
-
-
-class PatchTooLarge(PatchError):
-    """More operations than `MAX_JSON_PATCH_OPERATIONS` (413)."""
-
-
-def json_patch(obj: Obj, operations: Sequence[Mapping[str, Any]]) -> Obj:
-    """RFC 6902 with upstream's leniency. Raises PatchError.
-
-    A missing key or `value` reads as null, `replace` adds a missing key, and a negative index counts from the end.
-    """
-    if not isinstance(operations, list) or not all(isinstance(o, dict | None) for o in operations):
-        raise BadPatch('a JSON patch must be a list of operations')
-    if len(operations) > MAX_JSON_PATCH_OPERATIONS:
-        raise PatchTooLarge(
-            f'The allowed maximum operations in a JSON patch is {MAX_JSON_PATCH_OPERATIONS}, got {len(operations)}'
-        )
-    try:
-        document = _Document(orjson.loads(orjson.dumps(obj)))
-        for operation in orjson.loads(orjson.dumps(operations)):
-            document.perform(operation or {})
-        orjson.dumps(document.root)
-    except orjson.JSONEncodeError:
-        raise BadPatch('the patch is nested too deeply') from None
-    if not isinstance(document.root, dict):
-        raise PatchFailed('the JSON patch does not leave an object')
-    return document.root
-
-
-class _Document:
-    """What a JSON patch changes in place. The private methods raise LookupError for a path that is not there."""
-
-    def __init__(self, root: Any) -> None:
-        self.root = root
-        self._copied = 0
-
-    def perform(self, operation: Obj) -> None:
-        op, path, value = operation.get('op'), operation.get('path'), operation.get('value')
-        why = ''
-        try:
-            match op:
-                case 'add':
-                    self._add(path, value)
-                case 'remove':
-                    self._remove(path)
-                case 'replace' if not path and path is not None:
-                    self.root = value if isinstance(value, _NESTED) else self.root
-                case 'replace':
-                    parent, key = self._place(path)
-                    parent[key] = value
-                case 'move':
-                    self._add(path, self._remove(operation.get('from')))
-                case 'copy':
-                    self._add(path, self._copy(operation.get('from')))
-                case 'test':
-                    found = self.root if path == '' else self._get(path)
-                    why = '' if _sorted_json(found) == _sorted_json(value) else 'test failed'
-                case _:
-                    why = 'unknown operation'
-        except LookupError:
-            why = 'missing path or value'
-        if why:
-            raise PatchFailed(f'{REJECTED}: {f"{op} {path}"[:_SHOWN_CHARS_MAX]}: {why}')
-
-    def _place(self, path: Any, *, adding: bool = False) -> tuple[Any, Any]:
-        """The object or list that has the path's last part, and that part as its key or index."""
-        if not isinstance(path, str) or '/' not in path:
-            raise LookupError
-        *above, last = (part.replace('~1', '/').replace('~0', '~') for part in path.split('/')[1:])
-        parent = self.root
-        for part in above:
-            parent = parent[_key(parent, part, adding=False)]
-        return parent, _key(parent, last, adding=adding)
-
-    def _get(self, path: Any) -> Any:
-        parent, key = self._place(path)
-        return parent.get(key) if isinstance(parent, dict) else parent[key]
-
-    def _add(self, path: Any, value: Any) -> None:
-        parent, key = self._place(path, adding=True)
-        if isinstance(parent, list):
-            parent.insert(key, value)
-        else:
-            parent[key] = value
-
-    def _remove(self, path: Any) -> Any:
-        parent, key = self._place(path)
-        return parent.pop(key)
-
-    def _copy(self, path: Any) -> Any:
-        text = orjson.dumps(self._get(path))
-        self._copied += len(text)
-        if self._copied > COPIED_BYTES_MAX:
-            what = 'Unable to complete the copy, the accumulated size increase of copy is'
-            raise PatchFailed(f'{what} {self._copied}, exceeding the limit {COPIED_BYTES_MAX}')
-        return orjson.loads(text)
-
-
-def _key(parent: Any, part: str, *, adding: bool) -> Any:
-    """Raises LookupError."""
-    if isinstance(parent, dict):
-        return part
-    if not isinstance(parent, list):
-        raise LookupError
-    if adding and part == '-':
-        return len(parent)
-    if not _INDEX.fullmatch(part):
-        raise LookupError
-    return range(len(parent) + adding)[int(part)]
-
-
-def _sorted_json(value: Any) -> bytes:
-    return orjson.dumps(value, option=orjson.OPT_SORT_KEYS)
-
-
-def merge_patch(obj: Any, patch: Any) -> Any:
-    """RFC 7386: maps merge, null deletes, everything else replaces. Raises BadPatch when nested too deeply."""
-    return _guarded(lambda: _merge(obj, patch))
-
-
-def _merge(obj: Any, patch: Any) -> Any:
-    if not isinstance(patch, dict):
-        return patch
-    merged = dict(obj) if isinstance(obj, dict) else {}
-    for key, value in patch.items():
-        if value is None:
-            merged.pop(key, None)
-        elif isinstance(value, dict):
-            merged[key] = _merge(merged.get(key), value)
-        elif isinstance(value, list) and b'null' in orjson.dumps(value):
-            merged[key] = _without_nulls(value)
-        else:
-            merged[key] = value
-    return merged
-
-
-def _without_nulls(value: Any) -> Any:
-    if isinstance(value, dict):
-        return {key: _without_nulls(item) for key, item in value.items() if item is not None}
-    return [_without_nulls(item) for item in value] if isinstance(value, list) else value
-
-
-def two_way_merge_patch(old: Mapping[str, Any], new: Mapping[str, Any]) -> Obj:
-    """The smallest merge patch that turns `old` into `new`; empty when they are equal. Nulls in `new` are absences."""
-    patch: Obj = {key: None for key in old if new.get(key) is None and old[key] is not None}
-    for key, value in new.items():
-        before = old.get(key)
-        if value is None or equal(value, before):
-            continue
-        if isinstance(value, dict) and isinstance(before, dict):
-            if inner := two_way_merge_patch(before, value):
-                patch[key] = inner
-        else:
-            patch[key] = value
-    return patch
 
 
 def strategic_merge_patch(obj: Obj, patch: Obj, schema: Node) -> Obj:
     """Merge `patch` into `obj` as `schema` says. Raises BadPatch: unknown directive, missing merge key, wrong order."""
     if not isinstance(patch, dict):
         raise BadPatch('a strategic merge patch must be an object')
-    return cast(Obj, _guarded(lambda: _merge_map(obj, patch, schema)))
-
-
-def _guarded(merge: Callable[[], Any]) -> Any:
-    try:
-        return merge()
-    except (RecursionError, orjson.JSONEncodeError):
-        raise BadPatch('the patch is nested too deeply') from None
+    return cast(Obj, guarded(lambda: _merge_map(obj, patch, schema)))
 
 
 def _merge_map(original: Obj, patch: Obj, schema: Node) -> Obj:
@@ -223,7 +38,7 @@ def _merge_map(original: Obj, patch: Obj, schema: Node) -> Obj:
     if directed := '$' in ''.join(patch):
         if _PATCH in patch:
             if patch[_PATCH] not in ('replace', 'delete'):
-                raise BadPatch(f'unknown patch type: {patch[_PATCH]}'[:_SHOWN_CHARS_MAX])
+                raise BadPatch(f'unknown patch type: {patch[_PATCH]}'[:SHOWN_CHARS_MAX])
             return {k: v for k, v in patch.items() if k != _PATCH} if patch[_PATCH] == 'replace' else {}
         if _RETAIN in patch:
             _retain_keys(merged, patch)
@@ -324,7 +139,7 @@ def _identity(item: Any, merge_key: str) -> Any:
         return item
     if not isinstance(item, dict) or item.get(merge_key) is None:
         shown = ' '.join(f'{k}:{v}' for k, v in sorted(item.items())) if isinstance(item, dict) else item
-        raise BadPatch(f'map: map[{shown}] does not contain declared merge key: {merge_key}'[:_SHOWN_CHARS_MAX])
+        raise BadPatch(f'map: map[{shown}] does not contain declared merge key: {merge_key}'[:SHOWN_CHARS_MAX])
     return item[merge_key]
 
 

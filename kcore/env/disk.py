@@ -1,9 +1,4 @@
-"""All ambient input of a component: clock, randomness, disk, network, processes.
-
-A component takes one `Env` for time, random numbers, ids, files, sockets and child processes. `Env.real()` is this
-machine; `Env.sim(seed)` is virtual time, an in-memory disk and an in-memory network whose faults are inputs (see
-`kcore.sim`). `tests/test_tidy.py` rejects the common direct calls for time, randomness and files. Code that needs the
-real kernel, such as volumes and runtimes, calls it directly.
+"""The disk of an `Env`. `kcore.sim.disk` is the simulated one.
 
 Blocking calls are plain methods of `Disk`; a caller on the event loop that must not wait for the device writes
 `await env.disk.offload(file.sync)`. Under simulation `offload` runs inline after a virtual delay.
@@ -15,36 +10,14 @@ import asyncio
 import contextlib
 import errno
 import os
-import random
-import signal
-import subprocess
 import threading
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass
-from datetime import UTC, datetime
 from pathlib import Path
-from typing import IO, Any, Protocol, TypeVar
-
-from kcore.net import Network as Network  # noqa: PLC0414 — these are public here, too
-from kcore.net import ProtocolFactory as ProtocolFactory  # noqa: PLC0414
-from kcore.net import RealNetwork as RealNetwork  # noqa: PLC0414
-from kcore.net import RealServer as RealServer  # noqa: PLC0414
-from kcore.net import Server as Server  # noqa: PLC0414
+from typing import Any, Protocol, TypeVar
 
 T = TypeVar('T')
-FileOrFd = int | IO[bytes] | None
-
-
-class Clock(Protocol):
-    """Two clocks: one for durations, one for people."""
-
-    def monotonic(self) -> float:
-        """Seconds since an arbitrary start; never goes back, never jumps."""
-
-    def wall(self) -> datetime:
-        """Aware UTC; may jump."""
 
 
 class AppendFile(Protocol):
@@ -119,77 +92,6 @@ DISK_FULL = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG)
 def is_full(error: OSError) -> bool:
     """Whether it says that there is no room, which is no fault of the disk's."""
     return error.errno in DISK_FULL
-
-
-class Process(Protocol):
-    """A child process."""
-
-    @property
-    def pid(self) -> int: ...
-
-    async def wait(self) -> int:
-        """Exit code, or minus the signal's number."""
-
-    def signal(self, number: int) -> None: ...
-
-
-class Processes(Protocol):
-    """Starts children."""
-
-    async def spawn(
-        self,
-        argv: Sequence[str],
-        *,
-        cwd: Path | None = None,
-        env: Mapping[str, str] | None = None,
-        stdin: FileOrFd = None,
-        stdout: FileOrFd = None,
-        stderr: FileOrFd = None,
-        pass_fds: Sequence[int] = (),
-        new_session: bool = False,
-    ) -> Process:
-        """Raises FileNotFoundError, PermissionError. `None` streams are /dev/null."""
-
-
-@dataclass(frozen=True, slots=True)
-class Env:
-    """What a component may know of the world outside it."""
-
-    clock: Clock
-    rng: random.Random
-    disk: Disk
-    net: Network
-    processes: Processes
-    new_uid: Callable[[], str]
-    """A fresh RFC 4122 identifier in its usual text form."""
-
-    @staticmethod
-    def real(seed: int | None = None) -> Env:
-        """This machine. `seed` fixes only `rng` (jitter, name suffixes), never identifiers."""
-        # Identifiers and jitter need no secrecy; keys and tokens come from `cryptography` and `secrets`.
-        return Env(RealClock(), random.Random(seed), RealDisk(), RealNetwork(), RealProcesses(), _uuid4)  # noqa: S311
-
-    @staticmethod
-    def sim(seed: int) -> Env:
-        """Virtual time and no real resource; see `kcore.sim` for faults. Needs no running loop."""
-        from kcore.sim import sim_env  # noqa: PLC0415 — the simulator is no part of a production start
-
-        return sim_env(seed)
-
-
-def _uuid4() -> str:
-    # Half the time of `str(uuid.uuid4())`: every request has one.
-    text = os.urandom(16).hex()
-    variant = '89ab'[int(text[16], 16) & 3]
-    return f'{text[:8]}-{text[8:12]}-4{text[13:16]}-{variant}{text[17:20]}-{text[20:]}'
-
-
-class RealClock:
-    def monotonic(self) -> float:
-        return time.monotonic()
-
-    def wall(self) -> datetime:
-        return datetime.now(UTC)
 
 
 class RealAppendFile:
@@ -394,45 +296,3 @@ def _sync_directory(path: Path) -> None:
         os.fsync(fd)
     finally:
         os.close(fd)
-
-
-class RealProcess:
-    def __init__(self, child: asyncio.subprocess.Process) -> None:
-        self._child = child
-
-    @property
-    def pid(self) -> int:
-        return self._child.pid
-
-    async def wait(self) -> int:
-        return await self._child.wait()
-
-    def signal(self, number: int) -> None:
-        with contextlib.suppress(ProcessLookupError):
-            self._child.send_signal(signal.Signals(number))
-
-
-class RealProcesses:
-    async def spawn(
-        self,
-        argv: Sequence[str],
-        *,
-        cwd: Path | None = None,
-        env: Mapping[str, str] | None = None,
-        stdin: FileOrFd = None,
-        stdout: FileOrFd = None,
-        stderr: FileOrFd = None,
-        pass_fds: Sequence[int] = (),
-        new_session: bool = False,
-    ) -> RealProcess:
-        child = await asyncio.create_subprocess_exec(
-            *argv,
-            cwd=cwd,
-            env=env,
-            stdin=subprocess.DEVNULL if stdin is None else stdin,
-            stdout=subprocess.DEVNULL if stdout is None else stdout,
-            stderr=subprocess.DEVNULL if stderr is None else stderr,
-            pass_fds=tuple(pass_fds),
-            start_new_session=new_session,
-        )
-        return RealProcess(child)

@@ -12,11 +12,11 @@ import pytest
 from h2 import events
 from h2.connection import H2Connection
 
-from kcore.http2 import fields, frames
-from kcore.http2.fields import Field, Head
-from kcore.http2.frames import END_HEADERS, END_STREAM, Code, frame
-from kcore.http2.server import FRAMES_AT_ONCE, HEAD_BYTES_MAX, HELD_BYTES_MAX, STREAMS_MAX, ServerConnection
-from kcore.http2.streams import CREDIT_MAX, STREAM_WINDOW, Stream
+from kcore.network.http2 import fields, frames
+from kcore.network.http2.fields import Field, Head
+from kcore.network.http2.frames import END_HEADERS, END_STREAM, Code, frame
+from kcore.network.http2.server import FRAMES_AT_ONCE, HEAD_BYTES_MAX, HELD_BYTES_MAX, STREAMS_MAX, ServerConnection
+from kcore.network.http2.streams import CREDIT_MAX, STREAM_WINDOW, Stream
 
 GET = [(b':method', b'GET'), (b':scheme', b'https'), (b':path', b'/'), (b':authority', b'x')]
 OK = [(b':status', b'200')]
@@ -202,7 +202,7 @@ FLOODS = {
 
 @pytest.mark.parametrize('name', FLOODS)
 async def test_a_flood_ends_its_connection(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr('kcore.http2.streams.CREDIT_PER_S', 0)  # a slow machine would earn credit
+    monkeypatch.setattr('kcore.network.http2.streams.CREDIT_PER_S', 0)  # a slow machine would earn credit
     server = Server()
     server.data_received(FLOODS[name])
     assert len(server.requests) <= FRAMES_AT_ONCE

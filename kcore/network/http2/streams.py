@@ -7,9 +7,9 @@ from collections import deque
 from collections.abc import Callable, Iterable, Sequence
 from typing import Protocol
 
-from kcore.http2 import fields, frames
-from kcore.http2.fields import Field
-from kcore.http2.frames import DATA, FRAME_BYTES_MAX, Code, StreamViolation, frame
+from kcore.network.http2 import fields, frames
+from kcore.network.http2.fields import Field
+from kcore.network.http2.frames import DATA, FRAME_BYTES_MAX, Code, StreamViolation, frame
 
 STREAM_WINDOW = 256 * 1024
 """Bytes of a request's body that the client may send ahead of the application."""

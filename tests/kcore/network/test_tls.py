@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from kcore.env import Env
-from kcore.tls import BadCertificate, Identity, trouble
+from kcore.network.tls import BadCertificate, Identity, trouble
 from kctl.local.pki import Authority, Leaf
 
 SERVER, CLIENT = Leaf('server', 'server', serves=('127.0.0.1',)), Leaf('client', 'client')

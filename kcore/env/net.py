@@ -11,7 +11,7 @@ from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING, Any, Protocol
 
-from kcore import tlsserver
+from kcore.env import tlsserver
 
 if TYPE_CHECKING:
     from aiohttp import BaseConnector
@@ -92,7 +92,7 @@ class Network(Protocol):
         """
 
     def connector(self, connections: int, idle_s: float) -> BaseConnector:
-        """The connection pool of one HTTP client; see `kcore.http.session`."""
+        """The connection pool of one HTTP client; see `kcore.network.http.session`."""
 
 
 class RealServer:

@@ -17,10 +17,10 @@ from typing import TYPE_CHECKING, Any
 import aiohttp
 from aiohttp.client_proto import ResponseHandler
 
-from kcore import trust
 from kcore.env import Clock, Env
-from kcore.net import Network
-from kcore.tls import trouble
+from kcore.env.net import Network
+from kcore.network import trust
+from kcore.network.tls import trouble
 from kcore.turns import Turns
 
 if TYPE_CHECKING:

@@ -11,7 +11,7 @@ from ipaddress import IPv4Address, IPv4Network
 
 import orjson
 
-from kcore.meta.federation import GROUP
+from kcore.contracts.federation import GROUP
 
 DOMAIN = 'clusterset.local'
 SERVICE_LABEL, SOURCE_LABEL = 'multicluster.kubernetes.io/service-name', 'multicluster.kubernetes.io/source-cluster'

@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from datetime import datetime, timedelta
 
+from kcore.contracts.users import NODE_USER
 from kcore.meta.times import format_time
-from kcore.meta.users import NODE_USER
 
 CONFIGMAP = 'kubeling-revoked'
 SERVER_GROUP = 'kubeling:server:'

@@ -10,10 +10,10 @@ from typing import cast
 import hpack
 import structlog
 
-from kcore.http2 import fields, frames
-from kcore.http2.fields import Field, Head
-from kcore.http2.frames import END_STREAM, HEAD, ID_MASK, PREFACE, Code, StreamViolation, Violation, frame
-from kcore.http2.streams import STREAM_WINDOW, Output, Stream
+from kcore.network.http2 import fields, frames
+from kcore.network.http2.fields import Field, Head
+from kcore.network.http2.frames import END_STREAM, HEAD, ID_MASK, PREFACE, Code, StreamViolation, Violation, frame
+from kcore.network.http2.streams import STREAM_WINDOW, Output, Stream
 
 log = structlog.get_logger('kcore.http2')
 

@@ -1,4 +1,4 @@
-"""Checks one link of a certificate chain, for the case in which OpenSSL does not (see `kcore.trust.SelfIssued`)."""
+"""Checks one link of a certificate chain, for the case in which OpenSSL does not (see `trust.SelfIssued`)."""
 
 from __future__ import annotations
 

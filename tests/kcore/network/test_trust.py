@@ -10,9 +10,9 @@ import pytest
 from aiohttp import web
 from cryptography import x509
 
-from kcore import http
 from kcore.env import Env
-from kcore.trust import foreign_client
+from kcore.network import http
+from kcore.network.trust import foreign_client
 from tests.support.certificates import DAY, IS_CA, certificate, new_key, pem
 from tests.wire import server
 

@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from hpack.hpack import encode_integer
 
-from kcore.http2.frames import StreamViolation
+from kcore.network.http2.frames import StreamViolation
 
 Field = tuple[bytes, bytes]
 OF_CONNECTION = frozenset({b'connection', b'keep-alive', b'proxy-connection', b'transfer-encoding', b'upgrade'})

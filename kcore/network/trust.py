@@ -60,7 +60,7 @@ class SelfIssued(ssl.SSLCertVerificationError):
 
         OpenSSL still checks its host names, dates and purpose at every handshake.
         """
-        from kcore.issuers import signed_leaf  # noqa: PLC0415 — cryptography is slow to import and rarely needed
+        from kcore.network.issuers import signed_leaf  # noqa: PLC0415 — cryptography is slow to import and rarely needed
 
         signed = any(signed_leaf(self.pem, ca, now) for ca in self.context.get_ca_certs(binary_form=True))
         if signed:

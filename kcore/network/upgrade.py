@@ -17,7 +17,7 @@ from aiohttp import web
 from multidict import CIMultiDict
 
 from kcore import tasks
-from kcore.net import Network, keep_alive
+from kcore.env.net import Network, keep_alive
 
 READ_BUFFER_BYTES = 256 * 1024
 """What may wait to be taken; more is left to the kernel, and so to the sender."""

@@ -1,0 +1,90 @@
+"""All ambient input of a component: clock, randomness, disk, network, processes.
+
+A component takes one `Env` for time, random numbers, ids, files, sockets and child processes. `Env.real()` is this
+machine; `Env.sim(seed)` is virtual time, an in-memory disk and an in-memory network whose faults are inputs (see
+`kcore.sim`). `tests/test_tidy.py` rejects the common direct calls for time, randomness and files. Code that needs the
+real kernel, such as volumes and runtimes, calls it directly.
+"""
+
+from __future__ import annotations
+
+import os
+import random
+import time
+from collections.abc import Callable
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from importlib import import_module
+from typing import Protocol
+
+from kcore.env.disk import (
+    AHEAD_BYTES,
+    DISK_FULL,
+    QUICK_CALLS,
+    QUICK_S,
+    SLOW_CALLS,
+    SLOW_S,
+    AppendFile,
+    Disk,
+    RealAppendFile,
+    RealDisk,
+    is_full,
+)
+from kcore.env.net import Network, ProtocolFactory, RealNetwork, RealServer, Server
+from kcore.env.processes import FileOrFd, Process, Processes, RealProcess, RealProcesses
+
+__all__ = [
+    'AHEAD_BYTES', 'DISK_FULL', 'QUICK_CALLS', 'QUICK_S', 'SLOW_CALLS', 'SLOW_S', 'AppendFile', 'Clock', 'Disk', 'Env',
+    'FileOrFd', 'Network', 'Process', 'Processes', 'ProtocolFactory', 'RealAppendFile', 'RealClock', 'RealDisk',
+    'RealNetwork', 'RealProcess', 'RealProcesses', 'RealServer', 'Server', 'is_full',
+]  # fmt: skip
+
+
+class Clock(Protocol):
+    """Two clocks: one for durations, one for people."""
+
+    def monotonic(self) -> float:
+        """Seconds since an arbitrary start; never goes back, never jumps."""
+
+    def wall(self) -> datetime:
+        """Aware UTC; may jump."""
+
+
+@dataclass(frozen=True, slots=True)
+class Env:
+    """What a component may know of the world outside it."""
+
+    clock: Clock
+    rng: random.Random
+    disk: Disk
+    net: Network
+    processes: Processes
+    new_uid: Callable[[], str]
+    """A fresh RFC 4122 identifier in its usual text form."""
+
+    @staticmethod
+    def real(seed: int | None = None) -> Env:
+        """This machine. `seed` fixes only `rng` (jitter, name suffixes), never identifiers."""
+        # Identifiers and jitter need no secrecy; keys and tokens come from `cryptography` and `secrets`.
+        return Env(RealClock(), random.Random(seed), RealDisk(), RealNetwork(), RealProcesses(), _uuid4)  # noqa: S311
+
+    @staticmethod
+    def sim(seed: int) -> Env:
+        """The released name of `kcore.sim.sim_env`. It is looked up by name, because `kcore.sim` builds on `Env`."""
+        env: Env = import_module('kcore.sim').sim_env(seed)
+        return env
+
+
+def _uuid4() -> str:
+    # Half the time of `str(uuid.uuid4())`: every request has one.
+    text = os.urandom(16).hex()
+    variant = '89ab'[int(text[16], 16) & 3]
+    return f'{text[:8]}-{text[8:12]}-4{text[13:16]}-{variant}{text[17:20]}-{text[20:]}'
+
+
+class RealClock:
+    def monotonic(self) -> float:
+        return time.monotonic()
+
+    def wall(self) -> datetime:
+        return datetime.now(UTC)

@@ -1,0 +1,85 @@
+"""The child processes of an `Env`."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import signal
+import subprocess
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import IO, Protocol
+
+FileOrFd = int | IO[bytes] | None
+
+
+class Process(Protocol):
+    """A child process."""
+
+    @property
+    def pid(self) -> int: ...
+
+    async def wait(self) -> int:
+        """Exit code, or minus the signal's number."""
+
+    def signal(self, number: int) -> None: ...
+
+
+class Processes(Protocol):
+    """Starts children."""
+
+    async def spawn(
+        self,
+        argv: Sequence[str],
+        *,
+        cwd: Path | None = None,
+        env: Mapping[str, str] | None = None,
+        stdin: FileOrFd = None,
+        stdout: FileOrFd = None,
+        stderr: FileOrFd = None,
+        pass_fds: Sequence[int] = (),
+        new_session: bool = False,
+    ) -> Process:
+        """Raises FileNotFoundError, PermissionError. `None` streams are /dev/null."""
+
+
+class RealProcess:
+    def __init__(self, child: asyncio.subprocess.Process) -> None:
+        self._child = child
+
+    @property
+    def pid(self) -> int:
+        return self._child.pid
+
+    async def wait(self) -> int:
+        return await self._child.wait()
+
+    def signal(self, number: int) -> None:
+        with contextlib.suppress(ProcessLookupError):
+            self._child.send_signal(signal.Signals(number))
+
+
+class RealProcesses:
+    async def spawn(
+        self,
+        argv: Sequence[str],
+        *,
+        cwd: Path | None = None,
+        env: Mapping[str, str] | None = None,
+        stdin: FileOrFd = None,
+        stdout: FileOrFd = None,
+        stderr: FileOrFd = None,
+        pass_fds: Sequence[int] = (),
+        new_session: bool = False,
+    ) -> RealProcess:
+        child = await asyncio.create_subprocess_exec(
+            *argv,
+            cwd=cwd,
+            env=env,
+            stdin=subprocess.DEVNULL if stdin is None else stdin,
+            stdout=subprocess.DEVNULL if stdout is None else stdout,
+            stderr=subprocess.DEVNULL if stderr is None else stderr,
+            pass_fds=tuple(pass_fds),
+            start_new_session=new_session,
+        )
+        return RealProcess(child)

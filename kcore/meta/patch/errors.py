@@ -1,0 +1,34 @@
+"""Why a patch cannot be applied."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any
+
+import orjson
+
+SHOWN_CHARS_MAX = 200
+"""Of a failed operation's path in the message."""
+
+
+class PatchError(ValueError):
+    """The patch cannot be applied."""
+
+
+class BadPatch(PatchError):
+    """The patch itself is malformed (400)."""
+
+
+class PatchFailed(PatchError):
+    """A well-formed patch does not fit this object: a failed `test`, a path that is not there (422)."""
+
+
+class PatchTooLarge(PatchError):
+    """More operations than `MAX_JSON_PATCH_OPERATIONS` (413)."""
+
+
+def guarded(merge: Callable[[], Any]) -> Any:
+    try:
+        return merge()
+    except (RecursionError, orjson.JSONEncodeError):
+        raise BadPatch('the patch is nested too deeply') from None

@@ -1,0 +1,127 @@
+"""JSON Patch: a list of operations. Source: RFC 6902, as evanphx/json-patch 4 reads it."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+import orjson
+
+from kcore.meta.objects import Obj
+from kcore.meta.patch.errors import SHOWN_CHARS_MAX, BadPatch, PatchFailed, PatchTooLarge
+
+MAX_JSON_PATCH_OPERATIONS = 10_000
+COPIED_BYTES_MAX = 3 * 1024 * 1024
+"""Of JSON that the `copy` operations of one patch may add; each could double what is there (upstream's figure)."""
+REJECTED = 'the server rejected our request due to an error in our request'
+_INDEX = re.compile(r'[+-]?[0-9]{1,18}')
+
+
+def json_patch(obj: Obj, operations: Sequence[Mapping[str, Any]]) -> Obj:
+    """RFC 6902 with upstream's leniency. Raises PatchError.
+
+    A missing key or `value` reads as null, `replace` adds a missing key, and a negative index counts from the end.
+    """
+    if not isinstance(operations, list) or not all(isinstance(o, dict | None) for o in operations):
+        raise BadPatch('a JSON patch must be a list of operations')
+    if len(operations) > MAX_JSON_PATCH_OPERATIONS:
+        raise PatchTooLarge(
+            f'The allowed maximum operations in a JSON patch is {MAX_JSON_PATCH_OPERATIONS}, got {len(operations)}'
+        )
+    try:
+        document = _Document(orjson.loads(orjson.dumps(obj)))
+        for operation in orjson.loads(orjson.dumps(operations)):
+            document.perform(operation or {})
+        orjson.dumps(document.root)
+    except orjson.JSONEncodeError:
+        raise BadPatch('the patch is nested too deeply') from None
+    if not isinstance(document.root, dict):
+        raise PatchFailed('the JSON patch does not leave an object')
+    return document.root
+
+
+class _Document:
+    """What a JSON patch changes in place. The private methods raise LookupError for a path that is not there."""
+
+    def __init__(self, root: Any) -> None:
+        self.root = root
+        self._copied = 0
+
+    def perform(self, operation: Obj) -> None:
+        op, path, value = operation.get('op'), operation.get('path'), operation.get('value')
+        why = ''
+        try:
+            match op:
+                case 'add':
+                    self._add(path, value)
+                case 'remove':
+                    self._remove(path)
+                case 'replace' if not path and path is not None:
+                    self.root = value if isinstance(value, dict | list) else self.root
+                case 'replace':
+                    parent, key = self._place(path)
+                    parent[key] = value
+                case 'move':
+                    self._add(path, self._remove(operation.get('from')))
+                case 'copy':
+                    self._add(path, self._copy(operation.get('from')))
+                case 'test':
+                    found = self.root if path == '' else self._get(path)
+                    why = '' if _sorted_json(found) == _sorted_json(value) else 'test failed'
+                case _:
+                    why = 'unknown operation'
+        except LookupError:
+            why = 'missing path or value'
+        if why:
+            raise PatchFailed(f'{REJECTED}: {f"{op} {path}"[:SHOWN_CHARS_MAX]}: {why}')
+
+    def _place(self, path: Any, *, adding: bool = False) -> tuple[Any, Any]:
+        """The object or list that has the path's last part, and that part as its key or index."""
+        if not isinstance(path, str) or '/' not in path:
+            raise LookupError
+        *above, last = (part.replace('~1', '/').replace('~0', '~') for part in path.split('/')[1:])
+        parent = self.root
+        for part in above:
+            parent = parent[_key(parent, part, adding=False)]
+        return parent, _key(parent, last, adding=adding)
+
+    def _get(self, path: Any) -> Any:
+        parent, key = self._place(path)
+        return parent.get(key) if isinstance(parent, dict) else parent[key]
+
+    def _add(self, path: Any, value: Any) -> None:
+        parent, key = self._place(path, adding=True)
+        if isinstance(parent, list):
+            parent.insert(key, value)
+        else:
+            parent[key] = value
+
+    def _remove(self, path: Any) -> Any:
+        parent, key = self._place(path)
+        return parent.pop(key)
+
+    def _copy(self, path: Any) -> Any:
+        text = orjson.dumps(self._get(path))
+        self._copied += len(text)
+        if self._copied > COPIED_BYTES_MAX:
+            what = 'Unable to complete the copy, the accumulated size increase of copy is'
+            raise PatchFailed(f'{what} {self._copied}, exceeding the limit {COPIED_BYTES_MAX}')
+        return orjson.loads(text)
+
+
+def _key(parent: Any, part: str, *, adding: bool) -> Any:
+    """Raises LookupError."""
+    if isinstance(parent, dict):
+        return part
+    if not isinstance(parent, list):
+        raise LookupError
+    if adding and part == '-':
+        return len(parent)
+    if not _INDEX.fullmatch(part):
+        raise LookupError
+    return range(len(parent) + adding)[int(part)]
+
+
+def _sorted_json(value: Any) -> bytes:
+    return orjson.dumps(value, option=orjson.OPT_SORT_KEYS)

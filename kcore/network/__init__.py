@@ -1,0 +1,6 @@
+"""HTTP and TLS for all components, on the connections of `Env.net`.
+
+- Clients: `http` sends requests, and `upgrade` opens two-way streams.
+- Servers: `serving` runs an aiohttp application, and `http2` is the server's side of HTTP/2.
+- TLS: `tls` holds the cluster's own certificates. `trust` and `issuers` verify servers that others have set up.
+"""
