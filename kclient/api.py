@@ -32,7 +32,10 @@ WATCH_TIMEOUT_S = 300.0
 WATCH_SILENCE_S = 30.0
 """Grace after a watch's own timeout before this side gives up on a server that has fallen silent."""
 REQUESTS_AT_ONCE, PATIENCE_S = 16, 1.0
-"""Requests that share a few connections. A slow request releases its slot, so a hung one delays no others."""
+"""How many requests share a few connections, and after how long a slow one releases its slot.
+
+So a hung request delays no others.
+"""
 FRAME_BYTES_MAX = 16 * 1024 * 1024
 """Longest watch frame; a longer one ends the watch with Unavailable."""
 
@@ -47,12 +50,12 @@ _PATCH_TYPES: Mapping[PatchKind, str] = {
 
 
 class Client:
-    """Async context manager; may also be used without and closed with `close`."""
+    """The asynchronous client of the Kubernetes API. Use it in `async with`, or call `close` at the end."""
 
     def __init__(
         self, config: ClientConfig, env: Env, *, user_agent: str, observe: Observer = lambda answer: None
     ) -> None:
-        """observe: hears of every request that was sent, retries included; for metrics."""
+        """observe: is called for every request that was sent, retries included; for metrics."""
         self.env = env
         self._transport = HttpTransport(config, env, user_agent, observe)
         self._lane = ''
@@ -62,7 +65,7 @@ class Client:
 
     @property
     def config(self) -> ClientConfig:
-        """As its files are; they may change."""
+        """The current configuration, which follows changes of its files."""
         return self._transport.config
 
     @property
@@ -102,11 +105,11 @@ class Client:
         return view
 
     def guarded_like(self, other: Client) -> Client:
-        """`guarded` with the check of another client, for a leader that also writes to another cluster."""
+        """A view that is `guarded` by the check of another client, for a leader that also writes to another cluster."""
         return self if other._check is None else self.guarded(other._check)
 
     async def get(self, r: Resource, name: str, namespace: str | None = None, *, subresource: str | None = None) -> Obj:
-        """Raises NotFound."""
+        """Read one object. Raises NotFound."""
         return await self._json('GET', _object(r, namespace, name, subresource))
 
     async def list(
@@ -121,7 +124,7 @@ class Client:
         resource_version: str = '',
         metadata_only: bool = False,
     ) -> ObjectList:
-        """One page when `limit` is given, else everything. `resource_version='0'` accepts any cached state.
+        """List objects: one page when `limit` is given, else all. `resource_version='0'` accepts any cached state.
 
         Items get apiVersion and kind, which servers leave out of lists. Raises Expired for an old `continue_`.
         """
@@ -142,7 +145,9 @@ class Client:
         return ObjectList(items, str(meta.get('resourceVersion') or ''), str(meta.get('continue') or ''))
 
     async def create(self, r: Resource, obj: Obj, *, subresource: str | None = None, name: str | None = None) -> Obj:
-        """Namespace (and `name`, for a subresource such as binding) come from `obj.metadata` unless given.
+        """Create an object.
+
+        Namespace (and `name`, for a subresource such as binding) come from `obj.metadata` unless given.
 
         Raises AlreadyExists, Forbidden (also for a namespace that is terminating), Invalid.
         """
@@ -152,7 +157,7 @@ class Client:
         return await self._json('POST', path, body=_typed(r, obj))
 
     async def update(self, r: Resource, obj: Obj, *, subresource: str | None = None) -> Obj:
-        """Replace; with metadata.resourceVersion only that revision. Raises Conflict, NotFound, Invalid."""
+        """Replace an object; with metadata.resourceVersion, only that revision. Raises Conflict, NotFound, Invalid."""
         meta = obj['metadata']
         path = _object(r, meta.get('namespace'), meta.get('name') or '', subresource)
         return await self._json('PUT', path, body=_typed(r, obj))
@@ -169,7 +174,10 @@ class Client:
         field_manager: str = '',
         force: bool = False,
     ) -> Obj:
-        """A merge patch with metadata.resourceVersion inside is conditional. Raises Conflict, NotFound, Invalid."""
+        """Patch an object.
+
+        A merge patch with metadata.resourceVersion inside is conditional. Raises Conflict, NotFound, Invalid.
+        """
         params = _params(fieldManager=field_manager, force='true' if force else '')
         headers = {'Content-Type': _PATCH_TYPES[kind]}
         path = _object(r, namespace, name, subresource)
@@ -186,7 +194,7 @@ class Client:
         uid: str | None = None,
         resource_version: str | None = None,
     ) -> Obj:
-        """The object (still there, when finalizers or grace hold it) or a Status.
+        """Delete an object. Returns a Status, or the object if finalizers or its grace period keep it.
 
         Raises NotFound, and Conflict when `uid` or `resource_version` do not match.
         """
@@ -276,7 +284,7 @@ class Client:
         headers: Mapping[str, str] | None = None,
         deadline_s: float | None = REQUEST_DEADLINE_S,
     ) -> aiohttp.ClientResponse:
-        """Raw: status is not looked at, the body is the caller's to read or `release` (logs, discovery).
+        """Send a raw request, as for logs or discovery. The caller checks the status, and reads or releases the body.
 
         `deadline_s` covers the time to the headers only.
         """
@@ -320,7 +328,10 @@ class Client:
 
 
 def _object(r: Resource, namespace: str | None, name: str, subresource: str | None = None) -> str:
-    """Raises BadRequest for a name that is missing, or that would address something else."""
+    """The URL path of one object.
+
+    Raises BadRequest for a name that is missing, or that would address something else.
+    """
     try:
         return quote(r.object_path(namespace, name), safe='/:@') + (f'/{subresource}' if subresource else '')
     except BadNameError as e:

@@ -40,13 +40,13 @@ def key_pem(key: ec.EllipticCurvePrivateKey) -> bytes:
 
 
 def subject(user: str, groups: Sequence[str]) -> x509.Name:
-    """The common name is the user, each organization a group."""
+    """An X.509 subject whose common name is the user, and whose organizations are the groups."""
     organizations = [x509.NameAttribute(NameOID.ORGANIZATION_NAME, g) for g in groups]
     return x509.Name([*organizations, x509.NameAttribute(NameOID.COMMON_NAME, user)])
 
 
 def alternative_names(names: Sequence[str]) -> x509.SubjectAlternativeName:
-    """Addresses as addresses, everything else as DNS names."""
+    """The subjectAltName extension for these IP addresses and DNS names."""
 
     def general(name: str) -> x509.GeneralName:
         try:
@@ -66,7 +66,10 @@ def request(
     serves: Sequence[str] = (),
     lasts_s: int | None = None,
 ) -> Obj:
-    """The object to create; its name is the server's to choose. `serves`: names and addresses of a serving one."""
+    """A CertificateSigningRequest to create, which the server names.
+
+    `serves` lists the names and addresses of a serving certificate.
+    """
     builder = x509.CertificateSigningRequestBuilder().subject_name(subject(user, groups))
     if serves:
         builder = builder.add_extension(alternative_names(serves), critical=False)

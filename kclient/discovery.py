@@ -12,7 +12,7 @@ from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj
 
 AGGREGATED = 'application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList,application/json'
-"""All groups in one answer. An older server sends the list of groups instead."""
+"""The Accept header that asks for all groups in one answer. An older server sends the list of groups instead."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,7 +25,7 @@ class Served:
 
 @dataclass(frozen=True, slots=True)
 class Discovery:
-    """What was found. `failed` maps group/version to the error of those that did not answer."""
+    """The resources that the server serves. `failed` maps group/version to the error of those that did not answer."""
 
     served: tuple[Served, ...]
     failed: dict[str, str]

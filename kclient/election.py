@@ -37,7 +37,7 @@ not wait for a candidate that came a moment before its API server."""
 
 @dataclass(frozen=True, slots=True)
 class Timing:
-    """Seconds. Raises ValueError when the margins do not hold."""
+    """The timing of an election, in seconds. Raises ValueError unless the values leave a safety margin."""
 
     lease_duration_s: float = 15.0
     renew_deadline_s: float = 10.0
@@ -135,7 +135,7 @@ class LeaderElector:
         return self._observer.holder
 
     def check(self) -> float:
-        """For `Client.guarded`: seconds for which the lease is certainly ours. Raises Deposed when it is not."""
+        """The seconds for which the lease is certainly ours, for `Client.guarded`. Raises Deposed when it is not."""
         left = self._valid_until - self._env.clock.monotonic()
         if left <= 0:
             raise Deposed(f'{self._identity} does not hold lease {self._namespace}/{self._name} for certain any more')
@@ -247,6 +247,6 @@ async def _as_coroutine(lead: Callable[[], Awaitable[None]]) -> None:
 
 
 async def _stopped(task: asyncio.Task[None]) -> None:
-    """Cancel and wait. A task that raised was heard by `_hold` already."""
+    """Cancel a task and wait for it. If it has raised, `_hold` has reported that already."""
     if not task.done():
         await stop(task)

@@ -11,7 +11,7 @@ Status = dict[str, Any]
 
 
 class ClientError(Exception):
-    """Root of everything this package raises."""
+    """The base class of all errors of this package."""
 
 
 class ConfigError(ClientError):
@@ -50,27 +50,27 @@ class ApiError(ClientError):
 
 
 class BadRequest(ApiError):
-    """400."""
+    """400: the request is malformed."""
 
 
 class Unauthorized(ApiError):
-    """401."""
+    """401: the credentials are missing or invalid."""
 
 
 class Forbidden(ApiError):
-    """403, also for creates in a namespace that is going away."""
+    """403: the request is not allowed. A create in a terminating namespace gets this too."""
 
 
 class NotFound(ApiError):
-    """404."""
+    """404: the object or the resource does not exist."""
 
 
 class MethodNotAllowed(ApiError):
-    """405."""
+    """405: the resource does not support this verb."""
 
 
 class AlreadyExists(ApiError):
-    """409 on create."""
+    """409 on create: an object with this name exists."""
 
 
 class Conflict(ApiError):
@@ -82,7 +82,7 @@ class Expired(ApiError):
 
 
 class Invalid(ApiError):
-    """422."""
+    """422: the object failed validation."""
 
 
 class Replaced(Invalid, Conflict):
@@ -124,7 +124,7 @@ def from_status(status: Status, *, retry_after_s: float | None = None) -> ApiErr
 
 
 def failure(code: int, reason: str, message: str) -> Status:
-    """A Status made on this side of the wire."""
+    """A failure Status that the client builds itself."""
     return {
         'kind': 'Status', 'apiVersion': 'v1', 'metadata': {}, 'status': 'Failure',
         'code': code, 'reason': reason, 'message': message,

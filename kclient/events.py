@@ -43,7 +43,7 @@ REFILL_PER_S = 1 / 300
 ATTEMPTS_MAX = 5
 """Tries to send one event before it is dropped."""
 SETTLE_S = 0.5
-"""How long the first of a group of events waits for the others: the API server has what they tell of done first."""
+"""How long the first event of a group waits for more. The API server meanwhile finishes the work that they report."""
 FLUSH_S = 1.0
 """How long an orderly stop may take to send what is still waiting."""
 SENDERS = 8
@@ -63,7 +63,10 @@ class Fact:
     message: str
     at: datetime
     action: str = ''
-    """With one, the Event has the form of events.k8s.io: `eventTime` and `series`, but no `source` and no `count`."""
+    """The event's action.
+
+    If it is set, the Event has the form of events.k8s.io: `eventTime` and `series`, but no `source` and no `count`.
+    """
     related: Obj | None = None
 
 
@@ -75,7 +78,7 @@ class _Known:
 
 
 _Key = tuple[str, ...]
-"""Begins with the uid of the object."""
+"""A key of the correlator's caches. It begins with the uid of the object."""
 V = TypeVar('V')
 
 
@@ -105,7 +108,7 @@ class _Lru(Generic[V]):
 
 
 class Correlator:
-    """Pure: a fact in, the Event to create or the patch to send out, or None when the object talks too much."""
+    """Turns a fact into the Event to create or the patch to send, or drops it if its object has too many. Pure."""
 
     def __init__(self, component: str, host: str) -> None:
         self._component, self._host = component, host
@@ -114,7 +117,7 @@ class Correlator:
         self._buckets = _Lru[float]()
 
     def take(self, fact: Fact, now: float, suffix: str) -> tuple[str, Obj, int] | None:
-        """(name, Event, count): count 1 is a create, more is a patch of the Event `name`.
+        """Correlate a fact into (name, Event, count). Count 1 means a create, and more a patch of the Event `name`.
 
         now: monotonic seconds. suffix: hexadecimal text that makes the Event's name unique.
         """
@@ -211,7 +214,7 @@ class Pace:
         self._empty_at = float('-inf')
 
     def take(self, now: float) -> float:
-        """The seconds until the next event may go; it is reckoned as sent. now: monotonic seconds."""
+        """Reserve the next event, and return the seconds until it may be sent. `now` is in monotonic seconds."""
         if not self._per_s:
             return 0.0
         self._empty_at = max(self._empty_at, now - self._burst / self._per_s) + 1 / self._per_s
@@ -219,7 +222,11 @@ class Pace:
 
 
 class EventRecorder:
-    """`event` from anywhere on the loop; `run` in a task sends. Without `run` events wait, up to `queue_max`."""
+    """Records Events in the background.
+
+    Call `event` from anywhere on the loop, and start `run` in a task to send them. Without `run`, up to `queue_max`
+    events wait.
+    """
 
     def __init__(
         self,
@@ -245,7 +252,7 @@ class EventRecorder:
         self, obj: Obj, type_: EventType, reason: str, message: str,
         *, field_path: str = '', action: str = '', related: Obj | None = None,
     ) -> None:  # fmt: skip
-        """Record; `obj` needs apiVersion, kind and metadata. Never blocks, never raises.
+        """Record an event. `obj` needs apiVersion, kind and metadata. Never blocks, never raises.
 
         action: for an Event in the form of events.k8s.io, which needs a recorder with a `host`.
         """
@@ -258,7 +265,10 @@ class EventRecorder:
         self._wake.set()
 
     def forget_deleted(self, old: Obj | None, new: Obj | None) -> None:
-        """An informer's handler. Without it, deleted objects take memory until the caches are full."""
+        """An informer handler that drops a deleted object from the caches.
+
+        Without it, deleted objects take memory until the caches are full.
+        """
         if old is not None and new is None:
             self._correlator.forget_object(uid_of(old))
 

@@ -35,7 +35,7 @@ HEALTHY_S = 1.0
 """A watch that lasted this long was fine, even without an event."""
 
 Handler = Callable[[Obj | None, Obj | None], None]
-"""(old, new): old is None for a new object, new is None for a deleted one."""
+"""A callback for a change, as (old, new). `old` is None for a new object, and `new` is None for a deleted one."""
 Transform = Callable[[Obj], None]
 """Changes an object before it is kept, to make it smaller; it must keep name, namespace, uid and resourceVersion."""
 
@@ -120,7 +120,7 @@ class Informer:
                 await (routine.sleep if absent else asyncio.sleep)(backoff.next())
 
     async def _step(self, machine: Reflector) -> bool:
-        """One call of the machine. True when it made progress."""
+        """Make the reflector's next request. Returns whether that made progress."""
         call = machine.next_call()
         if isinstance(call, List):
             page = await self._client.list(
@@ -139,7 +139,7 @@ class Informer:
             return True
 
     async def _follow(self, machine: Reflector, call: Stream | Watch) -> bool:
-        """A watch until it ends. True when it brought something."""
+        """Follow a watch until it ends. Returns whether it delivered anything."""
         streams = isinstance(call, Stream)
         events = self._client.watch(
             self.resource, self._namespace, resource_version='' if isinstance(call, Stream) else call.resource_version,
@@ -179,7 +179,7 @@ class Informer:
                     self._commit(rv)
 
     def _condensed(self, obj: Obj) -> Obj:
-        """Transformed; sharing what it can with its last version, else with the object before it, a sibling often."""
+        """Transform an object, and share its equal parts with its last version, or else with the object before it."""
         if self._transform is not None:
             self._transform(obj)
         known = self.store.get(key_of(obj))
@@ -218,7 +218,7 @@ class Informer:
 
 
 def _call(handler: Handler, old: Obj | None, new: Obj | None) -> None:
-    """A handler's fault must not stop the shared cache."""
+    """Call a handler and log its exception, which must not stop the shared cache."""
     try:
         handler(old, new)
     except Exception as e:
@@ -228,7 +228,7 @@ def _call(handler: Handler, old: Obj | None, new: Obj | None) -> None:
 class InformerSet:
     """Shared informers: asking twice for the same (resource, namespace, selectors) gives the same one.
 
-    transform: of all of them.
+    `transform` applies to all of them.
     """
 
     def __init__(self, client: Client, *, transform: Transform | None = None) -> None:
@@ -274,7 +274,7 @@ class InformerSet:
             self._run(group, informer)
 
     async def synced(self) -> None:
-        """All informers asked for so far have listed once, except those of optional resources."""
+        """Wait until all informers so far have listed once, except those of optional resources."""
         for informer in self:
             if not informer.resource.optional:
                 await informer.synced()

@@ -28,10 +28,10 @@ class Origin:
     again: Callable[[], ClientConfig | None] | None = None
     """Reads the configuration again; by default `context` is loaded from `path`."""
     ends: datetime | None = None
-    """When the credentials end that a program gave; None: never."""
+    """When the credentials from an exec plugin expire; None if they never do."""
 
     def changed(self, env: Env) -> bool:
-        """Raises ConfigError when a file is gone."""
+        """Whether the files have changed or the credentials have expired. Raises ConfigError when a file is gone."""
         if self.ends is not None and env.clock.wall() >= self.ends:
             return True
         for path, data in self.contents:
@@ -50,7 +50,7 @@ class ClientConfig:
     servers: tuple[str, ...]
     """Base URLs, the preferred one first."""
     ca_data: bytes | None = None
-    """PEM; None trusts the system's authorities."""
+    """The trusted CAs in PEM; None trusts the system's."""
     client_cert: bytes | None = field(default=None, repr=False)
     client_key: bytes | None = field(default=None, repr=False)
     token: str = field(default='', repr=False)
@@ -69,7 +69,7 @@ class ClientConfig:
     """The cluster's name in the kubeconfig."""
 
     def current(self, env: Env) -> ClientConfig:
-        """This very object, or what its files say now when they have changed. Raises ConfigError."""
+        """This configuration, or a reloaded one if its files have changed. Raises ConfigError."""
         if self.origin is None or not self.origin.changed(env):
             return self
         if self.origin.again is None:
@@ -77,7 +77,7 @@ class ClientConfig:
         return self.origin.again() or self
 
     def ssl_context(self) -> ssl.SSLContext | None:
-        """None when no server speaks TLS. Raises ConfigError on unusable PEM."""
+        """The TLS context for the servers; None if none of them uses TLS. Raises ConfigError on unusable PEM."""
         if not any(s.startswith('https:') for s in self.servers):
             return None
         pair = (self.client_cert, self.client_key) if self.client_cert and self.client_key else None
@@ -119,7 +119,10 @@ def load(path: Path | Sequence[Path], env: Env, context: str | None = None) -> C
 def _credentials(
     files: KubeFiles, user: Entry, cluster: Entry
 ) -> tuple[str, bytes | None, bytes | None, datetime | None]:
-    """Token, certificate, key and their end. A token file goes before a token, and both before a program."""
+    """The user's token, certificate, key and their expiry.
+
+    A token file takes precedence over a token, and both over an exec plugin.
+    """
     if 'auth-provider' in user.body:
         raise ConfigError(f'{user.file}: users[].user.auth-provider is not supported; `exec` has taken its place')
     from_file = files.file(user, 'tokenFile')

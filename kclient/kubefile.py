@@ -35,7 +35,7 @@ class Entry:
 
 class KubeFiles:
     def __init__(self, paths: Sequence[Path], env: Env) -> None:
-        """Of several files those that do not exist are passed over. Raises ConfigError."""
+        """Read the files. If there are several, missing ones are skipped. Raises ConfigError."""
         self._env = env
         self.paths = tuple(paths)
         self.contents: dict[Path, bytes] = {}
@@ -72,7 +72,7 @@ class KubeFiles:
                     self._entries[section].setdefault(name, Entry(name, entry.get(key) or {}, path))
 
     def entry(self, section: str, name: str) -> Entry:
-        """Raises ConfigError."""
+        """The named entry of a section. Raises ConfigError."""
         try:
             return self._entries[section][name]
         except KeyError:

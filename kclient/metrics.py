@@ -26,7 +26,7 @@ class RequestMetrics:
         self._kinds: dict[tuple[str, str, str], tuple[Counter, Histogram]] = {}
 
     def observe(self, answer: Answer) -> None:
-        """For `Client(observe=…)`."""
+        """Count one attempt of a request. Pass this method as `Client(observe=…)`."""
         verb = answer.call.method
         known = self._kinds.get((answer.code, verb, answer.host))
         if known is None:  # labels are looked up once, not twice a request

@@ -44,7 +44,10 @@ def _spared(host: str, port: int | None) -> bool:
 def _matches(
     rule: str, host: str, port: int | None, address: ipaddress.IPv4Address | ipaddress.IPv6Address | None
 ) -> bool:
-    """`*`, a network, an address or a domain with all below it (`.domain`: without itself), each with a port or not."""
+    """Whether a NO_PROXY rule matches.
+
+    A rule is `*`, a network, an address, or a domain with its subdomains (`.domain`: only those), and may have a port.
+    """
     rule = rule.strip()
     if rule == '*':
         return True

@@ -43,7 +43,7 @@ class ThreeSets(Generic[K]):
         return not self._dirty and not self._processing
 
     def add(self, key: K) -> bool:
-        """True when the key became takeable."""
+        """Mark a key as needing work. Returns whether that queued it for a worker."""
         if key in self._dirty:
             return False
         self._dirty.add(key)
@@ -62,7 +62,7 @@ class ThreeSets(Generic[K]):
         return key
 
     def done(self, key: K) -> bool:
-        """True when the key was added meanwhile and is takeable again."""
+        """End the work on a key. Returns whether it was added meanwhile, and so is queued again."""
         self._processing.discard(key)
         if key in self._dirty:
             self._queue.append(key)
@@ -113,7 +113,9 @@ class Delays(Generic[K]):
 
 
 class WorkQueue(Generic[K]):
-    """`get` → work → `done`. Safe for many workers on one event loop.
+    """A controller's queue of keys.
+
+    A worker calls `get`, does the work, and calls `done`; many may share one event loop.
 
     Unbounded, since it holds each key once and keys name objects that exist.
     """
@@ -141,7 +143,7 @@ class WorkQueue(Generic[K]):
 
     @property
     def idle(self) -> bool:
-        """Nothing queued, in work or delayed."""
+        """Whether no key is queued, in work or delayed."""
         return self._sets.idle and not len(self._delays)
 
     @property
@@ -209,7 +211,7 @@ class WorkQueue(Generic[K]):
                 raise
 
     def done(self, key: K) -> None:
-        """Must follow every `get`."""
+        """End the work on a key. A call of this must follow every `get`."""
         self._taken_at.pop(key, None)
         if self._sets.done(key):
             self._became_takeable(key)
@@ -220,7 +222,7 @@ class WorkQueue(Generic[K]):
         self._wake()
 
     def in_work_s(self) -> list[float]:
-        """For how long each key that is being worked on has been so."""
+        """The seconds for which each key in work has been so."""
         now = self._env.clock.monotonic()
         return [now - at for at in self._taken_at.values()]
 

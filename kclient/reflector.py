@@ -23,7 +23,7 @@ INITIAL_END = 'k8s.io/initial-events-end'
 
 @dataclass(frozen=True, slots=True)
 class List:
-    """Ask for a page."""
+    """The reflector's request for one page of a list."""
 
     limit: int
     continue_: str = ''
@@ -31,14 +31,14 @@ class List:
 
 @dataclass(frozen=True, slots=True)
 class Watch:
-    """Watch from just after `resource_version`."""
+    """The reflector's request for a watch from just after `resource_version`."""
 
     resource_version: str
 
 
 @dataclass(frozen=True, slots=True)
 class Stream:
-    """Watch with everything that exists first."""
+    """The reflector's request for a watch that first sends all existing objects."""
 
 
 Call = List | Stream | Watch
@@ -83,7 +83,7 @@ StoreOp = Begin | Put | Delete | Commit
 
 @dataclass(frozen=True, slots=True)
 class Empty:
-    """Nothing known."""
+    """The state in which the reflector knows nothing yet."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -100,7 +100,7 @@ class Streaming:
 
 @dataclass(frozen=True, slots=True)
 class Watching:
-    """In step up to `resource_version`."""
+    """The state in which the store is current up to `resource_version`."""
 
     resource_version: str
 
@@ -109,7 +109,10 @@ State = Empty | Listing | Streaming | Watching
 
 
 class Reflector:
-    """One resource's machine. `next_call` and `feed` alternate; a watch's events are fed one by one."""
+    """The list-and-watch state machine of one resource.
+
+    `next_call` and `feed` alternate; a watch's events are fed one by one.
+    """
 
     def __init__(self, *, streams: bool = True) -> None:
         self.state: State = Empty()

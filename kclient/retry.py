@@ -23,7 +23,7 @@ T = TypeVar('T')
 
 
 async def retry_on_conflict(env: Env, attempt: Callable[[], Awaitable[T]]) -> T:
-    """What `attempt()` returns; while it raises Conflict it runs again, so it must read anew what it changes.
+    """Run `attempt` again while it raises Conflict, and return its result. It must read anew what it changes.
 
     Raises the Conflict of the last of ATTEMPTS, and at once whatever else `attempt` raises.
     """

@@ -20,7 +20,7 @@ _FIRST_RELEASE = re.compile(r'(kubeling|cluster)(-[2-9]|-[1-9][0-9]+)?')
 
 
 def extensions(servers: Sequence[str]) -> list[dict[str, Any]]:
-    """For the cluster's entry of each of these servers."""
+    """The `extensions` field for the kubeconfig's cluster entry of each of these servers."""
     return [{'name': EXTENSION, 'extension': {'servers': list(servers)}}]
 
 

@@ -31,7 +31,7 @@ class Store:
         return len(self._objects)
 
     def __iter__(self) -> Iterator[str]:
-        """Keys."""
+        """Iterate over the keys."""
         return iter(self._objects)
 
     def by_index(self, name: str, value: str) -> Objects:
@@ -43,7 +43,7 @@ class Store:
         return len(self._indexes[name].get(value, ()))
 
     def add_indexer(self, name: str, fn: IndexFn) -> None:
-        """Idempotent by name; indexes what is already there."""
+        """Add an index, unless one has this name, and index the objects already stored."""
         if name in self._indexers:
             return
         self._indexers[name], self._indexes[name] = fn, {}
@@ -51,7 +51,7 @@ class Store:
             self._enter(name, key, obj)
 
     def put(self, obj: Obj) -> Obj | None:
-        """Returns what was there before."""
+        """Store an object, and return the one that it replaces."""
         key = key_of(obj)
         old = self._objects.get(key)
         if old is not None:

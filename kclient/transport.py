@@ -59,7 +59,7 @@ class Call:
     body: bytes | None = None
     headers: Mapping[str, str] = field(default_factory=dict)
     deadline_s: float | None = 30.0
-    """For the whole request up to its headers, pauses included; None for ever."""
+    """The deadline for the whole request up to its headers, pauses included; None for no limit."""
     lane: str = ''
     """Each lane has its own connections."""
 
@@ -74,9 +74,9 @@ class Answer:
     code: str
     """HTTP status, or FAILED."""
     seconds: float
-    """Until the headers came."""
+    """The time until the response's headers came."""
     attempt: int
-    """0 for the first one."""
+    """The number of the attempt, from 0."""
 
 
 Observer = Callable[[Answer], None]
@@ -88,14 +88,14 @@ def open_connector(env: Env) -> aiohttp.BaseConnector:
 
 
 class HttpTransport:
-    """Keep-alive, TLS, failover, pauses. Safe for concurrent use on one event loop."""
+    """Sends requests with keep-alive, TLS, failover and retries. Safe for concurrent use on one event loop."""
 
     def __init__(
         self, config: ClientConfig, env: Env, user_agent: str, observe: Observer = lambda answer: None
     ) -> None:
         """observe: called for every attempt, on any server."""
         self.config = config
-        """As its files were when a request last looked."""
+        """The configuration, as its files were when a request last checked them."""
         self._env, self._observe = env, observe
         self._headers = {'User-Agent': user_agent, 'Accept': 'application/json'}
         self._tls: ssl.SSLContext | None = None

@@ -66,7 +66,7 @@ def mark(kind: Kind, obj: Obj, options: DeleteOptions, now: datetime) -> Obj:
 
 
 def _ends_in_two_steps(kind: Kind) -> bool:
-    """Namespaces and definitions: the first DELETE starts the removal of their content."""
+    """Whether the first DELETE starts the removal of the object's content, as for namespaces and CRDs."""
     return _is_namespace(kind) or bool(kind.strategy.deletion_finalizers)
 
 

@@ -41,7 +41,10 @@ def normalise(kind: Kind, obj: Obj, old: Obj | None = None, *, spec_is_normal: b
 
 
 def keep_rounded(kind: Kind, new: Obj, old: Obj) -> None:
-    """Release 0.2.0 stored `1.1Gi` rounded up to whole bytes. The same amount again is no change of the spec."""
+    """Keep a stored amount that release 0.2.0 rounded up to whole bytes.
+
+    So sending `1.1Gi` again does not change the spec.
+    """
     spec, r = new.get('spec'), kind.resource
     if (
         spec != old.get('spec')

@@ -48,14 +48,14 @@ class Definitions:
 
     @cached_property
     def messages(self) -> dict[str, Message]:
-        """The structs as protobuf messages. Of the flags, only `r`, `m` and `p` are left."""
+        """The structs as protobuf messages. Only the flags `r`, `m` and `p` are kept."""
         return {
             name: {number: (key, shape, flags.lstrip('oz')) for key, number, shape, flags, _ in rows}
             for name, rows in self._structs.items()
         }
 
     def node(self, name: str) -> Node:
-        """Raises KeyError for an unknown definition."""
+        """The schema node of a definition. Raises KeyError for an unknown name."""
         found = self._nodes.get(name)
         if found is None:
             schema, rows = self.schemas[name], list(self._rows(name))
@@ -100,7 +100,7 @@ class Definitions:
         return replace(node, **rules) if rules else node
 
     def _one(self, schema: Json, shape: str, go_type: str) -> Node:
-        """A single value, or an element."""
+        """The node of a single value, or of one element of a list or map."""
         if shape[0] == '@':
             return self.node(shape[1:])
         if shape == 'L':
@@ -113,7 +113,7 @@ class Definitions:
 
 
 def _is_omitted(shape: str, flags: str) -> bool:
-    """`omitempty` has no effect on a struct, and a time or a quantity is one."""
+    """Whether Go omits the field's zero value. `omitempty` has no effect on a struct, such as a time or a quantity."""
     return 'z' in flags or ('o' in flags and (flags != 'o' or shape in 'vbsydL'))
 
 
@@ -140,6 +140,6 @@ def schema_for(resource: Resource) -> Schema:
 
 
 def component_names(group: str, version: str) -> dict[str, str]:
-    """Kind → definition, of one group and version."""
+    """The name of each kind's definition, for one group and version."""
     prefix = f'{group}/{version}/'
     return {key.removeprefix(prefix): name for key, name in definitions().kinds.items() if key.startswith(prefix)}

@@ -19,7 +19,7 @@ from kcore.meta.objects import Obj
 Validation = Literal['Strict', 'Warn', 'Ignore']
 
 MAX_DEPTH = 254
-"""Nesting of objects and lists in a body; the encoder's own bound, so deeper ones could never be stored."""
+"""The nesting limit of a body. It is the encoder's own limit, so a deeper body could never be stored."""
 _TYPE_META = r'struct { APIVersion string "json:\"apiVersion,omitempty\""; Kind string "json:\"kind,omitempty\"" }'
 _ESCAPED_COLON = re.compile(rb'\\u003[aA]')
 
@@ -56,7 +56,7 @@ def parse_json(body: bytes) -> Obj:
 
 
 def as_object(value: Any) -> Obj:
-    """A whole body as Go sees it when it looks for the type. Raises DecodeError."""
+    """Check that a body is an object whose apiVersion and kind are strings, as Go does first. Raises DecodeError."""
     if not isinstance(value, dict | None):
         raise DecodeError(f'json parse error: {goerrors.unmarshal(value, f"value of type {_TYPE_META}")}')
     for key in ('apiVersion', 'kind'):
@@ -67,7 +67,7 @@ def as_object(value: Any) -> Obj:
 
 
 def whole_numbers(value: Any) -> Any:
-    """A copy with 1 in place of 1.0, as after a way through Go's untyped JSON."""
+    """A copy with 1 in place of 1.0, as after a round trip through Go's untyped JSON."""
     if isinstance(value, dict):
         return {key: whole_numbers(item) for key, item in value.items()}
     if isinstance(value, list):
@@ -116,7 +116,7 @@ def conform(obj: Obj, schema: Schema, validation: Validation = 'Warn', strict_er
 
 
 def warnings(strict: list[str]) -> list[str]:
-    """A YAML parser's report becomes one warning for each line."""
+    """Turn strict decoding errors into warnings. A YAML parser's report gives one warning for each line."""
     return [line for text in strict for line in text.removeprefix('yaml: unmarshal errors:\n  ').split('\n  ')]
 
 

@@ -1,4 +1,4 @@
-"""The `format` words that a custom resource's strings are checked against; any other word says nothing.
+"""The `format` words that a custom resource's strings are checked against; unknown formats are ignored.
 
 Source: apiextensions-apiserver pkg/apiserver/validation/formats.go, kube-openapi pkg/validation/strfmt.
 """
@@ -61,7 +61,7 @@ def _uri(value: str) -> bool:
 
 
 def _ip_bits(value: str, *, zeros: bool) -> int:
-    """32 or 128; 0 if it is no address. `zeros`: numbers may have leading zeros."""
+    """The size of an IP address, 32 or 128 bits; 0 if the text is none. `zeros` allows leading zeros."""
     try:
         address = ipaddress.ip_address(re.sub(r'(?<![^.:])0+(?=[0-9a-fA-F])', '', value) if zeros else value)
     except ValueError:
@@ -102,7 +102,7 @@ def _credit_card(value: str) -> bool:
 
 
 def _mac(value: str) -> bool:
-    """Of 6, 8 or 20 bytes."""
+    """Whether the text is a MAC address of 6, 8 or 20 bytes."""
     groups = _pattern(r'(?i)[0-9a-f]{2}(?:(?::[0-9a-f]{2})+|(?:-[0-9a-f]{2})+)|[0-9a-f]{4}(?:\.[0-9a-f]{4})+')(value)
     return groups and len(re.sub('[:.-]', '', value)) in {12, 16, 40}
 
@@ -142,5 +142,5 @@ FORMATS: Mapping[str, Check] = {
 
 
 def format_check(word: str | None) -> Check | None:
-    """Hyphens in the word do not count."""
+    """The check for a `format` name, ignoring its hyphens; None for an unknown format."""
     return FORMATS.get(word.replace('-', '')) if word else None

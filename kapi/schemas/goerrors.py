@@ -34,7 +34,10 @@ def go_type(node: Node) -> str:
 
 
 def mismatch(node: Node, value: Any, plain: str, owner: Node) -> str:
-    """`plain` is the path without list indices, as Go prints it; `owner` is the struct that holds the value."""
+    """Go's error for a value of the wrong type.
+
+    `plain` is the path without list indices, as Go prints it, and `owner` is the struct that holds the value.
+    """
     where = f'struct field {owner.name.rpartition(".")[2]}.{plain} of type' if plain else 'value of type'
     return unmarshal(value, f'{where} {go_type(node)}', with_digits=node.type in {'int32', 'int64'})
 
@@ -68,7 +71,7 @@ def of_scalar(node: Node, value: Any, plain: str, owner: Node) -> str:
 
 
 def _bad_byte(text: str) -> int:
-    """Where Go's decoder stops: in the first group of four letters that is not complete."""
+    """The offset at which Go's base64 decoder stops, which lies in the first incomplete group of four letters."""
     whole = _BASE64.match(text)
     assert whole is not None
     letters = 0
@@ -102,6 +105,6 @@ def _of_time(text: str, *, micro: bool) -> str:
 
 
 def _quoted(text: str) -> str:
-    """As package time quotes: bytes outside of printable ASCII in hexadecimal."""
+    """Quote a text as Go's package time does, with bytes outside of printable ASCII in hexadecimal."""
     escaped = text.replace('\\', '\\\\').replace('"', '\\"').encode()
     return '"' + ''.join(chr(byte) if 0x20 <= byte < 0x80 else f'\\x{byte:02x}' for byte in escaped) + '"'

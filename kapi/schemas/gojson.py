@@ -19,13 +19,13 @@ _AFTER = {'}': 'after object key:value pair', ']': 'after array element'}
 
 
 def repaired(body: bytes) -> bytes:
-    """With U+FFFD in place of each byte that is not UTF-8, and of each surrogate without a partner."""
+    """The body with U+FFFD in place of each byte that is not UTF-8, and of each unpaired surrogate."""
     text = body.decode(errors='surrogateescape').translate(dict.fromkeys(range(0xDC80, 0xDD00), 0xFFFD))
     return _ESCAPE.sub(lambda found: '\ufffd' if found[1] else found[0], text).encode()
 
 
 def syntax_error(body: bytes) -> str:
-    """Empty if the body has none, or is too long."""
+    """Go's message for the body's JSON syntax error; empty if the body has none, or is too long."""
     try:
         if len(body) <= EXPLAINED_BYTES_MAX:
             _Scanner(body.decode('latin-1')).document()
@@ -35,7 +35,7 @@ def syntax_error(body: bytes) -> str:
 
 
 class _Scanner:
-    """Its methods raise ValueError."""
+    """Finds the first JSON syntax error as Go's scanner does. Its methods raise ValueError."""
 
     def __init__(self, text: str) -> None:
         self._text, self._at = text, 0

@@ -21,7 +21,7 @@ from kcore.meta.schema import ANY, TEXT, Node
 from kcore.meta.times import format_micro, format_time, parse_time
 
 Sieve = Callable[[Any], Any]
-"""From a value that is not null to its normal form; lists and objects change in place. Raises ValueError."""
+"""A function that normalises a value that is not null; lists and objects change in place. Raises ValueError."""
 
 INT_RANGES = {'int32': (-(2**31), 2**31 - 1), 'int64': (-(2**63), 2**63 - 1)}
 _BASE64_LETTERS = b'ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/'
@@ -37,7 +37,10 @@ _REFUSED_IF_EMPTY = {
 
 
 def normalise(node: Node, obj: Any) -> bool:
-    """In place. False if `obj` has an unknown field or a wrong type; a part of it may be normalised then."""
+    """Bring `obj` into its normal form, in place.
+
+    Returns False for an unknown field or a wrong type; a part of `obj` may be normalised by then.
+    """
     try:
         sieve_of(node)(obj)
     except ValueError:
@@ -52,7 +55,10 @@ def zero(node: Node) -> Any:
 
 @cache
 def sieve_of(node: Node) -> Sieve:
-    """Only for built-in schemas, because the result is kept for ever."""
+    """The function that normalises values of a schema node.
+
+    It is cached for ever, so use it only for built-in schemas.
+    """
     match node.type:
         case 'object':
             return _struct(node)
@@ -120,7 +126,7 @@ def _collection(container: type[Any], items: Node) -> Sieve:
 
 
 def _schema_or_other(schema: Node, go_type: str) -> Sieve:
-    """A field of a CustomResourceDefinition's schema that holds a schema or something else."""
+    """The normaliser for a field of a CRD's schema that holds either a schema, or a boolean or list."""
 
     def sift(value: Any) -> Any:
         if type(value) is dict:
@@ -156,7 +162,7 @@ _int32 = _integer(*INT_RANGES['int32'])
 
 
 def _number(value: Any) -> float:
-    """A float64, which Go writes without a fraction where it has none."""
+    """Normalise a float64, which Go writes without a fraction where it has none."""
     if type(value) not in (int, float):
         raise ValueError
     number = float(value)
@@ -192,7 +198,10 @@ def _micro_time(value: Any) -> str | None:
 
 
 def _moment(text: str) -> tuple[datetime, str]:
-    """With the digits of its fraction. Unlike RFC 3339, Go wants capital letters, and takes an hour of one digit."""
+    """Parse a timestamp into its time and the digits of its fraction.
+
+    Unlike RFC 3339, Go wants capital letters, and takes an hour of one digit.
+    """
     found = _TIME.fullmatch(text)
     if found is None:
         raise ValueError
@@ -200,7 +209,7 @@ def _moment(text: str) -> tuple[datetime, str]:
 
 
 def _bytes(value: Any) -> str:
-    """Go skips line ends in base64, and the unused bits of its last letter. It also takes a list of bytes."""
+    """Normalise base64. Go skips line ends and the unused bits of the last letter, and also takes a list of bytes."""
     if type(value) is list and all(type(item) is int or item is None for item in value):
         return base64.b64encode(bytes(item or 0 for item in value)).decode()
     if type(value) is not str:

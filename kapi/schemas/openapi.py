@@ -33,7 +33,7 @@ def descriptions() -> dict[str, dict[str, str]]:
 
 
 def _described(definition: str, field: str = '') -> str:
-    """What is said of a definition or of its field; empty when nothing is."""
+    """The description of a definition or of its field; empty if there is none."""
     known, own = descriptions(), definition.rpartition('.')[2]
     return known.get(own, {}).get(field) or (known['*'].get(field, '') if field else '')
 
@@ -71,7 +71,7 @@ def _references(value: Any) -> list[str]:
 
 @cache
 def _schema(name: str) -> tuple[Json, list[str]]:
-    """With the names that it refers to."""
+    """The described schema of a definition, and the names of the definitions that it refers to."""
     schema = definitions().schemas[name]
     # Clients' templates take an empty schema for a missing one.
     made = _with(schema, _described(name) if schema else 'Any JSON value.')

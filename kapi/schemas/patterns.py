@@ -13,7 +13,7 @@ from typing import Any
 import re2
 
 PATTERNS_MAX = 512
-"""Compiled patterns kept, each with up to 8 MiB of states."""
+"""How many compiled patterns are cached, each with up to 8 MiB of states."""
 _GO_WORDS = {
     'bad repetition operator': 'invalid nested repetition operator',
     'invalid named capture group': 'invalid named capture',
@@ -28,7 +28,7 @@ _GO_WORDS = {
 
 
 class BadPattern(ValueError):
-    """Not a regular expression; the text is Go's."""
+    """The pattern is not a valid regular expression; the text is Go's."""
 
 
 @lru_cache(PATTERNS_MAX)
@@ -44,7 +44,7 @@ def _compiled(pattern: str) -> Any:
 
 
 def check(pattern: str) -> None:
-    """Raises BadPattern."""
+    """Raise BadPattern unless the pattern is a valid regular expression."""
     _compiled(pattern)
 
 

@@ -25,11 +25,13 @@ _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
 
 class MessageError(ProtobufError):
-    """The envelope is sound, and the object in it is not."""
+    """The protobuf envelope is valid, but the object in it is not."""
 
 
 def decode(body: bytes, api_version: str = '', kind: str = '') -> dict[str, Any]:
-    """The object with the envelope's type, or else the given one. That of an unknown type has no other field.
+    """Decode a body into an object of the envelope's type, or else of the given one.
+
+    An object of an unknown type has no other field.
 
     Raises ProtobufError.
     """
@@ -58,7 +60,7 @@ def _message_name(api_version: str, kind: str) -> str:
 
 
 def _message(name: str, data: bytes, out: dict[str, Any] | None = None) -> dict[str, Any]:
-    """A message that comes again is merged into `out`."""
+    """Decode a message into `out`. A message that occurs again is merged into the earlier one."""
     out = {} if out is None else out
     known = definitions().messages[name]
     for number, wire, raw in fields(data):
@@ -121,7 +123,7 @@ def _value(shape: str, wire: int, raw: Any) -> Any:
 
 
 def _schema_or_other(shape: str, data: bytes) -> Any:
-    """JSONSchemaPropsOrArray, JSONSchemaPropsOrBool and JSONSchemaPropsOrStringArray."""
+    """Decode a JSONSchemaPropsOrArray, JSONSchemaPropsOrBool or JSONSchemaPropsOrStringArray."""
     parts, own = fields(data), 2 if shape == 'B' else 1
     for number, _, raw in parts:
         if number == own:
@@ -133,7 +135,7 @@ def _schema_or_other(shape: str, data: bytes) -> Any:
 
 
 def _special(shape: str, data: bytes) -> Any:
-    """The types that write themselves to JSON in a form of their own."""
+    """Decode one of the types that have a JSON form of their own."""
     parts = by_number(data)
     match shape:
         case 'T' | 'M':

@@ -37,12 +37,12 @@ def can_encode(api_version: str, kind: str) -> bool:
 
 
 def encode(obj: Obj) -> bytes:
-    """A whole body, of a kind that `can_encode`."""
+    """Encode an object with its envelope. Its kind must pass `can_encode`."""
     return enveloped(obj['apiVersion'], obj['kind'], message(obj))
 
 
 def message(obj: Obj) -> bytes:
-    """Without the envelope."""
+    """Encode an object without the envelope."""
     return _message(_name(obj['apiVersion'], obj['kind']), obj)
 
 
@@ -64,7 +64,7 @@ def field_start(number: int, size: int) -> bytes:
 
 
 def watch_frame(kind: str, body: bytes) -> bytes:
-    """One event of a watch, after its length. `body` has its envelope."""
+    """One length-prefixed event of a protobuf watch. `body` includes its envelope."""
     inner = field_start(1, len(body))
     head = b''.join((b'\x0a', _text(kind), field_start(2, len(inner) + len(body)), inner))
     return b''.join(((len(head) + len(body)).to_bytes(4), head, body))
@@ -131,7 +131,7 @@ def _map(tag: bytes, shape: str) -> Writer:
 
 
 def _writer(shape: str) -> Writer:
-    """It writes what follows the tag."""
+    """The function that encodes a value of this shape, without its tag."""
     if shape[0] != '@':
         return _WRITERS[shape]
     name = shape[1:]
@@ -166,13 +166,13 @@ def _int_or_string(value: int | str) -> bytes:
 
 
 def _raw(value: Any) -> bytes:
-    """With Go's escapes, because kubectl compares the bytes of a ControllerRevision with its own."""
+    """Encode raw JSON with Go's escapes, because kubectl compares the bytes of a ControllerRevision with its own."""
     text = _ESCAPED.sub(lambda found: b'\\u%04x' % ord(found[0].decode()), orjson.dumps(value))
     return _sized(b'\x0a' + _sized(text))
 
 
 def _schema_or(other: Writer, tag: bytes) -> Writer:
-    """`tag` precedes the schema."""
+    """A writer for a field that holds a schema, which it writes after `tag`, or a value that `other` writes."""
     return lambda value: _sized(tag + _sized(_message(JSON_SCHEMA, value)) if isinstance(value, dict) else other(value))
 
 

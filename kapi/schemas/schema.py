@@ -15,7 +15,7 @@ from kapi.schemas.normal import normalise, sieve_of
 from kcore.meta.schema import ANY, TEXT, Node
 
 STRICT_ERRORS_MAX = 100
-"""So many unknown and duplicate fields are reported; upstream's decoder remembers no more, either."""
+"""The most unknown and duplicate fields that are reported, as in upstream's decoder."""
 _UNMOVED_BY_NULL = frozenset({'object', 'string', 'int32', 'int64', 'number', 'boolean'})
 
 
@@ -121,7 +121,7 @@ def _is_strict(error: str) -> bool:
 
 
 def _walk_either(node: Node, value: Any, plain: str, owner: Node) -> Iterator[str]:
-    """Such a type decodes itself, and not strictly."""
+    """The errors of a field that holds a schema or something else. Such a Go type decodes itself, and not strictly."""
     assert node.either is not None
     if isinstance(value, dict):
         yield from _walk(node.either, value, '', plain, owner)

@@ -51,7 +51,7 @@ class Structural:
 
     @cached_property
     def node(self) -> Node:
-        """Built at first use: most versions of most definitions never get an object."""
+        """The schema's node graph. It is built at first use, because most versions of most CRDs never get an object."""
         return node_of(self.props, root=True)
 
     @cached_property
@@ -152,7 +152,10 @@ class Shape:
         return None if (props := items_of(self.props)) is None else Shape(props)
 
     def is_clean(self, value: Any, *, defaulted: bool = False) -> bool:
-        """True if `unknown`, `tidy` and, if asked, `default` have nothing to do. False means that they may."""
+        """Whether `unknown`, `tidy` and, with `defaulted`, `default` surely have nothing to do.
+
+        False means that they may.
+        """
         if type(value) is list:
             items = self._items
             return items is None or all(items.is_clean(item, defaulted=defaulted) for item in value)
@@ -221,7 +224,7 @@ def items_of(props: Props) -> Props | None:
 
 
 def _closed(props: Props) -> Props:
-    """A boolean `additionalProperties` keeps a field, but no fields inside it. Changes `props`."""
+    """Rewrite a boolean `additionalProperties` so that it keeps a field, but no fields inside it. Changes `props`."""
     if isinstance(props.get('additionalProperties'), bool):
         props['additionalProperties'] = {'nullable': True}
     for below in children(props):
@@ -303,7 +306,7 @@ def _is_whole_float(value: Any) -> bool:
 
 
 def tidy(props: Props, value: Any, *, root: bool = True) -> None:
-    """In place: a null that is not allowed becomes the default or goes, and the integer 1.0 becomes 1."""
+    """Replace each disallowed null by its default or drop it, and turn the integer 1.0 into 1, in place."""
     if isinstance(value, dict):
         if props.get(EMBEDDED) and not root and 'metadata' in value:
             value['metadata'] = value['metadata'] or {}

@@ -33,7 +33,7 @@ def count_long_running(ctx: Context) -> None:
 
 
 def account(ctx: Context, code: int, seconds: float, *, terminated: bool) -> None:
-    """terminated: flow control or the deadline ended the request."""
+    """Record a finished request. `terminated` means that flow control or the deadline ended it."""
     info, metrics = ctx.info, ctx.server.metrics
     if terminated:
         metrics.terminations.labels(*_labels(ctx), code).inc()

@@ -25,18 +25,18 @@ _APPLY = 'application/apply-patch+yaml'
 
 
 UNIDENTIFIED = User('')
-"""Whose credentials are no good; no rule for users or groups is about them."""
+"""The user of a request with invalid credentials. No audit rule for users or groups matches it."""
 Stage = Literal['RequestReceived', 'ResponseStarted', 'ResponseComplete', 'Panic']
 
 
 def audit(ctx: Context) -> None:
-    """After authentication: choose the level, and log the arrival."""
+    """Choose the audit level, and log the request's arrival. This stage runs after authentication."""
     if _begin(ctx, ctx.user):
         _write(ctx, 'RequestReceived')
 
 
 def unauthenticated(ctx: Context) -> None:
-    """Bad credentials end a request before it has a user; upstream tells of them as of a response that has begun."""
+    """Audit a request with invalid credentials. As upstream, it is logged at the stage ResponseStarted."""
     if _begin(ctx, UNIDENTIFIED):
         assert ctx.audit_event is not None
         ctx.audit_event['user'] = {}
@@ -46,13 +46,13 @@ def unauthenticated(ctx: Context) -> None:
 
 
 def started(ctx: Context, code: int) -> None:
-    """The head of an answer that goes on for long is about to be sent."""
+    """Log the stage ResponseStarted of a long-running request, before its headers are sent."""
     if ctx.info.long_running:
         _write(ctx, 'ResponseStarted', {'responseStatus': {'metadata': {}, 'code': code}})
 
 
 def left(ctx: Context) -> None:
-    """The client closed the connection before it was answered."""
+    """Log that the client closed the connection before it was answered."""
     status = {'metadata': {}, 'code': HTTPStatus.OK, 'status': 'Success', 'message': 'Connection closed early'}
     _write(ctx, 'ResponseComplete', {'responseStatus': status, 'annotations': _annotations(ctx)})
 
@@ -93,13 +93,16 @@ def _write(ctx: Context, stage: Stage, more: Mapping[str, Any] | None = None) ->
 
 
 def _annotations(ctx: Context) -> dict[str, str]:
-    """A webhook's patch is part of the body, and kept where that is."""
+    """The audit annotations. A webhook's patch is included only at levels that keep the request's body."""
     kept = ctx.audit.request_body
     return {k: v for k, v in ctx.annotations.items() if kept or not k.startswith(PATCH_ANNOTATION)}
 
 
 def _status(ctx: Context, reply: Reply | web.StreamResponse) -> Obj:
-    """The code, and why it is an error; about a Secret the code alone, for the reason may quote from it."""
+    """The response's code and, for an error, its reason.
+
+    For a Secret it is the code alone, because the reason may quote the Secret.
+    """
     status: Obj = {'metadata': {}, 'code': reply.status}
     if reply.status < HTTPStatus.BAD_REQUEST or secret(ctx.info) or not isinstance(reply, Reply):
         return status
@@ -110,9 +113,9 @@ def _status(ctx: Context, reply: Reply | web.StreamResponse) -> Obj:
 
 
 def _bodies(ctx: Context, reply: Reply | web.StreamResponse) -> Iterator[tuple[str, bytes | None, str]]:
-    """(field of the event, body, its media type) of what the level keeps; streams have no body.
+    """The bodies that the audit level keeps, each as (field of the event, body, media type). Streams have none.
 
-    None is a body in parts, which is larger than what is kept and can be read but once.
+    The body is None if it is sent in parts: such a body exceeds the limit, and can be read only once.
     """
     if ctx.audit_body:
         media = ctx.raw.headers.get('Content-Type', '').partition(';')[0].strip().lower()
@@ -141,7 +144,7 @@ def _shown(ctx: Context, body: bytes, media: str) -> bytes:
 
 
 def _drop_managed_fields(value: Any) -> None:
-    """Of an object, or of every item of a list."""
+    """Remove managedFields from an object, or from every item of a list."""
     items = value.get('items') if isinstance(value, dict) else None
     for obj in (value, *(items if isinstance(items, list) else ())):
         meta = obj.get('metadata') if isinstance(obj, dict) else None

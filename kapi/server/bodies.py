@@ -18,11 +18,11 @@ from kcore.meta.objects import Obj
 BODY_BYTES_MAX = 3 * 1024 * 1024
 """Upstream's limit on a resource request body; beyond it is 413."""
 YAML_BYTES_MAX = 64 * 1024
-"""Of YAML that the loop reads itself: some ten milliseconds."""
+"""The largest YAML body that is parsed on the event loop, which takes about ten milliseconds."""
 
 
 async def read_body(ctx: Context) -> bytes:
-    """Raises TooLarge as soon as the limit is passed."""
+    """Read the request's body. Raises TooLarge as soon as the limit is passed."""
     data = await _read(ctx.raw)
     if ctx.audit.request_body:
         ctx.audit_body = data
@@ -56,7 +56,10 @@ def parse_json(data: bytes) -> Any:
 
 
 def parse_yaml(data: bytes) -> tuple[Any, str]:
-    """(JSON-like value of one YAML document, what a strict reader says of its repeated keys). Raises BadRequest."""
+    """Parse one YAML document into a JSON-like value and a strict parser's error about repeated keys.
+
+    Raises BadRequest.
+    """
     try:
         return _yaml(data)
     except yamlbody.NotYaml as e:
@@ -69,7 +72,10 @@ def _yaml(data: bytes) -> tuple[Any, str]:
 
 
 async def yaml_value(ctx: Context, data: bytes) -> tuple[Any, str]:
-    """As `parse_yaml`, but as Go converts it to JSON: with sorted keys, and 1 for 1.0. Raises NotYaml."""
+    """Parse YAML as Go converts it to JSON: with sorted keys, and 1 for 1.0.
+
+    Otherwise as `parse_yaml`. Raises NotYaml.
+    """
 
     def convert() -> tuple[Any, str]:
         plain = _plain_json(data)
@@ -109,7 +115,7 @@ def _plain_json(data: bytes) -> Obj | None:
 
 
 async def parsed(ctx: Context, data: bytes, media: str) -> tuple[Obj, str]:
-    """As `parse_object`, beside the loop where that takes its time."""
+    """Run `parse_object`, in a thread if the body is large YAML."""
     if media == YAML and len(data) > YAML_BYTES_MAX:
         return await ctx.server.env.disk.offload(parse_object, data, media)
     return parse_object(data, media)

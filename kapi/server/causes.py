@@ -17,7 +17,10 @@ _WRITES = frozenset({'create', 'update', 'patch', 'delete', 'deletecollection'})
 
 
 def attribute(ctx: Context) -> None:
-    """Runs after authorization. Source of the header `Kubectl-Command`: KEP-859."""
+    """Note the user and cause of a write for the history.
+
+    This stage runs after authorization. Source of the header `Kubectl-Command`: KEP-859.
+    """
     info = ctx.info
     if info.verb not in _WRITES:
         return
@@ -40,7 +43,7 @@ def attribute(ctx: Context) -> None:
 
 
 def forget(ctx: Context) -> None:
-    """The next request of the connection runs in the same task."""
+    """Clear the write's attribution, because the connection's next request runs in the same task."""
     if ctx.info.verb in _WRITES:
         REQUEST.set(OWN_WRITE)
 

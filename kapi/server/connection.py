@@ -20,19 +20,23 @@ from kapi.flow.turns import Reads
 log = structlog.get_logger('kapi.listener')
 
 Answer = web.StreamResponse | bytes
-"""Bytes are a whole response, after which the connection stays open. On HTTP/2 they are empty: it has been sent."""
+"""A handler's result.
+
+Bytes are a whole response, after which the connection stays open. On HTTP/2 they are empty, because the response has
+been sent.
+"""
 Serve = Callable[[web.BaseRequest], Awaitable[Answer]]
 
 HEAD_BYTES_MAX = 1 << 20
-"""Request line and headers together (Go's figure); more ends the connection."""
+"""The size limit of the request line and headers together (Go's figure); more ends the connection."""
 HELD_BYTES_MAX = 64 * 1024
-"""Bytes of a request that wait to be read; beyond it the client must wait with the rest."""
+"""The most unparsed bytes that are held for a request. Beyond this, the socket is not read."""
 
 
 class Connection(RequestHandler):
-    """aiohttp's protocol, which remembers since when a head has been under way.
+    """aiohttp's protocol, extended to track how long a request's headers have been arriving.
 
-    And it lets a new request wait unread when its flow has had its share of the turn.
+    It also holds a new request unparsed while its flow has had its share of the event-loop turn.
     """
 
     __slots__ = ('_held', '_multiplex', '_reads', '_serve', 'body', 'busy', 'flow', 'head_bytes', 'head_since')
@@ -56,7 +60,7 @@ class Connection(RequestHandler):
         """The flow of the last request; empty before the first one and for exempt flows."""
         self.busy = False
         self.body: StreamReader = EMPTY_PAYLOAD
-        """Of the last request."""
+        """The body of the last request."""
         self.head_since: float | None = loop.time()
         self.head_bytes = 0
 
@@ -86,7 +90,7 @@ class Connection(RequestHandler):
             self._reads.hold(self.flow, self)
 
     def read(self) -> None:
-        """Go on with what was held."""
+        """Parse the bytes that were held, and resume reading."""
         held, self._held = self._held, b''
         if self.transport is None:
             return  # the client left
@@ -105,7 +109,10 @@ class Connection(RequestHandler):
             self.transport.abort()
 
     async def start(self) -> None:
-        """Replaces aiohttp's loop, which spends a task and two event-loop iterations on each request."""
+        """Serve the connection's requests.
+
+        This replaces aiohttp's loop, which spends a task and two event-loop iterations on each.
+        """
         loop, task = self._loop, asyncio.current_task()
         assert task is not None
         try:
@@ -129,7 +136,7 @@ class Connection(RequestHandler):
             self.force_close()
 
     async def _serve_next(self, task: asyncio.Task[None]) -> bool:
-        """Returns whether the connection can take another request."""
+        """Serve one request, and return whether the connection can take another."""
         message, self.body = self._messages.popleft()
         if self._parser is not None:
             self._parser.message_consumed()
@@ -170,7 +177,10 @@ class Connection(RequestHandler):
             self.busy = False
 
     async def _discard_body(self) -> bool:
-        """Returns whether the body ended in time. A client may not read an early refusal before it has sent all."""
+        """Discard the rest of the body, and return whether it ended in time.
+
+        A client may not read an early refusal before it has sent everything.
+        """
         if not (self.body.is_eof() or self._force_close):
             with contextlib.suppress(TimeoutError, web.RequestPayloadError):
                 async with asyncio.timeout(self._lingering_time):

@@ -52,7 +52,7 @@ class Context:
     new_name: str = ''
     """The name in the body of a create."""
     verdicts: str = ''
-    """The scheduler's, from the cause header."""
+    """The scheduler's verdicts on nodes, from the cause header."""
     as_of: datetime | None = None
     """The past time that the answer shows."""
     remote: Remote | None = None
@@ -65,7 +65,7 @@ class Context:
     reply: Reply | web.StreamResponse | None = None
     answer_headers: dict[str, str] = field(default_factory=dict)
     annotations: dict[str, str] = field(default_factory=dict)
-    """For the audit log."""
+    """Annotations for the audit log."""
     audit_event: Obj | None = None
     audit: Decision = NOT_AUDITED
     audit_body: bytes = b''

@@ -25,7 +25,7 @@ async def read_object(
 ) -> Obj:
     """The request's body as an object of `what` (default `kind`). Raises BadRequest, UnsupportedMediaType, TooLarge.
 
-    `alike` is another version of it that says the same.
+    `alike` is another apiVersion with the same fields, which is accepted too.
     """
     media = body_media(ctx.raw.headers.get('Content-Type', ''))
     data = await read_body(ctx)
@@ -68,7 +68,7 @@ async def _parsed(ctx: Context, r: Resource, data: bytes, media: str) -> tuple[O
 
 
 def _unrecognized(r: Resource, why: str, body: bytes) -> BadRequest:
-    """It shows the beginning of the body; in hexadecimal where that is no JSON object."""
+    """The 400 for an unrecognised body. It shows the body's beginning, in hexadecimal unless that is a JSON object."""
     begin = body[:SUMMARY_BYTES]
     text = begin.decode(errors='replace') if body.startswith(b'{') else begin.hex() or '<empty>'
     more = ' ...' if len(body) > SUMMARY_BYTES else ''
@@ -78,7 +78,10 @@ def _unrecognized(r: Resource, why: str, body: bytes) -> BadRequest:
 
 
 def _converts(r: Resource, obj: Obj) -> None:
-    """Go decodes the type that the body names, and converts it to the URL's. Raises BadRequest."""
+    """Raise BadRequest unless the body's type can be converted to the URL's.
+
+    Go decodes the type that the body names, and then converts it.
+    """
     api_version, name = obj.get('apiVersion') or r.api_version, obj.get('kind') or r.kind
     if (api_version, name) == (r.api_version, r.kind):
         return
@@ -93,7 +96,7 @@ def _converts(r: Resource, obj: Obj) -> None:
 
 
 def _says_what_it_is(kind: Kind, obj: Obj, data: bytes) -> None:
-    """A custom resource must name its kind and version; a built-in one's follow from the URL. Raises BadRequest."""
+    """Raise BadRequest unless a custom resource names its kind and version. A built-in one's follow from the URL."""
     r = kind.resource
     if not obj.get('kind'):
         raise BadRequest(
@@ -121,7 +124,9 @@ def check_type(kind: Kind, obj: Obj) -> None:
 
 
 def conform(ctx: Context, kind: Kind, obj: Obj, validation: Validation, *, strict_error: str = '') -> Obj:
-    """Types always; unknown and duplicate fields as `validation` says. The result has a `metadata` map.
+    """Check the types of an object, and its unknown and duplicate fields as `validation` says.
+
+    The result has a `metadata` map.
 
     `strict_error` is what the parser has already found wrong.
 

@@ -34,7 +34,7 @@ _HASHED_VERSIONS = dict.fromkeys(('customresourcedefinitions', 'ipaddresses', 's
 
 
 def unknown_path(path: str) -> ApiError:
-    """Below a built-in group the 404 is a Status, elsewhere it is text."""
+    """The 404 for an unknown path: a Status below a built-in group, and plain text elsewhere."""
     root, group, *_ = (*path.strip('/').split('/'), '')
     built_in = root == 'api' or (root == 'apis' and group in GROUP_PRIORITY)
     return NotFound.route() if built_in else UnknownPath(path)
@@ -76,7 +76,7 @@ def _in_order(kind: Kind, subresources: Sequence[Advertised]) -> Sequence[Advert
 
 
 def _response_kind(kind: Kind, body: Resource) -> Obj:
-    """A built-in resource leaves out its own group and version."""
+    """A subresource's `responseKind`. A built-in resource leaves out its own group and version."""
     if not kind.edition and body.api_version == kind.resource.api_version:
         return {'group': '', 'version': '', 'kind': body.kind}
     return {'group': body.group, 'version': body.version, 'kind': body.kind}
@@ -93,7 +93,7 @@ class Discovery:
         self._documents: dict[str, bytes] = {}
 
     def legacy(self, path: str) -> bytes | None:
-        """`/api`, `/apis`, `/api/v1`, `/apis/G`, `/apis/G/V`; None when there is no such document."""
+        """The document at `/api`, `/apis`, `/api/v1`, `/apis/G` or `/apis/G/V`; None when there is none."""
         self._refresh()
         return self._documents.get(path)
 

@@ -17,7 +17,10 @@ from kcore.meta.names import path_segment
 
 
 async def dispatch(ctx: Context) -> None:
-    """Sets `ctx.reply`. Raises UnknownPath, MethodNotAllowed, and whatever the handler raises."""
+    """Find and run the request's handler, and set `ctx.reply`.
+
+    Raises UnknownPath, MethodNotAllowed, and whatever the handler raises.
+    """
     info, server = ctx.info, ctx.server
     server.custom.sync()
     past = 'asOf' in info.query and info.subresource != 'proxy'
@@ -83,7 +86,7 @@ def _check_scope(ctx: Context, kind: Kind) -> None:
 
 
 def _subresource_handler(ctx: Context, kind: Kind) -> Handler:
-    """Also sets `ctx.rules`."""
+    """The handler of the request's subresource. This also sets `ctx.rules`."""
     info = ctx.info
     found = subresource_of(kind, info.subresource)
     if found is None or (info.rest and not found.is_proxy):

@@ -13,7 +13,7 @@ TEXT = 'text/plain; charset=utf-8'
 
 
 async def health(path: str, query: Query, checks: Mapping[str, Check]) -> Reply:
-    """`/readyz` and single checks `/readyz/<name>`. Raises UnknownPath for a check there is not."""
+    """Answer a health path such as `/readyz` or `/readyz/<name>`. Raises UnknownPath for an unknown check."""
     _, endpoint, *rest = path.split('/')
     wanted = checks
     if rest:

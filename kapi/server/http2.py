@@ -29,9 +29,12 @@ from kcore.network.http2.streams import Stream
 log = structlog.get_logger('kapi.listener')
 
 HANDLERS_MAX = 2 * STREAMS_MAX
-"""Of a connection. A handler may outlive its stream, so resets must not make room for ever more of them."""
+"""The most running handlers of one connection.
+
+A handler may outlive its stream, so resets must not make room for ever more of them.
+"""
 HEADERS_MAX = 128
-"""Of a request, as on HTTP/1.1."""
+"""The most headers of a request, as on HTTP/1.1."""
 BODY_BUFFER_BYTES = 32 * 1024
 LINGER_S = 10.0
 """The rest of a refused body is discarded for this long. Some clients read no response before they have sent all."""
@@ -46,9 +49,9 @@ class Shared:
     serve: Serve
     reads: Reads | None
     idle_s: float
-    """For a connection without requests, and for a client to read the end of a response."""
+    """The timeout for a connection without requests, and for a client to read the end of a response."""
     handlers_max: int
-    """Beyond it a connection gets only its even share."""
+    """The limit of handlers over all connections. Beyond it, a connection gets only its even share."""
     handlers: int = 0
     connections: dict[Http2Connection, None] = field(default_factory=dict)
 
@@ -58,7 +61,7 @@ class Http2Connection(ServerConnection):
         super().__init__(transport)
         self.shared = shared
         self.flow = UNKNOWN
-        """Of the last request; empty for exempt flows."""
+        """The flow of the last request; empty for exempt flows."""
         self.handlers: dict[Exchange, asyncio.Task[None]] = {}
         self.idle_since = self._loop.time()
         self.ends = tuple(map(transport.get_extra_info, ('sslcontext', 'peername', 'sockname')))
@@ -134,7 +137,7 @@ class Http2Connection(ServerConnection):
         self.transport.abort()
 
     async def shutdown(self, timeout: float | None) -> None:
-        """Open requests have this long to finish."""
+        """Close the connection, giving open requests `timeout` seconds to finish."""
         self.close()
         if self.handlers:
             await asyncio.wait(self.handlers.values(), timeout=timeout)
@@ -143,7 +146,7 @@ class Http2Connection(ServerConnection):
 
 
 def connection_of(request: web.BaseRequest) -> Connection | Http2Connection | None:
-    """None if the request did not come through a `Listener`."""
+    """The connection of a request; None if it did not come through a `Listener`."""
     protocol: object = request.protocol
     if isinstance(protocol, Connection):
         return protocol
@@ -151,14 +154,20 @@ def connection_of(request: web.BaseRequest) -> Connection | Http2Connection | No
 
 
 def when_left(request: web.BaseRequest, callback: Callable[[], None]) -> None:
-    """A handler that waits must end when its stream is reset, because the client opens another in its place."""
+    """Call `callback` when the request's HTTP/2 stream is reset.
+
+    A waiting handler must then end, because the client opens another stream in its place.
+    """
     protocol: object = request.protocol
     if isinstance(protocol, Exchange):
         protocol.on_left = callback
 
 
 def _message(head: Head) -> RawRequestMessage:
-    """With the version 1.1, because aiohttp streams no response in another."""
+    """An HTTP/2 head as aiohttp's request message.
+
+    Its version is 1.1, because aiohttp streams no response in another.
+    """
     headers = CIMultiDict([(name.decode(), value.decode(errors='surrogateescape')) for name, value in head.headers])
     if head.authority:
         headers['Host'] = head.authority.decode(errors='surrogateescape')
@@ -226,7 +235,10 @@ class _Writer(AbstractStreamWriter):
         self._stream, self._has_body = stream, has_body
 
     async def write_headers(self, status_line: str, headers: CIMultiDict[str]) -> None:
-        """Raises ConnectionResetError; ValueError, as aiohttp does, for a value that would split a header."""
+        """Send the response's headers.
+
+        Raises ConnectionResetError, and like aiohttp ValueError for a value that would split a header.
+        """
         if self._stream.was_reset:
             raise ConnectionResetError('the stream was reset')
         fields = [(b':status', status_line[9:12].encode())]
@@ -249,7 +261,7 @@ class _Writer(AbstractStreamWriter):
         await self._stream.drain()
 
     def enable_chunking(self) -> None:
-        """DATA frames are chunks."""
+        """Do nothing, because DATA frames already are chunks."""
 
     def enable_compression(self, encoding: str = 'deflate', strategy: int | None = None) -> None:
         raise NotImplementedError('the handlers compress by themselves')

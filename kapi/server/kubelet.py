@@ -33,18 +33,18 @@ class Kubelets:
     """One connection pool to all nodes; opened at the first use."""
 
     def __init__(self, config: ApiConfig, env: Env) -> None:
-        """Raises BadCertificate."""
+        """Load the certificates for calls to agents. Raises BadCertificate."""
         pair = None
         if config.kubelet_client_cert is not None and config.kubelet_client_key is not None:
             pair = config.kubelet_client_cert, config.kubelet_client_key
         self._identity = Identity(env, pair, (config.kubelet_ca or config.client_ca,))
         self._pool = http.Pool(env, CONNECTIONS_MAX)
         self._searches = http.Pool(env, 0)
-        """Tails must not use up the other pool. Each agent limits their number."""
+        """A separate pool for log searches, so that tails cannot use up the other. Each agent limits their number."""
 
     @property
     def tls(self) -> ssl.SSLContext:
-        """Trusts the agents' authority and shows our client certificate, as they are now. Raises BadCertificate."""
+        """A TLS context with the current agents' CA and our current client certificate. Raises BadCertificate."""
         return self._identity.client()
 
     def request(self, method: str, url: str | URL, **options: Any) -> Any:

@@ -43,7 +43,7 @@ class Links:
     """The values of `host:port` by which the proxied server may name itself."""
 
     def url(self, url: str) -> str:
-        """Relative URLs and those of other hosts stay as they are."""
+        """Rewrite one URL to lead through the proxy. Relative URLs and those of other hosts stay as they are."""
         found = _URL.match(url)
         assert found is not None
         host, rest = found['host'], found['rest']

@@ -27,22 +27,25 @@ from kcore.env.net import Acceptor, Incoming, Network
 log = structlog.get_logger('kapi.listener')
 
 CONNECTIONS_MAX = 10_000
-"""One more is closed at once."""
+"""The most open connections; a further one is closed at once."""
 REQUEST_S = 30.0
 """A request whose head is not whole by then ends its connection, and so does a first one that does not come."""
 KEEPALIVE_S = 90.0
 """Idle connections stay open this long (upstream's figure); clients close theirs earlier or try again."""
 HANDSHAKES, HANDSHAKE_S = 16, 0.1
-"""So many are made at once, each a millisecond of work or two; one that takes longer waits for its client."""
+"""The most concurrent TLS handshakes, each one or two milliseconds of work, and how long one counts among them.
+
+A handshake that takes longer is waiting for its client.
+"""
 ACCEPT_RETRY_S = 0.2
 _LEFT = frozenset({errno.ECONNABORTED, errno.EPROTO, errno.ECONNRESET})
-"""The client left before it was let in. Anything else is our trouble: descriptors, memory."""
+"""Errors of `accept` that mean the client has left. Any other is the server's own: descriptors, memory."""
 SWEEPS = 6
 """How often in `REQUEST_S` connections are looked at."""
 
 
 class Listener(web.Server):
-    """aiohttp's low-level server, with these bounds and, given turns, with reading by turns."""
+    """aiohttp's low-level server with this module's limits. Given a `LoopBudget`, it parses requests in turns."""
 
     def __init__(
         self,
@@ -84,14 +87,14 @@ class Listener(web.Server):
             self._sweep()
 
     def full(self, coming: int) -> bool:
-        """Whether there is no room for one more connection beside these and so many that are to be made."""
+        """Whether the open connections and the `coming` ones leave no room for another."""
         full = len(self._connections) + len(self._http2.connections) + coming >= self._connections_max
         if full:
             log.warning('too many connections', limit=self._connections_max)
         return full
 
     def _sweep(self) -> None:
-        """Close what has been under way for too long; look again while there are connections."""
+        """Close connections whose request head is overdue, and schedule the next sweep while any are open."""
         now = self._loop.time()
         for connection in (*self._connections, *self._http2.connections):
             assert isinstance(connection, Connection | Http2Connection)
@@ -118,7 +121,7 @@ class Listener(web.Server):
 
 
 class Door:
-    """Listening sockets whose connections come in by turns."""
+    """Listening sockets that accept connections only as flow control gives them a turn."""
 
     def __init__(self, listener: Listener, tls: ssl.SSLContext, turns: LoopBudget) -> None:
         self._listener, self._tls, self._turns = listener, tls, turns
@@ -129,7 +132,7 @@ class Door:
         self._room = asyncio.Semaphore(HANDSHAKES)
 
     async def open(self, net: Network, host: str, port: int, *, shared: bool = False) -> int:
-        """Bind to all addresses of `host`; the port. Raises OSError."""
+        """Bind to all addresses of `host`, and return the port. Raises OSError."""
         self._acceptors = await net.bind(host, port, shared=shared)
         return self._acceptors[0].address[1]
 
@@ -164,7 +167,7 @@ class Door:
             tasks.start(group, 'handshake', self._handshake(connection))
 
     async def _handshake(self, connection: Incoming) -> None:
-        """The transport that is made here closes the socket, also when the handshake fails."""
+        """Set up an accepted connection. The new transport closes the socket, also when the TLS handshake fails."""
         loop = asyncio.get_running_loop()
         counts = True
 

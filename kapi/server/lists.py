@@ -80,7 +80,10 @@ async def _chunks(head: bytes, items: Sequence[bytes], comma: bytes, tail: bytes
 async def _protobuf_reply(
     ctx: Context, kind: Kind, items: Sequence[T], message: Callable[[T], bytes], meta: Obj
 ) -> Reply:
-    """Its length comes first, so all items are encoded before any is sent. Their bytes are shared with the cache."""
+    """A list in protobuf.
+
+    Its length comes first, so all items are encoded before any is sent. Their bytes are shared with the cache.
+    """
     empty, _ = _layout(ctx, kind, meta)
     meta_field, item_field = (2, 1) if empty['apiVersion'] == 'meta.k8s.io/v1beta1' else (1, 2)
     raw_meta = protoencode.list_meta(meta)
@@ -113,7 +116,7 @@ async def _reply(ctx: Context, kind: Kind, items: Sequence[T], obj_of: Callable[
 
 
 async def _sorted(ctx: Context, items: Sequence[T], key: Callable[[T], Any]) -> list[T]:
-    """Computing a key may decode an object, so other requests run in between."""
+    """Sort items, letting other requests run in between, because computing a key may decode an object."""
     keys: list[Any] = []
     for at in range(0, len(items), SLICE_ITEMS):
         await ctx.server.fairness.turns.pieces.turn()

@@ -20,7 +20,7 @@ SAMPLE_S = 0.25
 
 
 async def members(ctx: Context) -> Reply | web.StreamResponse:
-    """The list is empty for `memory://`."""
+    """Answer with the status of each store member. The list is empty for `memory://`."""
     from kapi.storage.etcd.members import EtcdMembers  # noqa: PLC0415 — a start need not load every driver
     from kapi.storage.kstore import Members  # noqa: PLC0415
 

@@ -35,7 +35,7 @@ Labels = tuple[str, ...]
 
 @dataclass(slots=True)
 class Series:
-    """Of requests with the same labels and code. Other codes share its histograms."""
+    """The metrics of requests with the same labels and status code. Other codes share its histograms."""
 
     duration: Buckets
     sli: Buckets
@@ -43,7 +43,10 @@ class Series:
 
 
 class Metrics(Collector):
-    """What every request or event changes is kept in plain numbers; the library's types take a lock each time."""
+    """The metrics that each request or event changes.
+
+    They are plain numbers, because the library's types take a lock each time.
+    """
 
     def __init__(self) -> None:
         self.registry = registry = CollectorRegistry()
@@ -56,7 +59,7 @@ class Metrics(Collector):
             'apiserver_longrunning_requests', 'Open watches and streams.', LABELS, registry=registry
         )
         self.watch_events: dict[Labels, int] = defaultdict(int)
-        """By group, version and kind."""
+        """The number of watch events sent, by group, version and kind."""
         self.certificate_expiry = Buckets(EXPIRY_BUCKETS_S)
         self._series: dict[tuple[Labels, str, int], Series] = {}
         self._durations: dict[Labels, Buckets] = defaultdict(lambda: Buckets(DURATION_BUCKETS_S))

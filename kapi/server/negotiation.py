@@ -95,7 +95,7 @@ def negotiate(accept: str, *, watch: bool = False, protobuf: Protobuf = 'anythin
 
 @lru_cache(maxsize=256)
 def error_form(accept: str) -> Form:
-    """A Status cannot be transformed, so it takes the first alternative without a transformation."""
+    """The form of an error response: the first accepted one without a transformation, which a Status cannot have."""
     return next((form for form in map(_form, clauses(accept)) if form and not form.transform), PLAIN)
 
 

@@ -44,7 +44,7 @@ FAR_FUTURE = 'Fri, 31 Dec 2094 23:59:59 GMT'
 
 
 async def nonresource(ctx: Context) -> Reply | web.StreamResponse:
-    """Raises UnknownPath, MethodNotAllowed, NotAcceptable."""
+    """Serve a path that names no resource. Raises UnknownPath, MethodNotAllowed, NotAcceptable."""
     path = ctx.info.path.rstrip('/') or '/'
     if ctx.raw.method not in {'GET', 'HEAD'}:
         raise MethodNotAllowed if _known(ctx, path) else unknown_path(path)
@@ -115,7 +115,7 @@ def _aggregated(ctx: Context, path: str, version: str) -> Reply:
 
 
 def _openapi_v2(ctx: Context) -> Reply:
-    """As protobuf for those who ask, else as JSON. Raises NotAcceptable."""
+    """The OpenAPI v2 document, as protobuf if the client accepts that and else as JSON. Raises NotAcceptable."""
     accept = ctx.raw.headers.get('Accept', '')
     protobuf = openapiv2.MEDIA_TYPE in accept
     if not protobuf and negotiate(accept) != PLAIN:

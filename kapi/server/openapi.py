@@ -37,7 +37,7 @@ class OpenApi:
         self._kinds: dict[str, list[Kind]] = {}
         self._documents: dict[str, tuple[bytes, str]] = {}
         self._v2: dict[bool, tuple[bytes, str]] = {}
-        """The v2 document: whether as protobuf → (document, hash)."""
+        """The v2 document and its hash, keyed by whether it is protobuf."""
 
     def index(self) -> bytes:
         self._refresh()

@@ -22,10 +22,10 @@ _JSON, _YAML, _PROTOBUF = 'application/json', 'application/yaml', 'application/v
 _STREAMS = (f'{_JSON};stream=watch', f'{_PROTOBUF};stream=watch')
 _PATCHES = ('json-patch+json', 'merge-patch+json', 'strategic-merge-patch+json', 'apply-patch+yaml')
 _ACTIONS = {'create': 'post', 'update': 'put'}
-"""By verb, where the two differ."""
+"""The `x-kubernetes-action` of each verb whose action has another name."""
 _METHODS = {'list': 'get', 'watch': 'get', 'watchlist': 'get', 'deletecollection': 'delete'}
 _ID_VERBS = {'get': 'read', 'post': 'create', 'put': 'replace', 'deletecollection': 'delete', 'watchlist': 'watch'}
-"""These two by action, where they differ from it."""
+"""The verb in an operation's id, for each action where it differs."""
 _WRITE = ('dryRun', 'fieldManager', 'fieldValidation')
 _LIST = ('allowWatchBookmarks', 'continue', 'fieldSelector', 'labelSelector', 'limit', 'resourceVersion',
          'resourceVersionMatch', 'sendInitialEvents', 'timeoutSeconds', 'watch')  # fmt: skip
@@ -44,7 +44,7 @@ _INTEGERS = {'gracePeriodSeconds', 'limit', 'limitBytes', 'ports', 'sinceSeconds
 _BOOLEANS = {'allowWatchBookmarks', 'follow', 'force', _DELETE[2], 'insecureSkipTLSVerifyBackend', 'orphanDependents',
              'previous', 'sendInitialEvents', *_STREAM[1:], 'timestamps', 'watch'}  # fmt: skip
 _SUCCESSES = {'post': ('201', '202'), 'put': ('201',), 'patch': ('201',), 'delete': ('202',)}
-"""Beyond 200."""
+"""The success codes of each action, besides 200."""
 _TEXT = {'type': 'string'}
 
 
@@ -66,7 +66,7 @@ def discovery_path(r: Resource) -> Obj:
 
 
 class Paths:
-    """Of one kind."""
+    """Builds the OpenAPI paths of one kind."""
 
     def __init__(self, kind: Kind, schemas: Schemas) -> None:
         self._kind, self._r, self._schemas = kind, kind.resource, schemas
@@ -136,7 +136,10 @@ class Paths:
         }
 
     def _labels(self, action: str, verb: tuple[str, str], suffix: str, body: Resource) -> Obj:
-        """`verb` has two parts, which stand around the group: `deleteAppsV1CollectionNamespacedDeployment`."""
+        """An operation's id, tags and extensions.
+
+        The two parts of `verb` stand around the group: `deleteAppsV1CollectionNamespacedDeployment`.
+        """
         group, tag = _names(self._r)
         scope = 'Namespaced' * (self._r.namespaced and not suffix.endswith('ForAllNamespaces'))
         return {
@@ -148,7 +151,7 @@ class Paths:
 
 
 def _names(r: Resource) -> tuple[str, str]:
-    """Of a group and version, in an operation's id and as its tag: `AppsV1`, `apps_v1`."""
+    """The spelling of a group and version in an operation's id and in its tag: `AppsV1`, `apps_v1`."""
     first, *rest = re.split('[.-]', r.group.removesuffix('.k8s.io') or 'core')
     tail = ''.join(map(str.capitalize, rest))
     return f'{first.capitalize()}{tail}{r.version.capitalize()}', f'{first}{tail}_{r.version}'
@@ -164,7 +167,7 @@ def _responses(action: str, schema: Obj, media: Iterable[str]) -> Obj:
 
 
 def _item(path: str, operations: Obj) -> Obj:
-    """The parameters that all operations share belong to the path."""
+    """A path item, which holds the parameters that all its operations share."""
     shared = set.intersection(*({*operation['parameters']} for operation in operations.values()))
     for operation in operations.values():
         if own := [_parameter(name) for name in operation.pop('parameters') if name not in shared]:

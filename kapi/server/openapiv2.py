@@ -19,7 +19,10 @@ from kcore.protobuf import varint
 
 MEDIA_TYPE = 'application/com.github.proto-openapi.spec.v2@v1.0+protobuf'
 SENT_TYPE = 'application/com.github.proto-openapi.spec.v2.v1.0+protobuf'
-"""What answers say: Go's media type parser does not take the `@`."""
+"""The Content-Type of protobuf answers.
+
+It lacks the `@` of the requested type, which Go's media type parser refuses.
+"""
 _METHODS = {'get': 2, 'put': 3, 'post': 4, 'delete': 5, 'patch': 8}
 _REF = '#/components/schemas/'
 _KINDS = 'x-kubernetes-group-version-kind'
@@ -44,7 +47,7 @@ def _named(name: str, value: bytes) -> bytes:
 
 
 def _extensions(number: int, obj: Mapping[str, Any]) -> bytes:
-    """`x-…` members; their values are YAML, which JSON is."""
+    """Encode an object's `x-…` members. Their values must be YAML, of which JSON is a subset."""
     found = ((k, v) for k, v in obj.items() if k.startswith('x-'))
     return b''.join(_message(number, _named(k, _text(2, orjson.dumps(v).decode() + '\n'))) for k, v in found)
 

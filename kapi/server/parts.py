@@ -15,7 +15,10 @@ def _copy_ephemeral(wanted: Obj, pod: Obj) -> None:
 
 
 def _copy_resources(wanted: Obj, pod: Obj) -> None:
-    """Also copies names and extra containers, so that validation can refuse them."""
+    """Copy the containers' resources into the pod.
+
+    Names and extra containers are copied too, so that validation can refuse them.
+    """
     for field in ('containers', 'initContainers'):
         present, asked = pod['spec'].get(field) or [], spec_of(wanted).get(field) or []
         if len(present) != len(asked):

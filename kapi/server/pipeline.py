@@ -43,7 +43,7 @@ _WIDE = frozenset({'list', 'watch', 'deletecollection'})
 
 
 def time_limit(ctx: Context) -> float:
-    """Everything but watches and streams ends in time; `timeout=` may shorten it."""
+    """The request's deadline in seconds, which `timeout=` may shorten. Watches and streams have none."""
     if ctx.info.long_running:
         return math.inf
     limit = ctx.server.config.request_timeout_s
@@ -62,7 +62,10 @@ def go_duration(value: str) -> float:
 
 
 async def authenticate(ctx: Context) -> None:
-    """Client certificate, then tokens; a request without credentials is anonymous. Raises Unauthorized."""
+    """Identify the user by client certificate, then by token.
+
+    A request without credentials is anonymous. Raises Unauthorized.
+    """
     try:
         ctx.user = await ctx.server.authn.authenticate(ctx.raw)
     except Unauthorized:
@@ -92,14 +95,14 @@ async def fairness(ctx: Context) -> None:
 
 
 def in_flight_limit(ctx: Context) -> None:
-    """So many at once; the rest gets 429. A request that needs no seat is exempt."""
+    """Count the request against the in-flight limit, or refuse it with 429. A request that needs no seat is exempt."""
     if ctx.seat is not None and not ctx.info.long_running:
         in_flight = ctx.server.in_flight
         ctx.on_exit.append(partial(in_flight.leave, in_flight.enter(ctx.info)))
 
 
 def _width(ctx: Context, most: int) -> int:
-    """In seats, at most so many."""
+    """The number of seats that the request takes, at most `most`."""
     info, server = ctx.info, ctx.server
     if most == 1:
         return 1
@@ -158,7 +161,7 @@ async def _may_impersonate(
 
 
 async def authorize(ctx: Context) -> None:
-    """Raises Forbidden with upstream's sentence."""
+    """Check that the user may make the request. Raises Forbidden with upstream's sentence."""
     info, user = ctx.info, ctx.user
     if not info.is_resource:
         decision = await ctx.server.authz.decide(Attributes(user, info.verb, path=info.path))
@@ -177,7 +180,10 @@ async def authorize(ctx: Context) -> None:
 
 
 def _needed_verb(ctx: Context) -> str:
-    """A WebSocket begins with GET, but the right to read must not run commands, also not through a node's proxy."""
+    """The verb to authorize.
+
+    A WebSocket begins with GET, but the right to read must not run commands, not even through a node's proxy.
+    """
     info = ctx.info
     if info.verb != 'get' or not info.long_running or info.group:
         return info.verb
@@ -186,13 +192,13 @@ def _needed_verb(ctx: Context) -> str:
 
 
 def _note(ctx: Context, decision: Decision) -> None:
-    """For the audit log."""
+    """Add the authorization decision to the audit annotations."""
     ctx.annotations['authorization.k8s.io/decision'] = 'allow' if decision.verdict == 'allow' else 'forbid'
     ctx.annotations['authorization.k8s.io/reason'] = decision.reason
 
 
 def _selected_name(info: requestinfo.RequestInfo) -> str:
-    """A list or watch of `metadata.name=x` is about x."""
+    """The name to authorize for a list or watch whose field selector is `metadata.name=x`; else empty."""
     if info.verb not in {'list', 'watch'}:
         return ''
     selector = text(info.query, 'fieldSelector')
@@ -209,7 +215,7 @@ def negotiate(ctx: Context) -> None:
 
 
 def inject_faults(ctx: Context) -> Awaitable[None] | None:
-    """Before flow control, so that a delayed request holds no seat."""
+    """Apply the fault rules. This stage precedes flow control, so that a delayed request holds no seat."""
     if ctx.server.on_request is not None:
         ctx.server.on_request(ctx.request)
     if ctx.server.faults.rules:

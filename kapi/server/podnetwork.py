@@ -34,12 +34,12 @@ class PodNetwork(RealNetwork):
     async def connect(
         self, factory: ProtocolFactory, host: str, port: int, *, tls: ssl.SSLContext | None = None
     ) -> tuple[asyncio.Transport, asyncio.Protocol]:
-        """Only the port counts. Raises OSError."""
+        """Connect a protocol to a port of the pod; `host` is ignored. Raises OSError."""
         protocol = factory()
         return (await self.dial(port)).hand_over(protocol), protocol
 
     async def dial(self, port: int) -> upgrade.Duplex:
-        """Raises OSError."""
+        """Open a connection to a port of the pod, through its agent. Raises OSError."""
         headers = [('Host', self._agent.host), ('Connection', 'Upgrade'), ('Upgrade', 'tcp')]
         try:
             async with asyncio.timeout(2 * CONNECT_TIMEOUT_S):
@@ -58,13 +58,16 @@ class PodNetwork(RealNetwork):
 
 
 class NamedPods(RealNetwork):
-    """For HTTPS requests to the host `POD.NAMESPACE`. The agent passes the bytes on, so TLS ends in this process."""
+    """A network that reaches the host `POD.NAMESPACE`, for HTTPS requests.
+
+    The agent passes the bytes on, so TLS ends in this process.
+    """
 
     def __init__(self, net: Network, cache: Cache, kubelets: Kubelets) -> None:
         self._net, self._cache, self._kubelets = net, cache, kubelets
 
     async def dial(self, host: str, port: int) -> upgrade.Duplex:
-        """Raises OSError."""
+        """Open a connection to a port of the pod that `host` names. Raises OSError."""
         name, _, namespace = host.rpartition('.')
         pod = self._cache.peek(f'/registry/pods/{namespace}/{name}')
         node = self._cache.peek(f'/registry/nodes/{spec_of(pod.obj).get("nodeName")}') if pod else None

@@ -62,7 +62,10 @@ async def pour(ctx: Context, answer: aiohttp.ClientResponse, sink: Sink, *, begu
 
 
 async def _next_chunk(request: web.BaseRequest, answer: aiohttp.ClientResponse) -> bytes:
-    """Empty at the end. Raises ConnectionResetError when the client has left."""
+    """The next chunk of the other server's answer; empty at its end.
+
+    Raises ConnectionResetError when our client has left.
+    """
     while request.transport is not None:
         try:
             async with asyncio.timeout(CLIENT_CHECK_S) as check:

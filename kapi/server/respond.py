@@ -30,14 +30,14 @@ from kcore import goyaml
 from kcore.meta.objects import Obj
 
 INTERACTIVE_AGENTS = ('curl', 'Wget', 'Mozilla/5.0')
-"""Answered in indented JSON, as upstream does."""
+"""The User-Agents that get indented JSON, as upstream."""
 PRETTY_BYTES_MAX = 1024 * 1024
 """Larger bodies are not indented."""
 GZIP_BYTES_MIN = 128 * 1024
 """Smaller bodies are not worth compressing (upstream's figure)."""
 GZIP_LEVEL = 1
 WARNINGS_CHARS_MAX, WARNING_CHARS_MAX = 4_096, 256
-"""All warnings of an answer, and one of them when all would be more (upstream's figures)."""
+"""The length limit of all warnings of an answer, and that of each one when they exceed it (upstream's figures)."""
 _GZIP_WINDOW = 31
 _STATUS_WITHOUT_TABLE = {
     ('apiregistration.k8s.io', 'apiservices'),
@@ -51,7 +51,7 @@ _USUAL_STARTS = {
 
 
 def choose_form(ctx: Context, protobuf: Protobuf = 'anything') -> None:
-    """Raises NotAcceptable."""
+    """Negotiate the response's form from the Accept header. Raises NotAcceptable."""
     info = ctx.info
     tables = info.subresource != 'status' or (info.group, info.plural) not in _STATUS_WITHOUT_TABLE
     ctx.form = negotiate(websockets.accept(ctx.raw), watch=info.verb == 'watch', protobuf=protobuf, tables=tables)
@@ -77,7 +77,7 @@ def shown(obj: Obj, form: Form) -> Obj:
 
 
 def protobuf_message(kind: Kind, entry: Entry, form: Form) -> bytes:
-    """Of a served entry, without the envelope. It is encoded once for all gets, lists and watches."""
+    """A served entry in protobuf, without the envelope. It is encoded once for all gets, lists and watches."""
     name = 'protobuf/metadata' if form.transform else 'protobuf'
     return entry.view(name, lambda entry: protoencode.message(shown(served_obj(kind, entry), form)))
 
@@ -173,7 +173,10 @@ async def finish(ctx: Context, reply: Reply) -> Answer:
 
 
 def _transcode(ctx: Context, reply: Reply, body: bytes) -> None:
-    """Handlers write a Status or a review as JSON, whatever was asked for. What cannot be converted stays JSON."""
+    """Convert a Status or a review, which handlers always write as JSON, to the negotiated form.
+
+    What cannot be converted stays JSON.
+    """
     form = error_form(ctx.raw.headers.get('Accept', '')) if reply.status >= HTTPStatus.BAD_REQUEST else ctx.form
     if form.media != JSON and body:
         obj = orjson.loads(body)
@@ -255,7 +258,7 @@ def _head(ctx: Context, reply: Reply, response: web.StreamResponse, *, zipped: b
 
 
 def wants_indentation(ctx: Context) -> bool:
-    """By the `pretty` parameter; without it, for browsers, curl and wget."""
+    """Whether to indent JSON: as the `pretty` parameter says, and without it for browsers, curl and wget."""
     if 'pretty' in ctx.info.query:
         return flag(ctx.info.query, 'pretty')
     return ctx.raw.headers.get('User-Agent', '').startswith(INTERACTIVE_AGENTS)

@@ -68,9 +68,9 @@ class Subresource:
     handler: Handler
     rules: Rules = WHOLE
     body: Resource | None = None
-    """The type of its request, if that is not the object itself."""
+    """The type of the subresource's request body, if that is not the object itself."""
     is_proxy: bool = False
-    """It also serves the paths below it, and OPTIONS, for which discovery has no verb."""
+    """Whether the subresource also serves the paths below it, and OPTIONS, for which discovery has no verb."""
 
 
 def _connection(name: str, handler: Handler, options_kind: str, options_of: connect.OptionsOf) -> Subresource:
@@ -101,7 +101,7 @@ SUBRESOURCES: Mapping[tuple[str, str], tuple[Subresource, ...]] = {
     ('', 'services'): (_proxy('ServiceProxyOptions'),),
     ('certificates.k8s.io', 'certificatesigningrequests'): (Subresource('approval', READ_WRITE, standard, STATUS),),
 }
-"""By group and plural. A kind declares `status` and `scale` itself, as a custom resource definition does."""
+"""The special subresources, by group and plural. A kind declares `status` and `scale` itself, as a CRD does."""
 
 _STATUS = Subresource('status', READ_WRITE, standard, STATUS)
 

@@ -63,7 +63,7 @@ class Schemas:
             raise BadRequest(str(e)) from e
 
     def decode_protobuf(self, data: bytes) -> Obj:
-        """A body that names its own type. Raises BadRequest."""
+        """Decode a protobuf body, which names its own type. Raises BadRequest."""
         try:
             return decode(data)
         except ProtobufError as e:

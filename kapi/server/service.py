@@ -196,7 +196,7 @@ class ApiServer(Services):
 
 
 def _not_utf8(request: web.BaseRequest) -> Reply | None:
-    """A refusal of headers that are no text: user names and managers from them are stored and shown as JSON."""
+    """A refusal if a header is not UTF-8. User names and managers from headers are stored and shown as JSON."""
     for name, value in request.raw_headers:
         if not value.isascii():
             try:

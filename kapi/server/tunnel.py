@@ -18,13 +18,13 @@ from kcore.env.net import Network
 from kcore.network import upgrade
 
 ANSWER_TIMEOUT_S = 30.0
-"""Until the other server has agreed, and again for the text of its refusal."""
+"""How long the other server may take to accept the upgrade, and again to send the text of a refusal."""
 REFUSAL_BYTES_MAX = 64 * 1024
-"""Of a refusal's text; the rest is cut."""
+"""The longest refusal that is passed on; the rest is cut."""
 STREAMS_MAX = 2_000
 """Upgraded connections at once; each holds two sockets and two bounded buffers."""
 UPGRADES = frozenset({'websocket', 'spdy/3.1'})
-"""Others are not asked for on a client's behalf, and so never happen: `h2c` is between neighbours."""
+"""The only protocols for which an upgrade is requested on a client's behalf. `h2c` is hop-by-hop."""
 
 
 class Unreached(Exception):
@@ -36,7 +36,7 @@ def wanted(raw: web.BaseRequest) -> bool:
 
 
 def address_of(url: URL, tls: ssl.SSLContext) -> upgrade.Address:
-    """tls:  used for https."""
+    """The address to dial for a URL. `tls` is used for https."""
     assert url.host, 'a target has a host'
     return upgrade.Address(url.host, url.port or 443, tls if url.scheme == 'https' else None)
 
@@ -44,7 +44,10 @@ def address_of(url: URL, tls: ssl.SSLContext) -> upgrade.Address:
 async def through(
     ctx: Context, address: upgrade.Address, target: str, headers: Iterable[tuple[str, str]], net: Network | None = None
 ) -> web.StreamResponse:
-    """Until either side closes. A refusal is passed back as it is. Raises Unreached, TooManyRequests."""
+    """Relay an upgrade until either side closes.
+
+    A refusal is passed back as it is. Raises Unreached, TooManyRequests.
+    """
     if ctx.server.streams >= STREAMS_MAX:
         raise TooManyRequests(f'this server passes {STREAMS_MAX} streams on already, please try again later')
     ctx.server.streams += 1
@@ -118,7 +121,10 @@ class Frames:
 
 
 def _payload_size(head: bytes) -> int | None:
-    """None while the head is incomplete. A server's frames have no mask."""
+    """The payload size in a WebSocket frame's head; None while the head is incomplete.
+
+    A server's frames have no mask.
+    """
     if len(head) < 2:
         return None
     size = head[1] & 0x7F

@@ -55,7 +55,7 @@ class Messages:
         self._reader: asyncio.Task[None] | None = None
 
     async def prepare(self, raw: web.BaseRequest) -> None:
-        """Raises BadRequest: no handshake that can be answered."""
+        """Complete the WebSocket handshake. Raises BadRequest if the client's is invalid."""
         try:
             await self.socket.prepare(raw)
         except web.HTTPException as e:
@@ -71,17 +71,17 @@ class Messages:
             self._on_left()
 
     async def write(self, data: bytes) -> None:
-        """One message. Raises ConnectionResetError when the client has left."""
+        """Send one message. Raises ConnectionResetError when the client has left."""
         await self.socket.send_bytes(data)
 
     async def write_eof(self) -> None:
-        """Say goodbye; the client's answer to it ends the connection."""
+        """Send a close frame. The client's answer to it ends the connection."""
         await tasks.stop(self._reader)
         await self.socket.close()
 
 
 class Chunks(Messages):
-    """Bytes as they come, binary or in base64 by the client's choice of subprotocol. Raises BadRequest."""
+    """Sends bytes as they come, binary or in base64 by the client's choice of subprotocol. Raises BadRequest."""
 
     def __init__(self, raw: web.BaseRequest) -> None:
         names = offered(raw) or ['']

@@ -22,14 +22,14 @@ NODES_MAX = 100_000
 
 _MERGE = f'{TAG}merge'
 _SCALAR_TAGS = {f'{TAG}{name}' for name in ('binary', 'bool', 'float', 'int', 'merge', 'null')}
-"""Go takes a scalar with any other tag for text."""
+"""The tags that give a scalar a type. Go takes a scalar with any other tag for text."""
 _NOT_NUMBERS = dict.fromkeys(('.nan', '.NaN', '.NAN'), 'NaN') | {
     f'{sign}.{word}': f'{sign or "+"}Inf' for sign in ('', '+', '-') for word in ('inf', 'Inf', 'INF')
 }
 
 
 class NotYaml(ValueError):
-    """The text says where and why."""
+    """The body is not valid YAML; the text says where and why."""
 
 
 @dataclass(slots=True)
@@ -40,10 +40,10 @@ class _Open:
     anchor: str | None
     nodes: int = 1
     depth: int = 1
-    """Of what it holds so far, itself included."""
+    """The nesting depth of the collection so far, itself included."""
     key: Any = None
     keyed: bool = False
-    """Of a map: `key` waits for its value."""
+    """Whether a map has read `key` and waits for its value."""
     merges: bool = False
     """The key is `<<`."""
     merged: list[dict[Any, Any]] = field(default_factory=list)
@@ -57,14 +57,14 @@ class _Closed:
 
 
 class _Document:
-    """One document under way."""
+    """One YAML document while it is being read."""
 
     def __init__(self) -> None:
         self.root: Any = None
         self.repeated: list[str] = []
         self._open: list[_Open] = []
         self._anchors: dict[str, _Closed | None] = {}
-        """None: not complete yet."""
+        """The value of each anchor; None while that value is still being read."""
 
     def take(self, event: yaml.Event) -> None:
         if isinstance(event, yaml.ScalarEvent):
@@ -168,7 +168,7 @@ def _line(event: yaml.Event) -> str:
 
 
 def read(data: bytes) -> tuple[Any, list[str]]:
-    """(Value of the first document, a line for each repeated key). Go reads no further. Raises NotYaml."""
+    """The value of the first YAML document, and a line for each repeated key. Go reads no further. Raises NotYaml."""
     document = _Document()
     for event in _events(data):
         if isinstance(event, yaml.DocumentEndEvent):

@@ -18,12 +18,12 @@ class Barrier:
     def __init__(self, ask: Callable[[], Awaitable[int]]) -> None:
         self._ask = ask
         self._loop: asyncio.AbstractEventLoop | None = None
-        """Set while a request is under way."""
+        """The event loop while a request is under way; otherwise None."""
         self._waiting: list[asyncio.Future[int]] = []
         self._asking: asyncio.Task[None] | None = None
 
     async def revision(self) -> int:
-        """At least the store's revision at the time of the call. Raises what `ask` raises."""
+        """A revision that is at least the store's at the time of the call. Raises what `ask` raises."""
         if self._loop is not None:
             answer: asyncio.Future[int] = self._loop.create_future()
             self._waiting.append(answer)

@@ -17,7 +17,7 @@ VALUE_BYTES_MAX = 1536 * 1024
 
 
 class StorageError(Exception):
-    """Anything a driver raises on purpose."""
+    """The base class of the errors that a storage driver raises on purpose."""
 
 
 class KeyMissing(StorageError):
@@ -82,7 +82,10 @@ class Event:
 
 @dataclass(slots=True)
 class Batch:
-    """Everything up to `rv` has been delivered, `events` included; no events means progress only."""
+    """Changes from a watch.
+
+    Everything up to `rv` has been delivered with them; a batch without events only reports progress.
+    """
 
     rv: int
     events: Sequence[Event]
@@ -102,7 +105,7 @@ Change = Callable[[Versioned], Awaitable[bytes]]
 """Computes the new value; may run several times, so it must be repeatable. What it raises passes through."""
 
 Check = Callable[[Versioned], None]
-"""Raises to refuse a deletion."""
+"""A function that checks the current value before a deletion, and raises to refuse it."""
 
 CONFLICT_RETRIES_MAX = 20
 """Optimistic attempts of one update before RevisionConflict; each failure means that another write succeeded."""
@@ -116,13 +119,13 @@ class Storage(Protocol):
     async def close(self) -> None: ...
 
     async def get(self, key: str) -> Versioned:
-        """Linearizable. Raises KeyMissing."""
+        """Read a key, linearizably. Raises KeyMissing."""
 
     async def list(self, prefix: str, *, rv: int = 0, limit: int = 0, after: str = '') -> Page:
         """Keys under `prefix` greater than `after`, at revision `rv` exactly. Raises Compacted, FutureRevision."""
 
     async def create(self, key: str, value: bytes, *, ttl_s: int = 0) -> Versioned:
-        """Raises KeyExists. With `ttl_s` the store deletes the key after about that time."""
+        """Write a new key. Raises KeyExists. With `ttl_s` the store deletes the key after about that time."""
 
     async def update(self, key: str, change: Change, *, ttl_s: int = 0, origin: Versioned | None = None) -> Versioned:
         """Read, change, write if unchanged; again on a conflict. An equal value is not written and keeps its rv.
@@ -139,7 +142,7 @@ class Storage(Protocol):
         """Changes with revision > `from_rv`, for ever. Raises Compacted when that is too old."""
 
     async def current_revision(self) -> int:
-        """Linearizable: at least the revision of every write acknowledged before the call."""
+        """The store's revision, which is at least that of every write acknowledged before the call."""
 
     def nudge(self) -> None:
         """Ask the watch for its progress: a reader waits for a revision that may concern no key of ours."""

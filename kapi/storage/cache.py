@@ -86,13 +86,13 @@ class Cache:
         self._env = env
         self._resources: dict[str, ResourceCache] = {}
         self._remembered = Total(history_bytes)
-        """What the histories of all resources hold."""
+        """The size of the histories of all resources together."""
         self.revision = 0
         """The cache reflects the store at this revision."""
         self.notified = 0
         """How often a watcher was notified of a change."""
         self.closing = False
-        """The server stops: watches end as at their time limit."""
+        """True while the server stops. Watches then end as they do at their time limit."""
         self._waiting: list[tuple[int, int, asyncio.Future[None]]] = []
         self._ticket = 0
         self.batches = WriteBatches()
@@ -251,7 +251,7 @@ class Cache:
         return entry.versioned
 
     def peek(self, key: str) -> Entry | None:
-        """What the cache holds now, however old."""
+        """The cached entry of a key, without waiting for the cache to catch up with the store."""
         cache = self._resources.get(resource_prefix(key))
         return cache.entries.get(key) if cache is not None else None
 

@@ -55,7 +55,7 @@ def clone(obj: Obj) -> Obj:
 
 
 def copies(obj: Obj) -> Iterator[Obj]:
-    """For attempts that change their input: first `obj` itself, then copies of what it was."""
+    """Yield `obj` itself, then copies of its original state, for attempts that change their input."""
     pristine = orjson.dumps(obj)
     yield obj
     while True:

@@ -48,7 +48,7 @@ class Sealed(StorageError):
 
 
 class UnknownKey(Sealed):
-    """A value sealed by a key of which we do not know."""
+    """A value is sealed by a key that this server does not have."""
 
 
 def _nonce() -> bytes:
@@ -56,7 +56,7 @@ def _nonce() -> bytes:
 
 
 def load_keys(path: Path, env: Env) -> dict[str, bytes]:
-    """`name base64` a line, the sealing key first. Raises BadKeyFile, OSError."""
+    """Read a key file, which has one `name base64` per line and the sealing key first. Raises BadKeyFile, OSError."""
     found: dict[str, bytes] = {}
     for number, line in enumerate(env.disk.read(path).decode().splitlines(), 1):
         if not line.strip() or line.startswith('#'):
@@ -111,7 +111,7 @@ class Sealer:
         return self._head + self._data_key.wrapped + nonce + self._data_key.cipher.encrypt(nonce, value, key.encode())
 
     def open(self, key: str, value: bytes) -> bytes:
-        """Values in clear text pass. Raises Sealed."""
+        """Decrypt a value; one in clear text is returned as it is. Raises Sealed."""
         if not value.startswith(MAGIC):
             return value
         name, _, body = value[len(MAGIC) :].partition(b':')
@@ -138,15 +138,15 @@ class Sealer:
 
 
 def temporary_sealer() -> Sealer:
-    """Its key ends with the process."""
+    """A sealer with a random key, which is lost when the process ends."""
     return Sealer({'temporary': AESGCM.generate_key(bit_length=256)})
 
 
 class KeyFile:
-    """Keys that may change while we run; never fewer than before."""
+    """The encryption keys of a file that may change at run time. A key that was once read is never dropped."""
 
     def __init__(self, path: Path, env: Env) -> None:
-        """Raises BadKeyFile, OSError."""
+        """Load the key file. Raises BadKeyFile, OSError."""
         self._path = path
         self._env = env
         self._seen = load_keys(path, env)
@@ -156,7 +156,7 @@ class KeyFile:
         return Sealer(self._all)
 
     def renewed(self) -> Sealer | None:
-        """A sealer of the keys as they are now; None while the file says the same, or nothing that can be used."""
+        """A sealer with the file's new keys; None if the file is unchanged or unusable."""
         try:
             found = load_keys(self._path, self._env)
             for name in found.keys() & self._all.keys():
@@ -188,7 +188,7 @@ class EncryptedStorage:
 
     @property
     def reseal_is_due(self) -> bool:
-        """Whether the first key is another than at the last `reseal`; looks at the keys."""
+        """Reload the keys, and return whether the first key has changed since the last `reseal`."""
         self._renew()
         return self._sealer is not self._resealed_by
 
@@ -201,7 +201,7 @@ class EncryptedStorage:
         return self._sealer.seal(key, value)
 
     def open(self, key: str, value: bytes) -> bytes:
-        """Raises Sealed."""
+        """Decrypt a stored value. Raises Sealed."""
         try:
             return self._sealer.open(key, value)
         except UnknownKey:
@@ -268,7 +268,10 @@ class EncryptedStorage:
         self._inner.nudge()
 
     async def reseal(self) -> int:
-        """Write anew what the first key has not sealed; returns how many values. Raises StorageUnavailable."""
+        """Re-encrypt the values that the first key has not sealed, and return their number.
+
+        Raises StorageUnavailable.
+        """
         count, sealer = 0, self._sealer
         for prefix in PREFIXES:
             after = ''

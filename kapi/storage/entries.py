@@ -37,7 +37,11 @@ class Entry:
         self._obj: Obj | None = None
         self._views: dict[str, bytes] | None = None
         self._served: dict[object, Entry | None] | None = None
-        """By view; None is this entry itself: a reference would keep it in memory until the collector comes."""
+        """The converted entry for each view.
+
+        None stands for this entry itself, because a reference cycle would keep it in memory until the garbage collector
+        runs.
+        """
 
     @property
     def raw(self) -> bytes:
@@ -49,7 +53,7 @@ class Entry:
 
     @property
     def value(self) -> bytes:
-        """As stored."""
+        """The JSON as it is stored, without resourceVersion."""
         value = self._value
         return unstamp(self._raw, self.rv) if value is None else value
 
@@ -62,7 +66,10 @@ class Entry:
         return obj
 
     def glance(self) -> Obj:
-        """As `obj`, for a pass over many objects. It is not kept: it takes several times the text's memory."""
+        """The decoded object, for a pass over many.
+
+        Unlike `obj` it is not kept, because it takes several times the text's memory.
+        """
         return self._obj or _decode_recent(self)
 
     @property
@@ -126,7 +133,7 @@ class Entry:
 
 @lru_cache(2)
 def _decode_recent(entry: Entry) -> Obj:
-    """Selectors read several fields of the two versions of an event."""
+    """Decode an entry through a small cache, because selectors read several fields of the two versions of an event."""
     obj: Obj = orjson.loads(entry.raw)
     return obj
 

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from kapi.storage.entries import CacheEvent, within
 
 HISTORY_EVENTS_MAX = 10_000
-"""Changes of one resource; an older start gets 410 and lists."""
+"""The most changes that are kept for one resource. A watch with an older start gets 410 and lists again."""
 HISTORY_BYTES_MAX = 64 * 1024 * 1024
 """Stored bytes of all changes of all resources, by default."""
 

@@ -203,6 +203,6 @@ class Members:
 
 
 def _identity(query: dict[str, str], env: Env) -> Identity:
-    """Raises BadCertificate."""
+    """The TLS identity that the URL's query names. Raises BadCertificate."""
     pair = (Path(query['cert']), Path(query.get('key', query['cert']))) if 'cert' in query else None
     return Identity(env, pair, (Path(query['ca']),))

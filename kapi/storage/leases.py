@@ -14,7 +14,7 @@ from kcore.env import Env
 LEASE_SHARE_S_MAX = 60.0
 """Longest time during which writes join one lease."""
 LEASE_SHARE_FRACTION = 0.05
-"""… but no longer than this part of the time to live."""
+"""Writes also join one lease for at most this fraction of the time to live."""
 LEASE_KEYS_MAX = 1_000
 """Keys of one lease: what its expiry deletes at one revision."""
 

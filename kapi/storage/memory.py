@@ -62,7 +62,7 @@ class MemoryStorage:
         self._changed = asyncio.Event()
 
     async def start(self) -> None:
-        """Nothing to open."""
+        """Do nothing, because there is nothing to open."""
 
     async def close(self) -> None:
         for timer in self._expiry.values():
@@ -145,7 +145,7 @@ class MemoryStorage:
         return self._rv
 
     def nudge(self) -> None:
-        """Every batch carries the newest revision already."""
+        """Do nothing, because every batch carries the newest revision already."""
 
     async def watch(self, prefix: str, *, from_rv: int) -> AsyncIterator[Batch]:
         seen = from_rv

@@ -28,7 +28,7 @@ class ResourceCache:
         self.changes = 0
         """Grows with every change, so that what is derived from the entries can be kept until then."""
         self._by_node: dict[str, set[str]] | None = None
-        """Keys; built at the first use."""
+        """The keys of the objects on each node; built at the first use."""
 
     def range(self, prefix: str, after: str = '') -> list[str]:
         """Keys under `prefix`, in order."""
@@ -42,7 +42,7 @@ class ResourceCache:
         return (entries[k] for k in self.range(prefix))
 
     def candidates(self, scope: str, only: Filter | None, after: str = '') -> list[str]:
-        """Keys in order, among which are all that the filter selects. `scope` may be the key of one object."""
+        """A sorted superset of the keys that the filter selects. `scope` may be the key of one object."""
         if not scope.endswith('/'):
             return [scope] if scope in self.entries and scope > after else []
         if only is None or only.path != NODE_NAME:

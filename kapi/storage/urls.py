@@ -30,7 +30,7 @@ DRIVERS: Mapping[str, Callable[[SplitResult, Env], Storage]] = {
 
 
 def open_storage(url: str, env: Env) -> Storage:
-    """Raises ValueError naming the schemes there are."""
+    """The driver for a storage URL. Raises ValueError, which names the known schemes."""
     parts = urlsplit(url)
     if parts.scheme not in DRIVERS:
         raise ValueError(f'unknown storage {parts.scheme!r}; the schemes are {", ".join(sorted(DRIVERS))}')

@@ -25,7 +25,7 @@ WATCH_BUFFER_EVENTS_MAX = 10_000
 WATCH_BUFFER_BYTES_MAX = 64 * 1024 * 1024
 """Stored bytes of the objects in these events."""
 WAKES_MIN, WAKES_MAX = 16, 128
-"""Members of large groups that one event-loop iteration wakes."""
+"""The least and the most members of large groups that one event-loop iteration wakes."""
 BATCH_EVENTS = 64
 """More than WAKES_MIN are woken when members would otherwise fall behind by more events."""
 
@@ -45,7 +45,7 @@ class Filter:
 
 @dataclass(eq=False)
 class Delivery:
-    """What a change is to a group of watchers."""
+    """A change as one group of watchers sees it, with the event type that follows from their selector."""
 
     type: EventType
     event: CacheEvent
@@ -56,7 +56,7 @@ class Delivery:
 
     @cached_property
     def parts(self) -> tuple[bytes, ...]:
-        """Of its line in a plain watch. The object's text is not copied."""
+        """The parts of the event's line in a plain watch. The object's text is not copied."""
         return frame_parts(self.type, self.entry.raw)
 
 
@@ -90,7 +90,10 @@ class Watcher:
 
     @staticmethod
     def deliver(deliveries: list[Delivery], watchers: Iterable[Watcher]) -> list[asyncio.Future[None]]:
-        """Buffer them for each watcher. Returns the futures of those that wait, for the caller to wake."""
+        """Buffer the deliveries for each watcher.
+
+        Returns the futures of the waiting watchers, for the caller to wake.
+        """
         size, waiters = sum([delivery.entry.size for delivery in deliveries]), []
         lag_max = WATCH_BUFFER_EVENTS_MAX - len(deliveries)
         for watcher in watchers:
@@ -123,7 +126,7 @@ class Watcher:
             waiter.set_result(None)
 
     async def take(self) -> list[Delivery]:
-        """All that is buffered; waits while that is nothing, and returns empty after a `wake`. Raises Overflow."""
+        """Take all buffered deliveries, waiting while there are none. Returns none after a `wake`. Raises Overflow."""
         if not self._buffer and self._closed is None:
             self._loop = self._loop or asyncio.get_running_loop()  # a system call before Python 3.12
             self._waiter = self._loop.create_future()
@@ -185,7 +188,10 @@ class Hub:
         return len(self.everyone())
 
     def add(self, scope: str, watcher: Watcher) -> None:
-        """`scope`: the resource's prefix, a namespace's prefix below it, or one object's whole key."""
+        """Register a watcher.
+
+        `scope` is the resource's prefix, a namespace's prefix below it, or one object's whole key.
+        """
         route = _route(scope, watcher.filter)
         self._groups.setdefault(route, {}).setdefault(watcher.filter, {})[watcher] = None
         self._paths.setdefault(scope, Counter())[route[1]] += 1
@@ -225,7 +231,10 @@ class Hub:
         return notified
 
     def flush(self) -> None:
-        """Call it after publishing a batch, without an await in between. A large group is visited once a batch."""
+        """Hand the published events to the watchers.
+
+        Call it after publishing a batch, without an await in between. A large group is visited once a batch.
+        """
         while self._staged:
             (route, only), deliveries = self._staged.popitem()
             group = self._groups[route][only]

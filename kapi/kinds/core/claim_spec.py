@@ -18,7 +18,7 @@ def default_claim_spec(spec: Obj) -> None:
 
 
 def check_storage_modes(spec: Field) -> None:
-    """Validate the mode fields that the specs of claims and volumes share."""
+    """Validate the access modes, volume mode and class name, which the specs of claims and volumes share."""
     modes = spec['accessModes']
     modes.require('at least 1 access mode is required')
     for mode in modes:

@@ -26,7 +26,7 @@ class LimitRangeStrategy(PlainStrategy):
     create_on_update = True
 
     def default(self, obj: Obj) -> None:
-        """For containers: `default` from `max`, `defaultRequest` from `default`, then from `min`."""
+        """Default the limits of containers: `default` from `max`; `defaultRequest` from `default`, else from `min`."""
         for limit in get_path(obj, 'spec.limits') or ():
             for field in AMOUNTS:
                 normalize_resources(limit.get(field))

@@ -25,7 +25,7 @@ log = structlog.get_logger('kapi.aggregation')
 
 
 def forwarded_headers(given: CIMultiDict[str], user: User) -> CIMultiDict[str]:
-    """The client's headers without its credentials, and who it is."""
+    """The headers for the aggregated server: the client's without its credentials, plus the user's identity."""
     kept = CIMultiDict((k, v) for k, v in end_to_end(given).items() if not k.lower().startswith('x-remote-'))
     kept['X-Remote-User'] = user.name
     if user.uid:
@@ -39,7 +39,7 @@ def forwarded_headers(given: CIMultiDict[str], user: User) -> CIMultiDict[str]:
 
 
 async def proxy(ctx: Context, remote: Remote) -> web.StreamResponse:
-    """Raises Unavailable when the server behind the APIService cannot be reached."""
+    """Forward the request to the server behind an APIService. Raises Unavailable when that cannot be reached."""
     if not remote.available:
         raise Unavailable('service unavailable')
     raw = ctx.raw

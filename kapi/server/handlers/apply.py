@@ -23,7 +23,7 @@ CREATE_RACES_MAX = 5
 
 
 async def apply(ctx: Context, kind: Kind) -> Reply:
-    """Raises Conflict for fields of other managers, unless forced."""
+    """Serve a server-side apply. Raises Conflict for fields of other managers, unless forced."""
     options = apply_options(ctx)
     config = await read_config(ctx, kind, options)
     write = ctx.write(options)
@@ -56,7 +56,7 @@ async def apply(ctx: Context, kind: Kind) -> Reply:
 
 
 def apply_options(ctx: Context) -> WriteOptions:
-    """Raises InvalidObject without a field manager."""
+    """The write options of an apply. Raises InvalidObject without a field manager."""
     return write_options(ctx.info.query, 'PatchOptions', ctx.user_agent, applies=True)
 
 
@@ -79,7 +79,10 @@ async def read_config(ctx: Context, kind: Kind, options: WriteOptions) -> Obj:
 
 
 def decoded(ctx: Context, kind: Kind, merged: Obj) -> Obj:
-    """A copy that is fit for the registry. A custom resource keeps its nulls, which validation may refuse."""
+    """A normalised copy of the merged object, for the registry.
+
+    A custom resource keeps its nulls, which validation may refuse.
+    """
     if kind.edition:
         new = clone(merged)
         return new | conform(ctx, kind, {key: new[key] for key in ('apiVersion', 'kind', 'metadata')}, 'Ignore')
@@ -90,7 +93,7 @@ def decoded(ctx: Context, kind: Kind, merged: Obj) -> Obj:
 
 
 def _check_fit(ctx: Context, kind: Kind, config: Obj) -> None:
-    """The schema must have a place for all of it: an apply never prunes. Raises BadRequest."""
+    """Raise BadRequest if the configuration has a field that the schema lacks, because an apply never prunes."""
     if errors := misfits(config, ctx.server.schemas.node(kind.resource)):
         r = kind.resource
         meta = config['metadata'] if isinstance(config.get('metadata'), dict) else {}

@@ -23,11 +23,11 @@ class _Assignment(Rules):
         return draft_of(old, ('status',)) | {'spec': dict(old['spec'])}
 
     def default(self, kind: Kind, new: Obj) -> None:
-        """Nothing that a binding sets has defaults."""
+        """Do nothing, because no field that a binding sets has defaults."""
 
 
 async def bind(ctx: Context, kind: Kind) -> Reply:
-    """Raises Conflict when the pod is bound already or being deleted."""
+    """Bind a pod to a node. Raises Conflict when the pod is bound already or being deleted."""
     options = write_options(ctx.info.query, 'CreateOptions', ctx.user_agent)
     binding = await read_object(ctx, kind, options, what=BINDINGS)
     name = ctx.info.name if ctx.info.subresource else binding['metadata'].get('name', '')

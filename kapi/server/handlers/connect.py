@@ -51,7 +51,7 @@ def port_options(info: RequestInfo) -> Obj:
 
 
 def process_options(info: RequestInfo) -> Obj:
-    """Of exec and attach."""
+    """The options object of an exec or an attach."""
     found: Obj = {k: True for k in ('stdin', 'tty') if flag(info.query, k)} | {'stdout': True, 'stderr': True}
     if container := text(info.query, 'container'):
         found['container'] = container

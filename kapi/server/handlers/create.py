@@ -31,7 +31,10 @@ async def create(ctx: Context, kind: Kind) -> Reply:
 
 
 async def _displace(ctx: Context, kind: Kind, obj: Obj, write: Write, exists: AlreadyExists) -> Entry:
-    """An untouched built-in object that upstream lacks yields to that of a user who may update it. Raises `exists`."""
+    """Overwrite an untouched add-on object with the one that a user creates, if the user may update it.
+
+    Otherwise raises `exists`.
+    """
     r, registry, namespace, name = kind.resource, ctx.server.registry, namespace_of(obj), name_of(obj)
     stored = registry.cache.peek(registry.key(kind, namespace, name))
     if stored is None or not addons.is_untouched(stored.glance()):

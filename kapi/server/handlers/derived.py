@@ -20,7 +20,7 @@ from kcore.meta.times import parse_time
 
 
 async def get(ctx: Context, kind: Kind) -> Reply:
-    """Raises NotFound."""
+    """Get one ComponentStatus. Raises NotFound."""
     for obj in await _objects(ctx, kind):
         if name_of(obj) == ctx.info.name:
             return obj_reply(ctx, kind, obj)
@@ -43,7 +43,11 @@ async def _objects(ctx: Context, kind: Kind) -> Iterator[Obj]:
 
 
 def _components(ctx: Context) -> Iterator[Obj]:
-    """The store has just answered a read. The others are healthy while they renew their leader's Lease."""
+    """The status of each component.
+
+    The store is healthy, because it has just answered a read. The others are healthy while they renew their leader's
+    Lease.
+    """
     yield _component('etcd-0', '')
     for name in ('controller-manager', 'scheduler'):
         lease = ctx.server.cache.peek(f'{key_prefix(LEASES)}kube-system/kube-{name}')

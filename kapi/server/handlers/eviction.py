@@ -37,7 +37,7 @@ from kcore.meta.times import format_time
 
 EVICTIONS = Kind(Resource('policy', 'v1', 'evictions', 'Eviction'))
 RETRY_AFTER_S = 10
-"""When a budget that was just changed will have been counted."""
+"""The Retry-After of a refused eviction: the time in which a budget that was just changed will have been counted."""
 ATTEMPTS = 5
 """How often an eviction is retried because the pod changed."""
 
@@ -47,7 +47,10 @@ DISRUPTED_PODS_MAX = 2_000
 
 
 async def evict(ctx: Context, kind: Kind) -> Reply:
-    """Raises TooManyRequests when the budget forbids it, InternalError when several budgets cover the pod."""
+    """Evict a pod.
+
+    Raises TooManyRequests when the budget forbids it, InternalError when several budgets cover the pod.
+    """
     options = write_options(ctx.info.query, 'CreateOptions', ctx.user_agent)
     eviction = await read_object(ctx, kind, options, what=EVICTIONS, alike='policy/v1beta1')
     name, namespace = ctx.info.name, ctx.info.namespace
@@ -75,12 +78,12 @@ async def evict(ctx: Context, kind: Kind) -> Reply:
 
 
 def _is_over(pod: Obj) -> bool:
-    """Whether its disruption has happened already."""
+    """Whether the pod's disruption has happened already."""
     return is_pod_finished(pod) or deleting(pod)
 
 
 def _unguarded(budget: Obj, pod: Obj) -> bool:
-    """Whether the pod may go without a permission: it does not serve, and counts for nothing in the budget."""
+    """Whether the pod may be evicted without using the budget: it is not ready, and the budget does not need it."""
     if status_of(pod).get('phase') == 'Pending':
         return True
     if is_pod_ready(pod):
@@ -93,7 +96,7 @@ def _unguarded(budget: Obj, pod: Obj) -> bool:
 
 
 async def _delete(ctx: Context, kind: Kind, options: DeleteOptions) -> None:
-    """Raises Conflict when the pod is not the one, or not in the version, that `options` ask for."""
+    """Delete the evicted pod. Raises Conflict if its uid or version is not the one that `options` require."""
     if not options.dry_run:
         marked = await _mark(ctx, kind, options)
         options = replace(options, resource_version=marked if options.resource_version else None)
@@ -102,7 +105,7 @@ async def _delete(ctx: Context, kind: Kind, options: DeleteOptions) -> None:
 
 
 async def _mark(ctx: Context, kind: Kind, options: DeleteOptions) -> str:
-    """Say on the pod why it goes: failure policies of Jobs look for it. Returns its new version."""
+    """Add the DisruptionTarget condition, which Jobs' failure policies look for. Returns the pod's new version."""
     now = format_time(ctx.server.env.clock.wall())
     condition = {
         'type': 'DisruptionTarget', 'status': 'True', 'lastTransitionTime': now,
@@ -127,7 +130,7 @@ def _version(pod: Obj) -> str:
 
 
 def _budget_of(ctx: Context, pod: Obj) -> Obj | None:
-    """Raises InternalError when several budgets cover the pod."""
+    """The PodDisruptionBudget that covers the pod, if any. Raises InternalError when several do."""
     prefix = '/registry/policy/poddisruptionbudgets/'
     entries = ctx.server.cache.resource(prefix).select(f'{prefix}{namespace_of(pod)}/')
     labels = labels_of(pod)
@@ -140,7 +143,7 @@ def _budget_of(ctx: Context, pod: Obj) -> Obj | None:
 
 
 async def _take_permission(ctx: Context, budget: Obj, pod: Obj, options: WriteOptions) -> None:
-    """Raises TooManyRequests."""
+    """Use up one of the budget's allowed disruptions. Raises TooManyRequests if none is left."""
     name, namespace, pod_name = name_of(budget), namespace_of(budget), name_of(pod)
     now = format_time(ctx.server.env.clock.wall())
 

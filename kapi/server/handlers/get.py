@@ -16,7 +16,7 @@ def namespace_of(ctx: Context, kind: Kind) -> str:
 
 
 async def get(ctx: Context, kind: Kind) -> Reply:
-    """Also serves `/status`, which reads as the whole object."""
+    """Get one object. This also serves `/status`, which reads as the whole object."""
     version = text(ctx.info.query, 'resourceVersion')
     if version:
         if not version.isdecimal():

@@ -36,7 +36,10 @@ SKEW_MAX = 60 * SECOND
 
 
 async def route(ctx: Context) -> Reply:
-    """Raises BadRequest, Expired, Forbidden, MethodNotAllowed, NotFound, Unavailable, UnknownPath."""
+    """Serve a path below `/kubeling/`.
+
+    Raises BadRequest, Expired, Forbidden, MethodNotAllowed, NotFound, Unavailable, UnknownPath.
+    """
     if ctx.raw.method != 'GET':
         raise MethodNotAllowed
     match ctx.info.path.rstrip('/').split('/', 3)[2:]:
@@ -106,7 +109,7 @@ def _with_status(ctx: Context) -> bool:
 
 
 async def _may_see_content(reader: Reader, ref: Ref) -> None:
-    """A value may have been removed from a Secret on purpose, so old values need a right of their own."""
+    """Require the right to `history` for a Secret's old values, which may have been removed on purpose."""
     if ref.key.startswith(SEALED):
         await reader.require(ref, 'history')
 

@@ -42,7 +42,7 @@ def pick_container(pod: Obj, query: Query) -> str:
 
 
 def check_ready(pod: Obj, container: str, *, previous: bool) -> None:
-    """Raises BadRequest where upstream's agent would: nothing has run yet, or nothing ran before."""
+    """Raise BadRequest, as a kubelet would, if the container has not run yet or has no `previous` run."""
     status = status_of(pod)
     lists = ('containerStatuses', 'initContainerStatuses', 'ephemeralContainerStatuses')
     found = next((c for k in lists for c in status.get(k) or () if c['name'] == container), None)
@@ -60,7 +60,7 @@ def check_ready(pod: Obj, container: str, *, previous: bool) -> None:
 
 
 def _check_options(name: str, query: Query) -> None:
-    """Raises InvalidObject, BadRequest."""
+    """Validate the log options. Raises InvalidObject, BadRequest."""
     broken = [
         invalid(key, value, 'must be greater than 0' if least else 'must be greater than or equal to 0')
         for key, least in (('tailLines', 0), ('limitBytes', 1), ('sinceSeconds', 1))
@@ -83,7 +83,7 @@ async def node_url(ctx: Context, pod: Obj) -> str | None:
 
 
 async def log(ctx: Context, kind: Kind) -> Reply | web.StreamResponse:
-    """Raises NotFound, BadRequest; InternalError when the node cannot be reached."""
+    """Stream a container's log. Raises NotFound, BadRequest; InternalError when the node cannot be reached."""
     query = ctx.info.query
     _check_options(ctx.info.name, query)
     pod = (await ctx.server.registry.get(kind, ctx.info.namespace, ctx.info.name)).obj

@@ -87,7 +87,10 @@ class _Patch:
     validation: Validation
 
     def apply(self, old: Obj) -> Obj:
-        """The body is parsed anew for each attempt, because the result shares parts with it."""
+        """Apply the patch to `old`.
+
+        The body is parsed anew for each attempt, because the result shares parts with it.
+        """
         body, strict = _operations(self.data) if self.media == JSON_PATCH else _fields(self.data, self.media)
         if self.validation == 'Warn':
             self.ctx.warnings += strict
@@ -122,7 +125,7 @@ class _Patch:
         return new
 
     def _decoded(self, old: Obj, new: Obj, strict: list[str]) -> Obj:
-        """Raises BadRequest."""
+        """Check the patched object against its schema, and normalise it. Raises BadRequest."""
         r = self.kind.resource
         if not new.get('apiVersion') or (self.kind.edition and not new.get('kind')):
             if self.kind.edition:
@@ -167,7 +170,7 @@ def _fields(data: bytes, media: str) -> tuple[Obj, list[str]]:
 
 
 def _parsed(data: bytes, form: type, go_type: str, prefix: str) -> Any:
-    """A value of that form, or None. Raises BadRequest."""
+    """Parse the body as a value of type `form`, or as null. Raises BadRequest."""
     try:
         body = orjson.loads(data)
     except orjson.JSONDecodeError as e:

@@ -53,11 +53,11 @@ class Named:
 class Target:
     url: str
     net: PodNetwork | None = None
-    """None: this server dials the URL itself."""
+    """The network through which the target is reached; None if this server dials the URL itself."""
 
 
 def split(text: str) -> Named:
-    """Raises BadRequest."""
+    """Split a proxied name into scheme, name and port. Raises BadRequest."""
     parts = text.split(':')
     if len(parts) == 1 and parts[0]:
         return Named(parts[0])
@@ -147,7 +147,7 @@ _TARGETS: Mapping[str, Callable[[Context, Kind, Named], Awaitable[Target]]] = {
 
 
 async def proxy(ctx: Context, kind: Kind) -> web.StreamResponse:
-    """Raises BadRequest, NotFound, Unavailable."""
+    """Forward the request to the pod, Service or node. Raises BadRequest, NotFound, Unavailable."""
     raw = ctx.raw
     target = await _TARGETS[kind.resource.plural](ctx, kind, split(ctx.info.name))
     prefix, rest = _split_path(ctx)
@@ -217,7 +217,7 @@ async def _rewritten(ctx: Context, answer: aiohttp.ClientResponse, links: Links)
 async def _upgraded(
     ctx: Context, url: URL, headers: CIMultiDict[str], tls: ssl.SSLContext | Literal[False], net: PodNetwork | None
 ) -> web.StreamResponse:
-    """tls:  False for a server whose certificate is not verified."""
+    """Relay a request for a protocol upgrade. `tls` is False for a server whose certificate is not verified."""
     raw = ctx.raw.headers
     sent = [(k, v) for k, v in headers.items() if k.lower() != 'sec-websocket-protocol']
     sent += [('Connection', 'Upgrade'), ('Upgrade', raw['Upgrade'])]

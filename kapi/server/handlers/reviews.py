@@ -23,7 +23,7 @@ from kcore.meta.times import format_time
 
 
 def attributes_of(spec: Obj, user: User) -> Attributes:
-    """The question of a valid review."""
+    """The authorization attributes that a valid review asks about."""
     resource, path = spec.get('resourceAttributes'), spec.get('nonResourceAttributes')
     if path is not None:
         return Attributes(user, path.get('verb') or '', path=path.get('path') or '')
@@ -91,7 +91,7 @@ async def whoami(ctx: Context, review: Obj) -> Reply:
 
 
 async def token(ctx: Context, review: Obj) -> Reply:
-    """Whose token it is. A bad one is no error of the request: the answer says so."""
+    """Answer a TokenReview. An invalid token does not fail the request; the status reports it."""
     spec = spec_of(review)
     if not spec.get('token'):
         raise BadRequest('token is required for TokenReview in authentication')
@@ -118,7 +118,7 @@ REVIEWS: Mapping[tuple[str, str], Callable[[Context, Obj], Awaitable[Reply]]] = 
 
 
 async def review(ctx: Context, kind: Kind) -> Reply:
-    """Answer a question. A Table of it makes no sense: 406."""
+    """Answer a review. A request for it as a Table gets 406."""
     if ctx.form.transform:
         raise NotAcceptable(f'only the following media types are accepted: {ACCEPTED}')
     options = write_options(ctx.info.query, 'CreateOptions', ctx.user_agent)

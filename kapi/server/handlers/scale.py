@@ -41,7 +41,7 @@ async def update(ctx: Context, kind: Kind, scale: Scale) -> Reply:
 
 
 async def patch(ctx: Context, kind: Kind, scale: Scale) -> Reply:
-    """An apply raises Conflict for replicas that another manager owns."""
+    """Patch the Scale. An apply raises Conflict for replicas that another manager owns."""
     if media_of(ctx) != APPLY:
         options = write_options(ctx.info.query, 'PatchOptions', ctx.user_agent)
         return await _written(ctx, kind, scale, ctx.write(options), await read_patch(ctx, kind, options, what=SCALES))
@@ -56,7 +56,10 @@ async def patch(ctx: Context, kind: Kind, scale: Scale) -> Reply:
 
 
 async def _written(ctx: Context, kind: Kind, scale: Scale, write: Write, change: Callable[[Obj], Obj]) -> Reply:
-    """`write` and `change` are about the Scale. Managed fields and admission see that, not the object."""
+    """Apply `change` to the object's Scale and store the result.
+
+    Managed fields and admission see the Scale, not the object.
+    """
     registry, namespace = ctx.server.registry, namespace_of(ctx, kind)
 
     async def transform(obj: Obj) -> Obj:

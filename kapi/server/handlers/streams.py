@@ -28,7 +28,10 @@ _PASSED = frozenset(
 
 
 async def stream(ctx: Context, kind: Kind) -> web.StreamResponse:
-    """Raises BadRequest without a request for an upgrade; InternalError when the agent cannot be reached."""
+    """Relay an exec, attach or port-forward.
+
+    Raises BadRequest without a request for an upgrade, and InternalError when the agent cannot be reached.
+    """
     pod = (await ctx.server.registry.get(kind, ctx.info.namespace, ctx.info.name)).obj
     base = await node_url(ctx, pod)
     if base is None:

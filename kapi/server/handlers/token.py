@@ -27,7 +27,7 @@ _BINDABLE = {('v1', 'Pod'): PODS, ('v1', 'Secret'): SECRETS, ('v1', 'Node'): NOD
 
 
 async def token(ctx: Context, kind: Kind) -> Reply:
-    """Raises InvalidObject, NotFound, BadRequest, Conflict."""
+    """Issue a token for a ServiceAccount. Raises InvalidObject, NotFound, BadRequest, Conflict."""
     options = write_options(ctx.info.query, 'CreateOptions', ctx.user_agent)
     request = await read_object(ctx, kind, options, what=TOKEN_REQUESTS)
     namespace, name = ctx.info.namespace, ctx.info.name
@@ -67,7 +67,7 @@ def _check_lifetime(lifetime_s: int) -> None:
 
 
 async def _bound(ctx: Context, namespace: str, account: str, ref: Obj | None) -> tuple[Bound, ...]:
-    """What the token dies with; a pod brings the node that it runs on."""
+    """The objects to which the token is bound. For a pod, its node is included."""
     if not ref:
         return ()
     kind_name, name, uid = str(ref.get('kind')), str(ref.get('name') or ''), str(ref.get('uid') or '')

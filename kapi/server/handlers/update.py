@@ -17,7 +17,7 @@ from kcore.meta.objects import Obj
 
 
 async def update(ctx: Context, kind: Kind) -> Reply:
-    """Raises NotFound, unless the kind creates on update (Lease, Event)."""
+    """Replace an object. Raises NotFound, unless the kind creates on update (Lease, Event)."""
     options = write_options(ctx.info.query, 'UpdateOptions', ctx.user_agent)
     wanted = await read_object(ctx, kind, options)
     name, namespace = ctx.info.name, namespace_of(ctx, kind)

@@ -22,7 +22,7 @@ NODES, PODS = '/registry/nodes/', '/registry/pods/'
 
 
 async def get(ctx: Context, kind: Kind) -> Reply:
-    """Raises NotFound: there is no such node or pod, or it has no figures yet."""
+    """Get the metrics of one node or pod. Raises NotFound if it does not exist or has no metrics yet."""
     measured, namespace, name = _measured(ctx, kind), ctx.info.namespace, ctx.info.name
     obj = (await ctx.server.registry.get(measured, namespace, name, any_version=True)).obj
     found = await _METRICS[kind.resource.plural](ctx, [obj])
@@ -62,7 +62,7 @@ async def _pod_metrics(ctx: Context, pods: list[Obj]) -> list[Obj]:
 
 
 async def _summaries(ctx: Context, nodes: list[Obj], pods: Iterable[Obj]) -> Mapping[str, Obj]:
-    """pods: those whose scripts count on simulated nodes."""
+    """The usage summary of each node. On simulated nodes it is computed from the scripts of `pods`."""
     real = await ctx.server.figures.of([n for n in nodes if not is_simulated(n)])
     names = [name_of(n) for n in nodes if is_simulated(n) and not condition_is(n, 'Ready', 'Unknown')]
     return {**real, **simulated.summaries(names, pods, ctx.server.env.clock.wall())} if names else real

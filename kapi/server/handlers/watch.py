@@ -45,11 +45,11 @@ TIMEOUT_MIN_S = 1800
 """A watch without `timeoutSeconds` lasts between this and twice this, so that clients do not come back all at once."""
 LONG_WATCH_S = 86_400
 SEAT_S_MAX = 15.0
-"""A client that takes longer to read them loses its seat."""
+"""A watch loses its flow-control seat if its client takes longer than this to read the initial events."""
 INITIAL_END = 'k8s.io/initial-events-end'
 WATCH_LIST = 'Kubernetes 1.33 refuses sendInitialEvents by default; 1.34 accepts it'
 GO_CLIENT = ') kubernetes/'
-"""In the User-Agent of client-go, which falls back to a list when it is refused, and so needs no warning."""
+"""The mark of client-go's User-Agent. That client falls back to a list when it is refused, and so needs no warning."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,12 +64,12 @@ class View:
 
 
 def _once(name: str, render: Render) -> View:
-    """All watchers share what was rendered under one name."""
+    """A view that renders each entry once, under `name`, for all watchers."""
     return View(lambda entry: entry.view(name, render))
 
 
 def _notice(ctx: Context, kind: str, obj: Obj) -> bytes:
-    """A bookmark or an error."""
+    """The frame of a bookmark or an error."""
     return (protoencode.watch_frame if ctx.form.media == PROTOBUF else frame)(kind, dump(obj, ctx.form))
 
 
@@ -145,7 +145,10 @@ def _opened(ctx: Context, watcher: Watcher | None) -> Sink:
 def _subscribe(
     ctx: Context, options: ListOptions, selection: Selection, prefix: str, scope: str
 ) -> tuple[Watcher | None, list[Entry], bytes | None]:
-    """(watcher, objects to show first, frame of a failure). No await here: nothing may fall in between."""
+    """Subscribe, and return the watcher, the objects to send first, and the frame of a failure.
+
+    There is no await here, so that no change falls between the snapshot and the subscription.
+    """
     cache = ctx.server.cache
     only = None if selection.asks else selection.filter
     wants_state = options.initial_events if options.initial_events is not None else options.version == 0
@@ -187,7 +190,10 @@ def _joined(frames: Iterator[bytes]) -> Iterator[bytes]:
 
 @lru_cache(2)
 def _plain_chunk(*deliveries: Delivery) -> bytes:
-    """Members of a group that are woken together have the same deliveries, and share the text."""
+    """The frames of a batch of deliveries, joined.
+
+    Members of a group that are woken together have the same deliveries, and share this text.
+    """
     parts: list[bytes] = []
     for delivery in deliveries:
         parts += delivery.parts
@@ -225,7 +231,10 @@ class _Stream:
         self._timer: routine.Timer | None = None
 
     async def run(self, initial: list[Entry]) -> None:
-        """Until the time is up (returns), the client leaves (ConnectionResetError) or is cut (Overflow)."""
+        """Send events until the watch times out.
+
+        Raises ConnectionResetError if the client leaves, and Overflow if it is too slow.
+        """
         transport = self.ctx.raw.transport
         self.watcher.on_cut = transport.abort if transport is not None else None
         when_left(self.ctx.raw, self.watcher.cut)
@@ -306,7 +315,7 @@ class _Stream:
         return (_plain_chunk(*taken),)
 
     async def _is_over(self) -> bool:
-        """What is due: a bookmark, or the end after a last one."""
+        """Send a bookmark if one is due, and return whether the watch's time is up. The end also gets a bookmark."""
         now = self.loop.time()
         ending = now >= self.end
         if self.options.bookmarks and (ending or now >= self.bookmark_at):

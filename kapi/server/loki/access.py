@@ -25,7 +25,9 @@ async def require_any(ctx: Context) -> None:
 
 
 async def grants(ctx: Context, queries: Sequence[LogQuery]) -> dict[str, Grant] | None:
-    """By namespace; None: everything. Raises Forbidden if the user may read nothing, or nothing of a named namespace.
+    """The logs that the user may read, by namespace; None means all.
+
+    Raises Forbidden if the user may read nothing, or nothing of a named namespace.
 
     A grant starts when its namespace was created: an earlier namespace of that name may have had other users.
     """

@@ -32,7 +32,7 @@ SAMPLED_LINES = 200
 
 
 async def loki(ctx: Context) -> Reply | web.StreamResponse:
-    """Raises BadRequest, Forbidden, Unavailable, UnknownPath, MethodNotAllowed."""
+    """Serve a request to the Loki API. Raises BadRequest, Forbidden, Unavailable, UnknownPath, MethodNotAllowed."""
     if ctx.raw.method != 'GET':
         raise MethodNotAllowed
     await access.require_any(ctx)
@@ -94,7 +94,7 @@ class _Request:
         return {'resultType': 'vector', 'result': [{'metric': dict(k), 'value': v[0]} for k, v in found.items()]}
 
     async def _streams(self) -> list[Labels]:
-        """Also adds up their totals."""
+        """The labels of the streams that match the request's selectors. This also adds up their totals."""
         given = self._ctx.info.query
         selectors = given.get('match[]') or given.get('match') or [self._search.query]
         if len(selectors) > SELECTORS_MAX:

@@ -26,19 +26,22 @@ class Nodes:
     """The nodes that a request searches, with the user's rights."""
 
     def __init__(self, ctx: Context, queries: Sequence[LogQuery], warnings: set[str]) -> None:
-        """warnings:  `ask_all` and `lines` add to them."""
+        """warnings: a list to which `ask_all` and `lines` add."""
         self._ctx, self._queries = ctx, queries
         self.warnings = warnings
 
     def names(self) -> list[str]:
-        """Only `node="name"` narrows them. The API server runs no regular expression of a query."""
+        """The nodes to search.
+
+        Only `node="name"` narrows them, because the API server runs no regular expression of a query.
+        """
         named = {query.exact('node') for query in self._queries}
         unlabelled = (e for e in self._ctx.server.cache.resource(NODES).select(NODES) if SIMULATED not in e.labels)
         known = (entry.key.removeprefix(NODES) for entry in unlabelled if not is_simulated(entry.obj))
         return [name for name in known if name in named or '' in named]
 
     async def permitted(self, search: Search) -> Search:
-        """Raises Forbidden."""
+        """The search, restricted to the logs that the user may read. Raises Forbidden."""
         return replace(search, grants=await grants(self._ctx, self._queries))
 
     async def ask(self, name: str, search: Search) -> tuple[Obj | None, list[str]]:
@@ -54,7 +57,10 @@ class Nodes:
         return answer, [f'node {name}: {warning}' for warning in answer.get('warnings', ())]
 
     async def ask_all(self, search: Search, take: Callable[[str, Obj], None]) -> None:
-        """take: called with each node's name and answer. Raises QueryError, Forbidden; Unavailable if none answers."""
+        """Send a search to all nodes, and call `take` with each name and answer.
+
+        Raises QueryError, Forbidden; Unavailable if no node answers.
+        """
         search, turns = await self.permitted(search), asyncio.Semaphore(NODES_AT_ONCE)
 
         async def one(name: str) -> bool:

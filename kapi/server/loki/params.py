@@ -40,7 +40,7 @@ def with_step(search: Search, query: Query) -> Search:
 
 
 def moment(query: Query, name: str, default: int) -> int:
-    """Nanoseconds, seconds (with a fraction or at most ten digits), or RFC 3339."""
+    """A time parameter, given as nanoseconds, as seconds (with a fraction or at most ten digits), or in RFC 3339."""
     if not (given := text(query, name)):
         return default
     if _NUMBER.fullmatch(given):

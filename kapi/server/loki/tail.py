@@ -41,7 +41,10 @@ class Tail:
             self._sink = websockets.Lines(ctx.raw, None)
 
     async def serve(self) -> web.StreamResponse:
-        """Raises QueryError, Forbidden and Unavailable before the answer starts. A later error is its last message."""
+        """Stream the tail.
+
+        Raises QueryError, Forbidden and Unavailable before the answer starts; a later error is its last message.
+        """
         sink = self._sink
         entries, positions = await self._nodes.lines(self._search)
         audit.started(self._ctx, sink.status)
@@ -69,7 +72,10 @@ class Tail:
             raise ConnectionResetError
 
     async def _follow(self, name: str, positions: dict[str, int] | None) -> None:
-        """positions: None for a node that has not answered yet. It sends all lines since the tail began."""
+        """Poll one node for new lines.
+
+        `positions` is None until the node has answered, and it then sends all lines since the tail began.
+        """
         since = self._began if positions is None else self._began - LATE
         search = replace(self._search, start=max(self._search.start, since))
         reported = self._nodes.warnings

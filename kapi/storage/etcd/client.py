@@ -20,10 +20,13 @@ from kcore.network.tls import Identity
 from kcore.protobuf import by_number, message
 
 ATTEMPT_S = 2.0
-"""For a connection, and for the first reply. etcd itself waits 7 s for a write that a dead leader has dropped."""
+"""The timeout of a connection, and of the first reply.
+
+etcd itself waits 7 s for a write that a dead leader has dropped.
+"""
 LIST_S = 60.0
 CALLS_MAX = 128
-"""In flight. Further calls wait, so that a burst does not make a healthy member look silent."""
+"""The most calls in flight. Further calls wait, so that a burst does not make a healthy member look silent."""
 ERRORS: dict[str, type[StorageError]] = {
     'has been compacted': Compacted,
     'is a future revision': FutureRevision,
@@ -53,7 +56,7 @@ class Client:
         self._address = ''
         self._problems: dict[str, str] = {}
         self._token: bytes | None = None if settings.user else b''
-        """None: a login is due."""
+        """The authentication token; None if a login is due."""
 
     def close(self) -> None:
         if self._channel is not None:
@@ -78,7 +81,10 @@ class Client:
     async def call(
         self, path: bytes, request: bytes, *, patience_s: float = ATTEMPT_S, on_doubt: Callable[[], None] = lambda: None
     ) -> bytes:
-        """Repeats the call until the deadline. on_doubt: an attempt failed, but may have taken effect."""
+        """Make a call, and repeat it until the deadline.
+
+        `on_doubt` is called when an attempt failed but may have taken effect.
+        """
         deadline = asyncio.get_running_loop().time() + self._settings.deadline_s
         async with self._slots:
             return await self._repeat(path, request, deadline, patience_s, on_doubt)
@@ -131,7 +137,10 @@ class Client:
         await self.range(key, end, limit=1, patience_s=LIST_S)
 
     def _metadata(self, path: bytes) -> grpc.Metadata:
-        """With `hasleader`, a member that is cut off refuses calls and ends its watches."""
+        """The gRPC metadata of a call.
+
+        With `hasleader`, a member that is cut off refuses calls and ends its watches.
+        """
         leader = [] if path == messages.STATUS else [(b'hasleader', b'true')]
         return [*leader, (b'token', self._token)] if self._token else leader
 
@@ -195,7 +204,10 @@ class Client:
         return channel
 
     async def _log_in(self, channel: Channel) -> bytes:
-        """The file is read each time, so that the password can be changed without a restart."""
+        """Log in, and return the token.
+
+        The password file is read each time, so that it can be changed without a restart.
+        """
         file = self._settings.password_file
         assert file is not None
         try:

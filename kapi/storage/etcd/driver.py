@@ -34,7 +34,10 @@ from kcore.env import Env
 log = structlog.get_logger('kapi.etcd')
 
 COMPACT_S = 300.0
-"""Between compactions, and the least history that one leaves. As kube-apiserver's --etcd-compaction-interval."""
+"""The interval of compactions, and the least history that one leaves.
+
+It matches kube-apiserver's --etcd-compaction-interval.
+"""
 UNUSABLE = {'copying': 'are an unfinished copy; repeat `kctl store move`', 'left': 'have moved to another store'}
 
 
@@ -116,12 +119,12 @@ class EtcdStorage:
         self._nudged.set()
 
     async def compacts(self) -> bool:
-        """A compaction drops the history of all keys in etcd, including those of other programs."""
+        """Whether this server compacts etcd. That drops the history of all keys, including those of other programs."""
         mode = self.settings.compact
         return mode == 'always' or (mode == 'auto' and await self.keyspace.is_alone())
 
     async def _advance_on_request(self) -> NoReturn:
-        """An empty transaction brings all watches past the revisions of other programs."""
+        """Commit an empty transaction at each `nudge`. That brings all watches past the revisions of other programs."""
         while True:
             await self._nudged.wait()
             self._nudged.clear()

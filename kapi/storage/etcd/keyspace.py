@@ -47,7 +47,7 @@ class Keyspace:
         self._seen = 0
 
     async def load(self) -> State | None:
-        """None if the prefix is unused. Raises StorageError if another program uses it."""
+        """Read the cluster's state; None if the prefix is unused. Raises StorageError if another program uses it."""
         found = await self._client.range(self._head, self._end, limit=2)
         self._seen = found.revision
         if found.items:
@@ -88,7 +88,7 @@ class Keyspace:
         return found.items[0].revision
 
     async def commit(self, transaction: bytes) -> int | None:
-        """Returns the revision, or None if a comparison failed. Raises Replaced."""
+        """Run a transaction. Returns its revision, or None if a comparison failed. Raises Replaced."""
         mark, before, doubts = b'%x' % self._env.rng.getrandbits(64), self._seen, []
         request = messages.unchanged(self._state, self.floor) + transaction + messages.put(self._head, mark)
         reply = await self._client.call(messages.TXN, request, on_doubt=lambda: doubts.append(True))

@@ -17,7 +17,7 @@ class KeyValue(NamedTuple):
     value: bytes
     revision: int
     version: int
-    """1 after a creation, 0 after a deletion."""
+    """The key's version: 1 after its creation, 0 after its deletion."""
 
 
 class Range(NamedTuple):
@@ -48,12 +48,12 @@ def unchanged(key: bytes, revision: int) -> bytes:
 
 
 def put(key: bytes, value: bytes, lease: int = 0) -> bytes:
-    """An operation for the case that all comparisons hold. Concatenated with them, it forms a TxnRequest."""
+    """A put for the success branch of a transaction. Appended to the comparisons, it forms a TxnRequest."""
     return message((2, message((2, message((1, key), (2, value), (3, lease))))))
 
 
 def delete(key: bytes, end: bytes = b'') -> bytes:
-    """An operation like `put`."""
+    """A range deletion for the success branch of a transaction."""
     return message((2, message((3, message((1, key), (2, end))))))
 
 
@@ -79,7 +79,10 @@ def watch_reply(data: bytes) -> WatchReply:
 
 
 def status_reply(data: bytes) -> dict[str, Any]:
-    """With the names of `/debug/store`. Member ids are hexadecimal, as etcdctl prints them."""
+    """Decode a member's status under the names of `/debug/store`.
+
+    Member ids are hexadecimal, as etcdctl prints them.
+    """
     status, errors = _split(data, 8)
     header, leader = by_number(status[1]), status.get(4)
     return {

@@ -30,7 +30,7 @@ class Settings:
 
 
 def parse(url: SplitResult) -> Settings:
-    """Raises ValueError."""
+    """Parse an etcd URL. Raises ValueError."""
     query = dict(parse_qsl(url.query, keep_blank_values=True))
     if '@' in ''.join((url.netloc, url.path, url.fragment, *query)) or 'password' in query:
         raise ValueError('process lists would show a password in the URL; use ?user=NAME&password_file=FILE')
