@@ -38,6 +38,8 @@ class Reply:
     status: int = 200
     content_type: str = 'application/json'
     headers: Mapping[str, str] = field(default_factory=dict)
+    rv: int = 0
+    """The version of the stored object in the body."""
 
 
 @dataclass(slots=True)

@@ -38,6 +38,8 @@ GZIP_BYTES_MIN = 128 * 1024
 GZIP_LEVEL = 1
 WARNINGS_CHARS_MAX, WARNING_CHARS_MAX = 4_096, 256
 """The length limit of all warnings of an answer, and that of each one when they exceed it (upstream's figures)."""
+EVENT_WAIT_S = 0.01
+"""On HTTP/2, the answer to a write waits at most this long for its event."""
 _GZIP_WINDOW = 31
 _STATUS_WITHOUT_TABLE = {
     ('apiregistration.k8s.io', 'apiservices'),
@@ -108,9 +110,9 @@ def entry_reply(ctx: Context, kind: Kind, entry: Entry, status: int = 200) -> Re
     form = ctx.form
     entry = served_entry(kind, entry)
     if form.media == JSON and not form.transform:
-        return Reply(_served(kind, entry), status)
+        return Reply(_served(kind, entry), status, rv=entry.rv)
     if form.media == PROTOBUF and form.transform != PARTIAL_LIST:
-        return Reply(protobuf_body(kind, entry, form), status, PROTOBUF)
+        return Reply(protobuf_body(kind, entry, form), status, PROTOBUF, rv=entry.rv)
     return obj_reply(ctx, kind, served_obj(kind, entry), status)
 
 
@@ -156,6 +158,8 @@ def _warning(message: str) -> str:
 
 async def finish(ctx: Context, reply: Reply) -> Answer:
     """The HTTP response, compressed off the loop when it is large and the client takes gzip."""
+    if type(ctx.raw.protocol) is Exchange and reply.rv > ctx.server.cache.revision:
+        await _after_watchers(ctx, reply.rv)
     if isinstance(reply.body, Parts):
         return await _send(ctx, reply, reply.body, zipped=_takes_gzip(ctx))
     if (reply.status >= HTTPStatus.BAD_REQUEST or ctx.form.media != JSON) and reply.content_type == JSON:
@@ -170,6 +174,16 @@ async def finish(ctx: Context, reply: Reply) -> Answer:
     _head(ctx, reply, response, zipped=zipped)
     response.body = await ctx.server.env.disk.offload(_gzip, body) if zipped else body
     return response
+
+
+async def _after_watchers(ctx: Context, rv: int) -> None:
+    """Let the event of a write go out before its answer, as it mostly does upstream.
+
+    Otherwise a Go controller begins its next pass with the old object in its cache, and its next update conflicts.
+    """
+    with contextlib.suppress(TimeoutError):
+        async with asyncio.timeout(EVENT_WAIT_S):
+            await ctx.server.cache.reach(rv)
 
 
 def _transcode(ctx: Context, reply: Reply, body: bytes) -> None:

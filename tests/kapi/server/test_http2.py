@@ -162,3 +162,14 @@ async def test_a_full_server_gives_each_connection_an_even_share(world: Any, aut
                     assert (await client.next(frames.HEADERS))[0] == number
                 client.get(99)
                 assert await client.next(frames.RST_STREAM) == (99, Code.REFUSED_STREAM.to_bytes(4))
+
+
+async def test_the_event_of_a_write_is_sent_before_its_answer(world: Any, api: Any, authority: Any) -> None:
+    await api.post(CM, {'metadata': {'name': 'a'}})
+    async with raw(authority, int(world.base.rpartition(':')[2])) as client:
+        client.get(1, f'{CM}?watch=1')
+        await client.next(frames.DATA)
+        head = [(b':method', b'PUT'), (b':scheme', b'https'), (b':path', f'{CM}/a'.encode())]
+        client.write(frames.header_frames(3, fields.encode(head), end=False))
+        client.write(frame(frames.DATA, frames.END_STREAM, 3, b'{"metadata":{"name":"a"},"data":{"a":"b"}}'))
+        assert [(await client.next(frames.DATA))[0] for _ in range(2)] == [1, 3]
