@@ -9,6 +9,7 @@ from typing import Any, TypeVar
 import orjson
 
 from kapi.errors import NotAcceptable
+from kapi.kinds.compare import without
 from kapi.registry import table
 from kapi.registry.alias import served_entry
 from kapi.registry.kind import Kind
@@ -46,10 +47,14 @@ async def list_reply(ctx: Context, kind: Kind, listed: Listed) -> Reply:
         return await _reply(ctx, kind, entries, Entry.glance, meta)
     items = [e.raw for e in entries]  # shared with the cache
     head, tail = orjson.dumps(_empty_list(kind, meta))[:-2], b']}'
-    size = len(head) + sum(map(len, items)) + max(len(items) - 1, 0) + len(tail)
+    if not items:
+        return Reply(head + tail)
+    # Go leaves out the kind and apiVersion of built-in items. They are the first two fields, of one length in all.
+    skip = 1 if kind.edition else items[0].index(b',', items[0].index(b',') + 1) + 1
+    size = len(head) + sum(map(len, items)) + len(items) * (2 - skip) - 1 + len(tail)
     if size <= _whole_bytes_max(ctx):
-        return Reply(b''.join((head, b','.join(items), tail)))
-    return Reply(Parts(size, _chunks(head, items, b',', tail)))
+        return Reply(b''.join((head, b'{', b',{'.join([item[skip:] for item in items]), tail)))
+    return Reply(Parts(size, _chunks(head + b'{', items, b',{', tail, skip)))
 
 
 async def objects_reply(ctx: Context, kind: Kind, objects: Sequence[Obj]) -> Reply:
@@ -67,14 +72,17 @@ def _whole_bytes_max(ctx: Context) -> int:
     return PRETTY_BYTES_MAX if wants_indentation(ctx) else CHUNK_BYTES
 
 
-async def _chunks(head: bytes, items: Sequence[bytes], comma: bytes, tail: bytes) -> AsyncIterator[bytes]:
+async def _chunks(
+    head: bytes, items: Sequence[bytes], comma: bytes, tail: bytes, skip: int = 0
+) -> AsyncIterator[bytes]:
+    """Each item loses its first `skip` bytes."""
     start = size = 0
     for at, item in enumerate(items):
         if size > CHUNK_BYTES:
-            yield head + comma.join(items[start:at])
+            yield head + comma.join([one[skip:] for one in items[start:at]])
             head, start, size = comma, at, 0
         size += len(item)
-    yield head + comma.join(items[start:]) + tail
+    yield head + comma.join([one[skip:] for one in items[start:]]) + tail
 
 
 async def _protobuf_reply(
@@ -136,7 +144,8 @@ def _layout(ctx: Context, kind: Kind, meta: Obj) -> tuple[Obj, Callable[[Obj], O
             named = {'kind': PARTIAL_LIST, 'apiVersion': ctx.form.meta_version}
             return _empty_list(kind, meta) | named, lambda obj: shown(obj, ctx.form)
         case '':
-            return _empty_list(kind, meta), lambda obj: obj
+            omitted = () if kind.edition else ('kind', 'apiVersion')
+            return _empty_list(kind, meta), lambda obj: without(obj, *omitted)
     raise NotAcceptable(f'you requested {PARTIAL}, but the requested object is a list ({kind.list_kind})')
 
 

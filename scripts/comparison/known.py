@@ -47,7 +47,6 @@ KNOWN = (
         sent=r'"(enum|allOf|anyOf|oneOf|definitions|patternProperties|x-kubernetes-list-map-keys)":(\[\]|\{\})',
     ),
     Known('The `fieldRef` of a warning', there=r'^422 [^|]*fieldRef: [^|]*invalid JSONPath[^|]*$'),
-    Known('List items carry apiVersion and kind', there=r'^items\[\d+\]\.(apiVersion|kind): <absent>'),
 )
 
 

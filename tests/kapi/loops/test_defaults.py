@@ -40,7 +40,9 @@ async def test_the_default_objects_equal_upstreams_rule_by_rule(world: Any, api:
     kinds = {kind for kind, _ in upstream}
     served: dict[tuple[str, str], Obj] = {}
     for resource in (k.resource for k in world.server.catalog if k.resource.kind in kinds):
-        served |= {(o['kind'], key_of(o)): comparable(o) for o in (await api.get(resource.path())).json['items']}
+        named = {'apiVersion': resource.api_version, 'kind': resource.kind}
+        items = (await api.get(resource.path())).json['items']
+        served |= {(resource.kind, key_of(o)): comparable(named | o) for o in items}
     assert len(kinds) == 7
     assert served.keys() == upstream.keys() | ADDED
     for key, obj in upstream.items():

@@ -82,7 +82,7 @@ async def test_one_connection_serves_a_watch_and_every_kind_of_request_beside_it
         plain = await client.get(f'{CM}/big', headers={'Accept-Encoding': 'identity', 'Audit-Id': 'a'})
         assert (plain.json(), plain.headers['audit-id']) == (made.json(), 'a')
         listed = await client.get(CM)
-        assert (listed.headers['content-encoding'], listed.json()['items']) == ('gzip', [made.json()])
+        assert (listed.headers['content-encoding'], listed.json()['items'][0]['data']) == ('gzip', big['data'])
         assert (await client.head('/version')).content == b''
         assert (await client.post(CM, content=bytes(4 << 20))).status_code == 413
         assert (await client.get('/version', headers={b'a': b'\xff'})).status_code == 400

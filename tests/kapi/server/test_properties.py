@@ -293,6 +293,7 @@ async def test_an_object_with_every_field_set_is_read_as_it_was_written(api, wor
         key, path = await _held(world.server, kind, fit), _path(kind, 'x')
         read = (await api.get(path)).json
         [listed] = [i for i in (await api.get(_path(kind))).json['items'] if i['metadata']['name'] == 'x']
+        listed |= {'apiVersion': kind.resource.api_version, 'kind': kind.resource.kind}
         async with api.watch(f'{_path(kind)}?watch=true&fieldSelector=metadata.name%3Dx') as event:
             watched = (await event())['object']
         await world.server.cache.delete(key)

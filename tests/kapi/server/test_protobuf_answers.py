@@ -67,7 +67,7 @@ async def test_objects_lists_reviews_and_statuses_say_what_json_says(api):
         assert (*made[:2], decode(made[2])) == (201, PROTOBUF, (await api.get(f'{CM}/{name}')).json)
     for query in ('?limit=1', ''):
         listed = (await api.get(CM + query)).json
-        expected = [protoencode.message(item) for item in listed['items']]
+        expected = [protoencode.message(item | {'apiVersion': 'v1', 'kind': 'ConfigMap'}) for item in listed['items']]
         version = listed['metadata']['resourceVersion']
         assert items_of((await ask(api, CM + query))[2]) == ('ConfigMapList', version, expected)
     kind, _, partial = items_of((await ask(api, CM, METADATA_LIST))[2])

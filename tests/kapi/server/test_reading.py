@@ -6,6 +6,7 @@ import asyncio
 from typing import Any
 
 import pytest
+import yaml
 from aiohttp import WSMsgType
 
 from kapi.server.lists import CHUNK_BYTES
@@ -370,3 +371,11 @@ async def test_servers_on_one_store_tell_one_story(serve: Any, env: Any) -> None
 
 def version_of(event: dict[str, Any]) -> str:
     return str(event['object']['metadata']['resourceVersion'])
+
+
+@pytest.mark.parametrize('media', ['application/json', 'application/yaml'])
+@pytest.mark.parametrize('size', [1, 100_000])
+async def test_the_items_of_a_built_in_list_name_no_kind(api, media, size):
+    made = [(await api.post(CM, {'metadata': {'name': name}, 'data': {'a': 'x' * size}})).json for name in 'abc']
+    listed = yaml.load((await api.get(CM, headers={'Accept': media})).text, yaml.CSafeLoader)
+    assert listed['items'] == [{'metadata': obj['metadata'], 'data': obj['data']} for obj in made]
