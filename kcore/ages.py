@@ -1,4 +1,4 @@
-"""Ages that decide a deletion, on a machine whose clock may be wrong for a start.
+"""Ages that decide when something is deleted, on a machine whose clock may be wrong after a start.
 
 A time stamp cannot tell whether its own clock or today's is the wrong one. So an age that cannot be believed is not
 used: the thing is taken as new, and its time is counted on the monotonic clock. It is then neither deleted at once nor
@@ -18,12 +18,12 @@ UNWATCHED_S_MAX = 30 * 86_400.0
 
 
 class Deadlines:
-    """For deletions that the API defines by wall time."""
+    """Times the deletions that the API defines by wall time, and distrusts implausible time stamps."""
 
     def __init__(self, clock: Clock) -> None:
         self._clock, self._began = clock, clock.monotonic()
         self._doubted: dict[str, float] = {}
-        """Since which monotonic second, by key."""
+        """The monotonic time since which each implausible stamp has been known, by key."""
 
     def left_s(self, key: str, stamped: datetime, by_wall_s: float) -> float:
         """Seconds until the deletion; 0 or less for now.
@@ -39,13 +39,13 @@ class Deadlines:
         return age_s + by_wall_s - (now - self._doubted.setdefault(key, now))
 
     def believed(self, key: str, stamped: datetime) -> datetime:
-        """The time stamp, or else the time at which it was first seen."""
+        """The time stamp if it is plausible, or else the time at which it was first seen."""
         now = self._clock.wall()
         return now + timedelta(seconds=self.left_s(key, stamped, (stamped - now).total_seconds()))
 
 
 class RunningTime:
-    """Seconds for which a component has run, in all its starts. Its files keep the count, and their ages are in it."""
+    """The seconds for which a component has run, over all its starts. Its files keep the count, and use it for ages."""
 
     def __init__(self, clock: Clock) -> None:
         self._clock, self._zero = clock, clock.monotonic()

@@ -7,7 +7,7 @@ from itertools import accumulate
 
 
 class Buckets:
-    """Counts values by the least of the ascending `bounds` that they do not exceed; put in form when asked for."""
+    """A histogram that counts each value under the lowest of the ascending `bounds` that it does not exceed."""
 
     __slots__ = ('_bounds', '_counts', 'total')
 
@@ -18,7 +18,7 @@ class Buckets:
         """Sum of the values."""
 
     def add_least(self, value: float) -> None:
-        """One that is known to belong to the first bucket."""
+        """Count a value that is known to belong to the first bucket."""
         self._counts[0] += 1
         self.total += value
 
@@ -27,6 +27,6 @@ class Buckets:
         self.total += value
 
     def form(self) -> list[tuple[str, float]]:
-        """(upper bound, number of values up to it), as Prometheus wants it; the last bound is infinite."""
+        """The cumulative (upper bound, count) pairs that Prometheus expects. The last bound is infinite."""
         names = [*(f'{b:g}' for b in self._bounds), '+Inf']
         return list(zip(names, accumulate(self._counts), strict=True))

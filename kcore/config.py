@@ -89,7 +89,7 @@ class Config(BaseSettings):
 
 
 def explain(e: ValidationError) -> list[str]:
-    """One line a mistake, naming the flag."""
+    """One line for each validation error, naming its flag."""
     lines = []
     for err in e.errors():
         where = '--' + '.'.join(str(p) for p in err['loc']).replace('_', '-') if err['loc'] else 'flags'

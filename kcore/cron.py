@@ -17,9 +17,9 @@ from zoneinfo import ZoneInfo
 from kcore.meta.times import parse_duration
 
 YEARS = 5
-"""A schedule without a time in so many years has none."""
+"""How many years ahead the next time is searched for. A schedule without a time by then has none."""
 CHARS_MAX = 1_024
-"""Of a schedule. One that lists every value of every field has less than half of that."""
+"""The longest schedule. One that lists every value of every field has less than half of this length."""
 _SECOND, _MINUTE, _HOUR, _DAY = (timedelta(seconds=s) for s in (1, 60, 3600, 86400))
 _ZONE = re.compile(r'(?:CRON_)?TZ=(\S*)\s+(.*)', re.DOTALL)
 _NUMBER = re.compile(r'[+-]?[0-9]+')
@@ -36,7 +36,7 @@ class _Bounds:
     low: int
     high: int
     names: tuple[str, ...] = ()
-    """Of the values, from the lowest."""
+    """The names of the field's values, from the lowest."""
 
 
 _MONTHS = ('jan', 'feb', 'mar', 'apr', 'may', 'jun', 'jul', 'aug', 'sep', 'oct', 'nov', 'dec')
@@ -49,7 +49,10 @@ _NAMED = {
 
 
 def parse(text: str, zone: tzinfo = UTC) -> Schedule:
-    """Raises ValueError with upstream's words. A `TZ=` before the fields, as old objects have it, overrides `zone`."""
+    """Parse a schedule; errors are ValueErrors worded as upstream.
+
+    A leading `TZ=`, as in old objects, overrides `zone`.
+    """
     if not text:
         raise ValueError('empty spec string')
     if len(text) > CHARS_MAX:
@@ -88,13 +91,13 @@ def _delay(text: str) -> timedelta:
 
 
 def _field(text: str, bounds: _Bounds) -> tuple[frozenset[int], bool]:
-    """(values, whether the field stands for any)."""
+    """Parse one field into its values, and whether it stands for any value."""
     ranges = [_range(part, bounds) for part in text.split(',') if part]
     return frozenset(value for values, _ in ranges for value in values), any(star for _, star in ranges)
 
 
 def _range(text: str, bounds: _Bounds) -> tuple[range, bool]:
-    """`*`, `?`, `5`, `mon-fri`, each with or without `/step`."""
+    """Parse one range: `*`, `?`, `5` or `mon-fri`, each with or without `/step`."""
     span, *steps = text.split('/')
     first, *last = span.split('-')
     star = first in ('*', '?')
@@ -138,7 +141,7 @@ def _number(text: str) -> int:
 
 @dataclass(frozen=True, slots=True)
 class Every:
-    """Constant pauses."""
+    """An `@every` schedule, with a constant pause between runs."""
 
     delay: timedelta
 
@@ -189,5 +192,5 @@ class Calendar:
         return self._midnight(after.year, after.month, after.day)
 
     def _later(self, at: datetime, by: timedelta) -> datetime:
-        """So much later in real time."""
+        """The time `by` after `at`, counted in real time and not in local time."""
         return (at.astimezone(UTC) + by).astimezone(self.zone)

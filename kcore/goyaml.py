@@ -26,7 +26,7 @@ _WORDS: dict[str, tuple[str, Any]] = {
     **dict.fromkeys(('', '~', 'null', 'Null', 'NULL'), (f'{TAG}null', None)),
     '<<': (f'{TAG}merge', '<<'),
 }
-"""What a plain scalar means that is one of these words. Infinity and NaN are left out: JSON has neither."""
+"""The tags and values of the plain scalars that are special words. Infinity and NaN are left out: JSON has neither."""
 _WHOLE = re.compile(r'[-+]?(?:0[bB][01]+|0[oO]?[0-7]+|0[xX][0-9a-fA-F]+|0|[1-9][0-9]*)')
 _FLOAT = re.compile(r'[-+]?(?:\.[0-9]+|[0-9]+(?:\.[0-9]*)?)(?:[eE][-+]?[0-9]+)?')
 _QUOTED = re.compile(
@@ -34,7 +34,7 @@ _QUOTED = re.compile(
     r'|=|[-+]?0x[0-9a-fA-F_]+'
     r'|[0-9]{4}-[0-9]{1,2}-[0-9]{1,2}(?:(?:[Tt]| +)[0-9:.]+(?:[Zz]|[-+][0-9:]+)?)?'
 )
-"""Text here, something else to other readers: numbers to the base 60, infinity, `=`, long hexadecimals, dates."""
+"""Text that must be quoted because other readers would convert it: base 60, infinity, `=`, long hexadecimals, dates."""
 _SPACE = re.compile(r'\s*')
 _NUMBER_BEGINS = frozenset('+-.0123456789')
 _WORD_BEGINS = frozenset(word[:1] for word in _WORDS)
@@ -60,7 +60,7 @@ def number(text: str) -> int | float | None:
 
 
 def tag_of(text: str) -> str:
-    """What a plain scalar is."""
+    """The YAML tag of a plain scalar."""
     if text[:1] in _WORD_BEGINS and text in _WORDS:
         return _WORDS[text][0]
     value = number(text)
@@ -91,11 +91,11 @@ class _Grammar:
 
 
 class _Loader(_Grammar, getattr(yaml, 'CSafeLoader', yaml.SafeLoader)):  # type: ignore[misc]
-    """Values as JSON has them; times stay text."""
+    """A YAML loader that yields only JSON's types. Times stay text."""
 
 
 class _Dumper(_Grammar, getattr(yaml, 'CSafeDumper', yaml.SafeDumper)):  # type: ignore[misc]
-    """Text of several lines as a block, and no anchors."""
+    """A YAML dumper that writes text of several lines as a block, and no anchors."""
 
     def ignore_aliases(self, data: Any) -> bool:
         return True
@@ -113,7 +113,7 @@ for _kind in ('bool', 'null', 'int', 'float', 'timestamp', 'merge', 'binary'):
 
 
 def _text_node(dumper: Any, text: str) -> Any:
-    """Several lines as a block; text that would be read back as something else in double quotes, as Go writes it."""
+    """Represent a string as Go does: a block for several lines, double quotes if it would be read as another type."""
     style = '|' if '\n' in text else '"' if tag_of(text) != TEXT or _QUOTED.fullmatch(text) else None
     return dumper.represent_scalar(TEXT, text, style=style)
 

@@ -18,7 +18,7 @@ from typing import Any
 
 @contextmanager
 def quickly() -> Iterator[None]:
-    """Put only import statements into the block."""
+    """Defer libraries' import-time work within the block. Put only import statements into it."""
     with ExitStack() as restore:
 
         def wrap(owner: object, name: str, wrapper: Callable[..., object]) -> None:
@@ -56,7 +56,7 @@ def _defer_authorities(load: Callable[[ssl.SSLContext], None], context: ssl.SSLC
 
 
 def _skip_signature(process: Callable[..., type], cls: type, *args: Any) -> type:
-    """A dataclass without a docstring gets the signature of `__init__` as one, which would compile that method."""
+    """Keep `dataclass` from making a missing docstring of the signature of `__init__`, which would compile it."""
     cls.__doc__ = cls.__doc__ or cls.__name__
     return process(cls, *args)
 
@@ -87,5 +87,5 @@ class _Method:
         return function.__get__(instance, owner)
 
     def __call__(self, instance: object) -> Any:
-        """`__repr__` is called through a guard against recursion."""
+        """Compile the method and call it. `dataclass` calls `__repr__` this way, through a guard against recursion."""
         return self._compiled()(instance)

@@ -12,7 +12,7 @@ import os
 import sys
 
 _PIDFD_SEND_SIGNAL, _PIDFD_OPEN = 424, 434
-"""The numbers are the same on x86-64 and aarch64. glibc has had functions for these calls only since 2.36."""
+"""System call numbers, the same on x86-64 and aarch64. glibc has had functions for these calls only since 2.36."""
 _MFD_CLOEXEC = 1
 _libc = ctypes.CDLL(None, use_errno=True)
 

@@ -17,7 +17,7 @@ from typing import Literal
 
 @contextlib.contextmanager
 def _hidden(module: str) -> Iterator[None]:
-    """While inside, `module` is not there for who asks whether it can be imported."""
+    """Make `module` unimportable within the block."""
     held = sys.modules.get(module)
     sys.modules[module] = None  # type: ignore[assignment]
     try:

@@ -15,11 +15,11 @@ SLICE_NS = 100_000
 _SCHED_SETATTR = {'x86_64': 314, 'aarch64': 274, 'riscv64': 274}
 """System call numbers: glibc has a wrapper only since 2.41."""
 _SCHED_ATTR = struct.Struct('=IIQiIQQQ')
-"""size, policy, flags, nice, priority, runtime, deadline, period."""
+"""The layout of struct sched_attr: size, policy, flags, nice, priority, runtime, deadline, period."""
 
 
 def prefer_latency() -> None:
-    """Inherited by new threads. Keeps the policy and nice value that the operator has set.
+    """Ask for prompt scheduling of this thread and its new threads. The operator's policy and nice value are kept.
 
     A short time slice needs no privilege and gives no larger share of the CPU. Since Linux 6.12 it lets a waking thread
     preempt threads with longer slices; older kernels ignore it. A refusal, as by a seccomp filter, is harmless.
@@ -37,7 +37,7 @@ def prefer_latency() -> None:
 
 
 def _raise_priority() -> None:
-    """Needs CAP_SYS_NICE or RLIMIT_NICE. With autogroups, sessions compete by their own nice values."""
+    """Lower the nice value, which needs CAP_SYS_NICE or RLIMIT_NICE. With autogroups, sessions compete by their own."""
     with contextlib.suppress(OSError):  # not permitted, or a kernel without autogroups
         os.nice(NICE)
         if os.getsid(0) == os.getpid():

@@ -14,25 +14,25 @@ import re2
 
 CLASSES_MAX, REPEATS_MAX, INSTRUCTIONS_MAX = 16, 10_000, 10_000
 _INSTRUCTION_BYTES = 18
-"""Of `max_mem`, with room for the instructions that the last pass removes."""
+"""Bytes of RE2's `max_mem` per instruction, with room for the instructions that the last pass removes."""
 _COSTLY = re.compile(rb'(\\[pP])|\\x\{|\\.|\{(?:\d+,)?(\d{1,4}),?\}', re.DOTALL)
 
 
 def within(count: int, limit: int, what: str) -> None:
-    """Raises ValueError."""
+    """Raise ValueError if `count` exceeds `limit`."""
     if count > limit:
         raise ValueError(f'{count} {what}, the limit is {limit}')
 
 
 class Budget:
-    """Shared by expressions that are compiled together. program_max: the instructions of each."""
+    """The cost limit that expressions compiled together share. program_max: most instructions of each."""
 
     def __init__(self, program_max: int) -> None:
         self._program_max = program_max
         self._classes = self._repeats = self._instructions = 0
 
     def admit(self, pattern: bytes, encoding: Any = re2.Options.Encoding.UTF8) -> int:
-        """Returns the number of groups. Raises ValueError for an invalid or costly pattern."""
+        """Charge a pattern and return its number of groups. Raises ValueError for an invalid or costly pattern."""
         for unicode_class, repeats in _COSTLY.findall(pattern):
             self._classes += bool(unicode_class)
             self._repeats += int(repeats or 0)

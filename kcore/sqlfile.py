@@ -18,7 +18,10 @@ _OF_THE_MACHINE = frozenset((
 
 
 def is_damage(error: Exception, path: Path | None) -> bool:
-    """Of one of the FAILURES. False if the file's content is intact, as when it is locked or the disk is full."""
+    """Whether one of the FAILURES means damage.
+
+    False if the file is intact, as when it is locked or the disk is full.
+    """
     code = getattr(error, 'sqlite_errorcode', 0) & 0xFF
     if code == sqlite3.SQLITE_READONLY:  # a field of the header can say so, too
         return path is not None and os.access(path, os.W_OK) and os.access(path.parent, os.W_OK)

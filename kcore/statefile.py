@@ -57,7 +57,7 @@ def write_state(disk: Disk, path: Path, state: Mapping[str, Any], *, sync: bool 
 
 
 def read_state(disk: Disk, path: Path) -> dict[str, Any]:
-    """Raises FileNotFoundError, and Damaged with a message that names the file."""
+    """Read and verify a state file. Raises FileNotFoundError, and Damaged with a message that names the file."""
     try:
         return unseal(disk.read(path))
     except Damaged as e:

@@ -115,7 +115,7 @@ async def until_signalled(main: Coroutine[Any, Any, object]) -> int:
 
 
 def causes(e: BaseException) -> list[BaseException]:
-    """What was raised first: the leaves, and for a Died what it died of."""
+    """The root causes of an exception: its leaves, with each Died replaced by what the task died of."""
     return [
         cause
         for leaf in leaves(e)

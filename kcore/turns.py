@@ -16,7 +16,7 @@ class Turns:
         """
         self._free, self._patience_s = asyncio.Semaphore(at_once), patience_s
         self._began: dict[object, float] = {}
-        """The turns that count, the oldest first."""
+        """When each occupied slot was taken, oldest first."""
         self._waiting: dict[asyncio.Timeout, None] = {}
         self._moved_at = 0.0
         self._watchdog: asyncio.TimerHandle | None = None
@@ -33,7 +33,7 @@ class Turns:
             self._end(mine)
 
     async def _wait(self) -> bool:
-        """Returns whether the task got a slot."""
+        """Wait in the queue, and return whether the task got a slot."""
         self._write_off()
         if self._watchdog is None:
             self._moved_at = asyncio.get_running_loop().time()

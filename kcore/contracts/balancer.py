@@ -5,15 +5,15 @@ from __future__ import annotations
 from kcore.meta.objects import Obj, get_path
 
 CONDITION = 'kubeling.dev/LoadBalancerAssigned'
-"""In the status of each Service that the built-in controller manages."""
+"""The condition in the status of each Service that the built-in controller manages."""
 INGRESS_ANNOTATION = 'kubeling.dev/ingress-address'
 """A Service with the value `true` gets the first address of the pool."""
 INGRESS_CLIENT = '127.255.255.1'
 """The source address of the built-in ingress's connections to backends."""
 LOWEST_PORT_ANNOTATION = 'kubeling.dev/lowest-port'
-"""Of a Node whose agent may not bind the ports below this one."""
+"""The annotation of a Node whose agent may not bind ports below its value."""
 RESERVED_ANNOTATION = 'kubeling.dev/reserved-addresses'
-"""Of a Node: IP:PORT of the components of its machine, with commas between them."""
+"""The Node annotation that lists IP:PORT of its machine's components, separated by commas."""
 PORT_SHIFT = 20_000
 """Added to a privileged port. 8080 is often taken on all addresses, and browsers block 10080."""
 
@@ -29,7 +29,7 @@ def served_port(entry: Obj, port: int) -> int:
 
 
 def shifted_ports(entry: Obj) -> dict[int, int]:
-    """`served_port` for all ports at once. Those that are served as they are may be missing."""
+    """`served_port` for all ports at once. Ports that are served unchanged may be missing."""
     served = {p.get('port') or 0 for p in entry.get('ports') or ()}
     return {port - PORT_SHIFT: port for port in served if port - PORT_SHIFT not in served}
 

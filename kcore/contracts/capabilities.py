@@ -3,4 +3,4 @@
 from __future__ import annotations
 
 ANNOTATION = 'node.kubeling.dev/capabilities'
-"""Of a Node: a JSON list of rows, each of them what containers need, what they get, and an administrator's command."""
+"""The Node annotation with a JSON list of rows: what containers need, what they get, and an administrator's command."""

@@ -17,23 +17,23 @@ CHARS_MAX = 8_000
 
 class Cause(NamedTuple):
     command: str = ''
-    """For example `kctl scale`."""
+    """The command that made the write, for example `kctl scale`."""
     controller: str = ''
     reconcile: str = ''
-    """Shared by all writes of one reconcile."""
+    """An id that all writes of one reconcile share."""
     object: str = ''
     """A `reference` to the reconciled object."""
     trigger: str = ''
     """A `reference` to the version that started the reconcile."""
     verdicts: str = ''
-    """From the scheduler: see `Verdict`."""
+    """The scheduler's filter results; see `Verdict`."""
 
     def header(self) -> str:
         return json.dumps({k: v for k, v in zip(self._fields, self, strict=True) if v}, separators=(',', ':'))
 
     @classmethod
     def parse(cls, header: str) -> Cause:
-        """Unknown and malformed fields are left out."""
+        """Parse the header. Unknown and malformed fields are left out."""
         try:
             found = json.loads(header)
         except (ValueError, RecursionError):
@@ -43,7 +43,7 @@ class Cause(NamedTuple):
 
 
 def reference(resource: Resource, key: str, version: str = '') -> str:
-    """`apps/deployments/default/web@42`: [group/]plural/[namespace/]name@[resourceVersion]."""
+    """A reference such as `apps/deployments/default/web@42`: [group/]plural/[namespace/]name@[resourceVersion]."""
     return f'{resource.group}/{resource.plural}/{key}@{version}'.removeprefix('/')
 
 
@@ -55,7 +55,7 @@ class Verdict(NamedTuple):
 
     total: int
     nodes: tuple[str, ...]
-    """The first names of the group."""
+    """The names of the group's first few nodes."""
     filters: dict[str, str]
     """The reason for the rejection, by filter. It is empty if the nodes pass."""
 
@@ -64,7 +64,7 @@ class Verdict(NamedTuple):
 
     @classmethod
     def parse_all(cls, text: str) -> list[Verdict]:
-        """Empty for a malformed text."""
+        """Parse the text form of several verdicts; empty for a malformed text."""
         try:
             return [
                 cls(int(total), tuple(filter(None, nodes.split(','))), dict(f.split('=', 1) for f in filters))

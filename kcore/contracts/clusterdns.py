@@ -6,4 +6,4 @@ DOMAIN = 'cluster.local'
 NAMESPACE, SERVICE = 'kube-system', 'kube-dns'
 PORT = 53
 ADDRESS_ANNOTATION = 'dns.kubeling.dev/address'
-"""Of a Node whose agent answers questions there: HOST:PORT."""
+"""The Node annotation with the HOST:PORT at which its agent answers DNS queries."""

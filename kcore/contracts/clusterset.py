@@ -16,16 +16,16 @@ from kcore.contracts.federation import GROUP
 DOMAIN = 'clusterset.local'
 SERVICE_LABEL, SOURCE_LABEL = 'multicluster.kubernetes.io/service-name', 'multicluster.kubernetes.io/source-cluster'
 CARRIER_ANNOTATION = 'kubeling.dev/clusterset-carrier'
-"""On a Node: IP:PORT at which its agent accepts links from other members."""
+"""The Node annotation with the IP:PORT at which its agent accepts links from other members."""
 EXPORTED_ANNOTATION = f'{GROUP}/exported'
-"""On the imported EndpointSlices that hold a member's own endpoints."""
+"""Marks the imported EndpointSlices that hold a member's own endpoints."""
 ROSTER_ANNOTATION = f'{GROUP}/roster'
-"""A `Roster`, on an empty EndpointSlice of kube-system. Agents watch slices anyway, so it costs no watch."""
+"""The annotation with a `Roster`, on an empty EndpointSlice of kube-system. Agents watch slices anyway."""
 MAPPED = tuple(f'127.{octet}.' for octet in range(224, 255))
 
 
 def prefix_of(address: str) -> str:
-    """Its /16, in the form `127.64.`."""
+    """The /16 of an address, in the form `127.64.`."""
     return '{}.{}.'.format(*address.split('.'))
 
 
@@ -55,12 +55,12 @@ class Roster:
 
     member: str
     mapped: str
-    """One of MAPPED."""
+    """The range of MAPPED by which other members address this member's pods."""
     authority: str
-    """PEM."""
+    """The member's certificate authority, as PEM."""
     agents: tuple[Agent, ...]
     own: bool = False
-    """Whether it describes the cluster that stores it."""
+    """Whether the roster describes the cluster that stores it."""
 
     @property
     def pods(self) -> str:

@@ -15,13 +15,13 @@ TOKEN_REQUEST = {
 }  # fmt: skip
 
 HUB_LABEL = f'{GROUP}/hub'
-"""On all that a hub creates in a member: the uid of the hub's kube-system."""
+"""The label on all that a hub creates in a member. Its value is the uid of the hub's kube-system."""
 POLICY_ANNOTATION = f'{GROUP}/policy'
-"""On a template: the policy that selected it last."""
+"""The annotation that names the policy that last selected a template."""
 KEEP_ANNOTATION = f'{GROUP}/keep'
-"""On a copy: it outlives its template. On a MemberCluster: its copies stay when it leaves."""
+"""With this annotation a copy outlives its template, and a MemberCluster's copies stay when it leaves."""
 RELEASED_ANNOTATION = f'{GROUP}/released'
-"""On a MemberCluster that leaves: its copies are gone, and the hub may have given up its rights there."""
+"""Marks a leaving MemberCluster whose copies are gone, so that the hub may have given up its rights there."""
 FINALIZER = f'{GROUP}/copies'
 
 MEMBERS = Resource(GROUP, VERSION, 'memberclusters', 'MemberCluster', namespaced=False)
@@ -31,7 +31,8 @@ CLUSTER_POLICIES = Resource(GROUP, VERSION, 'clusterpropagationpolicies', 'Clust
 OVERRIDES = Resource(GROUP, VERSION, 'overridepolicies', 'OverridePolicy')
 CLUSTER_OVERRIDES = Resource(GROUP, VERSION, 'clusteroverridepolicies', 'ClusterOverridePolicy', namespaced=False)
 MCS_VERSIONS = 'v1alpha1', 'v1beta1'
-"""Of exports and imports, which are alike in both. The hub uses the first, which every member serves."""
+"""The API versions of exports and imports, which are alike in both.
+The hub uses the first, which every member serves."""
 EXPORTS = Resource('multicluster.x-k8s.io', 'v1alpha1', 'serviceexports', 'ServiceExport', optional=True)
 IMPORTS = Resource('multicluster.x-k8s.io', 'v1alpha1', 'serviceimports', 'ServiceImport', optional=True)
 GRANTS = Resource('rbac.authorization.k8s.io', 'v1', 'clusterrolebindings', 'ClusterRoleBinding', namespaced=False)

@@ -11,7 +11,7 @@ from kcore.meta.objects import Obj, labels_of
 from kcore.meta.times import format_time
 
 CONTROLLER = 'kubeling.dev/ingress'
-"""Named by the IngressClasses and GatewayClasses that the built-in proxy serves."""
+"""The controller name in the IngressClasses and GatewayClasses that the built-in proxy serves."""
 GROUP = 'gateway.networking.k8s.io'
 INGRESSES = Resource('networking.k8s.io', 'v1', 'ingresses', 'Ingress')
 INGRESSCLASSES = Resource('networking.k8s.io', 'v1', 'ingressclasses', 'IngressClass', namespaced=False)
@@ -23,7 +23,7 @@ REFERENCEGRANTS = Resource(GROUP, 'v1beta1', 'referencegrants', 'ReferenceGrant'
 EXTERNAL_NAMES_ANNOTATION = 'kubeling.dev/ingress-external-names'
 """With the value `true` on a Namespace, its ExternalName Services may be backends."""
 LABELS = {'app.kubernetes.io/managed-by': 'kubeling-ingress'}
-"""Of the Services that hold the proxy's addresses."""
+"""The labels of the Services that hold the proxy's addresses."""
 
 
 def is_managed(service: Obj) -> bool:
@@ -33,7 +33,7 @@ def is_managed(service: Obj) -> bool:
 class Verdict(NamedTuple):
     holds: bool = True
     reason: str = ''
-    """Empty: the condition's type."""
+    """The condition's reason; if empty, its type is used."""
     message: str = ''
 
 

@@ -21,16 +21,16 @@ _LONG = re.compile(
 
 @dataclass(frozen=True, slots=True)
 class JoinToken:
-    """`BEARER[:AUTHORITY:EXPIRES[:KEY]]`. Authority and expiry only serve to explain why a cluster rejects it."""
+    """A join token, `BEARER[:AUTHORITY:EXPIRES[:KEY]]`. Authority and expiry only help to explain a rejection."""
 
     bearer: str = field(repr=False)
     """The bootstrap token."""
     authority: str = ''
     """Fingerprint of the cluster's certificate authority."""
     expires: int = 0
-    """Unix time; 0: never or unknown."""
+    """The expiry in Unix time; 0 for never or unknown."""
     key: str = field(default='', repr=False)
-    """Of a server's token: decrypts the cluster's shared keys. It is never sent or stored."""
+    """In a server's token, the key that decrypts the cluster's shared keys. It is never sent or stored."""
 
     @property
     def id(self) -> str:

@@ -42,6 +42,6 @@ def claim_key(volume: Obj) -> str:
 
 
 def shown(size: int) -> str:
-    """Bytes for people, rounded: `20Gi`, `1.5Mi`."""
+    """Format a size in bytes for display, rounded: `20Gi`, `1.5Mi`."""
     power = min(max(size.bit_length() - 1, 0) // 10, 6)
     return f'{round(size / 1024**power, 1):g}{("", "Ki", "Mi", "Gi", "Ti", "Pi", "Ei")[power]}'

@@ -5,11 +5,11 @@ from __future__ import annotations
 CARRIER_ANNOTATION = 'kubeling.dev/carrier'
 """IP:PORT at which the node's agent accepts links from other agents."""
 NETWORK_ANNOTATION = 'kubeling.dev/machine-network'
-"""The mode in effect: carrier, routes or vxlan."""
+"""The Node annotation with the network mode in effect: carrier, routes or vxlan."""
 ROLE_LABEL = 'node-role.kubernetes.io/control-plane'
-"""On the Nodes of servers."""
+"""The label of the Nodes of servers."""
 NO_PODS_TAINT = 'kubeling.dev/no-pods:NoExecute'
-"""Of a server with `--disable-agent`."""
+"""The taint of a server that runs with `--disable-agent`."""
 TAINT_EFFECTS = ('NoSchedule', 'PreferNoSchedule', 'NoExecute')
 
 

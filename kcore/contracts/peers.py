@@ -19,7 +19,7 @@ from kcore.meta.selectors import EVERYTHING, LabelSelector, from_label_selector,
 
 NAMESPACE = 'kube-system'
 LABEL = 'kubeling.dev/policy-peers'
-"""Of an EndpointSlice: the name of its group. Also the name of the index `group_of`."""
+"""The EndpointSlice label that names its peer group. It is also the name of the index `group_of`."""
 OWN_NETWORK = 'kubeling.dev/OwnNetwork'
 """Pod condition. The agent sets it to False when a policy selects a pod on the machine's network."""
 NOT_ENFORCED = 'NetworkPolicyNotEnforced'
@@ -31,7 +31,8 @@ class Group:
     namespaces: LabelSelector = EVERYTHING
     pods: LabelSelector = EVERYTHING
     port: str = ''
-    """Only pods with a port of this name. There is one slice for each number that the name has."""
+    """If set, the group has only pods with a port of this name.
+    There is one slice for each number that the name has."""
     protocol: str = ''
 
     @property
@@ -41,7 +42,7 @@ class Group:
 
     @staticmethod
     def of(peer: Obj, namespace: str) -> Group:
-        """namespace: the policy's. For an ipBlock: all pods."""
+        """The group for a peer of a policy in `namespace`. For an ipBlock, it is all pods."""
         if peer.get('ipBlock'):
             return Group()
         selector = peer.get('namespaceSelector')
@@ -54,7 +55,7 @@ class Group:
 
 
 def named_pairs(egress: Iterable[Obj] | None) -> int:
-    """Each pair of a peer and a named port becomes a group. A large peer counts once for each KiB."""
+    """How many groups the named ports of egress rules need: one per peer and port. A large peer counts once per KiB."""
     return sum(
         named * sum(1 + len(orjson.dumps(peer)) // 1024 for peer in rule.get('to') or [{}])
         for rule in egress or ()
@@ -76,7 +77,7 @@ def rules_of(policy: Obj, direction: str) -> Iterator[tuple[list[Obj], list[Obj]
 
 
 def groups_of(policy: Obj) -> Iterator[Group]:
-    """All that the agents need for a policy. Named ingress ports need none: they are the selected pod's own."""
+    """The peer groups that the agents need for a policy. Named ingress ports need none: they are the selected pod's."""
     for direction in spec_of(policy).get('policyTypes') or ():
         for peers, ports in rules_of(policy, direction):
             named = [*filter(is_named, ports)] if direction == 'Egress' else []
@@ -88,7 +89,7 @@ def groups_of(policy: Obj) -> Iterator[Group]:
 
 
 def group_of(piece: Obj) -> Iterable[str]:
-    """Index function of EndpointSlices."""
+    """Index function of EndpointSlices: the name of their peer group."""
     name = labels_of(piece).get(LABEL)
     return (name,) if name and namespace_of(piece) == NAMESPACE else ()
 
@@ -106,7 +107,7 @@ def protocol_of(port: Obj) -> str:
 
 
 def named_ports(pod: Obj) -> Iterator[tuple[str, str, int]]:
-    """Name, protocol and number; of containers and sidecars."""
+    """The name, protocol and number of each named port of a pod's containers and sidecars."""
     spec = spec_of(pod)
     sidecars = (c for c in spec.get('initContainers') or () if c.get('restartPolicy') == 'Always')
     for container in (*(spec.get('containers') or ()), *sidecars):

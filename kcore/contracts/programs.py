@@ -16,7 +16,7 @@ ENFORCE = 'pod-security.kubernetes.io/enforce'
 
 
 def enforced_level(namespace: Obj) -> str:
-    """Of Pod Security."""
+    """The Pod Security level that a namespace enforces."""
     return labels_of(namespace).get(ENFORCE) or 'privileged'
 
 
@@ -25,5 +25,5 @@ def is_machine_program(image: str) -> bool:
 
 
 def needs_machine(image: str) -> bool:
-    """Whether `--machine-programs refuse` refuses it."""
+    """Whether the image is a program of the machine, which `--machine-programs refuse` refuses."""
     return is_machine_program(image) and image != HELLO

@@ -19,7 +19,7 @@ BACKDATE = timedelta(minutes=5)
 
 
 def entries(node: str, server_uid: str, now: datetime) -> dict[str, str]:
-    """server_uid: empty for an agent."""
+    """The ConfigMap entries that revoke a machine's certificates. server_uid: empty for an agent."""
     return dict.fromkeys((f'node.{node}', *((f'server.{server_uid}',) if server_uid else ())), format_time(now))
 
 

@@ -8,11 +8,11 @@ from collections.abc import Mapping
 from kcore.meta.objects import Obj, name_of, spec_of
 
 PREFIX = 'simulated.kubeling.dev/'
-"""Of the annotations of a script."""
+"""The prefix of the annotations that script a simulated container."""
 SIMULATED = 'kubeling.dev/simulated'
 """Key of the label of all simulated nodes, and of their taint beside real nodes. The value is `true`."""
 REAL_NODES = f'!{SIMULATED}'
-"""A label selector."""
+"""The label selector for nodes that are not simulated."""
 SIMULATOR = 'kubeling.dev/simulator'
 """The number of a simulator process: a label of its Nodes and Leases, and a selectable field of their pods."""
 USER = 'kubeling:node-simulator'
@@ -21,7 +21,7 @@ NODES_MAX = 20_000
 
 _NAME = re.compile(r'simulated-([1-9][0-9]{0,4})')
 _NETWORK = '250.'
-"""A part of 240.0.0.0/4, which RFC 1112 reserves. 127.0.0.0/8 has no room for thousands of nodes."""
+"""The addresses of simulated nodes, in the reserved 240.0.0.0/4 (RFC 1112). 127.0.0.0/8 is too small for thousands."""
 
 
 def node_name(number: int) -> str:
@@ -29,13 +29,13 @@ def node_name(number: int) -> str:
 
 
 def node_number(name: str) -> int:
-    """From 1; 0 for a name of another form."""
+    """A simulated node's number, counted from 1; 0 for a name of another form."""
     found = _NAME.fullmatch(name)
     return int(found[1]) if found else 0
 
 
 def is_simulated(node: Obj) -> bool:
-    """A real node may have such a name, and labels can be edited. The pod network of a Node is immutable."""
+    """Whether a Node is simulated, judged by its immutable pod network. Names and labels could mislead."""
     return is_simulated_address(spec_of(node).get('podCIDR') or '') and node_number(name_of(node)) > 0
 
 
@@ -55,12 +55,12 @@ def simulator_of_pod(pod: Obj) -> str:
 
 
 def address(number: int, host: int) -> str:
-    """In the /24 of a node. Host 1 is the node itself."""
+    """An address in the /24 of a simulated node. Host 1 is the node itself."""
     return f'{_NETWORK}{number >> 8}.{number & 255}.{host}'
 
 
 def is_simulated_address(ip: str) -> bool:
-    """No component connects to such an address."""
+    """Whether an address belongs to a simulated node or its pods. No component connects to such an address."""
     return ip.startswith(_NETWORK)
 
 

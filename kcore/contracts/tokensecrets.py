@@ -9,20 +9,20 @@ from datetime import datetime
 
 TYPE = 'kubernetes.io/service-account-token'
 ACCOUNT, ACCOUNT_UID = 'kubernetes.io/service-account.name', 'kubernetes.io/service-account.uid'
-"""Annotations."""
+"""The annotations that name a token Secret's service account and its uid."""
 LAST_USED, INVALID_SINCE = 'kubernetes.io/legacy-token-last-used', 'kubernetes.io/legacy-token-invalid-since'
-"""Labels, with a day each."""
+"""The labels with the days on which a token was last used, and since which it is invalid."""
 TRACKING, SINCE = 'kube-apiserver-legacy-service-account-token-tracking', 'since'
 """The ConfigMap in kube-system, and its entry, that say from which day on uses are noted."""
 
 
 def day(when: datetime) -> str:
-    """`when` in UTC; days sort as text."""
+    """The day of a UTC time, as a text that sorts by date."""
     return f'{when:%Y-%m-%d}'
 
 
 def parse_day(text: str | None) -> datetime | None:
-    """Its beginning, in UTC; None for what is no day."""
+    """The start of a day in UTC; None if the text is not a date."""
     try:
         return datetime.strptime(f'{text}Z', '%Y-%m-%d%z')
     except ValueError:

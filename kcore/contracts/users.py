@@ -3,5 +3,5 @@
 from __future__ import annotations
 
 NODE_USER = 'system:node:'
-"""The name of the node follows it."""
+"""The prefix of a node's user name. The node's name follows it."""
 NODES_GROUP = 'system:nodes'

@@ -47,7 +47,7 @@ class Clock(Protocol):
         """Seconds since an arbitrary start; never goes back, never jumps."""
 
     def wall(self) -> datetime:
-        """Aware UTC; may jump."""
+        """The current time as an aware UTC datetime. It may jump."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,7 +64,7 @@ class Env:
 
     @staticmethod
     def real(seed: int | None = None) -> Env:
-        """This machine. `seed` fixes only `rng` (jitter, name suffixes), never identifiers."""
+        """The `Env` of this machine. `seed` fixes only `rng` (jitter, name suffixes), never identifiers."""
         # Identifiers and jitter need no secrecy; keys and tokens come from `cryptography` and `secrets`.
         return Env(RealClock(), random.Random(seed), RealDisk(), RealNetwork(), RealProcesses(), _uuid4)  # noqa: S311
 

@@ -49,10 +49,10 @@ class Disk(Protocol):
         """Sorted names; empty when `path` does not exist."""
 
     def mkdir(self, path: Path, mode: int = 0o700) -> None:
-        """With parents; an existing directory is fine."""
+        """Create a directory with its parents. It may exist already."""
 
     def replace(self, path: Path, data: bytes, mode: int = 0o600, *, sync: bool = True) -> None:
-        """Atomic: after a crash the file holds the old or the new content, never a mixture.
+        """Replace a file atomically: after a crash it holds the old or the new content, never a mixture.
 
         sync:  False for what need not outlive a power cut, which then may leave anything.
         """
@@ -74,13 +74,14 @@ class Disk(Protocol):
         """Run a blocking call off the event loop."""
 
     async def sync_soon(self, call: Callable[..., T], *args: Any) -> T:
-        """The same for a short write with its sync. A disk that has lately been quick is asked at once: handing a call
-        of 0.2 ms to a thread and back costs as much again, and far more on a busy machine.
+        """Like `offload`, for a short write with its sync. If the disk has lately been quick, the call runs at once.
+
+        Handing a call of 0.2 ms to a thread and back costs as much again, and far more on a busy machine.
         """
 
     @property
     def quick(self) -> bool:
-        """Whether `sync_soon` would ask it at once; then `sync_now` may be called."""
+        """Whether the disk is quick enough for `sync_soon` to run its call at once. Then `sync_now` may be used."""
 
     def sync_now(self, call: Callable[..., T], *args: Any) -> T:
         """`sync_soon` of a quick disk, for callers that are no coroutine."""
@@ -90,7 +91,7 @@ DISK_FULL = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG)
 
 
 def is_full(error: OSError) -> bool:
-    """Whether it says that there is no room, which is no fault of the disk's."""
+    """Whether the error means that the disk is full, as opposed to failing."""
     return error.errno in DISK_FULL
 
 
@@ -181,16 +182,16 @@ Between the two limits the cause may be a busy CPU: run-queue time is not report
 waited for the interpreter lock.
 """
 QUICK_CALLS = 64
-"""So many quick calls make a disk a quick one, after its start and after one that took longer than SLOW_S."""
+"""Quick calls after which a disk counts as quick: at the start, and after a call slower than SLOW_S."""
 SLOW_CALLS = 8
-"""So many quick calls make up for one that took longer than QUICK_S; on a quick disk one of those may stand open."""
+"""Quick calls that make up for one call slower than QUICK_S. A quick disk may have one such call outstanding."""
 
 
 class RealDisk:
     def __init__(self) -> None:
         self._threads: ThreadPoolExecutor | None = None
         self._doubt = QUICK_CALLS + SLOW_CALLS
-        """Falls with each quick call and rises with each that was not; up to SLOW_CALLS it is a quick disk."""
+        """Falls with each quick call and rises with each slow one. Up to SLOW_CALLS, the disk counts as quick."""
 
     def read(self, path: Path) -> bytes:
         return path.read_bytes()

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 ProtocolFactory = Callable[[], asyncio.Protocol]
 BACKLOG = 1_024
 HANDSHAKE_THREADS = max(1, min(4, (os.cpu_count() or 1) - 1))
-"""One processor is left to the event loop."""
+"""The number of threads for TLS handshakes. One processor is left to the event loop."""
 PROBES = {'TCP_KEEPIDLE': 4, 'TCP_KEEPINTVL': 2, 'TCP_KEEPCNT': 3}
 SILENCE_S = 10
 """A connection fails when the other machine has acknowledged nothing for this long."""
@@ -41,7 +41,7 @@ def keep_alive(sock: socket.socket, host: str = '', *, backpressure: bool = Fals
 
 
 def _client_socket(found: tuple[int, int, int, str, tuple[Any, ...]]) -> socket.socket:
-    """found: a result of getaddrinfo."""
+    """Create a client socket with keep-alive for a result of getaddrinfo."""
     sock = socket.socket(*found[:3])
     keep_alive(sock, found[4][0])
     return sock
@@ -78,7 +78,10 @@ class Network(Protocol):
     async def listen(
         self, factory: ProtocolFactory, host: str, port: int, *, tls: ssl.SSLContext | None = None
     ) -> Server:
-        """Raises OSError (EADDRINUSE) with the address in the text."""
+        """Serve connections at this address with new protocols.
+
+        Raises OSError (EADDRINUSE) with the address in the text.
+        """
 
     async def connect(
         self, factory: ProtocolFactory, host: str, port: int, *, tls: ssl.SSLContext | None = None

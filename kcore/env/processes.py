@@ -40,7 +40,7 @@ class Processes(Protocol):
         pass_fds: Sequence[int] = (),
         new_session: bool = False,
     ) -> Process:
-        """Raises FileNotFoundError, PermissionError. `None` streams are /dev/null."""
+        """Start a program. Streams that are `None` are /dev/null. Raises FileNotFoundError, PermissionError."""
 
 
 class RealProcess:

@@ -18,7 +18,7 @@ from typing import Any, cast
 RECORD_BYTES = 16 * 1024
 """The most text in one record (RFC 8446, section 5.1)."""
 SLICE_BYTES = 4 * RECORD_BYTES
-"""Encrypted at once. OpenSSL's buffer never shrinks, so this bounds the memory of an idle connection."""
+"""Most bytes encrypted at once. OpenSSL's buffer never shrinks, so this bounds the memory of an idle connection."""
 CLOSE_S = 30.0
 """After `close`, the client has this long to read the rest and to close its side."""
 

@@ -13,7 +13,7 @@ from kcore.logql.model import Labels, label_name
 
 ERROR = '__error__'
 NAME_CHARS_MAX = 256
-"""Of a nested JSON key, which repeats the names of its parents."""
+"""The longest name of a nested JSON key, which repeats the names of its parents."""
 _NAMES = {
     'trace': 'trace trc', 'debug': 'debug dbg', 'info': 'info inf notice', 'warn': 'warn warning wrn',
     'error': 'error err', 'critical': 'critical crit', 'fatal': 'fatal panic emerg',
@@ -27,7 +27,7 @@ _PAIR = re.compile(r'([^\s="]+)(?:=("(?:[^"\\]|\\.)*+"?|\S*))?')
 
 
 def level(line: bytes) -> str:
-    """From a klog header, else from a level field in the first 1,024 bytes, else from a word in the first 128."""
+    """A line's level: from a klog header, else a level field in the first 1,024 bytes, else a word in the first 128."""
     head = line[:1024].lower()
     if found := _KLOG.match(head) or _LEVEL.search(head) or _SEVERITY.search(head):
         return _LEVELS.get(found[1], 'unknown')

@@ -45,7 +45,7 @@ class Range:
     window: int
     offset: int = 0
     grouping: Grouping = EACH
-    """Of a `sum` directly around it, which the nodes compute."""
+    """The grouping of a `sum` directly around this range, which the nodes compute."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,7 +54,7 @@ class Aggregation:
     grouping: Grouping
     operand: Metric
     count: int = 0
-    """Of a ranking."""
+    """The number of series that a ranking such as `topk` keeps."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,7 +66,7 @@ class Binary:
 
 @dataclass(frozen=True, slots=True)
 class Constant:
-    """`vector(1)`."""
+    """A constant, written as `vector(1)`."""
 
     value: float
 

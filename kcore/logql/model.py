@@ -8,7 +8,7 @@ from datetime import UTC, datetime
 from typing import Literal, TypedDict
 
 SECOND = 1_000_000_000
-"""All times and durations are in nanoseconds."""
+"""One second in nanoseconds, the unit of all times and durations."""
 TIME_MAX = 2**63 - 1
 API = '/loki/api/v1/'
 AGENT_PATH = '/logstore'
@@ -39,7 +39,7 @@ class Grant(TypedDict):
 
     since: int
     pods: list[str] | None
-    """None: all."""
+    """The names of the pods whose logs may be read; None for all."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,14 +50,14 @@ class Search:
     query: str
     start: int
     end: int
-    """Exclusive for lines. For samples, the last point is at or before it."""
+    """The end of the time range: exclusive for lines, while the last point of samples is at or before it."""
     limit: int = 100
     forward: bool = False
     step: int = SECOND
     grants: dict[str, Grant] | None = None
-    """By namespace; None: everything."""
+    """What the user may read, by namespace; None for everything."""
     positions: dict[str, int] | None = None
-    """Of a tail: the number of the next line, by stream. None in its first request."""
+    """For a tail, the number of the next line by stream; None in its first request."""
 
     @property
     def points(self) -> range:
@@ -69,7 +69,7 @@ def nanoseconds(moment: datetime) -> int:
 
 
 def format_nano(time: int) -> str:
-    """`2026-01-02T03:04:05.000000006Z`."""
+    """Format a time in nanoseconds as `2026-01-02T03:04:05.000000006Z`."""
     return f'{datetime.fromtimestamp(time // SECOND, UTC):%Y-%m-%dT%H:%M:%S}.{time % SECOND:09d}Z'
 
 

@@ -1,4 +1,4 @@
-"""From the text of a query to a `LogQuery` or a `Metric`, by recursive descent."""
+"""Parses the text of a query into a `LogQuery` or a `Metric`, by recursive descent."""
 
 from __future__ import annotations
 

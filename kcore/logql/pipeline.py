@@ -20,12 +20,12 @@ _COLOR = re.compile(rb'\x1b\[[0-9;]*[A-Za-z]')
 _PLACEHOLDER = re.compile(r'\{\{ *(?:\.|(?=__line__))(\w+) *\}\}')
 
 Stage = Callable[[bytes, Labels], bytes | None]
-"""Returns the line, or None to drop it. It may change the labels."""
+"""One stage of a pipeline. It returns the line, or None to drop it, and may change the labels."""
 Condition = Callable[[Labels], bool]
 
 
 class Matcher:
-    """`name="value"`, or one of `!=`, `=~`, `!~`. A missing label counts as empty."""
+    """A label matcher: `name="value"`, or with `!=`, `=~` or `!~`. A missing label counts as empty."""
 
     def __init__(self, name: str, op: str, value: str) -> None:
         self.name, self.op, self.value = name, op, value
@@ -38,7 +38,7 @@ class Matcher:
 
 
 class LineFilter:
-    """`|= "a" or "b"`, or one of `!=`, `|~`, `!~`."""
+    """A line filter: `|= "a" or "b"`, or with `!=`, `|~` or `!~`."""
 
     def __init__(self, op: str, texts: Sequence[str]) -> None:
         self.keeps, self.is_regex, self.texts = op[0] == '|', op[1] == '~', texts
@@ -89,7 +89,7 @@ DECOLORIZE = Rewrite(lambda line, _: _COLOR.sub(b'', line))
 
 
 def comparison(name: str, op: str, bound: float, convert: Callable[[str], float]) -> Condition:
-    """As in Loki, a value that cannot be converted passes with an error label."""
+    """A label comparison. As in Loki, a value that cannot be converted passes with an error label."""
 
     def holds(labels: Labels) -> bool:
         try:
@@ -106,7 +106,7 @@ def combined(quantifier: Callable[[Iterable[bool]], bool], parts: Sequence[Condi
 
 
 def extraction(fields: Callable[[bytes], Labels]) -> Stage:
-    """A field never replaces a label: it gets the suffix `_extracted`."""
+    """A stage that adds a line's fields as labels. A field whose name is taken gets the suffix `_extracted`."""
 
     def extract(line: bytes, labels: Labels) -> bytes:
         for name, value in fields(line).items():
@@ -140,7 +140,7 @@ def pattern_regex(pattern: str) -> str:
 
 
 def pruning(matchers: Sequence[Matcher], *, keep: bool) -> Stage:
-    """`| drop` and `| keep`. The latter also keeps the error label."""
+    """The stage for `| drop` or `| keep`. The latter also keeps the error label."""
 
     def prune(line: bytes, labels: Labels) -> bytes:
         named = {m.name for m in matchers if m.name in labels and m(labels)}

@@ -26,7 +26,7 @@ _ESCAPED = dict(zip('abfnrtv"\\', '\a\b\f\n\r\t\v"\\', strict=True))
 
 
 class Tokens:
-    """All methods raise QueryError."""
+    """The tokens of a query, consumed in order. All methods raise QueryError."""
 
     def __init__(self, text: str) -> None:
         if len(text) > QUERY_CHARS_MAX:
@@ -41,12 +41,12 @@ class Tokens:
                 raise QueryError(f'the query has more than {TOKENS_MAX} tokens')
 
     def peek(self, ahead: int = 0) -> str:
-        """Empty at the end."""
+        """The text of the next token, or of a later one, without consuming it; empty at the end."""
         return self._tokens[self._at + ahead][0] if self._at + ahead < len(self._tokens) else ''
 
     @property
     def kind(self) -> str | None:
-        """Of the next token: string, name, number or symbol."""
+        """The kind of the next token: string, name, number or symbol."""
         return self._tokens[self._at].lastgroup if self.peek() else None
 
     def accept(self, *choices: str) -> str:
@@ -72,7 +72,7 @@ class Tokens:
         return quoted[1:-1] if quoted[0] == '`' else _ESCAPE.sub(_unescape, quoted[1:-1])
 
     def regex(self, translate: Callable[[str], str] = str) -> str:
-        """A string that will be compiled, which takes milliseconds and up to 1 MiB."""
+        """Consume a string that is a regular expression. Compiling one takes milliseconds and up to 1 MiB."""
         self._regexes += 1
         if self._regexes > REGEXES_MAX:
             raise QueryError(f'the query has more than {REGEXES_MAX} regular expressions')

@@ -8,7 +8,7 @@ import orjson
 
 
 def equal(a: Any, b: Any) -> bool:
-    """The order of keys does not count. 1.0 equals 1, because clients write either for the same number."""
+    """Whether two JSON values are equal. Key order does not count, and 1.0 equals 1, since clients write either."""
     try:
         return a is b or (a == b and (orjson.dumps(a) == orjson.dumps(b) or _same_booleans(a, b)))
     except orjson.JSONEncodeError:  # YAML also has huge numbers, and numbers as keys

@@ -77,9 +77,9 @@ class Endpoint:
     ignored: Tree = None
     """Fields whose changes the endpoint discards, besides `spec` or `status`."""
     only: Obj = field(default_factory=dict)
-    """If it is not empty, the endpoint discards all other changes."""
+    """If this is not empty, the endpoint discards changes of all other fields."""
     versions: dict[str, Version] = field(default_factory=dict)
-    """By apiVersion. A version that is not listed has the same fields."""
+    """The objects' other versions, by apiVersion. A version that is not listed has the same fields."""
 
     def counted(self, tree: Tree) -> Tree:
         return within(without(tree, self.ignored), self.only)
@@ -98,7 +98,7 @@ class FieldConflict:
     path: Path
 
     def cause(self) -> dict[str, str]:
-        """A cause of the 409."""
+        """The conflict as an entry of the 409 Status's causes."""
         return {'reason': 'FieldManagerConflict', 'message': f'conflict with {_shown(self)}', 'field': show(self.path)}
 
 
@@ -135,7 +135,7 @@ def _shown(conflict: FieldConflict) -> str:
 
 
 def _stated(given: Any, kept: list[Obj]) -> list[Obj]:
-    """The entries that a write goes on with: the client's where it sends its own, else the live object's.
+    """The managedFields that a write starts from: the client's if it sends any, else the live object's.
 
     `[]` and `[{}]` empty them. Source: fieldmanager.go, decodeLiveOrNew.
     """
@@ -306,7 +306,10 @@ def apply(
 
 
 def _conflicts(losses: list[tuple[Owned, Tree, Tree]], live: Obj, schema: Node, who: Manager) -> list[FieldConflict]:
-    """kubectl may take over what it has applied client-side. At each level, leaves come before branches."""
+    """The conflicts of an apply, leaves before branches at each level.
+
+    kubectl may take over what it applied client-side.
+    """
     found = [
         FieldConflict(other.manager, other.time, path)
         for other, changed, _ in losses

@@ -78,7 +78,7 @@ def changes(old: Obj, new: Obj, schema: Node) -> tuple[Tree, Tree]:
 
 
 def _changes(old: Any, new: Any, node: Node) -> tuple[Tree, Tree]:
-    """Of two values that differ. Beside an object or a list, null counts as an empty one."""
+    """`changes` for two values that differ. Beside an object or a list, null counts as an empty one."""
     if (type(old) in _SCALARS and type(new) in _SCALARS) or not (old or new):
         return {}, None
     if not node.atomic and (isinstance(old, dict) or isinstance(new, dict)):
@@ -140,7 +140,7 @@ def is_member(tree: Obj) -> bool:
 
 
 def _tree(children: Mapping[str, Tree], *, member: bool = False) -> Tree:
-    """In the order of `encode`. `member`: the set also holds the path of this tree."""
+    """Build a tree in the order of `encode`. `member`: the set also holds the path of this tree."""
     tree: Obj = {}
     for element in sorted(children) if len(children) > 1 else children:
         if element != _SELF and (child := children[element]) is not None:
@@ -151,7 +151,7 @@ def _tree(children: Mapping[str, Tree], *, member: bool = False) -> Tree:
 
 
 def union(tree: Tree, more: Tree) -> Tree:
-    """Returns `tree` itself if it gains nothing. Only the branches of `more` are visited."""
+    """The union of two sets; `tree` itself if it gains nothing. Only the branches of `more` are visited."""
     if more is None:
         return tree
     if not isinstance(tree, dict):
@@ -167,7 +167,7 @@ def union(tree: Tree, more: Tree) -> Tree:
 
 
 def subtract(tree: Tree, less: Tree) -> Tree:
-    """Returns `tree` itself if it loses nothing. Only the branches that both have are visited."""
+    """The difference of two sets; `tree` itself if it loses nothing. Only the branches that both have are visited."""
     if not isinstance(less, dict) or not isinstance(tree, dict):
         return tree
     shrunk = {}
@@ -220,7 +220,7 @@ def item_element(item: Any, node: Node) -> str:
 
 
 def key_default(node: Node, key: str) -> Any:
-    """What stands for a key field that an item of the list `node` lacks."""
+    """The default of a key field that an item of the list `node` lacks."""
     field = node.items.fields.get(key) if node.items else None
     return KEY_DEFAULTS.get(key) if field is None or field.default is None else field.default
 
@@ -283,7 +283,7 @@ def contains(fields: Any, path: Path) -> bool:
 
 
 def decode(fields: Any) -> set[Path]:
-    """The set in a FieldsV1; what is not one is an empty set."""
+    """The set of paths in a FieldsV1; empty if the value is no FieldsV1."""
     found: set[Path] = set()
     _decode(fields, (), found)
     return found
@@ -316,7 +316,7 @@ def _is_element(element: str) -> bool:
 
 
 def show(path: Path) -> str:
-    """As conflicts print it: `.spec.containers[name="x"].image`."""
+    """Format a path as conflict messages do: `.spec.containers[name="x"].image`."""
     return ''.join(_show(element) for element in path)
 
 

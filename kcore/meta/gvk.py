@@ -25,7 +25,7 @@ class Resource:
     """One REST resource: enough to build its URLs and to fill in apiVersion and kind."""
 
     group: str
-    """Empty for the core group."""
+    """The API group; empty for the core group."""
     version: str
     plural: str
     kind: str

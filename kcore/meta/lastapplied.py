@@ -16,7 +16,7 @@ LAST_APPLIED = 'kubectl.kubernetes.io/last-applied-configuration'
 
 
 def note(metadata: Obj, config: Obj) -> None:
-    """Keep an existing annotation current, for users who switch back."""
+    """Update an existing last-applied annotation, for users who switch back to client-side apply."""
     annotations = metadata.get('annotations') or {}
     if not annotations.get(LAST_APPLIED):
         return

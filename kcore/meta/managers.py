@@ -16,7 +16,7 @@ from kcore.meta.objects import Obj
 
 @dataclass(frozen=True, slots=True)
 class Manager:
-    """Who writes, and how; each distinct one has an entry of its own."""
+    """A field manager: its name, operation and API version. Each distinct one has its own entry."""
 
     name: str
     operation: Literal['Apply', 'Update']
@@ -24,7 +24,9 @@ class Manager:
     subresource: str = ''
 
     def identity(self) -> tuple[str, ...]:
-        """What tells managers apart. Who applies in a new version goes on with what it has applied in an old one.
+        """The key that tells managers apart.
+
+        A manager that applies in a new API version keeps what it applied in an old one.
 
         Source: managedfields.go, BuildManagerIdentifier.
         """
@@ -54,7 +56,7 @@ class Owned:
 
     @property
     def paths(self) -> set[Path]:
-        """May be changed."""
+        """The owned paths, as a set that the caller may change."""
         if self._paths is None:
             self._paths = decode(self._fields)
         return self._paths
@@ -78,7 +80,7 @@ class Owned:
         self._fields, self._paths = fields, None
 
     def gain(self, more: Tree) -> bool:
-        """Returns whether any of it is new."""
+        """Add these fields to the owned ones, and return whether any of them is new."""
         before = self.fields or None
         self._fields, self._paths = union(before, more), None
         return self._fields is not before

@@ -113,7 +113,7 @@ def _check(value: str, pattern: re.Pattern[str], limit: int, error: str) -> Comp
 
 
 def remembered(check: NameCheck) -> NameCheck:
-    """For a vocabulary that many objects share, such as label keys. The last valid texts are not parsed again."""
+    """Cache a check's recent valid texts, for vocabularies that many objects share, such as label keys."""
     valid: set[str] = set()
 
     @wraps(check)
@@ -147,7 +147,7 @@ def dns_subdomain(value: str) -> Complaints:
 
 
 def wildcard_subdomain(value: str) -> Complaints:
-    """`*.example.com`: hosts of an ingress rule."""
+    """Check a wildcard host of an ingress rule, such as `*.example.com`."""
     return _check(value, _wildcard_re, DNS_SUBDOMAIN_MAX, _WILDCARD_ERROR)
 
 
@@ -194,7 +194,7 @@ def config_key(value: str) -> Complaints:
 
 @remembered
 def env_name(value: str) -> Complaints:
-    """Any printable ASCII but `=` (the relaxed rule, on by default since 1.32)."""
+    """Check a variable's name: any printable ASCII but `=` (the relaxed rule, on by default since 1.32)."""
     if not value:
         return ('environment variable name ' + EMPTY,)
     if _env_name_re.fullmatch(value):
@@ -244,7 +244,7 @@ def generate_name(check: NameCheck) -> NameCheck:
 
 
 def labels(values: Mapping[str, str]) -> list[tuple[str, str]]:
-    """(offending key or value, complaint) of a label map."""
+    """Check a label map, and give each offending key or value with its complaint."""
     found: list[tuple[str, str]] = []
     for key, value in values.items():
         if complaints := label_key(key):

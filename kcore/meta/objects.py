@@ -33,7 +33,7 @@ def name_of(obj: AnyObj) -> str:
 
 
 def namespace_of(obj: AnyObj) -> str:
-    """Empty for a cluster-scoped object."""
+    """The object's namespace; empty for a cluster-scoped object."""
     return str(meta(obj).get('namespace') or '')
 
 

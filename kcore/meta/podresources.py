@@ -26,12 +26,12 @@ def long_running(spec: Obj) -> list[dict[str, Any]]:
 
 
 def in_integers(quantities: Mapping[str, Any] | None) -> dict[str, int]:
-    """cpu in millicores, everything else in whole units (bytes, pieces). Raises QuantityError."""
+    """Convert quantities to integers: cpu in millicores, everything else in whole units. Raises QuantityError."""
     return {k: quantity.milli(q) if k == 'cpu' else quantity.value(q) for k, q in (quantities or {}).items()}
 
 
 def exactly(quantities: Mapping[str, Any] | None) -> dict[str, Decimal]:
-    """Raises QuantityError."""
+    """Convert quantities to exact decimals. Raises QuantityError."""
     return {k: quantity.parse(q) for k, q in (quantities or {}).items()}
 
 
@@ -41,7 +41,7 @@ def pod_total(
     amounts: Callable[[Mapping[str, Any] | None], dict[str, N]],
     of: Callable[[Obj], dict[str, N]] | None = None,
 ) -> dict[str, N]:
-    """The most at any one moment. `of` says what one container counts for, where that is not just what it states."""
+    """A pod's peak requests or limits. `of` gives what one container counts for, if that is not what it states."""
     total = _at_once(spec, of or (lambda c: amounts((c.get('resources') or {}).get(side))))
     total |= amounts((spec.get('resources') or {}).get(side))
     for name, amount in amounts(spec.get('overhead')).items():

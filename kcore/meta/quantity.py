@@ -127,7 +127,7 @@ def _canonical(text: str) -> str:
 
 
 def canonical(q: Quantity) -> str:
-    """As the server stores it: `0.5` → `500m`, `1.1Ki` → `1126400m`, 2 → `2`. Raises QuantityError."""
+    """A quantity as the server stores it: `0.5` → `500m`, `1.1Ki` → `1126400m`, 2 → `2`. Raises QuantityError."""
     return _canonical(str(q))
 
 

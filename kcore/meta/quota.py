@@ -23,7 +23,7 @@ _LEGACY_CLASS = 'volume.beta.kubernetes.io/storage-class'
 PLAIN = frozenset(
     ('configmaps', 'secrets', 'services', 'replicationcontrollers', 'resourcequotas', 'persistentvolumeclaims')
 )
-"""Limited by their bare name too; so are pods, while they have not finished."""
+"""Resources that a quota can also limit by their bare name. Pods are limited so too, until they finish."""
 _STANDARD = frozenset({'cpu', 'memory', 'ephemeral-storage'})
 
 
@@ -56,7 +56,7 @@ def _service(obj: Obj) -> Amounts:
 
 
 def _claim(obj: Obj) -> Amounts:
-    """What a claim may have grown to counts, even while its spec asks for less again."""
+    """A claim's quota usage. The size that it may have grown to counts, even if its spec asks for less again."""
     spec, status = spec_of(obj), status_of(obj)
     asked = exactly((spec.get('resources') or {}).get('requests')).get('storage', Decimal(0))
     amount = max(asked, exactly(status.get('allocatedResources')).get('storage', Decimal(0)))
@@ -69,7 +69,7 @@ def _claim(obj: Obj) -> Amounts:
 
 
 def _pod(obj: Obj) -> Amounts:
-    """A finished pod counts as an object only."""
+    """A pod's quota usage. A finished pod counts only as an object."""
     if is_pod_finished(obj):
         return {}
     spec = spec_of(obj)
@@ -118,7 +118,7 @@ def in_scope(quota: Obj, resource: str, obj: Obj) -> bool:
 
 
 def _attributes_classes(claim: Obj) -> set[str]:
-    """The class asked for, the one that the volume has, and the one on the way to it."""
+    """A claim's VolumeAttributesClasses: the requested one, the current one, and the target of a modification."""
     spec, status = spec_of(claim), status_of(claim)
     modifying = (status.get('modifyVolumeStatus') or {}).get('targetVolumeAttributesClassName')
     named = (spec.get('volumeAttributesClassName'), status.get('currentVolumeAttributesClassName'), modifying)
@@ -144,7 +144,7 @@ def _matches(wanted: Obj, spec: Obj) -> bool:
 
 
 def best_effort(spec: Obj) -> bool:
-    """No cpu or memory asked for or limited anywhere; zeros do not count. Raises QuantityError."""
+    """Whether a pod spec requests or limits no cpu or memory. Zeros do not count. Raises QuantityError."""
     containers = [*(spec.get('containers') or ()), *(spec.get('initContainers') or ())]
     return not any(
         name in {'cpu', 'memory'} and amount > 0

@@ -34,7 +34,7 @@ class Node:
     merge_key: str = ''
     """Key field by which strategic merge joins an array of objects; not always the same as `keys`."""
     strategies: tuple[str, ...] = ()
-    """Of strategic merge: `merge`, `replace`, `retainKeys`."""
+    """The strategies of a strategic merge: `merge`, `replace`, `retainKeys`."""
     atomic: bool = False
     """Server-side apply owns this object or map as a whole."""
     preserve_unknown: bool = False
@@ -46,15 +46,15 @@ class Node:
     enum: tuple[str, ...] = ()
     """The values that OpenAPI lists for a built-in field."""
     default: Any = None
-    """Of a scalar. Server-side apply takes it for a key that a list's element lacks."""
+    """A scalar's default. Server-side apply uses it for a key that a list's element lacks."""
     pointers: frozenset[str] = frozenset()
     """Fields that are pointers in Go: their zero differs from their absence."""
     omitted: frozenset[str] = frozenset()
     """Fields that Go leaves out when they are nil or, unless they are pointers, empty. It always writes the others."""
     go_type: str = ''
-    """As Go's errors name it; empty for a struct, whose `name` says it."""
+    """The Go type, as Go's errors name it; empty for a struct, whose `name` gives it."""
     either: Node | None = None
-    """An `any` that has this schema where it is an object, or a list of objects."""
+    """For an `any`, the schema that applies if its value is an object or a list of objects."""
 
     def child(self, key: str) -> Node | None:
         """Schema of the value under `key`, or None when nothing is known of it."""

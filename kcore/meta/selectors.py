@@ -103,7 +103,10 @@ NOTHING = LabelSelector(nothing=True)
 
 
 def parse_label_selector(text: str) -> LabelSelector:
-    """`app=web,tier in (a,b),!legacy`; empty text matches everything. Raises SelectorError with upstream's text."""
+    """Parse `app=web,tier in (a,b),!legacy`.
+
+    Empty text matches everything. Raises SelectorError with upstream's text.
+    """
     if not text or not text.strip():
         return EVERYTHING
     return LabelSelector(tuple(sorted(_Parser(text).requirements(), key=lambda r: r.key)))
@@ -258,7 +261,7 @@ def from_labels(labels: Mapping[str, str] | None) -> LabelSelector:
 
 
 def format_selector(selector: Mapping[str, Any] | None) -> str:
-    """As printed in a table: `<none>` when empty, `<error>` when broken."""
+    """Format a selector for a table: `<none>` when empty, `<error>` when broken."""
     try:
         return str(from_label_selector(selector)) or '<none>'
     except SelectorError:
@@ -283,7 +286,7 @@ class FieldSelector:
     requirements: tuple[FieldRequirement, ...] = ()
 
     def matches(self, get: Callable[[str], str]) -> bool:
-        """`get` returns the field's text, empty when absent."""
+        """Whether an object matches. `get` returns the text of one of its fields, or an empty string."""
         return all((get(r.field) == r.value) == (r.op == '=') for r in self.requirements)
 
     @property
@@ -303,7 +306,7 @@ _FIELD_OP = re.compile(r'(?<!\\)(!=|==|=)')
 
 
 def parse_field_selector(text: str) -> FieldSelector:
-    r"""`metadata.name=x,status.phase!=Running`; `\,`, `\=` and `\\` are escapes. Raises SelectorError."""
+    r"""Parse `metadata.name=x,status.phase!=Running`; `\,`, `\=` and `\\` are escapes. Raises SelectorError."""
     found: list[FieldRequirement] = []
     for term in _TERM.findall(text):
         split = _FIELD_OP.search(term)

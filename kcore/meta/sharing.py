@@ -36,5 +36,5 @@ def share(new: Any, model: Any) -> Any:
 
 
 def _same_json(new: Any, model: Any) -> bool:
-    """Python takes True, 1 and 1.0 for equal."""
+    """Whether two values are the same JSON. Python's `==` takes True, 1 and 1.0 for equal."""
     return orjson.dumps(new) == orjson.dumps(model)

@@ -22,7 +22,7 @@ _HOUR = 60 * _MINUTE
 
 
 def format_time(moment: datetime) -> str:
-    """`2026-01-02T03:04:05Z`; the fraction is cut off. `moment` is aware."""
+    """Format an aware datetime as `2026-01-02T03:04:05Z`, without the fraction."""
     since = moment.astimezone(UTC) - _EPOCH
     return _second(since.days, since.seconds)
 
@@ -33,7 +33,7 @@ def _second(days: int, seconds: int) -> str:
 
 
 def format_micro(moment: datetime) -> str:
-    """`2026-01-02T03:04:05.000006Z`."""
+    """Format an aware datetime as `2026-01-02T03:04:05.000006Z`."""
     return f'{moment.astimezone(UTC).isoformat(timespec="microseconds")[:26]}Z'
 
 
@@ -55,7 +55,7 @@ def parse_time(text: str) -> datetime:
 
 
 def parse_duration(text: str) -> timedelta:
-    """`1h30m`, `-1.5s`, `0`, as Go's time.ParseDuration reads them. Raises ValueError."""
+    """Parse `1h30m`, `-1.5s` or `0` as Go's time.ParseDuration does. Raises ValueError."""
     rest = text[1:] if text[:1] in ('+', '-') else text
     parts = _PART.findall(rest)
     if rest != '0' and (not parts or ''.join(number + unit for number, unit in parts) != rest):
@@ -68,7 +68,7 @@ def parse_duration(text: str) -> timedelta:
 
 
 def human_duration(seconds: float) -> str:
-    """`5s`, `3m20s`, `47m`, `5h10m`, `26h`, `4d3h`, `200d`, `3y12d`; `<invalid>` for the future."""
+    """An age as kubectl prints it: `5s`, `3m20s`, `47m`, `5h10m`, `26h`, `4d3h`, `3y12d`; `<invalid>` if negative."""
     s = int(seconds)
     if s < -1:
         return '<invalid>'

@@ -21,6 +21,6 @@ def tolerates(toleration: Obj, taint: Obj) -> bool:
 
 
 def tolerated(pod: Obj, taint: Obj) -> bool:
-    """One of the pod's tolerations covers it, for however long."""
+    """Whether one of the pod's tolerations covers the taint, for however long."""
     tolerations: Iterable[Obj] = spec_of(pod).get('tolerations') or ()
     return any(tolerates(t, taint) for t in tolerations)

@@ -34,12 +34,12 @@ def wrapped(value: Any, node: Node) -> Any:
 
 
 def joined(errors: list[str]) -> str:
-    """As one message."""
+    """Join errors into one message."""
     return errors[0] if len(errors) == 1 else '\n  '.join(('errors:', *errors))
 
 
 def _walk(value: Any, node: Node) -> Sequence[str]:
-    """The paths in the errors are relative to `value`. Callers prepend theirs, so a valid object builds none."""
+    """Yield the errors of a value, with paths relative to it. Callers prepend theirs, so a valid object builds none."""
     if value is None or node.type == 'any':
         return ()
     match node.type:

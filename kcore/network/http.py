@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from yarl import URL
 
 HEAD_BYTES_MAX = 10 << 20
-"""Status line and headers of one answer together."""
+"""The size limit of an answer's status line and headers together."""
 HEADERS_MAX = 10_000
 CONNECT_TIMEOUT_S = 5.0
 OPENING_PATIENCE_S = 0.5
@@ -163,7 +163,7 @@ class _BoundedHead(ResponseHandler):
     """Ends the connection when the head of an answer grows past HEAD_BYTES_MAX."""
 
     _head_bytes: int | None = None
-    """None while no head is expected."""
+    """The size of the response head so far; None while no head is expected."""
 
     def set_response_params(self, **options: Any) -> None:
         self._head_bytes = 0

@@ -17,7 +17,10 @@ from kcore.env.net import Network
 async def serving(
     net: Network, app: web.Application, address: str, tls: ssl.SSLContext | None = None, **options: Any
 ) -> AsyncIterator[tuple[str, int]]:
-    """Yields the bound host and port. `options` go to aiohttp's runner. Raises OSError when the address is taken."""
+    """Serve `app` within the block, and yield the bound host and port. Raises OSError when the address is taken.
+
+    `options` go to aiohttp's runner.
+    """
     runner = web.AppRunner(app, access_log=None, **options)
     await runner.setup()
     assert runner.server is not None

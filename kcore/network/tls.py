@@ -18,7 +18,7 @@ from kcore.env import Env
 from kcore.tasks import BadSetting
 
 ClientTls = Callable[[], ssl.SSLContext] | None
-"""Asked at each connection; None for connections in clear text."""
+"""Returns the TLS context for each new connection, or None for clear text."""
 log = structlog.get_logger('kcore.tls')
 
 
@@ -53,7 +53,7 @@ class Identity:
         self._sides: dict[Callable[[], ssl.SSLContext], tuple[list[bytes], ssl.SSLContext]] = {}
 
     def server(self) -> ssl.SSLContext:
-        """For a listening socket; every handshake is done with the files as they are then."""
+        """The context for a listening socket. Every handshake uses the files as they are at that time."""
         context = self._made(self._serving)
 
         def renew(connection: ssl.SSLObject, _name: str | None, _context: ssl.SSLContext) -> None:
@@ -63,7 +63,7 @@ class Identity:
         return context
 
     def client(self) -> ssl.SSLContext:
-        """For the next connection; the same object as long as the files are the same. Raises BadCertificate."""
+        """The context for the next connection, reused while the files are unchanged. Raises BadCertificate."""
         return self._current(self._dialling)
 
     def _current(self, side: Callable[[], ssl.SSLContext]) -> ssl.SSLContext:
@@ -125,11 +125,11 @@ class Identity:
 
 
 class Unbelieved(ConnectionError):
-    """The other side left without a word right after the handshake."""
+    """The peer closed the connection without data right after the handshake, as when it refuses our certificate."""
 
 
 def lost(transport: asyncio.BaseTransport | None, e: Exception | None) -> Exception | None:
-    """Why a connection ended before the first word: asyncio's servers send no alert when they refuse a certificate."""
+    """The error for a connection that ended before any data. asyncio's servers refuse certificates without an alert."""
     encrypted = transport is not None and transport.get_extra_info('ssl_object') is not None
     return Unbelieved() if encrypted and not isinstance(e, ssl.SSLError) else e
 

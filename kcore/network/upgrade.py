@@ -20,7 +20,7 @@ from kcore import tasks
 from kcore.env.net import Network, keep_alive
 
 READ_BUFFER_BYTES = 256 * 1024
-"""What may wait to be taken; more is left to the kernel, and so to the sender."""
+"""Most received bytes that are buffered. More is left in the kernel, which slows the sender."""
 HEAD_BYTES_MAX = 64 * 1024
 """Longest answer head taken from a dialled server."""
 Headers = Iterable[tuple[str, str]]
@@ -78,7 +78,7 @@ class Duplex(asyncio.Protocol):
     # — the user's side —
 
     def adopt(self, transport: asyncio.Transport, before: asyncio.BaseProtocol) -> None:
-        """Go on in the place of another protocol, which hears of the connection's end."""
+        """Take over a transport from another protocol, which is still told when the connection ends."""
         self._before, self._transport = before, transport
         transport.set_protocol(self)
         transport.resume_reading()
@@ -105,18 +105,18 @@ class Duplex(asyncio.Protocol):
         return data
 
     def unreceive(self, data: bytes) -> None:
-        """Put back what came too early."""
+        """Put data back, to be received again first."""
         self._buffer[:0] = data
 
     async def send(self, data: bytes) -> None:
-        """Waits while too much is under way. Raises ConnectionResetError when the other side is gone."""
+        """Send data, and wait while too much is unsent. Raises ConnectionResetError when the other side is gone."""
         if self._transport is None or self._transport.is_closing():
             raise ConnectionResetError('the connection is closed')
         self._transport.write(data)
         await self._writable.wait()
 
     def close(self) -> None:
-        """What was sent is still delivered, as far as the other side takes it."""
+        """Close the connection. What was sent is still delivered, as far as the other side takes it."""
         if self._transport is not None:
             self._transport.close()
 
@@ -126,7 +126,7 @@ class Duplex(asyncio.Protocol):
 
 
 class Upgraded(web.StreamResponse):
-    """What a handler returns whose connection has been taken over: HTTP has nothing more to say on it."""
+    """The response that a handler returns after its connection was taken over. It writes nothing."""
 
     def __init__(self) -> None:
         super().__init__(status=101)
@@ -159,7 +159,7 @@ async def take_over(request: web.BaseRequest, headers: Headers) -> Duplex:
 
 
 def unchunked(raw: bytes) -> tuple[bytes, bool]:
-    """(what the chunks so far say, whether that is all); nonsense ends it."""
+    """Decode a chunked body so far, and tell whether it is complete. Malformed data ends it."""
     found, rest = b'', raw
     while b'\r\n' in rest:
         size, _, rest = rest.partition(b'\r\n')
@@ -182,7 +182,7 @@ class Answer:
     connection: Duplex
 
     async def body(self, bytes_max: int) -> bytes:
-        """Of a refusal: as much as arrives until its end or the limit."""
+        """Read the body of a refusal, up to its end or the limit."""
         if 'chunked' in self.headers.get('Transfer-Encoding', '').lower():
             return await self._chunked(bytes_max)
         length = self.headers.get('Content-Length', '')

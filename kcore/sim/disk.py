@@ -34,7 +34,7 @@ class _File:
 
 
 class SimAppendFile:
-    """A handle; dies with its disk's incarnation."""
+    """An open file of a `SimDisk`. It becomes unusable when the disk crashes."""
 
     def __init__(self, disk: SimDisk, file: _File) -> None:
         self._disk = disk
@@ -85,7 +85,7 @@ class SimDisk:
         self.prompt = False
         """Short writes take no time at all while nothing makes the disk slow."""
         self.capacity: int | None = None
-        """Bytes that fit; None for enough."""
+        """The disk's size in bytes; None for unlimited."""
         self.sync_error: OSError | None = None
 
     def copy_from(self, other: SimDisk) -> None:
@@ -111,7 +111,7 @@ class SimDisk:
                 file.durable = len(file.data)
 
     def _tear(self, file: _File) -> None:
-        """One sector of the unsynced part was never written."""
+        """Tear a file, as if one sector of its unsynced part was never written."""
         at = self._rng.randrange(file.durable, len(file.data))
         lo, hi = max(file.durable, at - at % SECTOR), min(len(file.data), at - at % SECTOR + SECTOR)
         file.data[lo:hi] = bytes(hi - lo)

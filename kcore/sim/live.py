@@ -29,7 +29,7 @@ TICKS_PER_S = 1 << 20
 POLL_TURNS = 50
 """A busy loop polls its sockets once in so many turns."""
 CREEP_TURNS, CREEP_S = 2_000, 0.5
-"""Time passes for a loop that is never idle, too. Otherwise no timeout would end a hot loop."""
+"""Time advances by CREEP_S every CREEP_TURNS even in a loop that is never idle, so that timeouts end a hot loop."""
 STUCK_S = 10.0
 """Real time after which a frozen clock without any work counts as a deadlock."""
 
@@ -106,7 +106,10 @@ class LiveLoop(SimLoop):
                 handle._run()
 
     def _shuffled(self, ready: list[asyncio.Handle]) -> list[asyncio.Handle]:
-        """Only neighbouring steps of `shuffled` hosts change places. Libraries rely on asyncio's order."""
+        """Shuffle neighbouring task steps of the `shuffled` hosts.
+
+        Everything else keeps asyncio's order for libraries.
+        """
         order: list[asyncio.Handle] = []
         for movable, group in itertools.groupby(ready, self._is_movable):
             handles = list(group)
@@ -176,7 +179,7 @@ class LiveLoop(SimLoop):
     def call_at(  # type: ignore[override]
         self, when: float, callback: Callable[..., object], *args: Any, context: Context | None = None
     ) -> asyncio.TimerHandle:
-        """Timers of the same instant run in the order of their making."""
+        """Schedule a timer. Timers for the same instant run in the order of their creation."""
         handle = asyncio.TimerHandle(when, callback, args, self, context)
         if len(self._timers) > self._purge_at:
             self._timers = [timer for timer in self._timers if not timer[2].cancelled()]

@@ -57,7 +57,7 @@ class SimClock:
 
 
 class _JumpSelector(selectors.SelectSelector):
-    """Never waits: time jumps instead."""
+    """A selector that never waits, but advances the virtual clock instead."""
 
     def __init__(self, clock: SimClock) -> None:
         super().__init__()
@@ -103,7 +103,7 @@ class _ReadyQueue(deque[asyncio.Handle]):
 
 
 class _SimTask(asyncio.Task[Any]):
-    """Hashed by order of birth: sets of tasks, such as a TaskGroup's, have the same order in every run of a seed."""
+    """A task that is hashed by order of creation, so that sets of tasks have the same order in every run of a seed."""
 
     def __init__(self, number: int, coro: Any, **options: Any) -> None:
         self._number = number
@@ -192,5 +192,5 @@ def host_of(handle: asyncio.Handle) -> str:
 
 
 def is_step(handle: asyncio.Handle) -> bool:
-    """Whether it runs a task on."""
+    """Whether a callback is a step of a task."""
     return isinstance(getattr(handle._callback, '__self__', None), asyncio.Task)  # type: ignore[attr-defined]

@@ -327,5 +327,5 @@ class SimNetwork:
 
 
 def pool_options(connections: int, idle_s: float) -> dict[str, Any]:
-    """Idle connections stay for ever: a timer that looks for them would fire through years of virtual time."""
+    """Pool options that keep idle connections for ever: their timer would fire through years of virtual time."""
     return {'limit': connections, 'force_close': not idle_s, 'keepalive_timeout': NEVER_S if idle_s else None}

@@ -32,7 +32,7 @@ class Outside:
         self.news_at = 0.0
 
     def note_news(self) -> None:
-        """What open streams send next may cause a reaction. Otherwise it counts as a keep-alive."""
+        """Note that what open streams send next may cause a reaction. Otherwise it counts as a keep-alive."""
         self.news_at = time.monotonic()
 
     def add_job(self, running: Callable[[], bool], still_s: float | None = None) -> None:
@@ -77,7 +77,7 @@ class Outside:
         return one.sent_last and not (one.accepted or one.paired)
 
     def _anyio_works(self) -> bool:
-        """anyio runs blocking calls on threads of its own. Source: anyio/_backends/_asyncio.py, WorkerThread."""
+        """Whether one of anyio's own worker threads is busy. Source: anyio/_backends/_asyncio.py, WorkerThread."""
         return any(
             getattr(thread, 'loop', None) is self._loop
             and not getattr(thread, 'stopping', True)

@@ -34,7 +34,7 @@ def test_flags_become_typed_fields() -> None:
     assert config.data_dir == Path('/d')
 
 
-def test_the_environment_fills_in_and_a_flag_wins(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_environment_supplies_settings_and_a_flag_overrides_it(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv('EXAMPLE_ID', '7')
     assert load().id == 7
     assert load('--id', '8').id == 8

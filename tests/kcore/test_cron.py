@@ -34,7 +34,7 @@ def times(text: str, start: datetime, count: int, zone: str = 'UTC') -> list[dat
         ('0 0 31 12 *', [31]),
     ],
 )
-def test_days_of_december(schedule, days):
+def test_a_schedule_selects_the_expected_days_of_a_month(schedule, days):
     found = times(schedule, datetime(2026, 11, 30, 12, tzinfo=UTC), len(days))
     assert [(t.month, t.day) for t in found] == [(12, day) for day in days]
 
@@ -43,7 +43,7 @@ def test_days_of_december(schedule, days):
     ('schedule', 'seconds'),
     [('@every 90m', 5400), ('@every 1h0m30s', 3630), ('@every 1.5h', 5400), ('@every 100ms', 1), ('@hourly', 3600)],
 )
-def test_pauses(schedule, seconds):
+def test_an_interval_schedule_fires_at_its_interval(schedule, seconds):
     first, second = times(schedule, datetime(2026, 1, 1, tzinfo=UTC), 2)
     assert second - first == timedelta(seconds=seconds)
 
@@ -70,18 +70,18 @@ def test_pauses(schedule, seconds):
         ('TZ=Mars/Base * * * * *', 'unknown time zone Mars/Base'),
     ],
 )
-def test_what_is_no_schedule(schedule, why):
+def test_an_invalid_schedule_is_refused(schedule, why):
     with pytest.raises(ValueError) as refused:  # noqa: PT011 - the whole text is compared
         parse(schedule)
     assert str(refused.value) == why
 
 
 @pytest.mark.parametrize('schedule', ['0 0 31 2 *', ', * * * *'])
-def test_a_schedule_without_a_time_has_no_next(schedule):
+def test_a_schedule_that_never_matches_has_no_next_time(schedule):
     assert parse(schedule).next(datetime(2026, 1, 1, tzinfo=UTC)) is None
 
 
-def test_a_day_whose_midnight_does_not_exist_is_met():
+def test_a_schedule_fires_on_a_day_whose_midnight_does_not_exist():
     """Cairo's clocks go from 00:00 to 01:00 on 24 April 2026."""
     found = times('0 3 * * *', datetime(2026, 4, 22, 12, tzinfo=UTC), 3, 'Africa/Cairo')
     assert [t.astimezone(ZoneInfo('Africa/Cairo')).day for t in found] == [23, 24, 25]
@@ -93,7 +93,7 @@ def test_a_day_whose_midnight_does_not_exist_is_met():
     st.sampled_from(sorted(available_timezones())),
     st.datetimes(datetime(1990, 1, 1), datetime(2030, 1, 1)),
 )
-def test_times_grow_and_fit_in_every_zone(text, zone, start):
+def test_successive_times_increase_and_match_the_schedule_in_every_zone(text, zone, start):
     found = times(text, start.replace(tzinfo=UTC), 30, zone)
     assert all(before < after for before, after in pairwise(found))
     minute = {'*/7': range(0, 60, 7)}.get(text.split()[0], [int(text.split()[0].replace('*/7', '0'))])

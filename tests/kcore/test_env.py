@@ -16,7 +16,7 @@ from kcore.env import disk as files
 ENV = Env.real()
 
 
-def test_replace_is_whole_or_nothing_and_leaves_no_draft(tmp_path: Path) -> None:
+def test_replace_is_atomic_and_leaves_no_temporary_file(tmp_path: Path) -> None:
     target = tmp_path / 'f'
     ENV.disk.replace(target, b'old')
     ENV.disk.replace(target, b'new')
@@ -24,7 +24,9 @@ def test_replace_is_whole_or_nothing_and_leaves_no_draft(tmp_path: Path) -> None
     assert os.listdir(tmp_path) == ['f']
 
 
-def test_a_new_name_is_on_the_disk_before_anybody_relies_on_it(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_directory_entry_of_a_new_file_is_synced_before_the_call_returns(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     synced: list[Path] = []
     monkeypatch.setattr(files, '_sync_directory', synced.append)
     ENV.disk.replace(tmp_path / 'f', b'x')
@@ -50,7 +52,7 @@ def test_an_append_file_grows_survives_reopening_and_can_be_cut(tmp_path: Path) 
     assert ENV.disk.read(tmp_path / 'log') == b'hello!'
 
 
-async def test_a_quick_disk_is_asked_at_once_until_it_is_slow_for_the_first_time(
+async def test_a_quick_disk_is_synced_inline_until_its_first_slow_sync(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     took = 0.001
@@ -119,7 +121,7 @@ async def test_a_disk_is_not_slow_because_the_processor_was_busy(monkeypatch: py
     assert not disk.quick
 
 
-def test_time_without_a_processor_is_counted_where_the_system_counts_it() -> None:
+def test_run_queue_time_is_measured_where_the_system_reports_it() -> None:
     before = files._waited_s()
     assert before >= 0
     assert files._waited_s() - before < 1
@@ -166,7 +168,7 @@ def test_a_missing_directory_lists_as_empty_and_is_made_with_its_parents(tmp_pat
     assert deep.is_dir()
 
 
-async def test_offload_runs_elsewhere_and_carries_the_error_back() -> None:
+async def test_offload_runs_on_another_thread_and_passes_its_error_back() -> None:
     def fail() -> None:
         raise OSError('no')
 

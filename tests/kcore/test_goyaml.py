@@ -28,7 +28,7 @@ def test_a_plain_scalar_is_read_as_go_reads_it(text, value):
     ['1e3', '08', '5e10', '1234e56', '12:30', 'y', 'N', 'null', '', '2020-01-02', '2020-01-02T03:04:05Z', '.inf', 'off',
      '0x1'],
 )  # fmt: skip
-def test_text_that_others_take_for_something_else_is_quoted(text):
+def test_text_that_other_parsers_would_read_as_another_type_is_quoted(text):
     written = goyaml.dump([text])
     assert written == f'- "{text}"\n'
     assert yaml.safe_load(written) == goyaml.load(written) == [text]
@@ -41,7 +41,7 @@ def test_plain_text_lines_and_numbers_are_written_as_go_writes_them():
     )
 
 
-def test_json_is_read_by_its_own_rules_also_several_documents_behind_each_other():
+def test_json_is_read_by_json_rules_even_with_several_documents_in_a_row():
     assert list(goyaml.load_all(b'\xef\xbb\xbf{"a": "\\ud83d\\ude00"}\n {"b": 1}\n')) == [{'a': '\U0001f600'}, {'b': 1}]
 
 

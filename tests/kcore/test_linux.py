@@ -44,7 +44,7 @@ def child() -> Iterator[subprocess.Popen[bytes]]:
         yield made
 
 
-def test_no_code_uses_a_name_that_such_a_build_lacks() -> None:
+def test_no_code_uses_a_function_that_conda_and_uv_builds_of_python_lack() -> None:
     assert USE.search('os.pidfd_open(1)')
     assert USE.search('from os import close, memfd_create')
     files = [path for folder in (*PACKAGES, 'bench', 'scripts', 'tests') for path in (ROOT / folder).rglob('*.py')]
@@ -70,7 +70,7 @@ def test_a_process_is_signalled_and_awaited_through_its_descriptor(child: subpro
             linux.signal_process(process.fileno(), signal.SIGTERM)
 
 
-def test_another_system_is_not_asked_for_linuxs_calls(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_linux_calls_are_refused_on_another_system(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(sys, 'platform', 'darwin')
     with pytest.raises(OSError, match='needs Linux'):
         linux.open_process(os.getpid())

@@ -52,7 +52,7 @@ def test_time_stands_still_until_a_server_outside_has_answered():
         assert run(main) == (b'x', 0)
 
 
-def test_a_thread_that_waits_for_time_gets_it_but_not_at_a_breakpoint(monkeypatch):
+def test_virtual_time_runs_for_a_waiting_thread_but_not_at_a_breakpoint(monkeypatch):
     monkeypatch.setattr(outside, 'JOB_S', 0)
     seen = []
 

@@ -24,7 +24,7 @@ except SystemExit:
 
 @pytest.mark.e2e
 @pytest.mark.parametrize('package', ['kstore', 'kapi', 'kcontrol', 'knode'])
-def test_no_component_carries_what_draws_tracebacks_on_terminals(package: str) -> None:
+def test_no_component_imports_the_library_for_terminal_tracebacks(package: str) -> None:
     said = subprocess.run([sys.executable, '-c', START, package], check=True, capture_output=True, text=True)
     assert said.stdout.splitlines()[-1] == 'True False'
 

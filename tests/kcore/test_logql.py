@@ -42,7 +42,7 @@ def test_a_selector_matches_whole_values_and_takes_a_missing_label_as_empty(sele
         ('| logfmt | line_format "{{.app}}:{{ .code }}" |~ "^web:503$"', True),
     ],
 )  # fmt: skip
-def test_filters(stages, passes):
+def test_line_and_label_filters_pass_the_expected_lines(stages, passes):
     assert (parse_logs('{}' + stages).apply(LOGFMT.encode(), {'app': 'web'}) is not None) is passes
 
 
@@ -59,7 +59,7 @@ def test_filters(stages, passes):
     ],
     ids=lambda value: str(value)[:20],
 )
-def test_parsers(stages, line, labels):
+def test_parser_stages_extract_the_expected_labels(stages, line, labels):
     found = {'app': 'web'}
     parse_logs('{}' + stages).apply(line.encode(), found)
     assert found == labels
@@ -93,7 +93,7 @@ def test_a_pod_cannot_choose_the_labels_that_decide_who_reads_its_log():
         ('N unless N > 3', {'a': 2}), ('N > 9 or vector(0)', {'': 0}),
     ],
 )  # fmt: skip
-def test_metric_queries(query, expected):
+def test_metric_queries_evaluate_to_the_expected_series(query, expected):
     metric = parse(query.replace('N', 'count_over_time({}[1m])'))
     counts = {(('pod', 'a'),): 2, (('pod', 'b'),): 6, (('pod', 'silent'),): 0}
     found = evaluate(metric, dict.fromkeys(ranges(metric), counts))

@@ -20,7 +20,7 @@ main('test', run, Config())
 """
 
 
-def test_a_program_does_not_get_what_the_component_was_given() -> None:
+def test_a_child_process_does_not_inherit_the_descriptors_of_the_component() -> None:
     given = fcntl.fcntl(0, fcntl.F_DUPFD, 200)  # far from the copies of the three streams that uvloop makes
     try:
         done = subprocess.run([sys.executable, '-c', PROGRAM], pass_fds=(given,), capture_output=True, check=True)

@@ -22,7 +22,7 @@ async def _sleepers(log: list[int], n: int) -> None:
     await asyncio.gather(*(one(i) for i in range(n)))
 
 
-def test_hours_pass_at_once() -> None:
+def test_hours_of_virtual_time_pass_at_once() -> None:
     world = World(1)
     world.run(asyncio.sleep(7200))
     assert world.clock.monotonic() >= 7200
@@ -52,7 +52,7 @@ def test_callbacks_keep_their_order() -> None:
     assert World(5).run(main()) == list(range(20))
 
 
-def test_waiting_for_nothing_is_a_deadlock() -> None:
+def test_waiting_without_any_timer_is_a_deadlock() -> None:
     async def main() -> None:
         await asyncio.get_running_loop().create_future()
 
@@ -138,7 +138,7 @@ async def _pair(world: World) -> tuple[Recorder, asyncio.Transport, Recorder]:
     return client, transport, server
 
 
-def test_bytes_arrive_in_order_and_the_end_after_them() -> None:
+def test_bytes_arrive_in_order_and_before_the_end_of_the_stream() -> None:
     world = World(2)
 
     async def main() -> None:
@@ -155,7 +155,7 @@ def test_bytes_arrive_in_order_and_the_end_after_them() -> None:
     world.run(main())
 
 
-def test_a_cut_holds_bytes_back_until_it_heals_one_way_only_if_so_asked() -> None:
+def test_a_network_cut_holds_bytes_back_until_it_heals_and_can_be_one_way() -> None:
     world = World(2)
 
     async def main() -> None:
@@ -187,7 +187,7 @@ def test_a_killed_host_resets_its_connections_and_refuses_new_ones() -> None:
     world.run(main())
 
 
-def test_there_are_no_processes() -> None:
+def test_the_simulation_cannot_start_processes() -> None:
     async def main() -> None:
         with pytest.raises(FileNotFoundError, match='sh'):
             await Env.sim(1).processes.spawn(['sh'])
@@ -195,7 +195,7 @@ def test_there_are_no_processes() -> None:
     World(1).run(main())
 
 
-def test_a_paused_host_does_nothing_and_then_everything_in_its_order() -> None:
+def test_a_paused_host_runs_nothing_and_resumes_its_work_in_order() -> None:
     world = World(3)
     log: list[tuple[str, float]] = []
 

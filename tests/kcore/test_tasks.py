@@ -76,7 +76,7 @@ def test_the_leaves_of_nested_groups_are_the_plain_exceptions() -> None:
     assert leaves(ExceptionGroup('o', [ExceptionGroup('i', [a]), b])) == [a, b]
 
 
-async def test_the_causes_look_through_what_died_of_them() -> None:
+async def test_causes_unwraps_died_errors_to_the_original_exception() -> None:
     async def broken() -> None:
         raise ExceptionGroup('inner', [OSError('disk on fire')])
 

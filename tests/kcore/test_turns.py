@@ -8,7 +8,7 @@ from kcore.sim import World
 from kcore.turns import Turns
 
 
-async def test_one_after_the_other_starts():
+async def test_no_more_tasks_than_the_limit_run_at_once():
     turns, inside, most = Turns(at_once=2, patience_s=60), 0, 0
 
     async def begin():
@@ -23,7 +23,7 @@ async def test_one_after_the_other_starts():
     assert most == 2
 
 
-async def test_nobody_waits_for_ever_for_who_does_not_end():
+async def test_a_task_does_not_wait_for_ever_for_a_slot_that_is_never_released():
     turns = Turns(at_once=1, patience_s=0.01)
     async with turns.turn(), turns.turn(), turns.turn():
         pass
@@ -32,7 +32,7 @@ async def test_nobody_waits_for_ever_for_who_does_not_end():
     assert not turns._free.locked()
 
 
-def test_who_hangs_for_longer_than_one_is_patient_holds_up_nobody_who_comes_later():
+def test_a_task_that_hangs_past_the_patience_does_not_block_later_ones():
     async def scenario() -> None:
         clock, turns, started = asyncio.get_running_loop().time, Turns(at_once=2, patience_s=1.0), 0
 

@@ -13,7 +13,8 @@ from kcore.meta.patch.errors import SHOWN_CHARS_MAX, BadPatch, PatchFailed, Patc
 
 MAX_JSON_PATCH_OPERATIONS = 10_000
 COPIED_BYTES_MAX = 3 * 1024 * 1024
-"""Of JSON that the `copy` operations of one patch may add; each could double what is there (upstream's figure)."""
+"""Most bytes of JSON that the `copy` operations of one patch may add (upstream's figure).
+Each could double the object."""
 REJECTED = 'the server rejected our request due to an error in our request'
 _INDEX = re.compile(r'[+-]?[0-9]{1,18}')
 

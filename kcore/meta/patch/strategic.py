@@ -16,7 +16,7 @@ from kcore.meta.patch.errors import SHOWN_CHARS_MAX, BadPatch, guarded
 from kcore.meta.schema import ANY, Node
 
 REPEATS_MAX = 16
-"""Items with one merge key and nested objects in a list of a strategic patch. Each goes over the whole stored item."""
+"""Most items with one merge key and nested objects in a list of a strategic patch. Each walks the whole stored item."""
 
 _PATCH = '$patch'
 _RETAIN = '$retainKeys'
@@ -177,13 +177,16 @@ def _check_repeats(items: list[Any], key: str) -> None:
 
 
 def _has_objects(item: Obj) -> bool:
-    """An empty list may stand for one of objects."""
+    """Whether a list item has directives or nested objects.
+
+    An empty list counts, since it may stand for one of objects.
+    """
     values = (value[0] if isinstance(value, list) and value else value for value in item.values())
     return '$' in ''.join(item) or any(isinstance(value, _NESTED) for value in values)
 
 
 def _apply_list_directives(original: list[Any], patch: list[Any], key: str) -> tuple[list[Any], bool]:
-    """(what is left of the original, whether `$patch: replace` was among the items)."""
+    """Apply a list's `$patch` items. Returns what is left of the original, and whether one of them was `replace`."""
     doomed, replace = set(), False
     for item in patch:
         directive = item.get(_PATCH) if isinstance(item, dict) else None

@@ -14,9 +14,9 @@ Field = tuple[bytes, bytes]
 OF_CONNECTION = frozenset({b'connection', b'keep-alive', b'proxy-connection', b'transfer-encoding', b'upgrade'})
 """Headers that HTTP/2 forbids."""
 NO_TABLE = b'\x20'
-"""Begins our first block. With a table of size 0, the client's setting of the size does not matter."""
+"""The HPACK table size update that begins our first block. At size 0, the client's setting does not matter."""
 RESIZES_THRICE = re.compile(rb'(?:[\x20-\x3e]|\x3f[\x80-\xff]*[\x00-\x7f]){3}').match
-"""A block needs two updates of the table's size at most. The decoder would work through any number."""
+"""Matches a block with three table size updates. Two are enough, but the decoder would work through any number."""
 _PSEUDO = frozenset({b':method', b':scheme', b':authority', b':path'})
 _NAME = re.compile(rb"[-!#$%&'*+.^_`|~0-9a-z]+").fullmatch
 _METHOD = re.compile(rb"[-!#$%&'*+.^_`|~0-9a-zA-Z]+").fullmatch
@@ -33,7 +33,7 @@ class Head(NamedTuple):
 
 
 def request_head(fields: Iterable[Field]) -> Head:
-    """CONNECT is not served, so a request needs a path. Raises StreamViolation."""
+    """Check and parse a request's headers. CONNECT is not served, so a path is required. Raises StreamViolation."""
     pseudo: dict[bytes, bytes] = {}
     headers: list[Field] = []
     length = None
@@ -60,7 +60,10 @@ def check_field(name: bytes, value: bytes) -> None:
 
 
 def encode(fields: Iterable[Field]) -> bytes:
-    """As plain literals. Compression would cost more CPU than the rest of a response, and save 200 bytes."""
+    """Encode headers as plain literals.
+
+    Compression would cost more CPU than the rest of a response, to save 200 bytes.
+    """
     return b''.join([b'\0%b%b%b%b' % (_size(name), name, _size(value), value) for name, value in fields])
 
 

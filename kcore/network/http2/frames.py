@@ -10,13 +10,13 @@ DATA, HEADERS, PRIORITY, RST_STREAM, SETTINGS, PUSH_PROMISE, PING, GOAWAY, WINDO
 END_STREAM, ACK, END_HEADERS, PADDED, HAS_PRIORITY = 0x1, 0x1, 0x4, 0x8, 0x20
 ENABLE_PUSH, MAX_CONCURRENT_STREAMS, INITIAL_WINDOW_SIZE, MAX_FRAME_SIZE, MAX_HEADER_LIST_SIZE = range(2, 7)
 FRAME_BYTES_MAX = 16_384
-"""Of a payload, in both directions. Every peer accepts this size."""
+"""The largest frame payload, in both directions. Every peer accepts this size."""
 FIRST_WINDOW, WINDOW_MAX = 65_535, 2**31 - 1
 ID_MASK = 2**31 - 1
 SETTINGS_MAX = 100
-"""Entries of one frame."""
+"""Most entries in one SETTINGS frame."""
 HEAD = struct.Struct('>IBI')
-"""Length and type, flags, stream."""
+"""The frame header: length and type, flags, stream."""
 _SETTING = struct.Struct('>HI')
 _SIZES = {PRIORITY: 5, RST_STREAM: 4, PING: 8, WINDOW_UPDATE: 4}
 _OF_CONNECTION = frozenset({SETTINGS, PING, GOAWAY})
@@ -44,7 +44,7 @@ class Violation(Exception):
 
 
 class StreamViolation(Violation):
-    """It ends one stream only."""
+    """A violation that ends only one stream."""
 
 
 def frame(kind: int, flags: int, number: int, payload: bytes | memoryview = b'') -> bytes:
@@ -52,7 +52,7 @@ def frame(kind: int, flags: int, number: int, payload: bytes | memoryview = b'')
 
 
 def check(kind: int, number: int, size: int) -> None:
-    """The rules that need no state. Raises Violation."""
+    """Check a frame's header against the rules that need no state. Raises Violation."""
     if kind in (_OF_CONNECTION if number else _OF_STREAM) or kind == PUSH_PROMISE:
         raise Violation(f'a frame of type {kind} cannot be on stream {number}')
     if size != _SIZES.get(kind, size) or (kind == SETTINGS and size % _SETTING.size) or (kind == GOAWAY and size < 8):

@@ -18,15 +18,15 @@ from kcore.network.http2.streams import STREAM_WINDOW, Output, Stream
 log = structlog.get_logger('kcore.http2')
 
 STREAMS_MAX = 100
-"""Open at once on a connection (kube-apiserver's figure). Clients open another connection for more."""
+"""Most open streams on a connection (kube-apiserver's figure). Clients open another connection for more."""
 HEAD_BYTES_MAX = 128 * 1024
-"""The headers of a request, before and after decompression."""
+"""The size limit of a request's headers, before and after decompression."""
 CONNECTION_WINDOW = 4 * 1024 * 1024
-"""It is always refilled, so that a throttled stream does not stall the others."""
+"""The connection's receive window. It is always refilled, so that a throttled stream does not stall the others."""
 FRAMES_AT_ONCE = 128
-"""Further ones wait for the next event-loop iteration."""
+"""Most frames handled in one event-loop iteration. Further ones wait for the next."""
 HELD_BYTES_MAX = 64 * 1024
-"""Of input that waits, and of output that is added to a full socket. Beyond either, reading pauses."""
+"""Reading pauses beyond this many bytes of waiting input, or of output added to a full socket."""
 SMALL_BYTES = 64
 """A smaller piece of a body costs credit, unless it is the last."""
 _OUR_SETTINGS = frames.settings({
@@ -63,7 +63,7 @@ class ServerConnection(asyncio.Protocol, ABC):
         """Set the stream's receiver, or raise StreamViolation."""
 
     def may_read(self) -> bool:
-        """Asked before each request. After False, nothing is read until `read` is called."""
+        """Whether the next request may be read. After False, nothing is read until `read` is called."""
         return True
 
     def read(self) -> None:
@@ -120,7 +120,7 @@ class ServerConnection(asyncio.Protocol, ABC):
             (self.transport.pause_reading if self._is_paused else self.transport.resume_reading)()
 
     def _read_frames(self, data: bytes) -> int:
-        """Returns the number of bytes that were used. Raises Violation."""
+        """Handle the frames in `data`, and return the number of bytes used. Raises Violation."""
         at = min(len(self._expected), len(data))
         if at:
             if data[:at] != self._expected[:at]:
@@ -270,13 +270,13 @@ class ServerConnection(asyncio.Protocol, ABC):
         output.pump()
 
     def _stream(self, number: int) -> Stream | None:
-        """None if it is closed. Raises Violation if it was never opened."""
+        """The stream with this number; None if it is closed. Raises Violation if it was never opened."""
         if number > self._highest or not number % 2:
             raise Violation(f'stream {number} was never opened')
         return self.streams.get(number)
 
     def _receiving(self, number: int) -> Stream | None:
-        """None if the client may not know yet that we have closed it. Raises Violation."""
+        """The stream that a frame is for; None if we closed it and the client may not know yet. Raises Violation."""
         stream = self._stream(number)
         if stream is None:
             if number not in self._abandoned:

@@ -16,7 +16,8 @@ STREAM_WINDOW = 256 * 1024
 FLUSH_BYTES = 64 * 1024
 """Less than this waits for the end of the event-loop iteration, so that all streams share one write."""
 CREDIT_MAX, CREDIT_PER_S = 2_000, 500
-"""Frames that are neither a request nor its body. What the server sends earns more, for window updates and pings."""
+"""The client's budget of frames that are neither a request nor its body.
+What the server sends earns more, for window updates and pings."""
 
 
 class Receiver(Protocol):
@@ -25,7 +26,7 @@ class Receiver(Protocol):
     def on_data(self, data: bytes) -> None: ...
 
     def on_end(self, trailers: Sequence[Field]) -> None:
-        """The request is whole."""
+        """Called when the whole request has arrived."""
 
     def on_lost(self) -> None:
         """The stream was reset, or its connection has ended."""
@@ -95,7 +96,7 @@ class Stream:
         self._window = output.first_window
         self._chunks: deque[bytes | memoryview] = deque()
         self._trailers: Sequence[Field] | None = None
-        """Not None once the application has ended the response."""
+        """The response's trailers; None until the application has ended the response."""
         self._drained: asyncio.Event | None = None
         self._due = length
         self._unacknowledged = 0
@@ -104,14 +105,14 @@ class Stream:
     # — called by the application —
 
     def begin(self, headers: Iterable[Field], *, end: bool = False) -> None:
-        """`headers` start with `:status`, and their names are in lower case."""
+        """Send the response's headers. They start with `:status`, and their names are in lower case."""
         if not self.is_closed:
             self._output.add_fields(self.number, headers, end=end)
             if end:
                 self._finish()
 
     def send(self, data: bytes) -> None:
-        """Never waits; `drain` bounds the memory."""
+        """Queue a part of the response's body without waiting. `drain` bounds the memory."""
         if data and not self.is_closed:
             self._chunks.append(data)
             self.unsent += len(data)
@@ -138,21 +139,21 @@ class Stream:
             raise ConnectionResetError('the stream was reset')
 
     def reset(self, code: Code = Code.INTERNAL_ERROR) -> None:
-        """After a whole response it only tells the client to send no more of its request."""
+        """Reset the stream. After a whole response, that only tells the client to stop sending its request."""
         if not self.is_closed:
             code = Code.NO_ERROR if self._is_answered else code
             self._output.add(frame(frames.RST_STREAM, 0, self.number, code.to_bytes(4)))
             self.lose()
 
     def throttle(self, *, on: bool) -> None:
-        """While it is on, the client gets no new window for the request's body."""
+        """Pause or resume the request's body, by withholding window updates from the client."""
         self._is_throttled = on
         self._acknowledge()
 
     # — called by the connection —
 
     def receive(self, data: bytes, size: int) -> None:
-        """`size` includes the padding. Raises StreamViolation."""
+        """Take a part of the request's body. `size` includes the padding. Raises StreamViolation."""
         self._unacknowledged += size
         if self._unacknowledged > STREAM_WINDOW:
             raise StreamViolation('the body passes its window', Code.FLOW_CONTROL_ERROR)

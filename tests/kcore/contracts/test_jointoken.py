@@ -9,7 +9,7 @@ from kcore.contracts.jointoken import detached_signature, vouched
 TOKEN = 'abcdef.0123456789abcdef'
 
 
-def test_only_the_holder_of_the_token_can_have_signed():
+def test_a_signature_is_valid_only_for_the_token_that_made_it():
     signature = detached_signature('content', *TOKEN.split('.'))
     assert vouched('content', signature, TOKEN)
     for content, token in (('other', TOKEN), ('content', 'abcdef.0123456789abcdee'), ('content', 'nonsense')):
@@ -17,5 +17,5 @@ def test_only_the_holder_of_the_token_can_have_signed():
 
 
 @pytest.mark.parametrize('signature', ['', 'eyJhbGciOiJub25lIn0..', 'x'])
-def test_no_signature_vouches_for_nothing(signature: str):
+def test_a_missing_or_malformed_signature_is_not_accepted(signature: str):
     assert not vouched('content', signature, TOKEN)

@@ -67,7 +67,7 @@ def owner_paths(obj, name):
     return {fieldsets.show(p) for p in fieldsets.decode(entry['fieldsV1'])}
 
 
-def test_the_first_apply_creates_and_owns():
+def test_the_first_apply_creates_the_object_and_owns_its_fields():
     made = applied(None, thing({'replicas': 1, 'containers': [{'name': 'c', 'image': 'x'}]}, labels={'l': '1'}))
     assert made['spec']['replicas'] == 1
     assert owner_paths(made, 'a') == {
@@ -96,7 +96,7 @@ def test_managed_fields_have_upstreams_form():
     ]
 
 
-def test_changing_anothers_field_is_a_conflict_and_agreeing_is_not():
+def test_changing_another_managers_field_is_a_conflict_and_setting_the_same_value_is_not():
     live = applied(None, thing({'replicas': 1}))
     same = applied(live, thing({'replicas': 1}), B)
     assert owner_paths(same, 'a') == owner_paths(same, 'b') == {'.spec.replicas'}
@@ -164,7 +164,7 @@ def test_applying_the_same_again_changes_nothing_not_even_the_time():
     assert applied(live, config, A, LATER) == live
 
 
-def test_who_applies_in_a_new_version_goes_on_with_what_it_applied_in_the_old_one():
+def test_a_manager_that_applies_in_a_new_version_keeps_what_it_applied_in_the_old_one():
     beta, stable = Manager('a', 'Apply', 'v1beta1'), Manager('a', 'Apply', 'v1')
     live = applied(None, thing({'replicas': 1, 'paused': True}), beta)
     after = applied(live, thing({'replicas': 2}), stable, LATER)
@@ -252,7 +252,7 @@ def test_the_owner_of_a_part_of_what_has_become_atomic_owns_all_of_it():
     assert conflict.path == ('f:spec', 'f:selector')
 
 
-def test_too_many_editors_become_ancient_changes():
+def test_updaters_beyond_the_limit_are_merged_into_the_manager_ancient_changes():
     live = applied(None, thing(finalizers=['f']))
     for i in range(14):
         new = thing({}, labels={f'l{j}': '' for j in range(i + 1)}, finalizers=['f'])
@@ -294,13 +294,13 @@ def test_a_client_may_give_fields_to_another_manager():
         {'fieldsV1': {'f:spec': 1}},
     ],
 )
-def test_entries_that_cannot_be_read_change_nothing(wrong):
+def test_unreadable_managed_fields_change_nothing(wrong):
     live = applied(None, thing({'replicas': 1}))
     (entry,) = live['metadata']['managedFields']
     assert written(live, [{**entry, 'manager': 'new', **wrong}])['metadata']['managedFields'] == [entry]
 
 
-def test_kubectl_keeps_its_client_side_annotation_true():
+def test_server_side_apply_keeps_kubectls_last_applied_annotation_current():
     kubectl = Manager('kubectl', 'Apply', 'v1')
     live = thing({'replicas': 1}, annotations={fields.LAST_APPLIED: '{"spec":{"replicas":1}}', 'a': 'b'})
     after = applied(live, thing({'replicas': 1}, annotations={'c': 'd'}), kubectl, force=True)
@@ -383,7 +383,7 @@ _things = st.fixed_dictionaries(
 
 
 @given(_things)
-def test_a_description_has_the_leaves_and_no_declared_object(obj):
+def test_the_field_set_of_a_configuration_has_its_leaves_but_not_its_declared_objects(obj):
     containers = obj.get('spec', {}).get('containers', [])
     described = fieldsets.describe(obj, SCHEMA)
     assert not obj.get('spec') or not fieldsets.contains(described, ('f:spec',))
@@ -417,5 +417,5 @@ def test_trees_unite_and_subtract_as_their_sets_do(ours, theirs):
     assert (fieldsets.decode(left), fieldsets.decode(right)) == (ours, theirs)
 
 
-def test_a_change_from_one_to_true_changes_the_field():
+def test_a_change_from_1_to_true_counts_as_a_change_of_the_field():
     assert changes({'a': {'b': 1, 'c': 1}}, {'a': {'b': True, 'c': 1}}, ANY) == ({'f:a': {'f:b': {}}}, None)

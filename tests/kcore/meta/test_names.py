@@ -25,7 +25,7 @@ from kcore.meta import names
         (names.wildcard_subdomain, '*.foo.com', 'foo.com'),
     ],
 )
-def test_each_syntax_accepts_the_good_and_names_the_bad(check, good, bad):
+def test_each_name_syntax_accepts_valid_names_and_explains_invalid_ones(check, good, bad):
     assert check(good) == ()
     assert check(bad)
 

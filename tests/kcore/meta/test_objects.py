@@ -13,7 +13,7 @@ def test_keys_join_and_split():
     assert objects.split_key(objects.key_of({'metadata': {'name': 'a'}})) == ('', 'a')
 
 
-def test_a_condition_moves_its_time_only_with_its_status():
+def test_the_transition_time_of_a_condition_changes_only_with_its_status():
     obj = {}
     assert objects.set_condition(obj, 'Ready', 'False', NOW, reason='Wait')
     assert not objects.set_condition(obj, 'Ready', 'False', LATER, reason='Wait')
@@ -28,7 +28,7 @@ def test_a_condition_moves_its_time_only_with_its_status():
     assert objects.is_pod_ready(obj)
 
 
-def test_the_controller_is_the_one_owner_marked_so():
+def test_the_controller_is_the_owner_reference_that_is_marked_as_controller():
     owner = {'metadata': {'name': 'd', 'uid': 'u'}}
     ref = objects.owner_ref(owner, gvk.DEPLOYMENTS)
     assert ref['apiVersion'] == 'apps/v1'

@@ -191,7 +191,7 @@ def test_a_directive_without_a_value_to_merge_with_drops_its_object():
     assert patch.strategic_merge_patch({}, {'labels': {'$patch': 'replace', 'a': 'b'}}, Node('object')) == {}
 
 
-def test_copies_that_double_what_is_there_are_stopped():
+def test_copy_operations_that_keep_doubling_the_object_are_stopped():
     copies = [{'op': 'copy', 'from': '/a', 'path': f'/a/k{i}'} for i in range(40)]
     assert len(patch.json_patch({'a': {'x': 1}}, copies[:10])['a']) == 11
     with pytest.raises(patch.PatchFailed, match='exceeding the limit 3145728'):
@@ -200,7 +200,7 @@ def test_copies_that_double_what_is_there_are_stopped():
         patch.json_patch({}, [{'op': 'replace', 'path': '', 'value': []}])
 
 
-def test_a_bottomless_patch_is_refused():
+def test_a_too_deeply_nested_patch_is_refused():
     deep = {}
     for _ in range(100_000):
         deep = {'a': deep}
@@ -210,7 +210,7 @@ def test_a_bottomless_patch_is_refused():
         deep = deep['a']
 
 
-def test_a_change_from_one_to_true_is_in_the_patch():
+def test_a_change_from_1_to_true_is_in_the_patch():
     found = patch.two_way_merge_patch({'a': {'b': 1, 'c': 1}, 'd': [0]}, {'a': {'b': True, 'c': 1}, 'd': [False]})
     assert repr(found) == repr({'a': {'b': True}, 'd': [False]})
     assert patch.two_way_merge_patch({'a': {80: 10**30}}, {'a': {80: 10**30}}) == {}
@@ -234,7 +234,7 @@ class Counted(str):
      lambda names: {'items': [{'name': name, '$patch': 'delete'} for name in names]},
      lambda names: {'labels': {'$retainKeys': names}}],
 )  # fmt: skip
-def test_a_strategic_patch_does_not_compare_each_item_with_each(make):
+def test_a_strategic_patch_of_a_list_is_not_quadratic(make):
     old, new = ([Counted(f'{prefix}{n}') for n in range(200)] for prefix in 'ab')
     stored = {'set': old, 'items': [{'name': name} for name in old], 'labels': dict.fromkeys(old, '')}
     Counted.compared = 0

@@ -27,23 +27,23 @@ SIDECAR = {'containers': [c('1'), c('1')], 'initContainers': [c('1', restartPoli
         ({'containers': [c('1'), c('1')], 'resources': {'requests': {'cpu': '5'}}, 'overhead': {'cpu': '1'}}, 6),
     ],
 )
-def test_init_containers_count_by_their_peak_sidecars_beside_and_overhead_on_top(spec: Any, cpu: Any) -> None:
+def test_a_pod_counts_the_peak_of_its_init_containers_plus_sidecars_and_overhead(spec: Any, cpu: Any) -> None:
     assert pod_total(spec, 'requests', exactly) == {'cpu': Decimal(cpu)}
     assert pod_total(spec, 'requests', in_integers) == {'cpu': int(cpu * 1000)}
 
 
-def test_overhead_limits_nothing_that_the_containers_leave_free() -> None:
+def test_overhead_adds_no_limit_for_a_resource_that_the_containers_do_not_limit() -> None:
     limited = {'containers': [{'resources': {'limits': {'cpu': '1'}}}], 'overhead': {'cpu': '1', 'memory': '1Gi'}}
     assert pod_total(limited, 'limits', in_integers) == {'cpu': 2000}
 
 
-def test_the_sum_leaves_what_it_adds_up_alone() -> None:
+def test_summing_resources_does_not_change_its_inputs() -> None:
     amounts = {'cpu': 1}
     assert pod_total({'containers': [{}], 'initContainers': [{}, {}]}, 'requests', in_integers, lambda _: amounts)
     assert amounts == {'cpu': 1}
 
 
-def test_what_objects_count_for() -> None:
+def test_the_quota_usage_of_pods_services_and_claims_is_computed() -> None:
     assert best_effort({'containers': [{}]})
     assert best_effort({'containers': [c('0')]})
     assert usage_of('pods', {'spec': SIDECAR})['requests.cpu'] == Decimal(4)

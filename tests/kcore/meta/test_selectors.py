@@ -87,7 +87,7 @@ def test_printing_and_parsing_a_selector_changes_nothing(wanted, labels):
 
 
 @given(st.text(max_size=40))
-def test_no_text_makes_the_parsers_fail_in_another_way(text):
+def test_arbitrary_text_raises_nothing_but_a_selector_error(text):
     for parse in (parse_label_selector, parse_field_selector):
         with contextlib.suppress(SelectorError):
             parse(text)

@@ -17,19 +17,19 @@ DOCUMENTS = st.recursive(
 
 
 @given(DOCUMENTS, DOCUMENTS)
-def test_sharing_changes_neither_what_an_object_says_nor_its_model(new: object, model: object) -> None:
+def test_sharing_parts_changes_neither_the_value_of_an_object_nor_its_model(new: object, model: object) -> None:
     said, modelled = orjson.dumps(new), orjson.dumps(model)
     assert orjson.dumps(share(new, model)) == said
     assert orjson.dumps(model) == modelled
 
 
 @given(DOCUMENTS)
-def test_an_equal_object_becomes_its_model(model: object) -> None:
+def test_an_object_that_equals_its_model_is_replaced_by_the_model(model: object) -> None:
     copy = orjson.loads(orjson.dumps(model))
     assert share(copy, model) is model or not isinstance(model, str | list | dict)
 
 
-def test_siblings_share_all_but_what_differs() -> None:
+def test_similar_objects_share_all_their_equal_parts() -> None:
     model = {'metadata': {'name': 'a', 'labels': {'app': 'x'}}, 'spec': {'containers': [{'name': 'c', 'image': 'one'}]}}
     made = share(orjson.loads(orjson.dumps({**model, 'metadata': {'name': 'b', 'labels': {'app': 'x'}}})), model)
     assert made['metadata'] == {'name': 'b', 'labels': {'app': 'x'}}
@@ -37,6 +37,6 @@ def test_siblings_share_all_but_what_differs() -> None:
     assert made['metadata']['labels'] is model['metadata']['labels']
 
 
-def test_true_and_one_are_not_the_same() -> None:
+def test_true_and_1_are_not_shared_as_equal() -> None:
     assert share({'a': 1, 'b': [1.0]}, {'a': True, 'b': [1]}) == {'a': 1, 'b': [1.0]}
     assert type(share({'a': {'x': 1}}, {'a': {'x': True}})['a']['x']) is int

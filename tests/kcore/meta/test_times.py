@@ -9,7 +9,7 @@ from kcore.meta import times
 MOMENT = datetime(2026, 1, 2, 3, 4, 5, 67, tzinfo=UTC)
 
 
-def test_both_formats_have_their_fixed_fractions():
+def test_time_has_whole_seconds_and_micro_time_has_six_digits():
     assert times.format_time(MOMENT) == '2026-01-02T03:04:05Z'
     assert times.format_micro(MOMENT) == '2026-01-02T03:04:05.000067Z'
 
@@ -20,7 +20,7 @@ def test_any_fraction_and_offset_is_read(text):
 
 
 @pytest.mark.parametrize('text', ['', '2026-01-02', '2026-13-02T03:04:05Z', 'x'])
-def test_other_texts_are_no_times(text):
+def test_malformed_times_are_refused(text):
     with pytest.raises(ValueError):  # noqa: PT011 — the message is the parser's or the calendar's
         times.parse_time(text)
 

@@ -46,10 +46,10 @@ SCHEMA = Node('object', fields={
         ({'set': ['a', 'a']}, ['.set: duplicate entries for key [="a"]']),
     ],
 )  # fmt: skip
-def test_every_misfit_is_named_and_nothing_else(obj, said):
+def test_exactly_the_values_that_violate_the_schema_are_reported(obj, said):
     assert misfits(obj, SCHEMA) == said
 
 
-def test_several_misfits_are_listed():
+def test_several_schema_violations_are_listed_in_one_message():
     assert joined(['.a: x', '.b: y']) == 'errors:\n  .a: x\n  .b: y'
     assert joined(['.a: x']) == '.a: x'

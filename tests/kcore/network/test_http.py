@@ -14,7 +14,7 @@ from tests.support.ports import free_port
 from tests.wire import awkward_json, server
 
 
-async def test_a_refused_connection_is_told_as_go_tells_it():
+async def test_a_refused_connection_is_reported_in_the_words_of_go():
     port = free_port()
     async with aiohttp.ClientSession() as session:
         with pytest.raises(aiohttp.ClientConnectorError) as failed:
@@ -22,7 +22,7 @@ async def test_a_refused_connection_is_told_as_go_tells_it():
     assert failure_text(failed.value) == f'dial tcp 127.0.0.1:{port}: connect: connection refused'
 
 
-def test_other_failures_keep_their_words():
+def test_other_connection_failures_keep_their_own_message():
     assert failure_text(OSError('no words for it')) == 'no words for it'
     assert failure_text(TimeoutError()) == 'TimeoutError'
 

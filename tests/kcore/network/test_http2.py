@@ -142,7 +142,7 @@ async def test_a_stream_without_window_waits_and_the_others_take_turns() -> None
     assert (stuck.unsent, server.requests[0].lost) == (0, True)
 
 
-async def test_a_throttled_body_gets_no_window_and_may_not_pass_the_one_it_has() -> None:
+async def test_a_throttled_body_gets_no_new_window_and_may_not_exceed_its_current_one() -> None:
     server = Server()
     server.data_received(request(1, flags=0))
     server.requests[0].stream.throttle(on=True)
@@ -153,7 +153,7 @@ async def test_a_throttled_body_gets_no_window_and_may_not_pass_the_one_it_has()
     assert await server.endings() == [(1, Code.FLOW_CONTROL_ERROR)]
 
 
-async def test_open_streams_finish_after_a_goodbye_and_new_ones_are_refused() -> None:
+async def test_open_streams_finish_after_a_goaway_and_new_ones_are_refused() -> None:
     server = Server()
     server.data_received(request(1))
     server.close()

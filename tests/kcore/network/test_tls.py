@@ -61,7 +61,7 @@ async def test_a_new_certificate_is_served_at_the_next_handshake(tmp_path: Path)
         assert await handshake(port, client) != before
 
 
-async def test_an_authority_that_is_taken_away_lets_nobody_in(tmp_path: Path):
+async def test_clients_of_a_removed_authority_are_refused(tmp_path: Path):
     env, old, new = Env.real(), made(tmp_path / 'old'), made(tmp_path / 'new')
     trusted = tmp_path / 'trusted.crt'
     trusted.write_bytes(old.certificate_pem)
@@ -81,7 +81,7 @@ async def test_an_authority_that_is_taken_away_lets_nobody_in(tmp_path: Path):
             await handshake(port, ours)
 
 
-async def test_half_a_replaced_pair_keeps_the_old_one_in_service(tmp_path: Path):
+async def test_a_half_replaced_key_pair_keeps_the_old_certificate_in_service(tmp_path: Path):
     env, authority = Env.real(), made(tmp_path)
     server = Identity(env, authority.ensure(SERVER), (authority.file,))
     client = Identity(env, authority.ensure(CLIENT), (authority.file,))
@@ -103,7 +103,7 @@ async def test_a_server_of_another_authority_is_named_as_such(tmp_path: Path):
     assert trouble(refused.value).startswith('its certificate is not believed: ')
 
 
-def test_files_that_make_no_identity_are_named(tmp_path: Path):
+def test_unusable_certificate_files_are_named_in_the_error(tmp_path: Path):
     env, authority = Env.real(), made(tmp_path)
     (cert, _), (_, key) = authority.ensure(SERVER), authority.ensure(CLIENT)
     with pytest.raises(BadCertificate, match=r'server\.crt and .*client\.key do not belong together'):
@@ -115,7 +115,7 @@ def test_files_that_make_no_identity_are_named(tmp_path: Path):
         Identity(env, None, (tmp_path / 'missing',)).client()
 
 
-async def test_a_rotated_authority_is_believed_by_who_knows_only_the_old_one_until_it_is_forgotten(tmp_path: Path):
+async def test_a_client_that_trusts_only_the_old_authority_works_until_the_rotation_drops_it(tmp_path: Path):
     env, old = Env.real(), made(tmp_path / 'pki')
     known = tmp_path / 'known.crt'  # what somebody has copied, long ago
     known.write_bytes(old.certificate_pem)

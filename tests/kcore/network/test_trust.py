@@ -68,7 +68,7 @@ REFUSED = {
 
 
 @pytest.mark.parametrize('case', ACCEPTED)
-async def test_accepted(tmp_path, case):
+async def test_certificates_that_go_accepts_are_accepted(tmp_path, case):
     assert await call(tmp_path, *ACCEPTED[case]) == [b'one', b'two']
 
 

@@ -37,7 +37,7 @@ async def pair(world: World, server: str = 's', client: str = 'c') -> tuple[Dupl
     return near, made[0]
 
 
-def test_a_sender_waits_while_nobody_takes_what_it_sends() -> None:
+def test_a_sender_waits_while_the_receiver_does_not_read() -> None:
     async def main(world: World) -> tuple[int, int]:
         near, far = await pair(world)
         sent = 0
@@ -120,7 +120,7 @@ def test_an_answer_may_come_in_pieces() -> None:
     (b'', (b'', False)), (b'3\r\nabc\r\n2;x=y\r\nde\r\n0\r\n\r\n', (b'abcde', True)),
     (b'5\r\nab', (b'ab', False)), (b'nonsense\r\nab', (b'', True)), (b'-1\r\nab', (b'', True)),
 ])  # fmt: skip
-def test_chunks_are_put_together(raw: bytes, found: tuple[bytes, bool]) -> None:
+def test_a_chunked_body_is_decoded(raw: bytes, found: tuple[bytes, bool]) -> None:
     assert unchunked(raw) == found
 
 
