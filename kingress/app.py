@@ -18,7 +18,7 @@ from kingress.dial import Dialer, descriptors
 from kingress.proxy.server import CONNECTIONS_MAX
 
 GRACE_S = 2.5
-"""For requests in flight at shutdown. The controller manager waits slightly longer."""
+"""The time that requests in flight get at shutdown. The controller manager waits slightly longer."""
 SPARE_DESCRIPTORS = 256
 
 
@@ -36,7 +36,7 @@ async def run(config: IngressConfig, env: Env, ready: Ready) -> None:
 
 
 async def _answer_pings() -> None:
-    """Returns when the controller manager has gone."""
+    """Answer the controller manager's pings, and return when it has gone."""
     with socket.socket(fileno=os.dup(0)) as line, suppress(ConnectionError):
         line.setblocking(False)
         while ping := await asyncio.get_running_loop().sock_recv(line, 1):

@@ -31,7 +31,7 @@ ROUTING = (
     ingress.GRPCROUTES, ingress.REFERENCEGRANTS,
 )  # fmt: skip
 REFERENCED = SERVICES, SECRETS, NAMESPACES
-"""A change of these matters only if the latest plan has looked the object up."""
+"""Resources whose changes matter only if the latest plan has looked the object up."""
 REST_FACTOR = 4
 """Between two plans the proxy serves this many times as long as the first took."""
 REBIND_S = 2.0
@@ -57,7 +57,7 @@ class Controller:
         self._stores[ingress.REFERENCEGRANTS].add_indexer(NAMESPACE_INDEX, by_namespace)
         self._unbound: dict[Address, OSError] = {}
         self._plan = self._next = self._empty_plan(Shares({}))
-        """The plan in use serves until the next one is complete."""
+        """The plan in use. It serves until the next one is complete."""
         self._writer: Writer | None = None
         self._stale = asyncio.Event()
         for resource, informer in watched.items():
@@ -73,7 +73,10 @@ class Controller:
             self._pool.forget(key_of(obj))
 
     async def run(self, ready: Ready) -> None:
-        """Nothing listens before all caches are filled: a partial table would give wrong answers."""
+        """Plan and serve until cancelled.
+
+        Nothing listens before all caches are filled: a partial table answers wrongly.
+        """
         async with asyncio.TaskGroup() as group:
             self._informers.start(group)
             for informer in self._informers:
@@ -102,7 +105,7 @@ class Controller:
         return plan
 
     def _bind(self) -> bool:
-        """Whether the plan knew which addresses cannot be bound."""
+        """Serve the plan's sites. Returns whether the plan already knew which addresses cannot be bound."""
         before, self._unbound = self._unbound, self.server.serve(self._plan.sites)
         if before.keys() != self._unbound.keys():
             self._stale.set()

@@ -25,7 +25,7 @@ log = structlog.get_logger('kingress.dial')
 
 
 async def from_host(host: str, port: int) -> socket.socket:
-    """The proxy reaches only what pods reach: no Service can publish the machine's own loopback. Raises OSError."""
+    """Connect from the host's network, but only to what pods may reach: not the machine's loopback. Raises OSError."""
     loop = asyncio.get_running_loop()
     try:
         address = str(IPv4Address(host))

@@ -23,7 +23,7 @@ RETRY_CAP_S = 10.0
 SETTLE_S = 1.0
 """A warning waits this long: the objects of one manifest arrive in any order."""
 REMIND_S = 1800.0
-"""Events expire after an hour."""
+"""Warnings are repeated after this time, because events expire after an hour."""
 
 
 class Writer:

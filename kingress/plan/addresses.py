@@ -23,7 +23,7 @@ RANGES = 'service.beta.kubernetes.io/load-balancer-source-ranges'
 
 
 class Frontend:
-    """One such Service. Fields that are not set here are left to the user."""
+    """The LoadBalancer Service of the ingress or of a Gateway. Fields that are not set here are left to the user."""
 
     def __init__(self, plan: Plan, cause: Obj, metadata: Obj, ports: Iterable[int], **spec: str | None) -> None:
         numbered = [{'name': f'port-{n}', 'port': n, 'protocol': 'TCP', 'targetPort': n} for n in sorted(ports)]
@@ -46,10 +46,10 @@ class Frontend:
         if entries_of(self._service) and not self.entries:
             self.refusal = f'Service {key} needs the IP address of a server: agents run no proxy'
         self.port: Callable[[int], int] = partial(served_port, self.entries[0]) if self.entries else int
-        """Without root a privileged port is served at another number."""
+        """Maps a port to the number at which it is served. Without root, that differs for a privileged port."""
 
     def serve(self, port: int, site: Site) -> str:
-        """Returns why the port cannot be served; empty if it can."""
+        """Serve a site at this port. Returns why that is impossible, or an empty string."""
         spec, port = spec_of(self._service), self.port(port)
         if not self.entries:
             return ''
@@ -66,7 +66,7 @@ class Frontend:
 
 
 def release_unused(plan: Plan) -> None:
-    """The ingress's Service stays if the user has restricted it, so that the next Ingress is restricted too."""
+    """Delete unused Services. The ingress's stays if the user has restricted it, so that the next Ingress is too."""
     for service in filter(is_managed, plan.stores[SERVICES].list()):
         customised = not spec_of(service).keys().isdisjoint({'loadBalancerSourceRanges', 'loadBalancerIP'})
         customised |= RANGES in annotations_of(service)

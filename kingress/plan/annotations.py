@@ -28,7 +28,7 @@ CORS_HEADERS = (
 
 
 class Annotations:
-    """Reading an annotation consumes it. Those that are left get a warning."""
+    """The annotations of one Ingress. Reading one consumes it, and those that are left get a warning."""
 
     def __init__(self, plan: Plan, ingress: Obj, *, redirects_to_tls: bool) -> None:
         self._plan, self._ingress = plan, ingress
@@ -61,7 +61,7 @@ class Annotations:
         return self._regex or self.rewrites(path)
 
     def rewrites(self, path: str) -> bool:
-        """As in ingress-nginx, `/` to `/` keeps the whole path."""
+        """Whether requests for this path are rewritten. As in ingress-nginx, `/` to `/` keeps the whole path."""
         return self.rewrite not in {'', path}
 
     def _judge_the_rest(self) -> None:
@@ -88,7 +88,7 @@ class Annotations:
             return default
 
     def _guard(self, name: str, parse: Callable[[str], T]) -> T | None:
-        """As `_read`, but a mistake closes the Ingress."""
+        """Like `_read`, but an invalid value makes the Ingress answer 503."""
         try:
             return parse(self._left.pop(name).strip()) if name in self._left else None
         except ValueError as e:

@@ -75,7 +75,7 @@ class Listener:
                     raise Unusable('HostnameConflict', f'listener {other["name"]} has the same port and host name')
 
     def _certificates(self) -> dict[bytes, ssl.SSLContext]:
-        """The first is the listener's default. Further ones serve the names that they contain."""
+        """The listener's certificates. The first is its default, and further ones serve the names that they contain."""
         found: dict[bytes, ssl.SSLContext] = {}
         for ref in get_path(self.spec, 'tls.certificateRefs') or ():
             if ref.get('group') or ref.get('kind', 'Secret') != 'Secret':
@@ -100,7 +100,7 @@ class Listener:
         return namespace == namespace_of(self._gateway)
 
     def common_hosts(self, route: Obj) -> set[bytes]:
-        """Of each overlapping pair of host names, the more specific."""
+        """The host names that a route and this listener share: the more specific one of each overlapping pair."""
         hosts = [name.encode() for name in spec_of(route).get('hostnames') or ['']]
         narrower = {host for host in hosts if self.host in patterns(host)}
         return narrower | {self.host for host in hosts if host in patterns(self.host)}
@@ -113,7 +113,7 @@ class Listener:
         return dict(hosts)
 
     def status(self, gateway: Verdict) -> Obj:
-        """gateway: whether the Gateway is programmed."""
+        """The listener's status. gateway: whether the Gateway is programmed."""
         programmed = Verdict() if gateway.holds else Verdict(False, 'Pending', gateway.message)
         if not self.usable:
             programmed = Verdict(False, 'Invalid', self.accepted.message or self.resolved.message)
@@ -182,7 +182,7 @@ class Gateway:
         return Verdict(message=f'listening at {", ".join(served)}')
 
     async def finish(self) -> None:
-        """Call after all routes are attached."""
+        """Serve the Gateway and compute its status. Call it after all routes are attached."""
         obj, frontend = self.obj, self._frontend
         programmed = (
             await self._serve(frontend) if frontend else Verdict(False, 'Invalid', 'the Gateway is not accepted')

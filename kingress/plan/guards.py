@@ -9,7 +9,7 @@ from __future__ import annotations
 import re
 
 OF_HOST = frozenset({'server-snippet', 'server-snippets', 'auth-tls-secret', 'ssl-passthrough'})
-"""These apply to all paths of a host, also to those of other Ingresses."""
+"""Annotations that apply to all paths of a host, including those of other Ingresses."""
 _CONTROLLERS = re.compile(
     r'(.*\.)?ingress\.kubernetes\.io|nginx\.(org|com)|haproxy\.(org|com)|haproxy-ingress\.github\.io|konghq\.com'
 ).fullmatch
@@ -23,7 +23,7 @@ _INERT = frozenset({
     'auth-realm', 'enable-global-auth', 'limit-allowlist', 'limit-whitelist', 'modsecurity-transaction-id',
     'proxy-ssl-verify-depth',
 })  # fmt: skip
-"""They have such a word, but restrict nothing by themselves."""
+"""Annotations whose name has a protective word, but which restrict nothing by themselves."""
 
 
 def protects(key: str, value: str) -> bool:

@@ -22,7 +22,7 @@ from kingress.routing.table import Backend, PathKind, Paths, Rule, Site, pattern
 
 SERVICE = {'namespace': 'kube-system', 'name': 'kubeling-ingress', 'annotations': {INGRESS_ANNOTATION: 'true'}}
 NGINX = 'nginx'
-"""Served as long as no IngressClass of this name belongs to another controller."""
+"""The class name of ingress-nginx. It is served unless another controller has an IngressClass of this name."""
 DEFAULT_MARK = 'ingressclass.kubernetes.io/is-default-class'
 KINDS: dict[str, PathKind] = {'Exact': 'exact', 'Prefix': 'prefix', 'ImplementationSpecific': 'start'}
 SPECIAL = frozenset('*+?()[]{}|^$\\')
@@ -97,7 +97,10 @@ def _answering(*respond: Filter) -> Rule:
 
 
 class _Table:
-    """What ingress-nginx applies to a whole host applies here to the Ingresses of the same namespace."""
+    """Builds the routing table of all Ingresses.
+
+    Host-wide settings of ingress-nginx apply here within one namespace.
+    """
 
     def __init__(self, plan: Plan, frontend: Frontend) -> None:
         self._plan, self._frontend, self._tls = plan, frontend, Certificates(plan)
@@ -174,7 +177,7 @@ class _Table:
             self.hosts[host].add('pattern', pattern or any_case(path), rule)
 
     async def _add_fallbacks(self, ingress: Obj, notes: Annotations) -> None:
-        """They come after all paths. For unknown hosts, the default backend of an Ingress without hosts wins."""
+        """Add the default backends, after all paths. For unknown hosts, that of an Ingress without hosts wins."""
         hosts = hosts_of(ingress)
         if default := spec_of(ingress).get('defaultBackend'):
             for host in {*hosts, b''}:
@@ -195,7 +198,7 @@ class _Table:
         return filters.redirect(308, scheme, self._frontend.port(filters.USUAL_PORTS[scheme]), host.decode())
 
     def _rule(self, ingress: Obj, notes: Annotations, host: bytes, entry: Obj, groups: Any = None) -> Rule:
-        """entry: a path with its backend, or only a backend."""
+        """Build the rule for `entry`, which is a path with its backend, or only a backend."""
         if self._is_closed(ingress, host):
             return CLOSED
         ref, chain = entry['backend'], [*notes.filters]
@@ -221,5 +224,8 @@ class _Table:
 
 
 def _wants_tls(request: Request) -> bool:
-    """An ACME challenge has to work before there is a certificate."""
+    """Whether a request is to be redirected to TLS.
+
+    An ACME challenge is not: it must work before there is a certificate.
+    """
     return not request.tls and not request.path.startswith(b'/.well-known/acme-challenge/')

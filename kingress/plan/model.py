@@ -27,17 +27,17 @@ from kingress.routing import certificates
 from kingress.routing.table import Address, Backend, Site, Wire
 
 SECRET_KEYS = 'tls.crt', 'tls.key', 'auth'
-"""The cache keeps no other data of Secrets."""
+"""The only keys of Secrets that the cache keeps."""
 NAMESPACE_INDEX = 'namespace'
 SLICE_S = 0.005
-"""Planning lets the proxy serve after this long."""
+"""Planning yields to the proxy after running this long."""
 WARNINGS_MAX = 10
-"""Of one object with one reason."""
+"""Most warnings about one object with one reason."""
 WIRES = {
     'http': Wire(), 'https': Wire(tls=True), 'grpc': Wire(http2=True), 'grpcs': Wire(http2=True, tls=True),
     'kubernetes.io/h2c': Wire(http2=True), 'kubernetes.io/wss': Wire(tls=True),
 }  # fmt: skip
-"""By a port's appProtocol, or the annotation backend-protocol."""
+"""The backend protocols, by a port's appProtocol or by the annotation backend-protocol."""
 _SERVICE_NAME = re.compile(rf'([^.]+)\.([^.]+)\.svc(?:\.{re.escape(DOMAIN)}\.?)?')
 
 
@@ -54,11 +54,11 @@ class Write(NamedTuple):
     resource: Resource
     obj: Obj
     cause: Obj
-    """Gets an event if the write is refused."""
+    """The object that gets an event if the write is refused."""
 
 
 def machine_of(node: Obj) -> tuple[bool, list[str]]:
-    """Whether it is a server, and its addresses."""
+    """Whether a node's machine is a server, and the node's addresses."""
     return ROLE_LABEL in labels_of(node), [one['address'] for one in status_of(node).get('addresses') or ()]
 
 
@@ -88,7 +88,7 @@ class Plan:
     _resumed: float = 0
 
     async def pause(self) -> None:
-        """The stores may change here. Such a change causes another plan."""
+        """Let the proxy serve for a moment. The caches may change meanwhile, which causes another plan."""
         if self.clock() - self._resumed > SLICE_S:
             await asyncio.sleep(0)
             self._resumed = self.clock()
@@ -109,7 +109,7 @@ class Plan:
         return self.stores[resource].get(key)
 
     def oldest_first(self, resource: Resource) -> list[Obj]:
-        """The order of precedence in conflicts."""
+        """The objects of a resource, oldest first, which is their order of precedence in conflicts."""
         return sorted(self.stores[resource].list(), key=lambda o: (o['metadata']['creationTimestamp'], key_of(o)))
 
     def write(self, write: Write) -> None:
@@ -131,7 +131,10 @@ class Plan:
 
     @contextmanager
     def alone(self, obj: Obj) -> Iterator[None]:
-        """One object must not stop the others from being served. Users may replace CRDs, so it may have any shape."""
+        """Confine an error to one object, so that the others are served.
+
+        Users may replace CRDs, so any shape can occur.
+        """
         try:
             yield
         except Exception as e:
@@ -159,7 +162,7 @@ class Plan:
         return Backend(key, found.get('name', ''), wire=wire)
 
     def _check_external(self, service: Obj) -> None:
-        """The name may lead to any pod that admits the proxy, past the rules of that pod's own Ingress."""
+        """Refuse an ExternalName Service unless its namespace allows it: it could bypass a pod's Ingress rules."""
         namespace = namespace_of(service)
         if annotations_of(self.get(NAMESPACES, namespace) or {}).get(EXTERNAL_NAMES_ANNOTATION) != 'true':
             command = f'kubectl annotate namespace {namespace} {EXTERNAL_NAMES_ANNOTATION}=true'

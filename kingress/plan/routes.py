@@ -61,7 +61,10 @@ async def _plan_route(plan: Plan, resource: Resource, route: Obj, gateways: dict
 
 
 def _attach(route: Obj, rules: Rules, ref: Obj, gateway: Gateway, attached: dict[Listener, bool]) -> dict[str, Verdict]:
-    """attached: the listeners of earlier parentRefs, and whether each shares a host name with the route."""
+    """Attach a route by one parentRef, and return its conditions.
+
+    attached: the listeners of earlier parentRefs, and whether each shares a host name with the route.
+    """
     named = [
         one
         for one in gateway.listeners

@@ -20,19 +20,22 @@ from kingress.routing.patterns import Matcher, Pattern, metered, outline
 from kingress.routing.table import Backend, Condition, Limits, PathKind, Rule
 
 MATCHES_MAX = 128
-"""Of all rules together. Source: kubernetes-sigs/gateway-api, apis/v1/httproute_types.go."""
+"""Most matches in all rules of a route. Source: kubernetes-sigs/gateway-api, apis/v1/httproute_types.go."""
 
 
 class Entry(NamedTuple):
     kind: PathKind
     path: bytes | Pattern
     rank: tuple[int, ...]
-    """Of entries with the same path, the highest is tried first."""
+    """The entry's precedence: among entries with the same path, the highest is tried first."""
     rule: Rule
 
 
 class Rules:
-    """An invalid rule, match or backend answers with an error, so that its requests do not get another rule."""
+    """The rules of one route.
+
+    An invalid rule, match or backend answers with an error, so no other rule gets its requests.
+    """
 
     def __init__(self, plan: Plan, route: Obj) -> None:
         self._plan, self._route = plan, route
@@ -40,11 +43,11 @@ class Rules:
         self.entries: list[Entry] = []
         self.resolved = Verdict()
         self.invalid: dict[int, str] = {}
-        """By the index of the rule."""
+        """Why rules are invalid, by their index."""
         self.all_invalid = False
         self._invalid_rule = Rule((self._failing('the rule is invalid'),))
         self._mistakes: list[object] = []
-        """In the rule that is being built."""
+        """The errors found in the rule that is being built."""
 
     async def build(self) -> Rules:
         rules = spec_of(self._route).get('rules') or ()
@@ -64,7 +67,10 @@ class Rules:
         return self
 
     def for_hosts(self, count: int) -> list[Entry]:
-        """Beyond the limit on paths, one entry refuses all that begins as the route's paths do."""
+        """The entries to add to `count` hosts.
+
+        Past the limit on paths, one entry refuses all that starts like the route's paths.
+        """
         try:
             self._plan.shares.take(self._route, 'paths', count * len(self.entries))
         except ValueError as e:
@@ -101,7 +107,7 @@ class Rules:
         self.entries.append(Entry(kind, path, tuple(map(len, groups)), rule))
 
     def _matcher(self, expression: str) -> Matcher | None:
-        """None: it is refused, and any text may be meant."""
+        """Compile a regular expression; None if it is refused, in which case it could have meant any text."""
         try:
             return metered(self._plan.shares.regex(self._route, expression.encode()), whole=True)
         except ValueError as e:
@@ -126,7 +132,10 @@ class Rules:
         return ('exact', f'/{service}/{method}'.encode()) if service and method else ('prefix', f'/{service}'.encode())
 
     def _conditions(self, match: Obj) -> tuple[list[Condition], ...]:
-        """On method, headers and query, in their order of precedence. Of equal names the first counts."""
+        """A match's conditions on method, headers and query, in order of precedence.
+
+        Of equal names the first counts.
+        """
         methods: list[Condition] = []
         if not self._grpc and 'method' in match:
             methods.append(self._comparison(lambda request, _: request.method, '', {'value': match['method']}))

@@ -10,11 +10,11 @@ from kcore.meta.objects import Obj, namespace_of, uid_of
 from kingress.routing import patterns
 
 LIMITS = {'paths': (5_000, 20_000), 'instructions': (100_000, 200_000), 'ports': (64, 256)}
-"""Of an object, and of a namespace."""
+"""The limits for one object and for one namespace."""
 INSTRUCTIONS_MIN = 50
-"""The least that an expression counts as."""
+"""The least number of RE2 instructions that a regular expression counts as."""
 Expression = tuple[bytes, bool]
-"""Its text, and whether it captures groups."""
+"""A regular expression's text, and whether it captures groups."""
 
 
 class Shares:
@@ -22,12 +22,12 @@ class Shares:
         """earlier: `compiled` of the previous plan."""
         self._earlier = earlier
         self.compiled: dict[Expression, Any] = {}
-        """Or the reason why it cannot be."""
+        """Each regular expression in compiled form, or the reason why it cannot be compiled."""
         self._used: Counter[tuple[str, str]] = Counter()
         self._paid: set[tuple[str, Expression]] = set()
 
     def take(self, obj: Obj, what: str, count: int) -> None:
-        """Raises ValueError, and then takes nothing."""
+        """Charge an object and its namespace. Past a limit it raises ValueError and charges nothing."""
         accounts = (uid_of(obj), what), (namespace_of(obj), what)
         for account, limit, owner in zip(accounts, LIMITS[what], (obj['kind'], 'namespace'), strict=True):
             if self._used[account] + count > limit:
@@ -36,7 +36,10 @@ class Shares:
             self._used[account] += count
 
     def regex(self, obj: Obj, text: bytes, *, capture: bool = False) -> Any:
-        """A namespace pays once for each expression. One that is refused counts as the largest. Raises ValueError."""
+        """Compile an expression, charging a namespace once for each.
+
+        A refused one counts as the largest. Raises ValueError.
+        """
         key = text, capture
         if (namespace_of(obj), key) not in self._paid:
             self.take(obj, 'instructions', patterns.PROGRAM_MAX)

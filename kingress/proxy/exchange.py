@@ -24,7 +24,7 @@ IDLE_S = 75
 """A client that sends no complete head, or reads nothing, for this long is disconnected."""
 ENDPOINTS_TRIED_MAX = 5
 MIRRORS_MAX, MIRROR_BYTES_MAX = 256, 1 << 20
-"""Copies in flight, and how far one may lag. Beyond these copies are dropped, so that they slow no client."""
+"""Most mirrored requests in flight, and how far one may lag. Further copies are dropped, so they slow no client."""
 MIRROR_LIMITS = Limits(total_s=30)
 Started = tuple[Rule, Address, Http1Backend | None]
 """How far the shortcut has come: its choices, and the connection on which it has sent the request."""
@@ -34,7 +34,7 @@ _IDEMPOTENT = frozenset({b'GET', b'HEAD', b'OPTIONS', b'PUT', b'DELETE', b'TRACE
 
 class Connection(Protocol):
     def tick(self) -> None:
-        """Called once a second. Idle timeouts count these calls, which saves a timer for each request."""
+        """Count a second of idle time. Idle timeouts use these calls, which saves a timer for each request."""
 
     def drain(self) -> None:
         """Finish the requests in flight, then close."""
@@ -104,7 +104,7 @@ class Exchange:
         self.follow(rule)
 
     def take_over(self, started: Started) -> None:
-        """Instead of `start`."""
+        """Continue a request that the shortcut has started. It is called instead of `start`."""
         self._rule, self._address, connection = started
         self._backend = self._rule.backends[0]
         self._add_forwarding()
@@ -196,7 +196,7 @@ class Exchange:
         self._try_next()
 
     def _begin(self, up: Upstream) -> None:
-        """A request that is complete by now keeps its body, so that it can be sent again."""
+        """Send the request to the backend. One that is complete by now keeps its body, so that it can be sent again."""
         request, self._up = self._request, up
         if request.ended:
             up.begin(request)
@@ -308,7 +308,7 @@ class _Mirror:
         self._exchange.follow(Rule((backend,), MIRROR_LIMITS))
 
     def follow(self, original: Request, offset: int) -> None:
-        """offset: of `original.body` in the whole body."""
+        """Copy the new part of the original's body. offset: where `original.body` begins in the whole body."""
         new = original.body[self._copied - offset :]
         self._copied += len(new)
         self._lag = self._lag + len(new) if self._throttled else 0
@@ -325,7 +325,7 @@ class _Mirror:
     send = begin
 
     def invite(self) -> None:
-        """The original invites the body."""
+        """Do nothing: only the original request sends 100 Continue to the client."""
 
     def throttle(self, on: bool) -> None:
         self._throttled = on

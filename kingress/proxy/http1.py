@@ -42,9 +42,9 @@ class Http1(asyncio.Protocol):
         """Bytes received since the parser last produced a head or body data."""
         self._reading = True
         self._between = True
-        """The parser holds no part of a message."""
+        """Whether the parser is between two messages."""
         self.rest = b''
-        """Received after a message that switches protocols."""
+        """The bytes received after a message that switches protocols."""
 
     def on_message_begin(self) -> None:
         self._between = False
@@ -61,7 +61,7 @@ class Http1(asyncio.Protocol):
             self._special[lower] += b',' + value
 
     def _take_head(self, message: Message) -> dict[bytes, bytes]:
-        """Returns the headers that were held back. Raises Malformed."""
+        """Give the parsed headers to the message, and return those that were held back. Raises Malformed."""
         special, message.headers = self._special, self._headers
         self._special, self._headers = {}, []
         if self._unparsed > HEAD_BYTES_MAX and len(lines([*message.headers, *special.items()])) > HEAD_BYTES_MAX:
@@ -133,6 +133,6 @@ def too_large() -> Malformed:
 
 
 def malformed(error: Exception) -> Malformed:
-    """httptools wraps what a callback raises."""
+    """The Malformed for a parser error. httptools wraps the exceptions of callbacks, so this unwraps them."""
     own = (e for e in (error, error.__context__) if isinstance(e, Malformed))
     return next(own, Malformed(str(error)))

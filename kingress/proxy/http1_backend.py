@@ -45,7 +45,7 @@ class Http1Backend(Http1):
         self._write(b'%b %b HTTP/1.1\r\nHost: %b\r\n%b%b\r\n%b' % parts)
 
     def take_over(self, caller: Caller, request: Request) -> None:
-        """Instead of `begin`, for a request that the shortcut has sent."""
+        """Take over a request that the shortcut has sent. It is called instead of `begin`."""
         self.caller, self.shortcut, self._request, self._response, self._sent = caller, None, request, None, True
 
     def send(self, request: Request) -> None:

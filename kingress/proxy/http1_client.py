@@ -29,7 +29,7 @@ class Http1Client(Http1):
         self._parser = HttpRequestParser(self)
         self._shortcut = Shortcut(session, transport, self._take_over)
         self._target = self._held = b''
-        """`_held`: an unfinished request line, which the parser has not seen."""
+        """`_held` is an unfinished request line, which the parser has not seen."""
         self._line: tuple[bytes, bytes] | None = None
         """The method and target for which the parser got a substitute."""
         self._due = 0
@@ -109,7 +109,7 @@ class Http1Client(Http1):
         self._advance()
 
     def _parse(self, data: bytes) -> None:
-        """Feeds the parser piece by piece; see `request_line`."""
+        """Feed the parser piece by piece; `request_line` explains why."""
         at, cuts, self._held = 0, 0, b''
         while at < len(data) and self._parsing:
             if self._due:
@@ -143,7 +143,7 @@ class Http1Client(Http1):
         self._exchange.take_over(started)
 
     def _after_upgrade(self, data: bytes, at: int) -> None:
-        """httptools stops at the head of a request with `Upgrade`, even if a body follows."""
+        """Go on after the head of a request with `Upgrade`, where httptools stops even if a body follows."""
         request, self._parser = self._incoming, HttpRequestParser(self)
         assert request is not None
         if not request.ended:

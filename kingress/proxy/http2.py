@@ -31,7 +31,7 @@ S = TypeVar('S', bound='Stream')
 
 
 class _Graceful(H2Connection):
-    """h2 4.4 refuses all frames after a GOAWAY, although RFC 9113 (6.8) lets open streams finish."""
+    """Lets open streams finish after a GOAWAY, as RFC 9113 (6.8) allows. h2 4.4 would refuse all frames."""
 
     def _receive_goaway_frame(self, frame: GoAwayFrame) -> tuple[list[Frame], list[events.Event]]:
         event = events.ConnectionTerminated()
@@ -40,7 +40,10 @@ class _Graceful(H2Connection):
 
 
 def split(fields: Iterable[Header], held_back: Collection[bytes]) -> tuple[list[Header], dict[bytes, bytes]]:
-    """(headers, pseudo-headers and those held back). Raises Malformed for what HTTP/1.1 could not carry."""
+    """Separate the ordinary headers from pseudo-headers and held-back ones.
+
+    Raises Malformed if HTTP/1.1 cannot carry one.
+    """
     headers, special = [], dict[bytes, bytes]()
     for name, value in fields:
         if not _NAME(name) or not _VALUE(value):
@@ -68,7 +71,7 @@ class Stream(ABC):
 
     @abstractmethod
     def deliver(self) -> None:
-        """`incoming` has grown."""
+        """Pass on the new part of `incoming`."""
 
     @abstractmethod
     def on_lost(self, *, unprocessed: bool = False) -> None: ...
@@ -164,7 +167,7 @@ class Http2(asyncio.Protocol, ABC, Generic[S]):
         self.streams: dict[int, S] = {}
         self.full = self._flushing = False
         self.ending = False
-        """No more streams start; the connection closes after the last one."""
+        """Whether new streams are refused. The connection then closes after the last one."""
         self.idle_s = self._resets = 0
         self._loop = asyncio.get_running_loop()
 
@@ -179,7 +182,7 @@ class Http2(asyncio.Protocol, ABC, Generic[S]):
         self.flush_soon()
 
     def data_received(self, data: bytes) -> None:
-        """All frames are applied before any stream is delivered, so a stream that is reset at once costs little."""
+        """Apply all frames before delivering any stream, so that a stream that is reset at once costs little."""
         try:
             received = self.h2.receive_data(data)
         except ProtocolError:
@@ -224,7 +227,7 @@ class Http2(asyncio.Protocol, ABC, Generic[S]):
             self.streams[number].abort(ErrorCodes.PROTOCOL_ERROR)
 
     def flush_soon(self) -> None:
-        """The frames of all streams leave in one write."""
+        """Schedule one write for the pending frames of all streams."""
         if not self._flushing:
             self._flushing = True
             self._loop.call_soon(self._flush)

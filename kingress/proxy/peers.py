@@ -12,13 +12,13 @@ FORWARDING = frozenset(
     b'forwarded x-forwarded-for x-forwarded-host x-forwarded-port x-forwarded-proto x-forwarded-scheme x-real-ip '
     b'x-scheme proxy'.split()
 )
-"""A client may not send these to a backend. `Proxy` would become a CGI program's HTTP_PROXY."""
+"""Headers that a client may not send to a backend. `Proxy` would become a CGI program's HTTP_PROXY."""
 NOT_FROM_CLIENTS = frozenset(
     name.replace(b'-', b'%c') % separators
     for name in HOP_BY_HOP | FORWARDING | {b'host', b'expect'}
     for separators in product(b'-_', repeat=name.count(b'-'))
 )
-"""In every spelling, since CGI does not tell `-` from `_` (RFC 3875, 4.1.18)."""
+"""The forwarding headers in every spelling, since CGI does not tell `-` from `_` (RFC 3875, 4.1.18)."""
 M_contra = TypeVar('M_contra', bound=Message, contravariant=True)
 
 
@@ -27,7 +27,7 @@ class Peer(Protocol[M_contra]):
         """Send the head and the present `body`, and the end if the message has ended."""
 
     def send(self, message: M_contra) -> None:
-        """The same without the head."""
+        """Send the present `body`, and the end if the message has ended."""
 
     def throttle(self, on: bool) -> None:
         """Stop or resume receiving."""

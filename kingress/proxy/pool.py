@@ -15,7 +15,7 @@ from kingress.proxy.peers import Caller, Upstream
 from kingress.routing.table import Address, Backend, Wire
 
 IDLE_S = 4
-"""Below the keep-alive time of Node.js and Apache (5 s): a request must not meet a connection as it closes."""
+"""How long an idle connection is kept: less than Node.js and Apache do (5 s), so no request meets one as it closes."""
 SHUNNED_S = 3
 """After a failed connect, other endpoints are preferred for this long."""
 Dial = Callable[[str, int], Awaitable[socket.socket]]
@@ -26,7 +26,7 @@ Lookup = Callable[[str, str], Sequence[Address]]
 
 @cache
 def _client_context(http2: bool) -> ssl.SSLContext:
-    """As in ingress-nginx, a backend's certificate is not verified."""
+    """The TLS context for backends. As in ingress-nginx, their certificates are not verified."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
     context.set_alpn_protocols(['h2' if http2 else 'http/1.1'])
@@ -34,7 +34,7 @@ def _client_context(http2: bool) -> ssl.SSLContext:
 
 
 class _Connections:
-    """To one endpoint."""
+    """The open connections to one endpoint."""
 
     def __init__(self) -> None:
         self.idle: dict[Http1Backend, int] = {}
@@ -50,7 +50,7 @@ class Pool:
         self._shunned: dict[Address, int] = {}
 
     def choose(self, backend: Backend, affinity: bytes, tried: Collection[Address]) -> Address | None:
-        """Round robin, or rendezvous hashing of `affinity`. None: no untried endpoint is left."""
+        """Pick an endpoint by round robin, or by rendezvous hashing of `affinity`; None if all have been tried."""
         found = (backend.external,) if backend.external else self._lookup(backend.service, backend.port)
         if tried or self._shunned:
             found = [address for address in found if address not in tried]
@@ -75,7 +75,7 @@ class Pool:
         return None
 
     def take(self, address: Address, wire: Wire, caller: Caller) -> Upstream | None:
-        """From an open connection, if one is free."""
+        """An upstream on an open connection to the endpoint; None if no connection is free."""
         if connection := self.idle(address, wire):
             connection.caller = caller
             return connection
@@ -86,7 +86,7 @@ class Pool:
         return None
 
     async def open(self, address: Address, wire: Wire, caller: Caller, timeout_s: float) -> Upstream:
-        """From a new connection. Raises OSError."""
+        """An upstream on a new connection to the endpoint. Raises OSError."""
         factory = partial(_connection, wire)
         tls, name = (_client_context(wire.http2), address[0]) if wire.tls else (None, None)
         try:
@@ -110,7 +110,7 @@ class Pool:
         return connection
 
     def tick(self) -> None:
-        """Call once a second."""
+        """Age the idle connections and the shunned endpoints. Call it once a second."""
         self._shunned = {address: left - 1 for address, left in self._shunned.items() if left}
         for key, known in [*self._connections.items()]:
             for connection in [*known.idle]:

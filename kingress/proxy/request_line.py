@@ -13,7 +13,7 @@ from kingress.routing.messages import METHODS, TOKEN
 TARGET_BYTES_MAX = 16 * 1024
 LINE_BYTES_MAX = TARGET_BYTES_MAX + 1024
 CUTS_MAX = 64
-"""Of chunked bodies in one read. The rest is fed whole, so llhttp would refuse an unusual request in it."""
+"""Most cuts of chunked bodies in one read. The rest is fed whole, so llhttp would refuse an unusual request in it."""
 _LINE = re.compile(rb'(%b) ([!-~\x80-\xff]++)( HTTP/1\.[01]\r\n)' % TOKEN).match
 _UNFINISHED = re.compile(rb'[ -~\x80-\xff]++\r?\Z').match
 _BLANKS = re.compile(rb'[\r\n]*').match

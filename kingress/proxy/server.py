@@ -33,7 +33,7 @@ _server_names: WeakKeyDictionary[ssl.SSLObject, bytes] = WeakKeyDictionary()
 
 
 class _Greeter(asyncio.Protocol):
-    """A new connection until its first bytes show the HTTP version."""
+    """Handles a new connection until its first bytes show the HTTP version."""
 
     _transport: asyncio.Transport | None = None
 
@@ -103,14 +103,14 @@ def _choose_certificate(door: Door, connection: ssl.SSLObject, name: str | None,
 
 
 class Server:
-    """Processes share a port through SO_REUSEPORT."""
+    """The proxy's listening sockets. Several processes share a port through SO_REUSEPORT."""
 
     def __init__(self, pool: Pool, rng: Random, connections_max: int = CONNECTIONS_MAX) -> None:
         self._pool, self._rng, self._connections_max = pool, rng, connections_max
         self._loop = asyncio.get_running_loop()
         self._open: dict[Address, tuple[socket.socket, Door, ssl.SSLContext]] = {}
         self._doors: list[Door] = []
-        """The open ones, and closed ones that still have connections."""
+        """The open listeners, and closed ones that still have connections."""
         self._paused: set[Address] = set()
 
     @property
@@ -155,7 +155,7 @@ class Server:
             connection.drain()
 
     def _accept(self, address: Address) -> None:
-        """libuv accepts one connection in each turn of the loop, which starves new clients under load."""
+        """Accept several connections at once: libuv's one per turn of the loop starves new clients under load."""
         listener, door, tls = self._open[address]
         try:
             room = self._connections_max - self.connections

@@ -38,7 +38,7 @@ _RESPONSE = re.compile(
 
 
 class Shortcut:
-    """Of one client connection."""
+    """The fast path of one client connection."""
 
     def __init__(
         self, session: Session, transport: asyncio.Transport, general: Callable[[bytes, Started], None]
@@ -52,7 +52,7 @@ class Shortcut:
         self.started: Started | None = None
 
     def send(self, data: bytes) -> bool:
-        """Whether this is exactly one plain request, and the shortcut has taken it."""
+        """Forward the data if it is exactly one plain request. Returns whether the shortcut has taken it."""
         if len(data) > REQUEST_BYTES_MAX:
             return False
         line, _, headers = data.partition(b'\r\n')
@@ -78,14 +78,17 @@ class Shortcut:
         return True
 
     def _learn(self, headers: bytes) -> bool:
-        """A client often repeats its headers, so the last ones are remembered."""
+        """Check a request's headers and remember them, since a client often repeats them.
+
+        False if they are not plain.
+        """
         if found := _REQUEST_HEADERS(headers):
             self._headers, self._authority = headers, found[2]
             self._outgoing = b''.join((b'\r\n', found[1], self._ending, self._authority, b'\r\nX-Request-ID: '))
         return found is not None
 
     def answer(self, data: bytes) -> bool:
-        """Whether this is exactly one plain response, and the client has been sent it."""
+        """Forward the data if it is exactly one plain response. Returns whether it was sent to the client."""
         found = _RESPONSE(data, 0, HEAD_BYTES_MAX)
         if found is None or found.end() + int(found[1]) != len(data) or self._transport.is_closing():
             self.leave()

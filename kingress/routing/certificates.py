@@ -18,7 +18,7 @@ from kcore import linux
 Pair = tuple[bytes, bytes]
 """A certificate chain and its key, as PEM."""
 _loaded: WeakValueDictionary[Pair, ssl.SSLContext] = WeakValueDictionary()
-"""A new table takes over the contexts of the table in use."""
+"""A cache of TLS contexts, so that a new routing table reuses those of the table in use."""
 
 
 def server_context() -> ssl.SSLContext:
@@ -64,5 +64,5 @@ def self_signed(common_name: str, hosts: Sequence[str]) -> Pair:
 
 @cache
 def fallback() -> ssl.SSLContext:
-    """For hosts of the ingress that have no certificate."""
+    """The self-signed TLS context for hosts of the ingress that have no certificate."""
     return load(self_signed('Kubeling ingress default certificate', ['ingress.local']))

@@ -171,7 +171,10 @@ def sticky(name: str, attributes: Mapping[str, str], new_id: Callable[[], str]) 
 
 
 def _fits(parts: Sequence[bytes], origin: bytes) -> bool:
-    """parts: the text around wildcards, each of which stands for at least one character."""
+    """Whether an origin matches a pattern.
+
+    parts: the text around wildcards, each of which matches at least one character.
+    """
     end = len(parts[0])
     for part in parts[1:-1]:
         if (start := origin.find(part, end + 1)) < 0:
@@ -188,7 +191,7 @@ def _any_origin(origins: Sequence[str]) -> Callable[[bytes], bool]:
 def cors(
     origins: Sequence[str], *, methods: str, headers: str, expose: str, credentials: bool, max_age_s: int
 ) -> Filter:
-    """Answers preflight requests. `*` echoes the request, since browsers reject it beside credentials."""
+    """A CORS filter, which answers preflight requests. `*` echoes the request: browsers reject it with credentials."""
     allowed = _any_origin(origins)
     common = [header('access-control-expose-headers', expose)] if expose else []
     common += [header('access-control-allow-credentials', 'true')] if credentials else []

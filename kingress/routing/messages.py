@@ -27,7 +27,7 @@ class Origin(NamedTuple):
     scheme: str = 'http'
     port: int = 80
     served: Callable[[int], int] = int
-    """The number at which a port of the Gateway is served."""
+    """Maps a port of the Gateway to the number at which it is served."""
 
 
 NO_ORIGIN = Origin()
@@ -37,7 +37,7 @@ NO_ORIGIN = Origin()
 class Message:
     headers: list[Header] = field(default_factory=list)
     body: bytes = b''
-    """Received and not yet passed on."""
+    """The part of the body that has been received and not yet passed on."""
     length: int = UNKNOWN
     ended: bool = False
     """All of the body has been received."""
@@ -66,7 +66,7 @@ class Request(Message):
     target: bytes = b'/'
     """Path and query as the backend gets them."""
     path: bytes = b'/'
-    """Decoded and normalised: rules match this."""
+    """The decoded and normalised path, which rules are matched against."""
     authority: bytes = b''
     client: str = ''
     tls: bool = False
@@ -82,11 +82,14 @@ class Request(Message):
     prefix: bytes = b''
     """The path prefix of the route that matched."""
     variables: Mapping[bytes, bytes] = field(default_factory=dict)
-    """Of the rule that matched, and the groups of its expression."""
+    """The variables of the rule that matched, and the groups of its regular expression."""
     steps: int = 0
 
     def spend(self, steps: int) -> None:
-        """Raises Malformed, so that a request too costly for one rule does not get another."""
+        """Charge matching work to the request.
+
+        Past the limit it raises Malformed, so that no other rule gets the request.
+        """
         self.steps += steps
         if self.steps > STEPS_MAX:
             raise Malformed('the request is too long to be matched against the rules of this host')
@@ -97,7 +100,7 @@ class Request(Message):
 
     @property
     def query(self) -> bytes:
-        """With its question mark; empty without one."""
+        """The query with its question mark; empty if there is none."""
         return b''.join(self.target.partition(b'?')[1:])
 
 
@@ -114,7 +117,7 @@ class Malformed(Exception):
 
 
 def host_of(authority: bytes) -> bytes:
-    """In lower case, without port and final dot."""
+    """The host name of an authority, in lower case, without port and final dot."""
     host = authority if authority.endswith(b']') else authority.rsplit(b':', 1)[0]
     return host.lower().removesuffix(b'.')
 

@@ -19,9 +19,9 @@ from kingress.routing.messages import Filter, Request, Response, answer
 REMEMBERED_MAX = 1024
 CREDENTIALS_BYTES_MAX = 1024
 BCRYPT_BYTES = 72
-"""htpasswd ignores the rest of a password."""
+"""The longest password that bcrypt uses. htpasswd ignores the rest."""
 ROUNDS_MAX = {'bcrypt': 14, 'sha256_crypt': 1_000_000, 'sha512_crypt': 1_000_000}
-"""About a second. A dearer hash would hold one of the two threads for too long."""
+"""The highest hash cost, which takes about a second. A costlier hash would hold one of the two threads too long."""
 _HASHES = CryptContext(['apr_md5_crypt', 'md5_crypt', 'ldap_sha1', 'ldap_salted_sha1', 'des_crypt', *ROUNDS_MAX])
 _THREADS = ThreadPoolExecutor(2, 'passwords')
 _turns: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
@@ -30,7 +30,10 @@ _turns: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
 
 @lru_cache(1024)
 def basic_auth(htpasswd: bytes, realm: str, namespace: str) -> Filter:
-    """Hashes are slow by design: they run on a thread, and correct credentials are remembered. Raises ValueError."""
+    """A filter for basic authentication. Raises ValueError.
+
+    Hashes are slow by design, so they run on a thread, and correct credentials are remembered.
+    """
     users = _users(htpasswd)
     challenge = header('www-authenticate', 'Basic realm="{}"'.format(realm.replace('"', "'")))
     correct: set[bytes] = set()

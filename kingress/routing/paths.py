@@ -12,7 +12,7 @@ from urllib.parse import quote_from_bytes, unquote_to_bytes
 from kingress.routing.messages import Malformed, Request
 
 SAFE = "/!$&'()*+,;=:@"
-"""Stays as it is in a path."""
+"""The characters that need no percent-encoding in a path."""
 _PLAIN = re.compile(rb'((?=/)(?:/[^/%.?#][^/%?#]*+)*/?)(?:\?|\Z)').match
 _ABSOLUTE = re.compile(rb'(?i)https?://([^/?#]+)/?(.*)')
 _SLASHES = re.compile(rb'//+')

@@ -13,14 +13,14 @@ from kingress.routing.messages import Request
 
 PATTERN_BYTES_MAX, PROGRAM_MAX, CAPTURING_PROGRAM_MAX, GROUPS_MAX = 4096, 2000, 500, 32
 MEMORY_BYTES = 1 << 19
-"""For one expression. RE2 would let the cache of its automaton grow to 8 MiB."""
+"""The memory limit of one expression. RE2 would let the cache of its automaton grow to 8 MiB."""
 CALL_STEPS = 500
 _START = re.compile(rb'\^?((?:[-/\w~%,;=:@](?![*+?{]|\\[QE]|\(\?[-a-zA-Z]*\)))*)').match
 _TOKENS = re.compile(rb'\\Q.*?(?:\\E|\Z)|\\.|\[\^?\]?(?:\[:\^?\w{1,9}:\]|\\.|[^\]])*+\]?|([()|])', re.DOTALL).findall
 
 
 def regex(pattern: bytes, *, capture: bool = False) -> Any:
-    """At worst, the time of a match is the product of text, instructions and groups. Raises ValueError."""
+    """Compile a pattern with RE2. A match takes at worst text × instructions × groups steps. Raises ValueError."""
     options = re2.Options()
     options.log_errors, options.dot_nl, options.encoding = False, True, re2.Options.Encoding.LATIN1
     options.never_capture, options.max_mem = not capture, MEMORY_BYTES
@@ -39,7 +39,7 @@ Matcher = Callable[[bytes, Request], Any]
 
 
 def metered(compiled: Any, *, whole: bool) -> Matcher:
-    """Charges the request for the worst case of each match."""
+    """A matcher that charges the request for the worst case of each match."""
     match, size = compiled.fullmatch if whole else compiled.match, compiled.programsize
 
     def matches(text: bytes, request: Request) -> Any:
@@ -53,20 +53,20 @@ class Pattern(NamedTuple):
     """A set of paths."""
 
     start: bytes
-    """All of them begin with this, in any case."""
+    """The text with which all these paths begin, ignoring case."""
     length: float
-    """The longer of two patterns wins."""
+    """The pattern's rank: the longer of two patterns wins."""
     matches: Matcher | None = None
-    """None: every path with this start."""
+    """The test for a path; None matches every path with this start."""
 
 
 def any_case(start: bytes) -> Pattern:
-    """It comes after a prefix of the same length, which has the right case."""
+    """A pattern for paths with this start in any case. It ranks below a case-sensitive prefix of the same length."""
     return Pattern(start.lower(), len(start) - 0.5)
 
 
 def outline(expression: bytes) -> Pattern:
-    """At least the paths that an expression matches, also if it cannot be compiled."""
+    """A pattern that covers at least the paths that an expression matches, even if that cannot be compiled."""
     depth, start = 0, _START(expression)
     for token in _TOKENS(expression) if b'|' in expression else ():
         depth += (token == b'(') - (token == b')')

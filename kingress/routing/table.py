@@ -27,7 +27,7 @@ AUTHORITY = re.compile(rb'(?:[\w.~-]{0,254}|\[[0-9A-Fa-f:.]{2,45}\])(?::\d{0,5})
 
 
 class Wire(NamedTuple):
-    """How a backend is spoken to."""
+    """The protocol with which the proxy talks to a backend."""
 
     http2: bool = False
     tls: bool = False
@@ -36,27 +36,27 @@ class Wire(NamedTuple):
 @dataclass(frozen=True, slots=True)
 class Backend:
     service: str = ''
-    """namespace/name"""
+    """The Service's `namespace/name`."""
     port: str = ''
     """The name of the Service's port."""
     external: Address | None = None
-    """Of an ExternalName Service."""
+    """The host and port of an ExternalName Service."""
     wire: Wire = field(default_factory=Wire)
     weight: int = 1
     filters: tuple[Filter, ...] = ()
-    """The rule's, then its own. Without a Service, the last one answers."""
+    """The rule's filters, then the backend's own. Without a Service, the last filter answers the request."""
 
 
 @dataclass(frozen=True, slots=True)
 class Limits:
-    """Zero means no limit."""
+    """A rule's size limit and timeouts. Zero means no limit."""
 
     body_bytes: int = 0
     connect_s: float = 5
     send_s: float = 60
-    """Without progress of the request body."""
+    """The longest time without progress of the request body."""
     read_s: float = 0
-    """Without progress of the response."""
+    """The longest time without progress of the response."""
     total_s: float = 0
 
 
@@ -66,7 +66,7 @@ class Rule:
     limits: Limits = field(default_factory=Limits)
     conditions: tuple[Condition, ...] = ()
     mirrors: tuple[tuple[Backend, float], ...] = ()
-    """Each with the share of requests that it gets."""
+    """The mirror backends, each with the share of requests that it gets."""
     prefix: bytes = b''
     plain: Backend | None = field(init=False, default=None)
     """The only backend of a rule that just forwards requests in HTTP/1.1."""
@@ -91,7 +91,7 @@ class Paths:
         self._exact: dict[bytes, list[Rule]] = {}
         self._prefixes: dict[bytes, list[tuple[bool, Rule]]] = {}
         self._patterns: dict[bytes, list[_Candidate]] = {}
-        """By their starts."""
+        """The patterns, by the text with which their paths begin."""
         self._lengths: list[int] = []
         self._start_lengths: list[int] = []
         self._count, self._starts, self._ordered = 0, False, False
@@ -109,14 +109,17 @@ class Paths:
             self._prefixes.setdefault(path.rstrip(b'/') if whole else path, []).append((whole, rule))
 
     def _order(self) -> None:
-        """One look-up serves all prefixes of the same length."""
+        """Sort the rules for look-ups. One look-up serves all prefixes of the same length."""
         self._lengths = sorted(set(map(len, self._prefixes)), reverse=True)
         self._start_lengths, self._ordered = sorted(set(map(len, self._patterns))), True
         for candidates in self._patterns.values():
             candidates.sort()
 
     def find(self, path: bytes, request: Request | None) -> Rule | None:
-        """Call after the last `add`. Without a request, all conditions count as met. Raises Malformed."""
+        """Find a path's rule, after the last `add`.
+
+        Without a request, all conditions count as met. Raises Malformed.
+        """
         if path in self._exact:
             for rule in self._exact[path]:
                 if _holds(rule, request):
@@ -134,7 +137,7 @@ class Paths:
         return self._match(path, request, 0)
 
     def _match(self, path: bytes, request: Request | None, shortest: int) -> Rule | None:
-        """Only patterns with the path's start are tried."""
+        """Find the best rule among the patterns. Only those with the path's start are tried."""
         lower, payer = path.lower(), request or Request()
         fitting = [found for n in self._start_lengths if n <= len(path) and (found := self._patterns.get(lower[:n]))]
         for (negated, _), matches, rule in heapq.merge(*fitting):
@@ -164,11 +167,11 @@ class Site:
     """What one port serves. The empty name matches every host."""
 
     listeners: dict[bytes, dict[bytes, Paths]] = field(default_factory=dict)
-    """Only the most specific listener serves a request. Its matching hosts are tried in turn."""
+    """The paths by listener and host. Only the most specific listener serves a request; its hosts are tried in turn."""
     certificates: dict[bytes, ssl.SSLContext] | None = None
-    """None: no TLS."""
+    """The TLS contexts by server name; None for a site without TLS."""
     deep: bool = True
-    """See `patterns`."""
+    """Whether a wildcard in a host name stands for any number of labels."""
     sources: Networks = ()
     """Clients that may connect; empty: all."""
     origin: Origin = NO_ORIGIN
@@ -179,7 +182,10 @@ class Site:
         return next((known[name] for name in patterns(server_name, deep=self.deep) if name in known), None)
 
     def find(self, authority: bytes, server_name: bytes, path: bytes, request: Request | None = None) -> Rule | None:
-        """server_name: from the TLS handshake. Sets the origin and prefix of the request. Raises Malformed."""
+        """Find the request's rule, and set its origin and prefix.
+
+        server_name: from the TLS handshake. Raises Malformed.
+        """
         key = authority, server_name
         hosts = self._cache.get(key)
         if hosts is None:

@@ -31,7 +31,7 @@ def _value(name: bytes, pairs: Iterable[bytes]) -> bytes:
 
 
 _authority = partial(_header, b'x-forwarded-host')
-"""The client's Host, also after `upstream-vhost`."""
+"""Reads the Host header that the client sent, even after `upstream-vhost` has replaced it."""
 _ENCODED: dict[bytes, Text] = {
     b'host': lambda request: host_of(_authority(request)),
     b'request_uri': lambda request: request.target,
@@ -51,7 +51,7 @@ _PLAIN: dict[bytes, Text] = {
 
 
 def _variable(name: bytes) -> tuple[Text, bool]:
-    """How it is read, and whether its value is encoded already."""
+    """The function that reads a variable, and whether its value is URL-encoded already."""
     family, _, key = name.partition(b'_')
     if known := _ENCODED.get(name) or _PLAIN.get(name):
         return known, name in _ENCODED
@@ -80,7 +80,10 @@ def check_count(text: bytes) -> None:
 
 
 def template(text: bytes, place: Place = 'url') -> Text:
-    """No value brings a space or a control character, and none in a path a `?`. Raises ValueError."""
+    """Compile a text with variables.
+
+    No value adds a space or control character, nor a `?` to a path. Raises ValueError.
+    """
     check_count(text)
     parts: list[tuple[bytes, Text]] = []
     at = 0

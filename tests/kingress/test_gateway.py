@@ -191,7 +191,7 @@ def test_https_listeners_have_their_own_certificates_and_connections(lab: Lab):
         get(tls='z.test')
 
 
-def test_the_status_of_other_controllers_is_kept_and_ours_goes_with_the_gateway(lab: Lab):
+def test_the_route_status_of_other_controllers_is_kept_and_ours_is_removed_with_the_gateway(lab: Lab):
     route(lab, rule('a'))
     assert lab.warned('UnknownParent', 'Gateway default/gw does not exist')
     foreign = {'controllerName': 'example.com/other', 'parentRef': {'name': 'theirs'}, 'conditions': []}

@@ -101,7 +101,7 @@ def test_only_own_classes_are_served_and_nginx_until_another_controller_has_it(l
     assert not entries_of(lab.get(INGRESSES, 'public'))
 
 
-def test_the_address_is_given_up_with_the_last_ingress(lab: Lab):
+def test_the_address_is_released_when_the_last_ingress_is_deleted(lab: Lab):
     lab.ingress('/ a')
     assert fetch(address=lab.get(SERVICES, OWN_SERVICE)['spec']['clusterIP']).outcome == 'a'
     lab.clear()
@@ -204,7 +204,7 @@ def test_a_rewrite_to_an_absolute_url_is_a_redirect(lab: Lab):
         assert (found.status, found.headers['location']) == (302, expected)
 
 
-def test_variables_expand_and_the_text_of_a_client_stays_text(lab: Lab):
+def test_variables_expand_and_values_from_the_client_are_not_expanded_again(lab: Lab):
     notes = {
         'rewrite-target': '/$host/$arg_x/$http_x_y/${1}?', 'x-forwarded-prefix': '/$1',
         'upstream-vhost': '$service_name.$namespace.svc:$service_port',
@@ -241,7 +241,7 @@ def test_a_host_gets_a_certificate_of_its_ingress_that_covers_it(lab: Lab):
     assert (fetch('api.shop.test/').status, fetch('deep.api.shop.test/').outcome) == (308, 'b')
 
 
-def test_redirects(lab: Lab):
+def test_redirect_annotations_answer_with_the_expected_status_and_location(lab: Lab):
     tls, secure = {'tls': [{'hosts': ['x.test']}]}, f'https://x.test:{HTTPS}/p?q'
     for nginx, spec, url, expected in (
         ({'ssl-redirect': 'true'}, tls, 'x.test/p?q', (308, secure)),

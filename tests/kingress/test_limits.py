@@ -54,7 +54,7 @@ def test_placeholders_are_limited(lab: Lab):
     'change', [(b'\xa0\x03\x02\x01\x02', b'\xa0\x03\x02\x01\x01'), (b'\x82\x06x.test', b'\xa3\x06\x30\x04\x13\x02ab')],
     ids=['version 2', 'X.400 address'],
 )  # fmt: skip
-def test_an_odd_certificate_spoils_only_its_listener(lab: Lab, change):
+def test_a_malformed_certificate_breaks_only_its_listener(lab: Lab, change):
     chain, key = certificates.self_signed('odd', ['x.test'])
     odd = ssl.DER_cert_to_PEM_cert(ssl.PEM_cert_to_DER_cert(chain.decode()).replace(*change)).encode()
     with pytest.raises(ValueError, match='cannot be read'):
@@ -90,7 +90,7 @@ def test_a_route_has_at_most_128_matches(lab: Lab):
     assert route(lab, half, half, rule('a')) == [{'Accepted': 'UnsupportedValue'}]
 
 
-def test_an_unforeseen_error_spoils_only_its_object(lab: Lab, monkeypatch):
+def test_an_unexpected_error_breaks_only_its_own_object(lab: Lab, monkeypatch):
     monkeypatch.setattr(Plan, 'certificate', Mock(side_effect=RuntimeError('unforeseen')))
     lab.ingress('/odd b', name='odd', tls=[{'secretName': 'any'}])
     lab.ingress('/ a')
@@ -102,7 +102,7 @@ def costly(host: str, numbers: range) -> list[str]:
     return [f'{host}/a{n}/[a-z]{{1,200}} b ImplementationSpecific' for n in numbers]
 
 
-def test_the_loop_turns_while_patterns_are_compiled_and_they_are_compiled_once(lab: Lab, monkeypatch):
+def test_the_proxy_keeps_serving_while_patterns_are_compiled_and_compiles_each_once(lab: Lab, monkeypatch):
     lab.ingress('/ a')
     turns, compiled_in, compile_ = [0], [], re2.compile
 
@@ -151,7 +151,7 @@ def test_patterns_beyond_the_limits_of_an_ingress_and_a_namespace_are_closed(lab
     assert len(lab.controller._plan.warnings) < 50
 
 
-def test_a_request_may_cost_only_so_much_matching(lab: Lab):
+def test_the_matching_work_for_one_request_is_limited(lab: Lab):
     lab.ingress('/ a', *(f'/slow.*a.{{400}}x{n} b ImplementationSpecific' for n in range(10)), nginx=REGEX)
     assert [fetch(url).outcome for url in ('/slow', '/slow' + 'a' * 4000, '/' + 'a' * 4000)] == ['a', 400, 'a']
 

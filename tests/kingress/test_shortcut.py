@@ -78,7 +78,7 @@ def variants(message: bytes) -> list[list[bytes]]:
     return [[one] for one in changed] + [[message[:at], message] for at in places]
 
 
-async def test_the_shortcut_changes_no_outcome():
+async def test_the_fast_path_gives_the_same_outcome_as_the_general_path():
     cases = [(one, [RESPONSE]) for one in variants(REQUEST)] + [([REQUEST], one) for one in variants(RESPONSE)]
     with patch.object(Shortcut, 'send', lambda self, data: False):
         general = [outcome(*case) for case in cases]
@@ -86,7 +86,7 @@ async def test_the_shortcut_changes_no_outcome():
         assert outcome(*case) == expected, case
 
 
-async def test_a_browsers_request_takes_the_shortcut():
+async def test_a_browsers_request_takes_the_fast_path():
     with patch('kingress.proxy.http1_client.Exchange', None):
         _, (_, body, _), idle = outcome([REQUEST], [RESPONSE])
     assert (body, idle) == (b'ok', 1)
