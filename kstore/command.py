@@ -46,7 +46,7 @@ class Command:
     sequence: int = 0
     """Number of this write within the session."""
     acked: int = 0
-    """Lowest sequence number whose result the client still waits for."""
+    """The lowest sequence number whose result the client still waits for."""
     retry: bool = False
     """Whether an earlier attempt may have been applied."""
 
@@ -55,7 +55,7 @@ class Command:
 
     @staticmethod
     def decode(data: bytes) -> Command:
-        """Raises ProtocolError, BadRequest. The state machine checks the arguments."""
+        """Parse an encoded command. Raises ProtocolError, BadRequest. The state machine checks the arguments."""
         try:
             client, sequence, acked, retry, number, *arguments = unpack(data)
             action = _ACTIONS[number]

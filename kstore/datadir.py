@@ -33,7 +33,7 @@ _OWNER_OF_1 = re.compile(rb'(\d+)\n')
 
 @contextlib.contextmanager
 def hold(data_dir: Path) -> Iterator[None]:
-    """Keep others out of an existing directory until the block ends, or this process does, however it ends.
+    """Lock an existing data directory against other processes, until the block or this process ends.
 
     Raises Refused, OSError.
     """
@@ -53,7 +53,7 @@ def hold(data_dir: Path) -> Iterator[None]:
 
 
 def check_owner(data_dir: Path, disk: Disk, member: int) -> None:
-    """Raises Refused for another member's directory: two members with one past could vote twice in a term.
+    """Raise Refused for another member's directory: two members with one past could vote twice in a term.
 
     A damaged file counts as a missing one, because it holds nothing that `claim` cannot write again.
     """

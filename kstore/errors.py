@@ -38,7 +38,7 @@ class Compacted(StoreError):
     def __init__(self, message: str = 'required revision has been compacted', compact_revision: int = 0) -> None:
         super().__init__(message)
         self.compact_revision = compact_revision
-        """Oldest revision that can still be read."""
+        """The oldest revision that can still be read."""
 
     @property
     def details(self) -> list[Any]:
@@ -71,7 +71,7 @@ class NoSpace(StoreError):
 
 
 class TooLarge(StoreError):
-    """A key, value, transaction or reply is over its limit."""
+    """A key, value, transaction or reply exceeds its size limit."""
 
     code = 8
 

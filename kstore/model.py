@@ -7,7 +7,7 @@ from enum import IntEnum, IntFlag
 from typing import Any, NamedTuple
 
 NO_END = b'\x00'
-"""As the end of a range: there is none."""
+"""The end key of a range that has no upper bound."""
 
 
 class KeyValue(NamedTuple):
@@ -29,7 +29,7 @@ class Event(NamedTuple):
     """One change. A deletion's `kv` has only `key` and `mod_revision`."""
 
     type: str
-    """`put` or `delete`."""
+    """The type of the change: `put` or `delete`."""
     kv: KeyValue
     prev: KeyValue | None
     """The version before, if the watch asked for it and it is not compacted."""
@@ -107,9 +107,9 @@ class RangeQuery(NamedTuple):
     key: bytes
     end: bytes | None = None
     limit: int = 0
-    """Most keys returned; 0 for no limit."""
+    """The most keys to return; 0 for no limit."""
     revision: int = 0
-    """0 or less: now."""
+    """The revision to read at; 0 or less means the current one."""
     flags: int = 0
     sort_target: int = SortTarget.KEY
     sort_order: int = SortOrder.NONE
@@ -122,7 +122,7 @@ class RangeQuery(NamedTuple):
 @dataclass(frozen=True, slots=True)
 class GetReply:
     revision: int
-    """Of the store when it answered, not of the key."""
+    """The store's revision when it answered, not the key's."""
     kv: KeyValue | None
 
 
@@ -154,7 +154,7 @@ class CasReply:
     revision: int
     succeeded: bool
     kv: KeyValue | None
-    """Failed: the current version. Succeeded: what `cad` deleted; None for `cas`."""
+    """After a failure, the current version. After a success, what `cad` deleted, and None for `cas`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -168,13 +168,13 @@ class TxnReply:
 class LeaseReply:
     id: int
     ttl_s: int
-    """Granted seconds; -1 when there is no such lease."""
+    """The granted time to live; -1 when there is no such lease."""
     remaining_s: float
     keys: list[bytes]
 
 
 def key_value(raw: list[Any] | None) -> KeyValue | None:
-    """From the wire's array; nil stays None."""
+    """Decode a key-value from its array on the wire; nil stays None."""
     return None if raw is None else KeyValue(*raw)
 
 

@@ -23,7 +23,7 @@ from kstore.model import Do, KeyValue, RangeReply, Relation, SortOrder, SortTarg
 NEVER = (1 << 63) - 1
 """A revision that no key has."""
 TTL_S = 10
-"""Default life of a lease whose owner is silent."""
+"""The default time to live of a session's lease."""
 
 
 class LockLost(StoreError):
@@ -31,13 +31,13 @@ class LockLost(StoreError):
 
 
 class Session:
-    """A lease that is kept alive while the session is open; its end deletes every key that hangs on it."""
+    """A lease that is kept alive while the session is open. When it ends, every key attached to it is deleted."""
 
     def __init__(self, client: StoreClient, ttl_s: int = TTL_S) -> None:
         self.client = client
         self.lease = 0
         self.lost = asyncio.Event()
-        """Set when the lease has ended under us."""
+        """Set when the lease has ended while the session was open."""
         self._ttl_s = ttl_s
         self._keeper: asyncio.Task[None] | None = None
 
@@ -177,7 +177,7 @@ class Election:
 
 
 class Barrier:
-    """Clients wait until a key is deleted."""
+    """A barrier at which clients wait until a key is deleted."""
 
     def __init__(self, client: StoreClient, key: bytes) -> None:
         self._client = client
@@ -198,7 +198,7 @@ class Barrier:
 
 
 async def _gone(client: StoreClient, kv: KeyValue, revision: int) -> None:
-    """Until this life of the key has ended; it still went on at `revision`."""
+    """Wait until the key of `kv` is deleted. It is known to have existed at `revision`."""
     while True:
         try:
             async with client.watch(kv.key, None, revision=revision + 1, prev_kv=False) as stream:

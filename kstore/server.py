@@ -51,7 +51,10 @@ async def run(config: StoreConfig, env: Env, ready: Ready) -> None:
 
 
 def _ensure_log(config: StoreConfig, env: Env) -> None:
-    """A new member creates its log before all else, so any other file proves that there was one. Raises LogCorrupt."""
+    """Create a new member's log; raise LogCorrupt if an old member's is missing.
+
+    A new member creates its log before all else, so any other file proves that there was one.
+    """
     directory = config.data_dir / 'wal'
     if wal.begun(directory, env.disk):
         return
@@ -111,7 +114,10 @@ async def _guard_tables(backend: LmdbBackend, member: Member) -> NoReturn:
 
 
 def tls_identity(config: StoreConfig, env: Env) -> Identity | None:
-    """Ours towards clients and peers; all of them show a certificate of the CA. Raises BadCertificate."""
+    """The member's TLS identity towards clients and peers, which all show a certificate of the CA.
+
+    Raises BadCertificate.
+    """
     if config.tls_cert is None or config.tls_key is None or config.tls_ca is None:
         return None
     return Identity(env, (config.tls_cert, config.tls_key), (config.tls_ca,))

@@ -29,7 +29,7 @@ VERSION = 1
 FRAME_BYTES_MAX = 32 * 1024 * 1024
 """Largest frame read; a longer length prefix closes the connection."""
 REQUEST_BYTES_MAX = 5 * 1024 * 1024
-"""The same for what a client sends: a command at its largest, and what goes around it."""
+"""The largest frame from a client: the largest command and its envelope."""
 HELLO_BYTES_MAX = 4 * 1024
 """Largest first frame: it bounds what a member buffers for an unidentified connection."""
 ITEMS_MAX = 1 << 17
@@ -55,7 +55,7 @@ class Role(IntEnum):
 
 
 class Op(IntEnum):
-    """What a client asks for."""
+    """The operations that a client can request."""
 
     RANGE = 1
     WRITE = (
@@ -77,7 +77,7 @@ class Op(IntEnum):
 
 
 class Stream(IntEnum):
-    """What a server sends unasked."""
+    """The kinds of messages that a server sends without a request."""
 
     CAUGHT_UP = 1  # [0, 1, watch, feed, revision]: from here on the watch is fed by `feed`
     HISTORY = 2  # [0, 2, watch, revision, more, events]
@@ -108,14 +108,14 @@ class Hello:
     member: int
     """Member id; 0 from a client."""
     address: str = ''
-    """Of a peer that has joined, for members that have missed that. Releases up to 0.2.0 ignore it."""
+    """The address of a peer that has joined, for members that missed the join. Releases up to 0.2.0 ignore it."""
 
     def encode(self) -> bytes:
         return frame(pack([MAGIC, VERSION, int(self.role), self.cluster, self.member, *filter(None, [self.address])]))
 
     @staticmethod
     def decode(payload: bytes) -> Hello:
-        """Raises ProtocolError for anything but a hello of this version."""
+        """Parse a hello. Raises ProtocolError for anything but a hello of this version."""
         value = unpack(payload)
         if not isinstance(value, list) or len(value) < 5 or value[0] != MAGIC:
             raise ProtocolError('not a kstore connection')
@@ -142,7 +142,7 @@ def unpack(payload: bytes | memoryview) -> Any:
 
 
 class FrameReader:
-    """Bytes in, whole payloads out; keeps at most one incomplete frame."""
+    """Splits a stream of bytes into frames. It buffers at most one incomplete frame."""
 
     __slots__ = ('_buffer', '_limit')
 

@@ -50,9 +50,9 @@ class _Call:
     arguments: tuple[Any, ...]
     future: asyncio.Future[Any]
     deadline: float
-    """Loop time at which it is given up."""
+    """The loop time at which the call is given up."""
     sequence: int = 0
-    """Of a write; 0 for a read; minus the session's number for the write that opens it."""
+    """A write's sequence number; 0 for a read; minus the session's number for the write that opens it."""
     session: int = 0
     guarded: bool = False
     """A compare-and-swap of one key: it may wait for its turn at the leader."""
@@ -141,11 +141,11 @@ class Calls:
     # -- watches ---------------------------------------------------------------------------------------------------
 
     def request_progress(self, stream: WatchStream) -> None:
-        """Ask for a progress notice on `stream` now; it comes if the stream is in the present."""
+        """Ask for a progress notice on `stream` now. It comes only if the watch has caught up."""
         self._notify(Op.PROGRESS, stream.id)
 
     def register(self, stream: WatchStream) -> None:
-        """For WatchStream."""
+        """Give a new watch its id, and start it at the server."""
         if self._closed:
             raise Stopped('the client was closed')
         if not stream.id:
@@ -155,17 +155,17 @@ class Calls:
             self.resume(stream)
 
     def unregister(self, stream: WatchStream) -> None:
-        """For WatchStream."""
+        """Forget a watch, and end it at the server."""
         if self._watches.streams.pop(stream.id, None) is not None:
             self.suspend(stream)
 
     def suspend(self, stream: WatchStream) -> None:
-        """For WatchStream: end it at the server, keep it here."""
+        """End a watch at the server, but keep it registered for `resume`."""
         self._watches.drop(stream)
         self._notify(Op.UNWATCH, stream.id)
 
     def resume(self, stream: WatchStream) -> None:
-        """For WatchStream: ask the server for everything from `stream.next` on."""
+        """Ask the server for a watch's events from `stream.next` on."""
         if self._connector.link is None or not self._connector.link.up or stream.suspended:
             return
         future: asyncio.Future[Any] = asyncio.get_running_loop().create_future()
@@ -278,7 +278,10 @@ class Calls:
         link.send(data, alone=len(self._calls) == 1)
 
     def _expire(self) -> None:
-        """One timer serves all calls: each has the same time, so that the oldest is the first to run out of it."""
+        """Fail the overdue calls.
+
+        One timer serves all: they have the same timeout, so the oldest is the first to run out.
+        """
         loop = asyncio.get_running_loop()
         self._timer = None
         for call in tuple(self._calls.values()):
@@ -324,7 +327,7 @@ class Calls:
     # -- the connection ------------------------------------------------------------------------------------------
 
     def _attach(self) -> None:
-        """On a fresh connection: everything unanswered again, every watch from where it is."""
+        """On a new connection, resend all unanswered requests, and resume each watch at its position."""
         for call in tuple(self._calls.values()):
             if call.op == Op.WATCH:
                 self._calls.pop(call.number, None)

@@ -26,8 +26,9 @@ from kstore.wire import cluster_id
 log = structlog.get_logger('kstore.client')
 
 SILENCE_S, SILENCE_MAX_S = 0.75, 12.0
-"""A connection without a byte for this long, though something was asked, is given up; twice as long each time until a
-call is answered: a member may be busy with the very thing it is asked for again and again.
+"""How long a connection may stay silent after a request before it is given up, at first and at most.
+
+The time doubles until a call is answered, because a member may be busy with the very request that is being resent.
 """
 PING_S = 0.25
 DIAL_TIMEOUT_S = 0.5
@@ -37,7 +38,7 @@ LEADER_CHECK_ROUNDS = 12
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Hooks:
-    """How the connector calls its client."""
+    """The callbacks through which the connector calls its client."""
 
     message: Callable[[list[Any]], None]
     connected: Callable[[], None]
@@ -191,7 +192,7 @@ class Connector:
     async def _moved(self, link: ClientLink) -> bool:
         """Whether to look elsewhere: another member leads, or ours has known no leader twice in a row.
 
-        The latter is cut off from the others, and a watch there waits in silence.
+        A member without a leader is cut off from the others, and its watches would stay silent.
         """
         alone, self._leaderless = self._leaderless, False
         try:

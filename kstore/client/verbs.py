@@ -37,7 +37,7 @@ class StoreClient(Calls):
     # -- reads ---------------------------------------------------------------------------------------------------
 
     async def get(self, key: bytes, *, revision: int = 0, serializable: bool = False) -> GetReply:
-        """One key, now or at an old revision. Raises Compacted, FutureRevision."""
+        """Read one key, now or at an old revision. Raises Compacted, FutureRevision."""
         flags = RangeFlag.SERIALIZABLE if serializable else 0
         now, _, _, kvs, _ = await self._call(Op.RANGE, key, None, 0, revision, int(flags))
         return GetReply(now, KeyValue(*kvs[0]) if kvs else None)
@@ -90,7 +90,7 @@ class StoreClient(Calls):
     # -- writes --------------------------------------------------------------------------------------------------
 
     async def put(self, key: bytes, value: bytes, *, lease: int = 0, prev_kv: bool = False) -> WriteReply:
-        """Raises LeaseNotFound, TooLarge, NoSpace."""
+        """Write a key. Raises LeaseNotFound, TooLarge, NoSpace."""
         flags = int(PutFlag.PREV_KV) if prev_kv else 0
         revision, previous = await self._write(Action.PUT, key, value, lease, flags)
         return WriteReply(revision, key_value(previous))
@@ -99,7 +99,7 @@ class StoreClient(Calls):
         return await self.delete_range(key, None, prev_kv=prev_kv)
 
     async def delete_range(self, start: bytes, end: bytes | None, *, prev_kv: bool = False) -> DeleteReply:
-        """All keys of the range go at one revision, with one event each."""
+        """Delete all keys of a range at one revision, with one event each."""
         flags = int(PutFlag.PREV_KV) if prev_kv else 0
         revision, deleted, previous = await self._write(Action.DELETE, start, end, flags)
         return DeleteReply(revision, deleted, [KeyValue(*kv) for kv in previous])
@@ -156,7 +156,7 @@ class StoreClient(Calls):
         await self._call(Op.ADMIN, 'promote', member)
 
     async def member_remove(self, member: int) -> None:
-        """Raises Refused when the others could not go on without it."""
+        """Remove a member. Raises Refused if the remaining members would have no quorum."""
         await self._call(Op.ADMIN, 'remove', member)
 
     async def move_leader(self, member: int) -> None:
@@ -164,7 +164,10 @@ class StoreClient(Calls):
         await self._call(Op.ADMIN, 'move-leader', member)
 
     async def content_hash(self, revision: int = 0) -> tuple[int, int]:
-        """Revision and checksum of the connected member's contents then (0: now). Raises Compacted, FutureRevision."""
+        """The revision and checksum of the connected member's contents at `revision` (0: now).
+
+        Raises Compacted, FutureRevision.
+        """
         at, crc = await self._call(Op.HASH, revision)
         return int(at), int(crc)
 
@@ -187,7 +190,7 @@ class StoreClient(Calls):
     # -- leases --------------------------------------------------------------------------------------------------
 
     async def lease_grant(self, ttl_s: int) -> int:
-        """A new lease's id."""
+        """Create a lease, and return its id."""
         while True:
             lease_id = self._env.rng.getrandbits(62) + 1
             try:
@@ -205,7 +208,7 @@ class StoreClient(Calls):
         await self._write(Action.REVOKE, lease_id)
 
     async def lease_ttl(self, lease_id: int) -> LeaseReply:
-        """`.ttl_s` is -1 when there is no such lease."""
+        """Describe a lease. The reply's `ttl_s` is -1 when there is no such lease."""
         number, ttl_s, remaining, keys = await self._call(Op.LEASE_TTL, lease_id)
         return LeaseReply(number, ttl_s, remaining, keys)
 

@@ -18,8 +18,10 @@ from kstore.wire import Stream
 
 STREAM_EVENTS_MAX = 10_000
 STREAM_BYTES_MAX = 64 * 1024 * 1024
-"""Events, and bytes of their values, held for a reader; then the watch is ended at the server and resumed from history
-once they are read."""
+"""The most events, and bytes of their values, that are held for a reader.
+
+Beyond that the watch is ended at the server, and resumed from history once they are read.
+"""
 _TYPES = ('delete', 'put')
 
 
@@ -40,7 +42,7 @@ class Owner(Protocol):
 
 
 class WatchStream:
-    """`async with client.watch(...) as stream: async for batch in stream`. Made by `StoreClient.watch`.
+    """A watch, made by `StoreClient.watch`: `async with client.watch(...) as stream: async for batch in stream`.
 
     Ends with Compacted when the revision to resume from is gone, with Stopped when the client is closed.
     """
@@ -54,13 +56,13 @@ class WatchStream:
         self.next = revision
         """First revision not delivered yet; 0 until the server has reported where the watch began."""
         self.fed_by = 0
-        """Feed on the current connection; 0 while catching up."""
+        """The id of the feed that serves this watch on the current connection; 0 while catching up."""
         self.suspended = False
         self._batches: deque[tuple[WatchBatch, int]] = deque()
-        """With the bytes of their values."""
+        """The unread batches, each with the size of its values."""
         self._events = 0
         self._bytes = 0
-        """Held for the reader."""
+        """The size of the values that are held for the reader."""
         self._error: StoreError | None = None
         self._on_batch: Callable[[WatchBatch], None] | None = None
         self._on_end: Callable[[StoreError], None] = lambda error: None
@@ -69,7 +71,10 @@ class WatchStream:
         self._started: asyncio.Future[None] = asyncio.get_running_loop().create_future()
 
     async def __aenter__(self) -> Self:
-        """Returns once the server holds the watch: every later write is in it. Raises Compacted, Unreachable."""
+        """Start the watch, and return once the server holds it, so that it sees every later write.
+
+        Raises Compacted, Unreachable.
+        """
         self._client.register(self)
         try:
             async with asyncio.timeout(self._client.deadline_s):
@@ -140,12 +145,15 @@ class WatchStream:
         self._wake()
 
     def reset(self) -> None:
-        """The connection is gone; the next one begins at `next`."""
+        """Forget the state of a lost connection. On the next one the watch resumes at `next`."""
         self.fed_by = 0
         self._fragments = []
 
     def deliver(self, batch: WatchBatch, more: bool) -> None:
-        """Events of whole revisions (the last piece has `more` False); the batch is shared with other streams."""
+        """Take events from the connection; `more` means that the batch continues.
+
+        The batch is shared with other streams.
+        """
         if more or self._fragments:
             self._fragments += batch.events
             if more:
@@ -214,7 +222,7 @@ class WatchTable:
         stream.reset()
 
     def message(self, message: list[Any]) -> None:
-        """One of `[0, kind, ...]`, see `kstore.wire.Stream`."""
+        """Handle a stream message `[0, kind, ...]`; see `kstore.wire.Stream`."""
         kind = message[1]
         if kind == Stream.FEED:
             _, _, feed, revision, more, raw = message
@@ -241,7 +249,7 @@ class WatchTable:
 
 
 def events_of(raw: list[list[Any]]) -> tuple[Event, ...]:
-    """From the wire's `[type, key-value, previous]`."""
+    """Decode events from their wire form `[type, key-value, previous]`."""
     new = tuple.__new__  # a third of the time of a NamedTuple's own constructor
     return tuple(
         [new(Event, (_TYPES[kind], new(KeyValue, kv), prev and new(KeyValue, prev))) for kind, kv, prev in raw]

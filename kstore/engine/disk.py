@@ -42,11 +42,11 @@ log = structlog.get_logger('kstore.engine')
 MAP_BYTES_MIN = 1 << 30
 """Address space reserved at first (not disk); doubled whenever half of it is used."""
 SLICE_RECORDS = 256
-"""Minimum of records that a flush puts per event-loop iteration, and those that `scrub` reads."""
+"""The fewest records that a flush puts per event-loop iteration, and the number that `scrub` reads in one."""
 SLICES = 16
 """Maximum of iterations that a flush is spread over, so that it keeps up with heavy writes."""
 ROOM_BYTES = 1 << 20
-"""What a flush may need beside its own pages; with less a failed write is taken for a full disk."""
+"""The free space that a flush may need besides its own pages. With less, a failed write counts as a full disk."""
 READERS_MAX = 1024
 """Slots for read transactions. A member needs one per peer and backup, so this is never reached."""
 
@@ -60,7 +60,7 @@ class LmdbBackend:
     def __init__(self, directory: Path, *, converting: Callable[[], None] = lambda: None) -> None:
         """converting: see `files.prepare`."""
         self.converted = files.prepare(directory, converting)
-        """Whether the tables were of a version without checksums until now."""
+        """Whether this start converted the tables from a version without checksums."""
         self.on_damage: Callable[[Corrupt], None] = lambda error: None
         """Called once, before the first read that finds damage raises."""
         self._damage = ''

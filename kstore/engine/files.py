@@ -72,7 +72,9 @@ def _fail(file: Path, why: str) -> NoReturn:
 
 
 def _verify_pages(file: Path) -> bool:
-    """Returns whether the list of free pages is sound too. It holds no data, so it is no reason to give up a member.
+    """Verify the file's pages, and return whether the list of free pages is sound too.
+
+    That list holds no data, so it is no reason to give up a member.
 
     LMDB itself can leave it larger than `verify` allows: see `mdb_freelist_save` in mdb.c.
     """
@@ -95,13 +97,19 @@ def _read_ahead(file: Path) -> None:
 
 
 def _fill_up(file: Path, size: int) -> None:
-    """Give a file that was cut short its length: the kernel would end the process when what is missing is read."""
+    """Extend a truncated file to its proper size.
+
+    Otherwise the kernel would kill the process when the missing part is read.
+    """
     if file.stat().st_size < size:
         os.truncate(file, size)
 
 
 def _verify_rows(file: Path, found: Rows, dbs: Databases) -> None:
-    """A cursor follows the leaves. Only a search from the root also uses the keys in the branches."""
+    """Verify the rows.
+
+    A cursor follows the leaves, so only a search from the root also tests the keys in the branches.
+    """
     for table in Table:
         for key, _ in found.scan(table, b'', None):
             if found.txn.get(key, db=dbs[table]) is None:
@@ -166,9 +174,10 @@ def size_bytes(env: lmdb.Environment) -> int:
 
 
 def os_error(error: lmdb.Error, what: str, *, full: bool = False) -> OSError:
-    """LMDB names ENOSPC only; a quota or a limit on the file's size is as full a disk.
+    """Convert an LMDB error to an OSError, with ENOSPC if space ran out.
 
-    full: there was no room for what was to be written. LMDB says EIO when only a part of a write fitted.
+    LMDB reports only ENOSPC as such, but a quota or a limit on the file's size is a full disk too. `full` says that
+    there was no room for the write: LMDB reports EIO when only a part of it fitted.
     """
     full = full or isinstance(error, lmdb.DiskError) or any(os.strerror(code) in str(error) for code in DISK_FULL)
     text = f'{what}: {error}'

@@ -23,7 +23,7 @@ LAYER_BYTES_MAX = 16 * 1024 * 1024
 
 
 class Table(IntEnum):
-    """Numbers are part of the snapshot format."""
+    """The tables of the store. Their numbers are part of the snapshot format."""
 
     KEYS = 0
     """Live key → place of its newest version."""
@@ -32,7 +32,7 @@ class Table(IntEnum):
     LOG = 2
     """Revision and sub-revision → the version written then."""
     META = 3
-    """Counters of the store."""
+    """The store's counters, by name."""
     LEASED = 4
     """Lease id and key → nothing: which keys hang on which lease."""
     LEASES = 5
@@ -47,7 +47,10 @@ Records = Iterator[tuple[bytes, bytes]]
 
 
 class View(Protocol):
-    """A fixed state of all tables; close it, it holds pages. Scans raise OSError once the backend has revoked it."""
+    """A snapshot of all tables.
+
+    Close it, because it pins pages. Scans raise OSError once the backend has revoked it.
+    """
 
     def scan(self, table: Table, start: bytes, end: bytes | None) -> Records: ...
 
@@ -55,7 +58,7 @@ class View(Protocol):
 
 
 class Backend(Protocol):
-    """What survives a restart. A read that finds damage raises Corrupt, and so does every write after it."""
+    """The durable storage of the tables. A read that finds damage raises Corrupt, and so does every write after it."""
 
     @property
     def applied(self) -> int:
@@ -77,7 +80,10 @@ class Backend(Protocol):
     def view(self) -> View: ...
 
     async def write(self, layer: Layer, applied: int) -> None:
-        """All of `layer` and `applied`, atomically; durable and visible on return. Raises OSError when it is not."""
+        """Write all of `layer` and `applied` atomically.
+
+        It is durable and visible on return, or this raises OSError.
+        """
 
     async def clear(self) -> None:
         """Forget everything, `applied` included."""
@@ -231,7 +237,7 @@ class Engine:
 
 
 class EngineView:
-    """See `Engine.view`."""
+    """A snapshot of the engine's tables, which later writes and flushes do not change."""
 
     def __init__(self, base: View, layers: tuple[Layer, ...]) -> None:
         self._base = base

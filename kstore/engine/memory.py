@@ -12,7 +12,7 @@ from kstore.engine.layers import Layer, Records, Table
 
 @dataclass(slots=True)
 class Image:
-    """What a crash leaves."""
+    """The simulated disk of a `MemoryBackend`, which survives a crash."""
 
     tables: list[dict[bytes, bytes]] = field(default_factory=lambda: [{} for _ in Table])
     applied: int = 0
@@ -21,7 +21,10 @@ class Image:
 
 
 class MemoryBackend:
-    """Durable after one loop iteration, so that a simulated crash can fall into a flush."""
+    """Tables in memory.
+
+    A write is durable after one loop iteration, so that a simulated crash can fall into a flush.
+    """
 
     def __init__(self, image: Image | None = None) -> None:
         self._image = image or Image()
@@ -69,10 +72,10 @@ class MemoryBackend:
         self._keys = [[] for _ in Table]
 
     async def compact(self) -> None:
-        """There is no file."""
+        """Do nothing, because there is no file."""
 
     def close(self) -> None:
-        """There is nothing to release."""
+        """Do nothing, because there is nothing to release."""
 
 
 class MemoryView:

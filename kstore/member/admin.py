@@ -67,7 +67,7 @@ class Admin:
         self._barrier.read(ready)
 
     def _run(self, ticket: Ticket) -> None:
-        """Raises BadRequest, Refused."""
+        """Carry out the ticket's request. Raises BadRequest, Refused."""
         try:
             word, *arguments = ticket.body
             verb = self._verbs[word]
@@ -159,7 +159,7 @@ class Admin:
     # -- leadership ----------------------------------------------------------------------------------------------
 
     def _move(self, ticket: Ticket, target: Any) -> None:
-        """Answered at once; `status` shows the new leader later."""
+        """Start a leadership transfer and answer at once; `status` shows the new leader later."""
         if target == self._node.config.id:
             raise Refused(f'{target} leads already')
         self._node.transfer_leader(txn.check_int(target, 'member'))

@@ -56,7 +56,7 @@ class Backups:
             await backup.chunks.aclose()
 
     def closed(self, connection: Connection) -> None:
-        """The connection is gone, and its backup with it."""
+        """End the backup of a connection that has closed."""
         backup = self._backups.pop(connection, None)
         if backup is not None and not backup.busy:
             start_detached('backup end', _close(backup.chunks))

@@ -92,13 +92,13 @@ class Handler(Protocol):
     outbox: Outbox
 
     def hello(self, theirs: Hello) -> Hello:
-        """Ours in answer. Raises ProtocolError when we should not talk to each other."""
+        """Answer the other side's hello with ours. Raises ProtocolError if the two must not talk to each other."""
 
     def peer_frame(self, peer: int, frame: list[Any]) -> None:
-        """A peer's frame `[kind, body]`. Raises ProtocolError."""
+        """Handle a peer's frame `[kind, body]`. Raises ProtocolError."""
 
     def peer_read(self) -> None:
-        """Everything that had come from a peer was handed over."""
+        """Called after all frames of one read from a peer have been handled."""
 
     def opened(self, connection: Connection) -> None: ...
 
@@ -149,11 +149,11 @@ class Connection(asyncio.Protocol):
             self.close()
 
     def pause_writing(self) -> None:
-        """The kernel did not take everything: from here on the buffer is watched."""
+        """Start to watch the buffer's size, because the kernel did not take all of it."""
         self._stuck = True
 
     def resume_writing(self) -> None:
-        """The kernel has taken everything."""
+        """Resume reading and sending events, because the kernel has taken the whole buffer."""
         self._stuck = False
         if not self.writable and self._transport is not None and not self._transport.is_closing():
             self.writable = True
@@ -197,7 +197,7 @@ class Connection(asyncio.Protocol):
         self.send(reply(request, result))
 
     def answer_when_writable(self, request: int, result: Callable[[], bytes]) -> None:
-        """For results that may be large: compute them only while the client keeps reading."""
+        """Answer with a result that may be large. It is computed only while the client keeps reading."""
         self._deferred.append((request, result))
         self._answer_deferred()
 

@@ -27,7 +27,7 @@ HELD_MAX = 10_000
 RELEASE = 1
 """Losers that are answered at a time, where few wait."""
 RELEASE_SHARE = 16
-"""One more loser is answered for every so many that wait."""
+"""For every this many waiting swaps, one more loser is answered at a time."""
 PACE_S = 0.002
 """Time that answered losers get to retry before the next ones are answered."""
 
@@ -51,12 +51,12 @@ class _Line:
         self.arrived = 0
         """Tickets that ever waited here."""
         self.proven = 0
-        """How many of them arrived before a completed read round."""
+        """How many of the `arrived` tickets came before a completed read round."""
         self.timer: asyncio.TimerHandle | None = None
 
     @property
     def ready(self) -> bool:
-        """Whether the first one may be answered."""
+        """Whether the first waiting ticket is covered by a read round, and so may be answered."""
         return self.arrived - len(self.held) < self.proven
 
 
@@ -97,7 +97,7 @@ class Contention:
         self._propose(ticket, lambda: self._swapped(line))
 
     def _swapped(self, line: _Line) -> None:
-        """The swap under way has ended, with any outcome."""
+        """Continue the line after its swap in flight has ended, with any outcome."""
         line.busy = False
         self._decide(line)
 

@@ -24,7 +24,10 @@ from kstore.wire import Op, pack, success
 LEASE_TICK_S = 0.1
 """Expiry is looked at no more often: a lease ends this much late at most, plus a commit."""
 CHECKPOINT_S = 1.0
-"""Between two looks at checkpoints. No lease is shorter, so that none can come up and end between two looks."""
+"""The interval at which leases are considered for checkpoints.
+
+No lease is shorter, so none can begin and end between two passes.
+"""
 
 
 class LeaseKeeper:
@@ -38,14 +41,17 @@ class LeaseKeeper:
         self._clock = env.clock
         self._leases = LeaseClock(fsm.store.leases)
         self._leading = 0
-        """The term that this member leads; `_term` once its clocks run, both 0 when it does not lead."""
+        """The term that this member leads.
+
+        `_term` is set to it once the lease clocks run; both are 0 on other members.
+        """
         self._term = 0
         self._proposed = False
         fsm.on_granted = self._granted
         fsm.on_revoked = self._leases.forget
 
     def leadership(self, leader: int, term: int, member: int) -> None:
-        """A change of leader."""
+        """Start or stop the lease clocks after a change of leader."""
         if leader != member or self._leading != term:
             self._leases.demote()
             self._term, self._leading = 0, term if leader == member else 0
@@ -53,7 +59,10 @@ class LeaseKeeper:
                 self._start_clocks(term)
 
     def _start_clocks(self, term: int) -> None:
-        """Once all that earlier leaders committed is applied here: the last of it may withdraw a checkpoint."""
+        """Start the lease clocks once all that earlier leaders committed is applied.
+
+        The last of it may withdraw a checkpoint.
+        """
 
         def ready(error: StoreError | None) -> None:
             if self._leading != term:
@@ -67,7 +76,7 @@ class LeaseKeeper:
         self._barrier.read(ready)
 
     def serve(self, ticket: Ticket) -> None:
-        """KEEPALIVE and LEASE_TTL at the leader."""
+        """Serve a KEEPALIVE or LEASE_TTL request at the leader."""
 
         def ready(error: StoreError | None) -> None:
             if error is not None or not self._term:
@@ -80,7 +89,7 @@ class LeaseKeeper:
         self._barrier.read(ready)
 
     def describe(self, lease_id: int) -> list[Any]:
-        """`[lease, ttl, remaining, keys]`; ttl -1 for an unknown lease."""
+        """A lease as `[lease, ttl, remaining, keys]`; ttl is -1 for an unknown lease."""
         lease = self._fsm.store.leases.get(lease_id)
         if lease is None:
             return [lease_id, -1, 0.0, []]

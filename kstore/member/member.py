@@ -48,7 +48,7 @@ log = structlog.get_logger('kstore.member')
 CONNECTIONS_MAX = 10_000
 """Open connections of clients and peers; one more is closed at once."""
 NEWCOMERS_MAX = 16
-"""Peers that are dialled although the log does not name them yet. Then the earliest is forgotten."""
+"""The most peers that are dialled although the log does not name them yet. Beyond that, the earliest is forgotten."""
 PROGRESS_S = 1.0
 """Interval of progress notices to idle watches that asked for them."""
 
@@ -133,7 +133,10 @@ class Member:
         raise AssertionError('essential tasks never return')
 
     async def close(self) -> None:
-        """After `run` has ended: flush, so that the next start replays nothing, and close the tables."""
+        """Flush the state, so that the next start replays nothing, and close the tables.
+
+        Call it after `run` has ended.
+        """
         try:
             await self.fsm.flush()
         except (OSError, Corrupt) as e:  # the log has it
@@ -159,7 +162,9 @@ class Member:
         self.peers.update(others | self._newcomers)
 
     def _admit(self, theirs: Hello) -> None:
-        """A member that has missed a join may need the newcomer as its leader, or for a majority. Raises ProtocolError.
+        """Accept a peer whose join this member has missed: it may be the leader, or needed for a majority.
+
+        Raises ProtocolError.
 
         etcd does the same with the header X-PeerURLs (rafthttp, `addRemoteFromRequest`).
         """

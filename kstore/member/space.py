@@ -46,7 +46,7 @@ class Space:
         return [name for name, raised in named if raised]
 
     def flushed(self, used_bytes: int) -> None:
-        """The tables are on disk, and use this much of it."""
+        """Update the alarms after a successful flush, which left the tables at `used_bytes`."""
         self.used_bytes = used_bytes
         if self.disk_full:
             self.disk_full = False
@@ -67,13 +67,13 @@ class Space:
         self.low = low
 
     def refused(self, error: OSError) -> None:
-        """The disk was full during a flush."""
+        """Raise the alarm that the disk was full during a flush."""
         if not self.disk_full:
             log.error('disk is full, puts are refused', err=str(error))
         self.disk_full = True
 
     def admit(self, command: bytes) -> None:
-        """Raises NoSpace for a command that needs room while there is none."""
+        """Raise NoSpace for a command that needs room while there is none."""
         if not self.full or not _grows(command):
             return
         if self.disk_full:

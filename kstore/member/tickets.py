@@ -18,7 +18,7 @@ from kstore.wire import Op, failure
 INFLIGHT_MAX = 20_000
 """Requests in flight at one member; one more is refused as Overloaded."""
 ORDINARY_INFLIGHT_MAX = 18_000
-"""The same for writes. The difference is reserved for lease renewals and operators."""
+"""The lower limit for writes in flight. The difference is reserved for lease renewals and operators."""
 INFLIGHT_BYTES_MAX = 128 * 1024 * 1024
 """Bytes of commands in flight at one member; a write beyond that is refused as Overloaded."""
 
@@ -32,7 +32,7 @@ class Ticket:
 
     op: int
     body: Any
-    """For a write, the encoded command."""
+    """The request's content; for a write, the encoded command."""
     respond: Respond
     deadline: float
     guard: bytes | None = None

@@ -39,7 +39,7 @@ class Flusher:
         self._unflushed, self._flush_now = asyncio.Event(), asyncio.Event()
         self._defrags: list[Respond] = []
         self.commits = Buckets(DISK_BUCKETS_S)
-        """Time of one flush."""
+        """A histogram of the time that a flush takes."""
         fsm.on_applied = self._unflushed.set
         fsm.on_full = self._flush_now.set
 

@@ -28,10 +28,10 @@ PREFIXES_MAX = 1_000
 COUNTS_MAX = 4
 """Counts under way at a time; one more is refused."""
 METRICS_AGE_S = 60.0
-"""A scrape that finds older figures has them counted again, for the next one."""
+"""A scrape that finds the figures older than this starts a recount for the next scrape."""
 METRICS_DEPTH = 2
 METRICS_PREFIXES_MAX = 20
-"""Prefixes in `/metrics`: each is a time series for ever."""
+"""The most prefixes in `/metrics`, where each stays a time series for ever."""
 REST = b''
 """Stands for all prefixes that are not named."""
 
@@ -45,7 +45,9 @@ class Use(NamedTuple):
 
 
 def prefix_of(key: bytes, depth: int) -> bytes:
-    """`/a/b/c/d` → `/a/b/` at depth 2; a key with fewer parts counts under its own last separator.
+    """The prefix under which a key is counted: `/a/b/` for `/a/b/c/d` at depth 2.
+
+    A key with fewer parts counts under its own last separator.
 
     A key without a separator stands for itself.
     """
@@ -101,7 +103,7 @@ class Usage:
         self._metrics: list[Use] = []
 
     def serve(self, prefix: bytes, depth: int, respond: Callable[[list[Use] | StoreError], None]) -> None:
-        """Raises Overloaded."""
+        """Count the usage below `prefix` in the background, and respond with it. Raises Overloaded."""
         if self._running >= COUNTS_MAX:
             raise Overloaded(f'more than {COUNTS_MAX} counts are under way')
         self._running += 1

@@ -31,7 +31,7 @@ SLICE_KEYS = 256
 HASHES_MAX = 4
 """Hashes under way at one member; one more is refused."""
 SOON_S = 2.0
-"""Between the attempts at a comparison that is urgent."""
+"""The pause between two attempts at an urgent comparison."""
 
 
 async def content_hash(store: Store, revision: int) -> int:
@@ -128,6 +128,6 @@ class Verifier:
         log.error('contents differ from the leader, this member stops serving', err=self.corrupt)
 
     def guard(self, op: Any) -> None:
-        """Raises Corrupt for what a member that differs must not answer."""
+        """Raise Corrupt for any operation but status and hash if this member's contents differ from the leader's."""
         if self.corrupt and op not in (Op.STATUS, Op.HASH):
             raise Corrupt(self.corrupt)

@@ -1,4 +1,4 @@
-"""The watches of one connection: those in the past are pumped from history, those in the present are fed.
+"""The watches of one connection. Those that lag are served from history, and current ones from shared feeds.
 
 States of a watch: *catching up* (its own frames, by watch id) → *fed* (frames of its feed, shared by all watches of
 the same scope on this and every other connection). A connection whose buffer is full does not buffer: its
@@ -54,7 +54,7 @@ class Subscription:
         self.feed = hub.join(scope, self)
 
     def deliver(self, frames: bytes, first: int) -> None:
-        """From the hub: see `kstore.mvcc.watch.Listener`."""
+        """Send a feed's frames, or note where the subscription fell behind if the connection is full."""
         if self.behind:
             return
         if self._outlet.writable:
@@ -82,7 +82,7 @@ class Watches:
 
     @property
     def slow(self) -> int:
-        """How many are not in the present."""
+        """The number of watches that are still catching up or have fallen behind."""
         return len(self._catching_up) + sum(len(s.watches) for s in self._subscriptions.values() if s.behind)
 
     def add(self, watch_id: int, scope: Scope, start: int) -> int:
@@ -138,7 +138,7 @@ class Watches:
         self._schedule()
 
     def resume(self) -> None:
-        """The connection's buffer has drained."""
+        """Resume serving lagging watches, because the connection's buffer has drained."""
         self._schedule()
 
     def pump(self) -> None:

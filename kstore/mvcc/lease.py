@@ -32,12 +32,12 @@ class Lease:
     id: int
     ttl_s: int
     remaining_s: int
-    """By the last checkpoint; `ttl_s` without one."""
+    """The remaining time at the last checkpoint; `ttl_s` without one."""
     keys: set[bytes] = field(default_factory=set)
 
 
 class LeaseBook:
-    """The replicated half."""
+    """The replicated state of leases: which exist, their TTLs, and their keys."""
 
     def __init__(self) -> None:
         self._leases: dict[int, Lease] = {}
@@ -62,7 +62,7 @@ class LeaseBook:
         return self._leases.pop(lease_id, None)
 
     def attach(self, key: bytes, lease_id: int) -> bool:
-        """Whether the key was not attached before. An unknown lease attaches nothing."""
+        """Attach a key to a lease, and return whether it was not attached before. An unknown lease attaches nothing."""
         lease = self._leases.get(lease_id)
         if lease is None or key in lease.keys:
             return False
@@ -76,7 +76,7 @@ class LeaseBook:
 
 
 class LeaseClock:
-    """The leader's half. `now` is `Env.clock.monotonic()` everywhere."""
+    """The deadlines of leases, which only the leader keeps. `now` is `Env.clock.monotonic()` everywhere."""
 
     def __init__(self, book: LeaseBook) -> None:
         self._book = book
@@ -86,7 +86,7 @@ class LeaseClock:
         """Leases whose checkpoint is proposed and not yet on record."""
 
     def promote(self, book: LeaseBook, now: float) -> None:
-        """This member leads now: every lease has its remaining time ahead of it."""
+        """Start every lease's clock at its remaining time, because this member has become the leader."""
         self._book = book
         self._deadlines = {lease.id: now + lease.remaining_s for lease in book.all()}
         self._heap = [(deadline, lease_id) for lease_id, deadline in self._deadlines.items()]
@@ -115,7 +115,7 @@ class LeaseClock:
         return lease.ttl_s
 
     def remaining(self, lease_id: int, now: float) -> float:
-        """Seconds, not below 0; -1 for an unknown lease."""
+        """The seconds until a lease expires, at least 0; -1 for an unknown lease."""
         deadline = self._deadlines.get(lease_id)
         return -1.0 if deadline is None else max(0.0, deadline - now)
 
@@ -152,7 +152,7 @@ class LeaseClock:
         return due
 
     def needs_withdrawal(self, lease_ids: Sequence[int]) -> list[tuple[int, int]]:
-        """Of these, the leases whose checkpoint must be withdrawn before a renewal is answered, as `(lease, TTL)`."""
+        """Those of `lease_ids` whose checkpoint must be withdrawn before a renewal is answered, as `(lease, TTL)`."""
         found = [lease for lease in map(self._book.get, lease_ids) if lease is not None]
         return [(e.id, e.ttl_s) for e in found if e.remaining_s < e.ttl_s or e.id in self.on_the_way]
 

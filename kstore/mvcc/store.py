@@ -28,9 +28,9 @@ from kstore.wire import pack
 RANGE_BYTES_MAX = 4 * 1024 * 1024
 """Bytes of key-values in one answer; a longer one is cut there, and the client fetches on at the same revision."""
 RANGE_KEYS_MAX = 100_000
-"""Key-values in one answer, likewise; fewer than a frame may have items (`wire.ITEMS_MAX`)."""
+"""The most key-values in one answer, fewer than a frame may have items (`wire.ITEMS_MAX`). A longer one is cut."""
 PAGES_REMEMBERED = 1_000
-"""Lists under way of which the number of remaining keys is known."""
+"""For how many paged lists in progress the number of remaining keys is cached."""
 COMPACT_STEP_RECORDS = 512
 """Log records looked at in one slice of a compaction."""
 
@@ -101,11 +101,11 @@ class Store:
     def load(self) -> None:
         """Read the counters and leases again, after a start or a restored snapshot."""
         self.revision = self._counter(b'revision', 1)
-        """Of the newest write; an empty store is at 1."""
+        """The revision of the newest write; an empty store is at 1."""
         self.compacted = self._counter(b'compacted', 0)
         """Reads below this revision fail."""
         self._rest: dict[tuple[bytes, bytes | None, int], int] = {}
-        """Key and end of a page to come, and its revision → keys from there on: see `_remember`."""
+        """The number of remaining keys of paged lists, by the next page's key, end and revision. See `_remember`."""
         self._swept = self._counter(b'swept', 0)
         self._swept_for = self._swept
         self.leases = LeaseBook()
@@ -115,7 +115,7 @@ class Store:
         for raw, _ in self.engine.scan(Table.LEASED):
             self.leases.attach(raw[8:], int.from_bytes(raw[:8], 'big'))
         self.whole = True
-        """False while a snapshot replaces the tables: what can be read then is no state at all."""
+        """False while a snapshot replaces the tables, whose contents are inconsistent until then."""
 
     def save(self) -> None:
         """Put the counters into the engine; before a flush and before a view."""
@@ -133,7 +133,7 @@ class Store:
         return None if raw is None else Place._make(_PLACE.unpack(raw))
 
     def mod_revision(self, key: bytes) -> int:
-        """0 when the key does not exist."""
+        """The revision of a key's newest version; 0 when the key does not exist."""
         raw = self.engine.get(_KEYS, key)
         return 0 if raw is None else int.from_bytes(raw[8:16], 'big')
 
@@ -143,12 +143,12 @@ class Store:
         return None if raw is None else self._record(raw[8:20])[_HEAD:]
 
     def check_whole(self) -> None:
-        """Raises Stopped, which sends a client to another member."""
+        """Raise Stopped while a snapshot is being installed, which sends the client to another member."""
         if not self.whole:
             raise Stopped('this member is taking over a snapshot')
 
     def check_revision(self, revision: int) -> None:
-        """Raises FutureRevision, Compacted, Stopped."""
+        """Check that `revision` can be read. Raises FutureRevision, Compacted, Stopped."""
         self.check_whole()
         if revision > self.revision:
             raise FutureRevision(f'revision {revision} is in the future: the store is at {self.revision}')
@@ -156,7 +156,7 @@ class Store:
             raise Compacted(f'revision {revision} has been compacted', self.compacted)
 
     def range(self, query: RangeQuery, bytes_max: int = RANGE_BYTES_MAX, *, written: bool = False) -> RangeResult:
-        """Raises FutureRevision, Compacted; BadRequest for an unknown sort.
+        """Read a range of keys. Raises FutureRevision, Compacted; BadRequest for an unknown sort.
 
         written: from within a transaction that has already written something, at the revision after the present one.
         """
@@ -175,7 +175,10 @@ class Store:
         return self._listed(query, iter(kept), bytes_max, 0)._replace(total=total)
 
     def _listed(self, query: RangeQuery, found: Iterator[bytes], bytes_max: int, at: int) -> RangeResult:
-        """at: the revision that `found` is true at, by which the number of keys may be known already; 0: it is not."""
+        """Build a range's result from `found`.
+
+        If `at` is not 0, it is their revision, for which the number of keys may be cached.
+        """
         kvs: list[bytes] = []
         size = 0
         keys_only, limit = query.flags & _KEYS_ONLY, query.limit if query.limit > 0 else 1 << 62
@@ -332,7 +335,7 @@ class Store:
         return self._swept_for < self.compacted
 
     def sweep(self) -> int:
-        """One slice of forgetting on the disk; returns the number of records looked at."""
+        """Delete one slice of compacted versions from the tables, and return the number of records examined."""
         target, seen, last = self.compacted, 0, -1
         doomed: list[tuple[Table, bytes]] = []
         for log_key, record in self.engine.scan(Table.LOG, _LOG_KEY.pack(self._swept, 0), _LOG_KEY.pack(target + 1, 0)):

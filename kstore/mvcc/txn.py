@@ -18,7 +18,7 @@ from kstore.mvcc.store import Change, Place, Store, pack_array
 from kstore.wire import pack, unpack
 
 TXN_OPS_MAX = 128
-"""Operations of a branch, and compares, of one transaction."""
+"""The most compares of a transaction, and the most operations in one of its branches."""
 KEY_BYTES_MAX = 480
 """Longest key (the engine's own limit is 511, and lease records prefix the key)."""
 VALUE_BYTES_MAX = 1536 * 1024
@@ -54,7 +54,7 @@ Operation = Put | Delete | RangeQuery
 
 
 def check_key(key: object, name: str = 'key') -> bytes:
-    """Raises BadRequest, TooLarge."""
+    """Validate a key, and return it. Raises BadRequest, TooLarge."""
     if type(key) is not bytes or not key:
         raise BadRequest(f'{name} is not provided')
     if len(key) > KEY_BYTES_MAX:
@@ -69,14 +69,14 @@ def check_end(end: object) -> bytes | None:
 
 
 def check_int(value: object, name: str) -> int:
-    """Raises BadRequest unless 0 <= value < 2^63."""
+    """Return `value` if 0 <= value < 2^63, and raise BadRequest otherwise."""
     if type(value) is not int or not 0 <= value <= INT_MAX:
         raise BadRequest(f'{name} must be an integer from 0 to 2^63-1')
     return value
 
 
 def parse_put(key: object, value: object = b'', lease: object = 0, flags: object = 0) -> Put:
-    """Raises BadRequest, TooLarge."""
+    """Validate the arguments of a put. Raises BadRequest, TooLarge."""
     if type(value) is not bytes:
         raise BadRequest('value must be bytes')
     if len(value) > VALUE_BYTES_MAX:
@@ -95,7 +95,7 @@ def parse_delete(key: object, end: object = None, flags: object = 0) -> Delete:
 
 
 def parse_range(raw: Sequence[Any]) -> RangeQuery:
-    """Raises BadRequest; trailing fields may be left out."""
+    """Parse a range query, whose trailing fields may be left out. Raises BadRequest."""
     if not 1 <= len(raw) <= len(RangeQuery._fields):
         raise BadRequest('malformed range')
     for name, value in zip(RangeQuery._fields[2:], raw[2:], strict=False):
@@ -107,7 +107,7 @@ def parse_range(raw: Sequence[Any]) -> RangeQuery:
 
 
 def parse_operations(raw: object) -> list[Operation]:
-    """Raises BadRequest, TooLarge."""
+    """Parse one branch of a transaction. Raises BadRequest, TooLarge."""
     if not isinstance(raw, list):
         raise BadRequest('operations must be a list')
     if len(raw) > TXN_OPS_MAX:
@@ -144,7 +144,7 @@ def _check_duplicates(operations: Sequence[Operation]) -> None:
 
 
 def parse_compares(raw: object) -> list[Compare]:
-    """Raises BadRequest, TooLarge."""
+    """Parse the compares of a transaction. Raises BadRequest, TooLarge."""
     if not isinstance(raw, list):
         raise BadRequest('compares must be a list')
     if len(raw) > TXN_OPS_MAX:
@@ -204,7 +204,7 @@ def value_of(store: Store, key: bytes) -> bytes:
 
 
 def check_operations(store: Store, operations: Sequence[Operation]) -> None:
-    """Everything that could refuse an operation, before any is done.
+    """Check everything that could refuse an operation, before any is carried out.
 
     Raises LeaseNotFound, KeyNotFound, Compacted, FutureRevision.
     """

@@ -26,15 +26,15 @@ from kstore.mvcc.store import Change, Store, pack_array
 from kstore.wire import Stream, frame, pack
 
 FRAGMENT_BYTES = 1024 * 1024
-"""Events per frame; a longer batch is split, with `more` set on all frames but the last."""
+"""The most bytes of events in one frame. A longer batch is split, with `more` set on all frames but the last."""
 HISTORY_RECORDS = 1_000
 HISTORY_BYTES = 4 * 1024 * 1024
 """Log records, and their bytes, read for one watch per event-loop iteration. A revision is never split."""
 REST_PER_LISTENER_S = 0.0002
 REST_S_MIN, REST_S_MAX = 0.001, 0.03
-"""The rest of a feed between two frames. One below the minimum, the resolution of timers, is skipped."""
+"""The shortest and longest pause of a feed between two frames. A pause below the timers' resolution is skipped."""
 PENDING_BYTES_MAX = 256 * 1024
-"""Events at which a resting feed sends early."""
+"""A pausing feed sends early once its pending events have this size."""
 _NIL = b'\xc0'
 _PREV_KV, _NO_PUT, _NO_DELETE = int(WatchFlag.PREV_KV), int(WatchFlag.NO_PUT), int(WatchFlag.NO_DELETE)
 
@@ -78,7 +78,7 @@ class Feed:
 
 
 def encode_event(store: Store, change: Change, flags: int) -> bytes:
-    """`[type, key-value, previous or nil]`."""
+    """Encode an event as `[type, key-value, previous or nil]`."""
     previous = (store.previous(change) if flags & _PREV_KV else None) or _NIL
     return b''.join((b'\x93', change.record[12:], previous))
 
@@ -124,7 +124,10 @@ class Hub:
         return len(self._feeds)
 
     def join(self, scope: Scope, listener: Listener) -> Feed:
-        """The listener gets everything after `published`, provided that `settle` was called first."""
+        """Subscribe a listener to a scope.
+
+        It gets everything after `published`, provided that `settle` was called first.
+        """
         feed = self._feeds.get(scope)
         if feed is None:
             feed = self._feeds[scope] = Feed(self._next_id, scope)
@@ -177,7 +180,10 @@ class Hub:
             self._send(feed)
 
     def restart(self) -> int:
-        """A snapshot replaced the state. Returns the revision up to which the listeners were served."""
+        """Restart the feeds after a snapshot replaced the state.
+
+        Returns the revision up to which listeners were served.
+        """
         for feed in tuple(self._feeds.values()):
             self._send(feed)
         served, self.published = self.published, self._store.revision

@@ -33,7 +33,7 @@ class Summary(NamedTuple):
     """What a backup holds."""
 
     log_index: int
-    """Of the state."""
+    """The log index of the state in the backup."""
     revision: int
     keys: int
     leases: int
@@ -181,7 +181,7 @@ async def _recover(data_dir: Path, member: int, address: str, env: Env, bump: in
 
 
 def _create_log(directory: Path, env: Env, begin: SnapshotMeta, term: int = RESTORED_TERM) -> None:
-    """A log that begins behind a state."""
+    """Create an empty log that begins after the state at `begin`."""
     wal = Wal(directory, env.disk)
     wal.open(begin.conf)
     wal.mark(begin, replaces=True)

@@ -56,7 +56,7 @@ def _span(args: argparse.Namespace) -> tuple[bytes, bytes | None]:
 
 
 async def status(client: StoreClient, args: argparse.Namespace, out: Output) -> int:
-    """Every endpoint's own view; exit code 1 when one does not answer."""
+    """Print each endpoint's own status. The exit code is 1 when one does not answer."""
     names = ('member', 'role', 'term', 'leader', 'applied_index', 'revision', 'compacted', 'watches', 'db_bytes')
     found, code = await cluster.each(args)
     out.rows(('endpoint', *names), [(s['endpoint'], *(s[n] for n in names)) for s in found])
@@ -112,7 +112,10 @@ async def watch(client: StoreClient, args: argparse.Namespace, out: Output) -> i
 
 
 async def txn(client: StoreClient, args: argparse.Namespace, out: Output) -> int:
-    """`--if KEY FIELD OP OPERAND`, `--then put KEY VALUE | del KEY | get KEY`, `--else ...`, each repeatable."""
+    """Run a transaction from the repeatable flags `--if KEY FIELD OP OPERAND`, `--then` and `--else`.
+
+    An operation is `put KEY VALUE`, `del KEY` or `get KEY`.
+    """
     if not (args.then or args.otherwise):
         raise UsageError('txn wants --then or --else, each with put KEY VALUE, del KEY or get KEY')
     reply = await client.txn(
@@ -284,7 +287,7 @@ def _endpoints(text: str) -> list[tuple[str, int]]:
 
 
 def _tls(args: argparse.Namespace) -> ClientTls:
-    """Raises BadCertificate, UsageError."""
+    """The client's TLS settings from the flags. Raises BadCertificate, UsageError."""
     given = args.tls_cert, args.tls_key, args.tls_ca
     if not any(given):
         return None
@@ -303,7 +306,7 @@ async def _run(args: argparse.Namespace) -> int:
 
 
 def main(argv: Sequence[str]) -> int:
-    """Returns the exit code."""
+    """Run one verb, and return the exit code."""
     args = _parser().parse_args(['--help', *argv[1:]] if argv[0] == 'help' else argv)
     log.setup('kstore', level='error', final=False)  # failures are printed as one line, below
     try:

@@ -18,7 +18,7 @@ from kstore.raft.errors import LogCorrupt
 
 POLL_S = 0.02
 SLOW_S = 60.0
-"""Least deadline of what looks at a whole store."""
+"""The shortest deadline of a verb that reads the whole store."""
 
 __all__ = ['OFFLINE', 'LogCorrupt', 'add_verbs', 'each']
 
@@ -38,7 +38,7 @@ async def each(args: argparse.Namespace) -> tuple[list[dict[str, Any]], int]:
 
 
 async def members(client: StoreClient, args: argparse.Namespace, out: Output) -> int:
-    """List, add, promote or remove."""
+    """List the members, or add, promote or remove one."""
     if args.action != 'list' and not args.member:
         raise UsageError(f'members {args.action} wants a member id')
     match args.action:
@@ -67,7 +67,7 @@ async def members(client: StoreClient, args: argparse.Namespace, out: Output) ->
 
 
 async def move_leader(client: StoreClient, args: argparse.Namespace, out: Output) -> int:
-    """Returns once the member leads; exit code 1 when it does not in time."""
+    """Transfer leadership, and wait until the member leads. The exit code is 1 when it does not in time."""
     await client.move_leader(args.member)
     try:
         async with asyncio.timeout(args.timeout):
@@ -81,7 +81,7 @@ async def move_leader(client: StoreClient, args: argparse.Namespace, out: Output
 
 
 async def defrag(client: StoreClient, args: argparse.Namespace, out: Output) -> int:
-    """Each endpoint in turn, online. Never needed for room inside the quota: freed pages are used again anyway."""
+    """Defragment each endpoint in turn, online. The quota never needs that, because freed pages are reused anyway."""
     rows = []
     for host, port in args.endpoints:
         async with _one(args, host, port) as one:
@@ -92,7 +92,7 @@ async def defrag(client: StoreClient, args: argparse.Namespace, out: Output) -> 
 
 
 async def content_hash(client: StoreClient, args: argparse.Namespace, out: Output) -> int:
-    """Every endpoint's contents at one revision; exit code 1 when they differ."""
+    """Print each endpoint's checksum at one revision. The exit code is 1 when they differ."""
     revision = args.rev or await client.revision()
     rows = []
     for host, port in args.endpoints:
@@ -113,7 +113,7 @@ async def usage(client: StoreClient, args: argparse.Namespace, out: Output) -> i
 
 
 async def alarm(client: StoreClient, args: argparse.Namespace, out: Output) -> int:
-    """What is wrong now, by member; alarms end by themselves. Exit code 1 when there is one."""
+    """Print each member's active alarms, which end by themselves. The exit code is 1 when there is one."""
     found, code = await each(args)
     rows = [(s['endpoint'], s['member'], name) for s in found for name in s['alarms']]
     out.rows(('endpoint', 'member', 'alarm'), rows)

@@ -12,7 +12,7 @@ from rich.table import Table
 from rich.text import Text
 
 WIDTH_MAX = 10_000
-"""Of a table that no person watches: nothing is folded."""
+"""The width of a table that is not printed to a terminal, so large that nothing wraps."""
 
 
 class UsageError(Exception):
@@ -53,5 +53,5 @@ def show(data: bytes) -> str:
 
 
 def _harmless(text: str) -> str:
-    """What a stored value could do to a terminal, escaped."""
+    """Escape unprintable characters, with which a stored value could control a terminal."""
     return ''.join(c if c.isprintable() else c.encode('unicode_escape').decode() for c in text)

@@ -23,7 +23,7 @@ CHANGES_MAX = 64
 
 
 class Op(IntEnum):
-    """Numbers are part of the stored format."""
+    """The kinds of change to one member. Their numbers are part of the stored format."""
 
     ADD_VOTER = 1
     ADD_LEARNER = 2
@@ -63,7 +63,7 @@ class ConfChange(NamedTuple):
 
     @staticmethod
     def decode(data: bytes) -> ConfChange:
-        """Raises ValueError for anything that `encode` did not make."""
+        """Parse a change. Raises ValueError for anything that `encode` did not make."""
         try:
             changes, transition, context = msgpack.unpackb(data, use_list=False)
             return ConfChange(tuple((Op(op), int(i)) for op, i in changes), Transition(transition), bytes(context))
@@ -81,7 +81,7 @@ def apply(conf: ConfState, change: ConfChange) -> ConfState:
 
 
 def simple(conf: ConfState, changes: Iterable[tuple[int, int]]) -> ConfState:
-    """At most one voter comes or goes. Raises ConfChangeRefused."""
+    """Apply a change in which at most one voter comes or goes. Raises ConfChangeRefused."""
     if conf.outgoing:
         raise ConfChangeRefused("can't apply a simple change in a joint membership")
     draft = _apply_all(conf, changes)
@@ -91,7 +91,7 @@ def simple(conf: ConfState, changes: Iterable[tuple[int, int]]) -> ConfState:
 
 
 def enter_joint(conf: ConfState, changes: Iterable[tuple[int, int]], *, auto_leave: bool) -> ConfState:
-    """Both the voters of `conf` and the changed ones decide from now on. Raises ConfChangeRefused."""
+    """Enter joint consensus, in which both the old and the changed voters decide. Raises ConfChangeRefused."""
     if conf.outgoing:
         raise ConfChangeRefused('membership is already joint')
     if not conf.voters:
@@ -100,7 +100,7 @@ def enter_joint(conf: ConfState, changes: Iterable[tuple[int, int]], *, auto_lea
 
 
 def leave_joint(conf: ConfState) -> ConfState:
-    """Only the new voters decide from now on. Raises ConfChangeRefused."""
+    """Leave joint consensus, so that only the new voters decide. Raises ConfChangeRefused."""
     if not conf.outgoing:
         raise ConfChangeRefused("can't leave a membership that is not joint")
     return ConfState(conf.voters, (), _sorted({*conf.learners, *conf.learners_next}))

@@ -78,7 +78,7 @@ class ReadIndex(NamedTuple):
 
 
 class SoftState(NamedTuple):
-    """What need not be stored."""
+    """The state of a member that need not be stored."""
 
     role: Role
     leader: int
@@ -87,24 +87,27 @@ class SoftState(NamedTuple):
 
 @dataclass(slots=True)
 class Ready:
-    """Duties, from top to bottom. Source: thesis §3.8, §10.2.1."""
+    """The work that the core hands to its caller, to be done in the order of the fields.
+
+    Source: thesis §3.8, §10.2.1.
+    """
 
     send_now: tuple[Message, ...]
-    """May leave before anything below is written."""
+    """Messages that may be sent before anything of this Ready is written."""
     snapshot: SnapshotMeta | None
     """Replace the state machine and the log by this received snapshot, durably."""
     hard_state: HardState | None
     entries: tuple[Entry, ...]
-    """Append; first drop whatever is stored at >= entries[0].index."""
+    """Entries to append to the log, after dropping whatever is stored at >= entries[0].index."""
     must_sync: bool
-    """Whether the three above have to be on disk before `send_durable` and `advance`."""
+    """Whether the snapshot, the entries and the hard state must be on disk before `send_durable` and `advance`."""
     send_durable: tuple[Message, ...]
-    """Votes and acknowledgements: only once this and every earlier Ready is on disk."""
+    """Votes and acknowledgements, to be sent only once this and every earlier Ready is on disk."""
     committed: tuple[Entry, ...]
-    """Apply in order, exactly once; needs no waiting, these are on disk already."""
+    """Entries to apply in order, exactly once. They are on disk already, so nothing has to be awaited."""
     reads: tuple[ReadIndex, ...]
     soft_state: SoftState | None
-    """Set when it changed."""
+    """The new soft state, if it has changed."""
 
 
 @dataclass(slots=True)
@@ -114,7 +117,7 @@ class _Open:
     epoch: int
     last: int
     terms: bool
-    """It carries a new term or vote."""
+    """Whether the Ready carries a new term or vote."""
     snapshot: bool
 
 
@@ -122,7 +125,7 @@ class RaftCore:
     """One member. Not thread-safe; no call blocks. Invariant: `term` never decreases, one vote per term."""
 
     def __init__(self, config: RaftConfig, stored: Stored, rng: random.Random) -> None:
-        """Raises LogCorrupt when what was stored contradicts itself."""
+        """Start from the stored state. Raises LogCorrupt when that contradicts itself."""
         self.config = config
         self.id = config.id
         self.log = RaftLog(stored.snapshot.index, stored.snapshot.term, stored.entries)
@@ -141,7 +144,7 @@ class RaftCore:
         self.election_timeout = 0
         """Ticks of silence after which this member campaigns; drawn at random on each role change."""
         self.patient: Callable[[], bool] = lambda: False
-        """Whether this member, as a follower, can do with learning of commits from heartbeats."""
+        """Whether this member, as a follower, may learn of commits only from heartbeats."""
         self._rng = rng
         self._now: list[Message] = []
         self._durable: list[Message] = []
@@ -150,13 +153,13 @@ class RaftCore:
         self._written_state = (self.term, self.vote)
         self._shown = SoftState(self.role, self.leader, self.term)
         self._settled = False
-        """Nothing came in since `ready` gave out all there was."""
+        """True if no input has arrived since `ready` handed out all work."""
         self._open: deque[_Open] = deque()
         self._open_terms = 0
         self.draw_election_timeout()
 
     def _replay_confs(self) -> None:
-        """Membership changes up to `applied` happened before the restart."""
+        """Rebuild the memberships from the changes that were applied before the restart."""
         if self.log.applied > self.log.offset:
             for e in self.log.slice(self.log.first, self.log.applied, 1 << 62):
                 if e.kind == EntryKind.CONF_CHANGE:
@@ -170,7 +173,7 @@ class RaftCore:
     # --- in ---------------------------------------------------------------------------------------------------------
 
     def tick(self) -> None:
-        """One unit of time passed."""
+        """Advance the core's time by one tick."""
         self.elapsed += 1
         if self.leading is not None:
             if self.leading.tick():
@@ -185,7 +188,7 @@ class RaftCore:
             self._lead().release(patient=patient)
 
     def step(self, m: Message) -> None:
-        """A message arrived. Stale, misaddressed and unknown ones are ignored."""
+        """Handle a message from a peer. Stale, misaddressed and unknown ones are ignored."""
         self._settled = False
         if m.to != self.id or m.frm == self.id:
             return
@@ -256,7 +259,7 @@ class RaftCore:
         self.election_timeout = min(self.election_timeout, soon)
 
     def report_snapshot(self, peer: int, *, ok: bool) -> None:
-        """The stream started for a SNAPSHOT message to `peer` ended."""
+        """Tell the core whether the snapshot stream to `peer` succeeded."""
         if self.leading is not None:
             self._settled = False
             self.leading.snapshot_ended(peer, ok=ok)
@@ -330,7 +333,7 @@ class RaftCore:
         return rd
 
     def advance(self) -> None:
-        """The oldest open Ready is on disk (if it had to be). Raises IndexError when none is open."""
+        """Confirm that the oldest open Ready is on disk, if it had to be. Raises IndexError when none is open."""
         self._settled = False
         done = self._open.popleft()
         self._open_terms -= done.terms

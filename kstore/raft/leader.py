@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 READS_WAITING_MAX = 4096
 """Reads waiting for their round (one stands for a whole batch of a member); more are dropped and asked again."""
 STANDBY_ENTRIES_MAX = 256
-"""Deferred entries at which a standby is fed early, so that it can replace a stalled follower quickly."""
+"""The number of deferred entries at which a standby is fed early, so that it can replace a stalled follower quickly."""
 
 
 class _Read(NamedTuple):
@@ -49,9 +49,12 @@ class Leading:
         self.progress: dict[int, Progress] = {}
         self.transferee = NO_ONE
         self._uncommitted = 0
-        """Bytes proposed in this term and not committed."""
+        """The bytes proposed in this term and not yet committed."""
         self._conf_index = core.log.last
-        """No membership change is proposed before everything up to here is applied: there may be one among it."""
+        """No membership change is proposed until the log is applied up to this index.
+
+        An entry up to here may be one.
+        """
         self.until_heartbeat = core.config.heartbeat_ticks
         self._heartbeat_due = False
         self.deferred = False
@@ -67,7 +70,7 @@ class Leading:
     # --- time -------------------------------------------------------------------------------------------------------
 
     def tick(self) -> bool:
-        """Whether there is something to do now: most ticks of a leader without followers pass unnoticed."""
+        """Advance by one tick, and return whether there is work now. A leader without followers mostly has none."""
         core = self._core
         election_over = core.elapsed >= core.config.election_ticks
         if election_over:
@@ -135,7 +138,7 @@ class Leading:
         return index, term
 
     def conf_changed(self) -> None:
-        """Follow the core's new membership."""
+        """Adopt the core's new membership."""
         core, config = self._core, self._core.config
         wanted = confchange.members(core.conf) - {core.id}
         self.progress = {i: pr for i, pr in self.progress.items() if i in wanted}
@@ -152,7 +155,7 @@ class Leading:
         self._retire_if_removed()
 
     def applied(self, entries: Sequence[Entry]) -> None:
-        """These were handed to the state machine."""
+        """Account for entries that were handed to the state machine, and leave a joint membership when that is due."""
         core = self._core
         self._uncommitted = max(0, self._uncommitted - sum(len(e.data) for e in entries if e.term == self.term))
         if core.conf.auto_leave and core.log.applied >= self._conf_index and core.leading is self:
@@ -184,14 +187,17 @@ class Leading:
                 self.deferred |= pr.nudge or pr.next <= log.last or pr.sent_commit < log.committed
 
     def stored(self) -> None:
-        """Our own disk confirmed more of the log."""
+        """Try to commit, because our own disk has confirmed more of the log."""
         self._maybe_commit()
 
     def _match(self, i: int) -> int:
         return self._core.log.stable if i == self._core.id else self.progress[i].match
 
     def _maybe_commit(self) -> None:
-        """§3.6.2: count only entries of our own term; older ones are committed by the way."""
+        """Commit what a quorum has stored (§3.6.2).
+
+        Only entries of our own term count; older ones are committed with them.
+        """
         core, log = self._core, self._core.log
         if log.committed == log.last:
             return
@@ -212,7 +218,7 @@ class Leading:
     # --- answers ----------------------------------------------------------------------------------------------------
 
     def step(self, m: Message) -> None:
-        """A message of our own term."""
+        """Handle a message of our own term."""
         if m.type == MessageType.READ_INDEX:
             self.read_index(m.frm, m.context)
         elif m.type == MessageType.TRANSFER:
@@ -228,7 +234,7 @@ class Leading:
                 choose_standbys(self._core.id, self._core.conf, self.progress)
 
     def _append_refused(self, m: Message, pr: Progress) -> None:
-        """Skip back a whole term at a time: nothing after what either log has of a term up to that one can agree."""
+        """Handle a rejected append by skipping back a whole term at a time, to where both logs may still agree."""
         hint = m.hint
         if m.log_term:
             hint, _ = self._core.log.conflict_hint(m.hint, m.log_term)
@@ -259,7 +265,7 @@ class Leading:
             self._confirm_reads()
 
     def snapshot_ended(self, peer: int, *, ok: bool) -> None:
-        """The stream is through (its effect shows in the follower's own answer) or failed (probe again)."""
+        """Probe the follower again after a snapshot stream has ended. A success shows in the follower's own answer."""
         pr = self.progress.get(peer)
         if pr is not None and pr.state is State.SNAPSHOT:
             if not ok:
@@ -270,7 +276,7 @@ class Leading:
     # --- reads --------------------------------------------------------------------------------------------------------
 
     def read_index(self, asker: int, context: bytes) -> None:
-        """§6.4: note the commit index, then make sure by a round of heartbeats that we still lead."""
+        """Start a read (§6.4): note the commit index, then confirm by a round of heartbeats that we still lead."""
         if len(self._reads) + len(self._early) >= READS_WAITING_MAX:
             return
         if not self._has_committed_own:
@@ -300,7 +306,10 @@ class Leading:
     # --- hand-over ----------------------------------------------------------------------------------------------------
 
     def transfer(self, target: int) -> None:
-        """§3.10: stop taking proposals until `target` campaigned or an election timeout passed."""
+        """Start a leadership transfer (§3.10).
+
+        No proposals are taken until `target` campaigns or an election timeout passes.
+        """
         if target == self._core.id:
             self.transferee = NO_ONE
             return
@@ -315,7 +324,9 @@ class Leading:
             self._core.post(Message(MessageType.TIMEOUT_NOW, peer, self._core.id, self.term))
 
     def _retire_if_removed(self) -> None:
-        """§4.2.2: a leader that is no voter any more hands over; until then it leads without counting itself.
+        """Hand over leadership if this member is no longer a voter (§4.2.2).
+
+        Until then it leads without counting itself.
 
         Stepping down at once could leave no member electable: see `RaftCore.promotable`.
         """

@@ -36,7 +36,7 @@ class RaftLog:
     )
 
     def __init__(self, offset: int, offset_term: int, entries: Sequence[Entry]) -> None:
-        """`entries` come from disk, so all of them are stable. Raises LogCorrupt when they are not consecutive."""
+        """Load `entries`, which come from disk and so are stable. Raises LogCorrupt when they are not consecutive."""
         self.offset = offset
         self.offset_term = offset_term
         self._entries = list(entries)
@@ -48,7 +48,7 @@ class RaftLog:
         self.committed = self.applied = offset
         self.epoch = 0
         self.bytes = _size(self._entries)
-        """Data held in memory."""
+        """The size of the entries' data in memory."""
 
     @property
     def first(self) -> int:
@@ -86,13 +86,15 @@ class RaftLog:
         return chosen
 
     def append(self, entries: Sequence[Entry]) -> None:
-        """Entries that follow on `last`."""
+        """Add entries that directly follow `last`."""
         self._entries.extend(entries)
         self.last += len(entries)
         self.bytes += _size(entries)
 
     def merge(self, entries: Sequence[Entry]) -> None:
-        """A leader's entries, the one before the first already known to match: keep what agrees, replace the rest.
+        """Merge a leader's entries: keep what agrees, and replace the rest.
+
+        The entry before the first is known to match.
 
         Only a real conflict cuts: a late duplicate of an old append must not rewind the log (thesis §3.5).
         """
@@ -151,7 +153,7 @@ class RaftLog:
         return tuple(self._entries[lo:])
 
     def written(self, epoch: int, last: int) -> None:
-        """Everything given out up to and including `last`, in `epoch`, is on disk."""
+        """Record that everything handed out in `epoch`, up to and including `last`, is on disk."""
         if epoch == self.epoch:
             self.stable = max(self.stable, last)
 

@@ -44,7 +44,7 @@ class HardState(NamedTuple):
     vote: int
     """The candidate that this member voted for in `term`; 0 for none."""
     commit: int
-    """A lower bound only: written along with other records, never synced for its own sake."""
+    """A lower bound of the commit index. It is written along with other records, and never synced for its own sake."""
 
 
 class ConfState(NamedTuple):
@@ -59,7 +59,7 @@ class ConfState(NamedTuple):
 
     @staticmethod
     def from_wire(raw: Sequence[Any]) -> ConfState:
-        """Raises ValueError for anything that is no membership."""
+        """Parse a membership. Raises ValueError for anything else."""
         try:
             voters, outgoing, learners, learners_next, auto_leave = raw
             groups = [tuple(_ids(g)) for g in (voters, outgoing, learners, learners_next)]
@@ -77,7 +77,7 @@ class SnapshotMeta(NamedTuple):
 
     @staticmethod
     def from_wire(raw: Sequence[Any]) -> SnapshotMeta:
-        """Raises ValueError for anything that is no snapshot description."""
+        """Parse a snapshot description. Raises ValueError for anything else."""
         try:
             index, term, conf = raw
         except TypeError as e:
@@ -86,7 +86,7 @@ class SnapshotMeta(NamedTuple):
 
 
 class MessageType(IntEnum):
-    """Numbers are part of the wire format."""
+    """The types of Raft messages. Their numbers are part of the wire format."""
 
     PRE_VOTE = 1
     PRE_VOTE_RESP = 2
@@ -136,7 +136,7 @@ class Message(NamedTuple):
 
     @staticmethod
     def from_wire(raw: Sequence[Any]) -> Message:
-        """Raises ValueError for anything that is no message (wrong arity or types); never anything else."""
+        """Parse a message. Raises only ValueError, for a wrong arity or wrong types."""
         try:
             type_, to, frm, term, index, log_term, commit, reject, hint, seq, entries, context, snapshot = raw
             numbers = (type_, to, frm, term, index, log_term, commit, hint, seq)
@@ -150,7 +150,7 @@ class Message(NamedTuple):
 
 
 def entries_from_wire(raw: Sequence[Sequence[Any]]) -> tuple[Entry, ...]:
-    """Raises ValueError for anything that is no list of entries."""
+    """Parse a list of entries. Raises ValueError for anything else."""
     try:
         entries = tuple(map(Entry._make, raw))
         for term, index, kind, data in entries:

@@ -39,16 +39,16 @@ class Inflights:
 
     @property
     def full(self) -> bool:
-        """One append may exceed the byte limit; a second one then waits."""
+        """Whether a further append must wait. One append may exceed the byte limit."""
         return len(self._sent) >= self.count_max or self._bytes >= self.bytes_max
 
     def add(self, last: int, size: int) -> None:
-        """An append ending at index `last` with `size` bytes of payload was sent."""
+        """Record that an append ending at index `last` with `size` bytes of payload was sent."""
         self._sent.append((last, size))
         self._bytes += size
 
     def free_up_to(self, index: int) -> None:
-        """Everything up to `index` arrived."""
+        """Forget the appends up to `index`, which have arrived."""
         while self._sent and self._sent[0][0] <= index:
             self._bytes -= self._sent.popleft()[1]
 
@@ -90,7 +90,7 @@ class Progress:
         self.active = False
         """The follower has responded since the last quorum check."""
         self.snapshot = 0
-        """Snapshot only: the index it will bring the follower to."""
+        """In the snapshot state, the index to which the snapshot brings the follower."""
         self.sent_commit = 0
         """Highest commit index sent to the follower."""
         self.acked_round = 0
@@ -134,7 +134,7 @@ class Progress:
         self.inflights.clear()
 
     def sent(self, last: int, size: int) -> None:
-        """An append left whose last entry is `last` (`next - 1` when it was empty), with `size` bytes of payload."""
+        """Record an append with `size` bytes of payload and the last entry `last` (`next - 1` if it was empty)."""
         self.nudge = False
         if self.state is State.REPLICATE:
             if last >= self.next:
@@ -144,7 +144,7 @@ class Progress:
             self.waiting = True
 
     def acknowledged(self, index: int) -> bool:
-        """The follower's log agrees up to `index`. Returns whether `match` advanced."""
+        """Record that the follower's log agrees up to `index`. Returns whether `match` advanced."""
         advanced = index > self.match
         if advanced:
             self.match = index
@@ -153,7 +153,10 @@ class Progress:
         return advanced
 
     def rejected(self, index: int, hint: int) -> bool:
-        """The append after `index` was refused; look next after `hint`. Returns whether the answer is not stale."""
+        """Record that the append after `index` was refused, and probe after `hint`.
+
+        Returns False for a stale answer.
+        """
         if self.state is State.REPLICATE:
             if index <= self.match:
                 return False

@@ -13,7 +13,7 @@ from enum import Enum
 from kstore.raft.messages import ConfState
 
 EVERYTHING = sys.maxsize
-"""What an empty half has agreed to."""
+"""The index that an empty half of a joint membership counts as having agreed to."""
 
 
 class Vote(Enum):
@@ -41,7 +41,7 @@ def _agreed_by_half(voters: Sequence[int], value: Callable[[int], int]) -> int:
 
 
 def vote_result(conf: ConfState, votes: Mapping[int, bool]) -> Vote:
-    """`votes` holds the answers that arrived; a missing voter may still answer either way."""
+    """The outcome of an election from the `votes` so far. A missing voter may still answer either way."""
     halves = (_vote_of_half(conf.voters, votes), _vote_of_half(conf.outgoing, votes))
     if Vote.LOST in halves:
         return Vote.LOST

@@ -38,7 +38,7 @@ FROM_LEADER = frozenset({MessageType.APPEND, MessageType.HEARTBEAT, MessageType.
 
 
 def adopt_term(core: RaftCore, m: Message) -> bool:
-    """A message from a later term. Returns whether to go on with it."""
+    """Become a follower in a message's later term where Raft demands it. Returns whether to process the message."""
     if m.type in VOTES and core.has_live_leader and m.context != TRANSFER:
         return False  # §4.2.3: a live leader is not disturbed, not even by a later term
     granted_pre_vote = m.type == MessageType.PRE_VOTE_RESP and not m.reject
@@ -62,7 +62,7 @@ def answer_stale(core: RaftCore, m: Message) -> None:
 
 
 def consider_vote(core: RaftCore, m: Message) -> None:
-    """§3.4, §3.6.1, §9.6: one vote a term, only for a log at least as complete as ours.
+    """Answer a vote request (§3.4, §3.6.1, §9.6): one vote a term, only for a log at least as complete as ours.
 
     A learner votes too when asked: it may be a voter by a change that it has not applied yet.
     """
@@ -85,7 +85,7 @@ def consider_vote(core: RaftCore, m: Message) -> None:
 
 
 def _refusal(core: RaftCore, kind: MessageType, candidate: int) -> Message:
-    """It names the last committed entry, for `_learn_membership`."""
+    """A refused vote. It names the last committed entry, for `_learn_membership`."""
     commit = core.log.committed
     return Message(kind, candidate, core.id, core.term, log_term=core.log.term(commit), commit=commit, reject=True)
 
@@ -167,7 +167,7 @@ def _count_vote(core: RaftCore, m: Message) -> None:
 
 
 def _heard_leader(core: RaftCore, m: Message) -> None:
-    """Every message of the term's leader: a candidate gives up, a follower's patience starts over."""
+    """Note a message from the term's leader: a candidate gives up, and a follower's election timer restarts."""
     if core.role is not Role.FOLLOWER:
         core.become_follower(m.term, m.frm)
     elif core.election_timeout < core.config.election_ticks:  # hastened in vain
@@ -177,7 +177,7 @@ def _heard_leader(core: RaftCore, m: Message) -> None:
 
 
 def _append(core: RaftCore, m: Message) -> None:
-    """§3.5. What is committed here agrees with every leader, so an older append is answered from there."""
+    """Handle an append (§3.5). Committed entries agree with every leader, so an older append is answered from them."""
     _heard_leader(core, m)
     log = core.log
     if m.index < log.committed:
@@ -202,7 +202,7 @@ def _heartbeat(core: RaftCore, m: Message) -> None:
 
 
 def _snapshot(core: RaftCore, m: Message) -> None:
-    """§5: all chunks arrived. Whatever our log already proves is not replaced."""
+    """Handle a completely received snapshot (§5). If our log already has its last entry, the log is kept."""
     _heard_leader(core, m)
     log = core.log
     if m.snapshot is not None and m.snapshot.index > log.committed:
@@ -219,7 +219,7 @@ def _timeout_now(core: RaftCore, m: Message) -> None:
 
 
 def _forward(core: RaftCore, m: Message) -> None:
-    """A transfer request reached a member that no longer leads."""
+    """Pass a transfer request on to the leader, because this member no longer leads."""
     if core.leader not in (NO_ONE, m.frm):
         core.post(m._replace(to=core.leader, frm=core.id))
 
@@ -247,7 +247,7 @@ _HANDLERS: Mapping[Role, Mapping[int, Handler]] = {
 
 
 def step(core: RaftCore, m: Message) -> None:
-    """A message of this term (or a granted pre-vote) for a member that does not lead."""
+    """Handle a message of this term, or a granted pre-vote, at a member that does not lead."""
     handler = _HANDLERS[core.role].get(m.type)
     if handler is not None:
         handler(core, m)

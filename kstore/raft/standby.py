@@ -12,7 +12,10 @@ from kstore.raft.progress import Progress
 
 
 def choose_standbys(leader: int, conf: ConfState, progress: Mapping[int, Progress]) -> None:
-    """The voters that are furthest ahead complete the quorum, and all others stand by. A tie changes nothing."""
+    """Choose the standbys: all followers but the most advanced voters that complete the quorum.
+
+    A tie changes nothing.
+    """
     if conf.outgoing or leader not in conf.voters:
         needed = list(progress)
     else:

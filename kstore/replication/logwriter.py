@@ -51,7 +51,7 @@ class LogWriter:
         self.unsynced: deque[Ready] = deque()
         self.disk_full = False
         self.syncs = Buckets(DISK_BUCKETS_S)
-        """Time to write and sync one batch."""
+        """A histogram of the time to write and sync one batch."""
         self._work = asyncio.Event()
         self._in_task: int | None = None
         """How many of `unsynced` are in the batch that `run` is writing; None while `run` is idle."""

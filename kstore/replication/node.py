@@ -46,7 +46,10 @@ class Node:
     def __init__(
         self, config: NodeConfig, env: Env, fsm: Fsm, transport: Transport, tracer: Tracer | None = None
     ) -> None:
-        """Opens no files; `run` does. Raises ValueError for an inconsistent configuration."""
+        """Build the node, without opening files; `run` does that.
+
+        Raises ValueError for an inconsistent configuration.
+        """
         self.config = config
         self._raft_config = RaftConfig(config.id, config.election_ticks, config.heartbeat_ticks, thrifty=True)
         self._rng = env.rng
@@ -58,7 +61,7 @@ class Node:
         self.writer = LogWriter(config, env, self._applier, self._traffic, self._schedule)
         self._reads = Reads(self._raft_config, env.rng)
         self.patient: Callable[[], bool] = lambda: False
-        """See `RaftCore.patient`. Set it before `run`."""
+        """Whether this member may learn of commits only from heartbeats (`RaftCore.patient`). Set it before `run`."""
         self._stored: Stored | None = None
         self._core: RaftCore | None = None
         self._timers: Timers | None = None
@@ -223,7 +226,7 @@ class Node:
             self._iterate()
 
     def read_index(self, done: Done) -> None:
-        """`done(index)` once the local state machine has applied everything acknowledged before this call.
+        """Call `done(index)` once the local state machine has applied everything acknowledged before this call.
 
         Works on every member. `done` may get ReadDropped instead: ask again. One round of heartbeats serves all reads
         that wait.
@@ -253,14 +256,14 @@ class Node:
     # -- leadership ----------------------------------------------------------------------------------------------
 
     def peer_lost(self, peer: int) -> None:
-        """A hint that the connection to `peer` broke: if it led, an election may start early."""
+        """Report that the connection to `peer` broke. If it was the leader, an election may start early."""
         if self._core is not None and self._timers is not None and self._core.leader == peer:
             self._timers.catch_up()
             self._core.forget_leader()
             self._schedule()
 
     def peer_found(self) -> None:
-        """A link came up. Members that start together need not wait a whole timeout for their first election."""
+        """Report that a link came up, so that members which start together need not wait a whole timeout to elect."""
         if self._core is not None and self._core.leader == NO_ONE and self._core.term == self._first_term:
             self._core.hasten()
 

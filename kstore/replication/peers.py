@@ -147,18 +147,18 @@ class Peers:
     def __init__(self, hello: Hello, addresses: Mapping[int, tuple[str, int]], env: Env) -> None:
         self._hello = Hello(Role.PEER, hello.cluster, hello.member)
         self.addresses = dict(addresses)
-        """Of the other members; see `update`."""
+        """The addresses of the other members; see `update`."""
         self._env = env
         self._links: dict[int, PeerLink] = {}
         self._sent_bytes: dict[int, int] = {}
-        """To each peer, on links that are gone."""
+        """The bytes sent to each peer over links that have closed."""
         self._changed = asyncio.Event()
         self.on_up: Callable[[], None] = lambda: None
         self.on_down: Callable[[int], None] = lambda peer: None
         """Called when the link to a peer breaks."""
 
     def send(self, messages: Sequence[Message]) -> None:
-        """See `kstore.replication.node.Transport`."""
+        """Queue each message for its peer, or drop it if that link is down or full."""
         links = self._links
         used: dict[PeerLink, None] = {}
         for message in messages:
@@ -174,7 +174,7 @@ class Peers:
         return link is not None and link.up
 
     def sent_bytes(self, peer: int) -> int:
-        """Of all that was sent to `peer` since the start, but for what greets it."""
+        """The bytes sent to `peer` since the start, apart from the hellos."""
         link = self._links.get(peer)
         return self._sent_bytes.get(peer, 0) + (link.sent_bytes if link is not None else 0)
 
@@ -191,11 +191,11 @@ class Peers:
             self._links[peer].answer(item)
 
     def announce(self, address: str) -> None:
-        """This member's address, for the hello of links that are dialled from now on."""
+        """Set this member's address for the hello of links that are dialled from now on."""
         self._hello = replace(self._hello, address=address)
 
     def update(self, addresses: Mapping[int, tuple[str, int]]) -> None:
-        """The other members are now these: new ones are dialled, links to those that are gone are closed."""
+        """Replace the set of peers: dial new ones, and close the links to those that are gone."""
         if addresses != self.addresses:
             self.addresses = dict(addresses)
             self._changed.set()

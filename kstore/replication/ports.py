@@ -12,7 +12,7 @@ from kstore.raft.messages import ConfState, Entry, Message, SnapshotMeta
 LOG_KEEP_ENTRIES = 10_000
 """Applied entries kept for followers that lag; one that lags further gets a snapshot. The log is cut at twice this."""
 LOG_KEEP_BYTES = 32 << 20
-"""The same bound in bytes of data."""
+"""The same limit on kept entries, in bytes of data."""
 FULL_RETRY_S = 0.5
 """Pause before a log batch or a snapshot that did not fit on the disk is retried."""
 
@@ -96,7 +96,7 @@ class NodeStatus:
     log_full: bool = False
     """The log's disk has no room: this member writes nothing until it has."""
     log_crowded: bool = False
-    """There was no room to reserve another segment of the log: what is left of this one is all there is."""
+    """The disk had no room to reserve another log segment, so only the rest of the current one is left."""
 
 
 @dataclass(frozen=True, slots=True)

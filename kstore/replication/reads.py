@@ -30,7 +30,7 @@ class Reads:
         self._rounds = 0
         self._now = 0
         self._waiting: list[tuple[int, Done]] = []
-        """Those without a round, and the tick at which each asked."""
+        """The reads without a round, each with the tick at which it arrived."""
         self._round: list[tuple[int, Done]] = []
         self._token = b''
         self._asked_at = 0
@@ -62,13 +62,13 @@ class Reads:
         return True
 
     def confirmed(self, token: bytes, index: int) -> None:
-        """The round's answer: its readers may go on once `index` is applied."""
+        """Take the answer to a round. Its readers may continue once `index` is applied."""
         if self._round and token == self._token:
             self._confirmed.append((index, self._round))
             self._round = []
 
     def applied(self, index: int) -> None:
-        """The state machine holds everything up to `index`."""
+        """Release the readers that wait for an index up to `index`."""
         while self._confirmed and self._confirmed[0][0] <= index:
             at, readers = self._confirmed.popleft()
             self._count -= len(readers)
@@ -76,7 +76,7 @@ class Reads:
                 done(at)
 
     def tick(self) -> None:
-        """Time passes: begin again what was not answered, give up what waits too long."""
+        """Advance by one tick: restart an unanswered round, and fail the reads that have waited too long."""
         self._now += 1
         if self._round and self._now - self._asked_at >= self._retry_ticks:
             self.leader_changed()
@@ -93,7 +93,7 @@ class Reads:
         self._round = []
 
     def fail_all(self, error: Exception) -> None:
-        """This member stops."""
+        """Fail all waiting reads, because this member stops."""
         readers = self._waiting + self._round + [r for _, rs in self._confirmed for r in rs]
         self._waiting, self._round, self._count = [], [], 0
         self._confirmed.clear()

@@ -24,7 +24,7 @@ from kstore.raft.messages import Message, MessageType, SnapshotMeta
 log = structlog.get_logger('kstore.snapshot')
 
 WINDOW = 4
-"""Chunks sent and not yet asked beyond; a receiver drops what comes out of order."""
+"""The most chunks that are sent but not acknowledged. A receiver drops chunks that come out of order."""
 CHUNKS_MAX = 1 << 20
 """Chunks of one snapshot; the sender gives up and the receiver takes no more (half a terabyte at the usual size)."""
 CHUNK_BYTES_MAX = 1 << 20
@@ -32,7 +32,7 @@ CHUNK_BYTES_MAX = 1 << 20
 ANSWER_S = 1.0
 """Silence after which the window is sent again."""
 TRIES = 10
-"""Silences in a row after which the stream is given up; the leader probes the follower again later."""
+"""After this many silences in a row the stream is given up; the leader probes the follower again later."""
 _CRC_BYTES = 4
 
 
@@ -54,7 +54,7 @@ class SnapshotFiles:
         self.disk.replace(self._chunk(index, n), zlib.crc32(chunk).to_bytes(_CRC_BYTES, 'big') + chunk)
 
     def complete(self, meta: SnapshotMeta, chunks: int) -> None:
-        """All `chunks` are stored."""
+        """Write the marker which says that all `chunks` of the snapshot are stored."""
         body = msgpack.packb((meta, chunks))
         self.disk.replace(self._meta(meta.index), zlib.crc32(body).to_bytes(_CRC_BYTES, 'big') + body)
 
@@ -121,7 +121,7 @@ class Receiver:
         return answer, became_complete
 
     def reset(self) -> None:
-        """The snapshot was installed or refused."""
+        """Forget the current stream, after its snapshot was installed or refused."""
         self._stream = None
 
 
@@ -138,13 +138,13 @@ class Sender:
         self._answered = asyncio.Event()
 
     def answer(self, m: Message) -> None:
-        """A SNAPSHOT_RESP arrived."""
+        """Take a SNAPSHOT_RESP, which names the next chunk that the follower wants."""
         if m.snapshot == self._meta and m.index > self._wanted:
             self._wanted = m.index
             self._answered.set()
 
     async def run(self, chunks: AsyncIterator[bytes]) -> bool:
-        """Returns whether the follower has everything."""
+        """Send the chunks, and return whether the follower has received all of them."""
         silences, sent, ended = 0, 0, False
         ahead = await anext(chunks, b'')
         while not (ended and self._wanted >= sent):

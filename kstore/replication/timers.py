@@ -33,7 +33,7 @@ class Timers:
         self._counted_at = self._loop.time()
         """Time of the last tick that was counted."""
         self._planned = 0
-        """Ticks from then until the timer fires."""
+        """The ticks from `_counted_at` until the timer fires."""
         self._ticker: asyncio.TimerHandle | None = None
         self._releaser: asyncio.TimerHandle | None = None
         self._stall: asyncio.TimerHandle | None = None

@@ -30,7 +30,7 @@ class Phase(IntEnum):
 
 PHASES = tuple(phase.name.lower() for phase in Phase)
 KEY_CHARS_MAX = 120
-"""Of a key in the log."""
+"""The longest key that a trace's log line shows."""
 
 
 class Trace:
@@ -61,7 +61,7 @@ class Tracer:
         return Trace(data, self.now())
 
     def end(self, trace: Trace) -> None:
-        """The result is there."""
+        """Finish the trace of a write that has its result, and log it if it was slow."""
         trace.mark(Phase.APPLY, self.now())
         marks = trace.marks
         took = {phase: after - before for phase, before, after in zip(PHASES, marks, marks[1:], strict=False)}

@@ -53,7 +53,7 @@ log = structlog.get_logger('kstore.wal')
 SEGMENT_BYTES = 32 << 20
 """A segment is closed by the first flush that brings it here."""
 PAYLOAD_BYTES_MAX = 64 << 20
-"""Larger claims are damage. Batches are split far below."""
+"""The largest payload of a record; a larger length counts as damage. Batches are split far below it."""
 BATCH_BYTES = 1 << 20
 """Entry data in one record; larger appends are split over several."""
 CROWDED_WRITES = 16
@@ -171,7 +171,7 @@ class Wal:
         return Recovered(self._hard_state, self._begin, entries, cut)
 
     def _remove_headless(self, names: list[str]) -> int:
-        """A last segment that is reserved or whose head was not synced: nothing was promised in it. Returns bytes."""
+        """Remove a last segment that is only reserved or has no synced head, and so holds nothing. Returns its size."""
         if not names:
             return 0
         path = self._directory / names[-1]
@@ -231,7 +231,7 @@ class Wal:
             self._pending.append(_encode(_BATCH, hard_state, ()))
 
     def mark(self, meta: SnapshotMeta, *, replaces: bool) -> None:
-        """For the next `take`: the log begins behind `meta` from now on.
+        """Record, for the next `take`, that the log begins after `meta` from now on.
 
         replaces: what was stored after `meta.index` does not follow on it and is void.
         """
@@ -245,7 +245,7 @@ class Wal:
         return Batch(payloads, self._hard_state, self._begin, self._last)
 
     def give_back(self, batch: Batch) -> None:
-        """For the next `take`, what was just taken and could not be written."""
+        """Queue a batch that could not be written again, for the next `take`."""
         self._pending[:0] = batch.payloads
 
     def write(self, batch: Batch) -> None:
@@ -310,7 +310,7 @@ class Wal:
             return self._disk.open_append(path)  # it must not need room to start: what it holds may make some
 
     def flush(self) -> None:
-        """`write(take())`: for callers that may block."""
+        """Do `write(take())`, for callers that may block."""
         self.write(self.take())
 
     def drop(self, index: int) -> int:
@@ -426,7 +426,7 @@ def _frames(data: bytes) -> Iterator[tuple[int, bytes]]:
 
 
 def _judge_tail(path: Path, data: bytes, end: int, *, newest: bool) -> None:
-    """Is what follows the last sound record a torn write? Raises WalCorrupt when it is not."""
+    """Raise WalCorrupt unless the bytes after the last sound record are a torn write."""
     if data.startswith(_MAGIC_BYTES_OF_1):
         raise WalCorrupt(path, 0, f'a record of version 1, where this program reads {VERSION},')
     if not newest:
@@ -456,7 +456,7 @@ def _misses_sector(data: bytes, start: int, end: int) -> bool:
 
 
 def _decode(path: Path, offset: int, payload: bytes) -> _Record:
-    """Raises WalCorrupt: the checksum is right, so this was written by something else."""
+    """Decode a record's payload. Raises WalCorrupt: its checksum is right, so another program has written it."""
     try:
         kind, *rest = msgpack.unpackb(payload, use_list=False)
         if kind == _PIECES:

@@ -75,7 +75,7 @@ class StoreFsm:
         return self.engine.durable_index
 
     def apply(self, entries: Sequence[Entry]) -> list[bytes | None]:
-        """See `kstore.replication.ports.Fsm`. A result is packed; None for entries that are no command."""
+        """Apply committed entries in order, and return their packed results; None for an entry that is no command."""
         results = [None if e.kind or not e.data else self._command(e.data, e.index) for e in entries]
         if entries:
             self._applied = entries[-1].index
@@ -85,7 +85,7 @@ class StoreFsm:
         return results
 
     def publish(self) -> None:
-        """See `kstore.replication.ports.Fsm`."""
+        """Notify the watches of the changes that were applied."""
         if self._changes:
             changes, self._changes = self._changes, []
             self.on_changes(changes, self.store.revision)
@@ -245,13 +245,16 @@ class StoreFsm:
         self.sessions.save()
 
     def snapshot(self) -> AsyncIterator[bytes]:
-        """See `kstore.replication.ports.Fsm`. Raises Stopped while a snapshot is being installed."""
+        """The whole state as a stream of chunks (see `Fsm.snapshot`).
+
+        Raises Stopped while a snapshot is being installed.
+        """
         self.store.check_whole()
         self._save()
         return _stream(self.engine.view(), self._applied, self.chunk_bytes)
 
     async def restore(self, meta: SnapshotMeta, chunks: AsyncIterable[bytes]) -> None:
-        """See `kstore.replication.ports.Fsm`."""
+        """Replace the whole state by a snapshot, durably (see `Fsm.restore`)."""
         async with self.engine.lock:
             self.store.whole = False
             await self.engine.clear()

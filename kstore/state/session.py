@@ -20,16 +20,16 @@ from kstore.wire import pack, unpack
 SESSIONS_MAX = 4_096
 """Clients remembered; the one idle longest goes first."""
 SESSION_RESULTS_MAX = 4_096
-"""Unacknowledged results a client; one request more is refused."""
+"""The most unacknowledged results of one client; a further request is refused."""
 SESSIONS_BYTES_MAX = 64 * 1024 * 1024
-"""Results in all; the clients idle longest go first."""
+"""The size limit of all results together; the clients that are idle longest are forgotten first."""
 
 
 @dataclass(slots=True)
 class Session:
     acked: int = 0
     last_index: int = 0
-    """Log index of its newest request: the order of forgetting."""
+    """The log index of the client's newest request, which orders the eviction of sessions."""
     size: int = 0
     results: OrderedDict[int, bytes] = field(default_factory=OrderedDict)
 
