@@ -10,7 +10,7 @@ from kcore.meta.objects import Obj
 
 
 class CliError(Exception):
-    """Its text is what the user reads, after `error: `."""
+    """A command failed. The message is what the user reads after `error: `."""
 
 
 class Refused(Exception):
@@ -20,7 +20,7 @@ class Refused(Exception):
         super().__init__(str(status.get('message', '')))
         self.status = status
         self.doing = doing
-        """For a manifest: `error when creating "file.yaml"`."""
+        """What the command was doing with a manifest, such as `error when creating "file.yaml"`."""
 
     @property
     def code(self) -> int:
@@ -31,7 +31,7 @@ class Refused(Exception):
         return str(self.status.get('reason') or '')
 
     def text(self) -> str:
-        """As kubectl prints it when it is the only failure."""
+        """The error as kubectl prints it when it is the only failure."""
         if self.code == 401:
             return 'error: You must be logged in to the server (Unauthorized)'
         details = self.status.get('details') or {}
@@ -66,7 +66,7 @@ class Failures(Exception):
 
 
 def refusal(code: int, body: bytes) -> Refused:
-    """With the Status of a failure, or one made from what there is."""
+    """The error for a failed response, with the body's Status, or with one made from the code and the text."""
     try:
         status = json.loads(body)
     except ValueError:

@@ -121,23 +121,23 @@ def as_list(items: Iterable[Obj]) -> Obj:
 
 
 def to_yaml(obj: Any) -> str:
-    """Keys sorted, as kubectl prints them."""
+    """An object as YAML with sorted keys, as kubectl prints it."""
     return goyaml.dump(obj)
 
 
 def to_json(obj: Any) -> str:
-    """Four blanks and sorted keys."""
+    """An object as JSON with sorted keys, indented by four blanks."""
     return escaped(json.dumps(obj, indent=4, sort_keys=True, ensure_ascii=False)) + '\n'
 
 
 def label(obj: Obj) -> str:
-    """`deployment.apps/hello`."""
+    """An object's kind and name as kubectl prints them: `deployment.apps/hello`."""
     group = obj['apiVersion'].rpartition('/')[0]
     return f'{obj["kind"].lower()}{"." if group else ""}{group}/{obj["metadata"].get("name", "")}'
 
 
 def in_order(items: list[Obj], path: str, object_of: Callable[[Obj], Obj]) -> list[Obj]:
-    """Sorted by a field, if there is a path: those without it, then numbers and quantities, then text."""
+    """Sort items by the field at `path`, if given: those without it, then numbers and quantities, then text."""
 
     def key(item: Obj) -> tuple[int, Any]:
         found = jsonpath.find(jsonpath.relaxed(path), object_of(item))
@@ -165,7 +165,7 @@ def _columns(spec: str) -> list[tuple[str, str]]:
 
 
 def _split_commas(spec: str) -> Iterable[str]:
-    """Commas within brackets do not separate."""
+    """Split at the commas outside brackets."""
     depth, start = 0, 0
     for i, c in enumerate(spec):
         depth += (c in '[(') - (c in '])')
@@ -208,7 +208,7 @@ class Format:
         self._headers, self._widths = headers, Columns()
 
     def _read(self, text: str) -> None:
-        """A file of columns has their titles in its first line, and their paths in the second."""
+        """Parse a file of custom columns, which has their titles in its first line and their paths in the second."""
         self.name, self._template = self.name.removesuffix('-file'), text
         if self.name == 'custom-columns':
             titles, paths, *_ = (line.split() for line in (*text.splitlines(), '', ''))

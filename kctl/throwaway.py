@@ -43,7 +43,7 @@ class Throwaway:
     shape: Mapping[str, Any]
     """Arguments of `cluster.shape`."""
     logs: Path | None
-    """Gets a copy of the components' logs at the end."""
+    """The directory that gets a copy of the components' logs at the end."""
     _env: Env = field(default_factory=Env.real)
 
     def __enter__(self) -> Throwaway:
@@ -65,7 +65,7 @@ class Throwaway:
             self._remove()
 
     def wait_until_ready(self) -> dict[str, str]:
-        """Returns the command's environment. Raises ClusterError."""
+        """Wait for the cluster, and return the command's environment. Raises ClusterError."""
         with self._socket.makefile() as lines:
             outcome, _, detail = lines.readline().rstrip('\n').partition(' ')
         if outcome != 'ready':
@@ -118,7 +118,7 @@ class Throwaway:
                     yield process
 
     def _remove(self) -> None:
-        """The data are not needed again, so neither components nor pods get a grace period."""
+        """Delete the cluster. Its data are not needed again, so neither components nor pods get a grace period."""
         try:
             if not self.simulated:
                 _stop(clusters.of(Layout(self._folder), self._env).values(), signal.SIGKILL)

@@ -10,7 +10,7 @@ from kctl.errors import CliError
 
 
 def predicate(text: str) -> Callable[[Obj | None], bool]:
-    """A predicate over the object (None: it does not exist). Raises CliError."""
+    """Parse a `--for` condition into a predicate, which gets the object or None if it is missing. Raises CliError."""
     form, _, rest = text.partition('=')
     match form.lower():
         case 'delete':
@@ -32,7 +32,10 @@ def predicate(text: str) -> Callable[[Obj | None], bool]:
 
 
 def _has(obj: Obj, name: str, value: str) -> bool:
-    """Old news does not count: a condition observed before the latest change of the spec is not met."""
+    """Whether the object has the condition.
+
+    One that was observed before the latest change of the spec does not count.
+    """
     for condition in status_of(obj).get('conditions') or ():
         if str(condition.get('type')).lower() == name.lower():
             seen = condition.get('observedGeneration') or (obj['status'].get('observedGeneration') or 0)

@@ -36,7 +36,7 @@ class Known:
 
     @property
     def label(self) -> str:
-        """`pod`, `deployment.apps`: the prefix of an object's name in output."""
+        """The prefix of an object's name in output, such as `pod` or `deployment.apps`."""
         group = self.resource.group
         return f'{self.resource.kind.lower()}.{group}' if group else self.resource.kind.lower()
 
@@ -59,7 +59,7 @@ class Catalog:
         return [k for k in self.preferred() if name in k.categories]
 
     def find(self, name: str) -> Known:
-        """Raises CliError with kubectl's text."""
+        """The resource that a user's name for it means. Raises CliError with kubectl's text."""
         wanted, _, rest = name.lower().partition('.')
         called = [k for k in self.known if wanted in (k.resource.plural, k.singular, k.resource.kind.lower(), *k.short)]
         exact = [k for k in called if rest in ('', k.resource.group, f'{k.resource.version}.{k.resource.group}')]
@@ -69,7 +69,7 @@ class Catalog:
         return (exact or loose)[0]
 
     def find_kind(self, api_version: str, kind: str) -> Known | None:
-        """By what a manifest says."""
+        """The resource for a manifest's apiVersion and kind, if the server has it."""
         return next((k for k in self.known if (k.resource.api_version, k.resource.kind) == (api_version, kind)), None)
 
 

@@ -33,10 +33,10 @@ HOST, USUAL_PORT = '127.0.0.1', 8440
 """A fixed port lets the browser keep its settings and its cache between runs."""
 USER_AGENT = f'kubeling-dashboard/{__version__}'
 BODY_BYTES_MAX = 4 * 2**20
-"""Above the API server's own limit."""
+"""The size limit of a request body. It is above the API server's own limit."""
 CODE_S = 120.0
 PUBLIC = re.compile(r'/(ui|swagger-ui)(/[\w-]+)*(/|\.\w+)?', re.ASCII)
-"""The static files. No dots between slashes and no escapes, so the path cannot lead elsewhere."""
+"""Matches the paths of static files. It allows no dot segments or escapes, so a path cannot lead elsewhere."""
 PASSED_ON = frozenset({'accept', 'content-type', 'if-none-match', 'sec-websocket-key', 'sec-websocket-version'})
 NOT_PASSED_BACK = frozenset({'connection', 'content-encoding', 'content-length', 'set-cookie', 'transfer-encoding'})
 TOKEN_PROTOCOL = 'base64url.bearer.authorization.k8s.io.'  # noqa: S105 — a prefix
@@ -52,13 +52,16 @@ class Gateway:
         self._code, self._code_ends = '', 0.0
 
     def new_code(self) -> str:
-        """A secret that buys the token once. It goes on the browser's command line, which other users can read."""
+        """A one-time code that is exchanged for the token.
+
+        It goes on the browser's command line, which others can read.
+        """
         self._code, self._code_ends = secrets.token_urlsafe(24), self._env.clock.monotonic() + CODE_S
         return self._code
 
     @contextlib.asynccontextmanager
     async def listening(self, port: int | None) -> AsyncIterator[str]:
-        """Yields the base URL. Raises CliError."""
+        """Serve within the block, and yield the base URL. Raises CliError."""
         try:
             async with contextlib.AsyncExitStack() as stack:
                 try:

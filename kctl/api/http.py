@@ -32,18 +32,18 @@ CONNECT_S = 5.0
 ANSWER_S = 60.0
 """Longest silence of the server before a command gives up; streams have no such limit."""
 TRIES_MAX = 5
-"""Attempts of a request that is answered by 429."""
+"""Most attempts of a request that is answered with 429."""
 RETRY_AFTER_MAX_S = 10.0
 JSON = 'application/json'
 
 
 class Http:
-    """One cluster. Raises Refused for an answer of 400 and above, Unreachable when there is no answer."""
+    """An HTTP client for one cluster. Raises Refused for a status of 400 and above, and Unreachable for no answer."""
 
     def __init__(self, config: ClientConfig, headers: Iterable[tuple[str, str]]) -> None:
         self.config = config
         self.headers: Headers = (*headers, *((('Authorization', f'Bearer {config.token}'),) if config.token else ()))
-        """Of every request; a name may occur several times."""
+        """The headers of every request. A name may occur several times."""
         self._tls = config.ssl_context()
         self._warned: set[str] = set()
         self._kept: http.client.HTTPConnection | None = None
@@ -65,7 +65,7 @@ class Http:
         body: Any = None,
         headers: Mapping[str, str] | None = None,
     ) -> Obj:
-        """The decoded answer."""
+        """Send a request and return the decoded JSON answer."""
         raw = self.raw(method, path, params, body, headers)
         try:
             decoded = json.loads(raw)
@@ -164,14 +164,14 @@ class Http:
         return connection.getresponse()
 
     def _connection(self) -> http.client.HTTPConnection:
-        """The one that is kept, unless the server has closed it meanwhile."""
+        """The kept connection, or a new one if the server has closed it meanwhile."""
         if self._kept is None or self._kept.sock is None or _readable(self._kept.sock):
             self.close()
             self._kept = self._open()
         return self._kept
 
     def _url(self, path: str, params: Mapping[str, Any] | None) -> str:
-        """Below the path that the server's own URL may have."""
+        """The request's URL path, below any path in the server's own URL."""
         return urlsplit(self.server).path + _url(path, params)
 
     def _open(self) -> http.client.HTTPConnection:
@@ -215,14 +215,14 @@ def for_command(config: ClientConfig, command: str, acting_as: Headers = ()) -> 
 
 
 def _why(e: Exception) -> str:
-    """With TLS 1.3, a server refuses the client's certificate only after the request was sent."""
+    """Describe a connection error. With TLS 1.3, a server refuses a client certificate only after the request."""
     if isinstance(e, ssl.SSLError):
         return f'the server closed the connection: tls: {e.reason or e}'
     return str(e) or type(e).__name__
 
 
 def _readable(kept: socket.socket) -> bool:
-    """A kept connection has nothing to say: it is closed, or about to be."""
+    """Whether an idle connection is readable, which means that it is closed or about to be."""
     waiting = select.poll()
     waiting.register(kept, select.POLLIN)
     return bool(waiting.poll(0))

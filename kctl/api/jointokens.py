@@ -51,7 +51,7 @@ def token_secrets(http: Http) -> list[Obj]:
 
 
 def publish(http: Http, signers: Iterable[Obj] = ()) -> None:
-    """Let the cluster describe itself, as it is now. Raises CliError, Refused.
+    """Write the cluster's current description to cluster-info. Raises CliError, Refused.
 
     signers: Secrets of tokens that sign in the same write, so that they work without a gap.
     """

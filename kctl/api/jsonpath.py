@@ -16,7 +16,7 @@ from typing import Any
 from kctl.errors import CliError
 
 NODES_MAX = 1_000
-"""Expressions in one template."""
+"""Most expressions in one template."""
 
 _STEP = re.compile(
     r"""(?P<deep>\.\.)?\.?(?:(?P<name>(?:\\.|[\w$@/-])+)|(?P<star>\*)|\[(?P<bracket>(?:'[^']*'|"[^"]*"|[^\]\[]|\[[^\]]*\])*)\])"""
@@ -54,7 +54,10 @@ def _words(values: list[Any]) -> str:
 
 
 def render(template: str, obj: Any, show: Callable[[list[Any]], str] = _words) -> str:
-    """show: the text of what one path finds. Raises CliError for a wrong template, and an index past a list's end."""
+    """Render a template.
+
+    show: formats what one path finds. Raises CliError for a bad template or an index out of range.
+    """
     root = Loop('')
     stack = [root]
     for is_text, part in _parts(template):
@@ -76,7 +79,7 @@ def render(template: str, obj: Any, show: Callable[[list[Any]], str] = _words) -
 
 
 def _parts(template: str) -> Iterator[tuple[bool, str]]:
-    """(is literal text, content): `a{.b}` → text a, path .b"""
+    """Split a template into (is literal text, content) pairs: `a{.b}` is the text `a` and the path `.b`."""
     rest, count = template, 0
     while rest:
         count += 1
@@ -175,7 +178,7 @@ def _member(value: Any, name: str) -> list[Any]:
 
 
 def _quoted(value: Any, name: str) -> list[Any]:
-    """The member of this very name. Otherwise, as kubectl reads it, a path in which `\\.` is a dot."""
+    """Look up the member of exactly this name, or else, as kubectl does, a path in which `\\.` is a dot."""
     found = [value]
     for part in re.split(r'(?<!\\)\.', name):
         found = [member for each in found for member in _member(each, part.replace('\\.', '.'))]

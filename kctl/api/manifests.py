@@ -38,7 +38,7 @@ class Manifest:
         return str((self.obj.get('metadata') or {}).get('name') or '')
 
     def doing(self, what: str) -> str:
-        """What stands before the server's refusal of this object."""
+        """The text that precedes the server's error about this object, such as `error when creating "file.yaml"`."""
         return f'error when {what} "{self.source}"'
 
 
@@ -139,7 +139,10 @@ def _objects(document: Any, source: str) -> Iterator[Manifest]:
 
 
 def _check_texts(meta: Obj, source: str) -> None:
-    """YAML reads `1.10` and `no` as a number and a boolean, so their text is lost."""
+    """Refuse metadata values that are not strings.
+
+    YAML reads `1.10` as a number and `no` as a boolean, losing the text.
+    """
     texts = {field: meta.get(field) for field in ('name', 'namespace')}
     for field in ('labels', 'annotations'):
         if not isinstance(given := meta.get(field) or {}, dict):
@@ -153,7 +156,7 @@ def _check_texts(meta: Obj, source: str) -> None:
 
 
 def jsonable(value: Any, source: str) -> Any:
-    """YAML knows other keys than text; JSON does not."""
+    """Convert a YAML value to JSON's types: YAML allows keys that are not strings."""
     if isinstance(value, dict):
         return {_key(k): jsonable(v, source) for k, v in value.items()}
     if isinstance(value, list):

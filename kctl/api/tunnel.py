@@ -17,7 +17,7 @@ from knode.streams.spdy import DATA, RST_STREAM, SYN_STREAM, Spdy, SpdyError, co
 
 PROTOCOL = 'portforward.k8s.io'
 WAITING_FRAMES_MAX = 4
-"""Frames that a local program has not taken yet, per connection; then the tunnel is read no further."""
+"""Most frames per connection that the local program has not taken yet. Then the tunnel is read no further."""
 REFUSAL_BYTES_MAX = 4096
 CANCEL = 5
 
@@ -33,7 +33,7 @@ class Connection:
         self.problem = ''
 
     async def receive(self) -> bytes:
-        """Empty at the end."""
+        """Receive the pod's next bytes; empty at the end of the connection."""
         return await self.arrived.get()
 
     async def send(self, data: bytes) -> None:
@@ -52,7 +52,7 @@ class Tunnel:
 
     @classmethod
     async def open(cls, config: ClientConfig, url: str, headers: Iterable[tuple[str, str]], path: str) -> Tunnel:
-        """Raises CliError: refused; Unreachable."""
+        """Open a port-forward tunnel. Raises CliError if it is refused, and Unreachable."""
         server = urlsplit(url)
         assert server.hostname is not None, 'a kubeconfig names a host'
         port = server.port or (443 if server.scheme == 'https' else 80)
@@ -95,7 +95,7 @@ class Tunnel:
         await self._duplex.send(data)
 
     async def run(self) -> None:
-        """Until the other side ends. Raises Unreachable: it talks nonsense."""
+        """Dispatch frames until the other side closes. Raises Unreachable if it breaks the protocol."""
         try:
             while data := await self._duplex.receive():
                 for frame in self._spdy.receive(data):

@@ -91,7 +91,7 @@ def drafted(path: Path, passphrase: str, env: Env) -> Iterator[BinaryIO]:
 
 
 def _create(draft: Path) -> int:
-    """Without a name, so that even kill -9 leaves nothing. NFS and FAT have no such files."""
+    """Create the draft without a name, so that even kill -9 leaves nothing. On NFS and FAT it needs a name."""
     try:
         fd = os.open(draft.parent, os.O_RDWR | os.O_TMPFILE, 0o600)
     except OSError as e:
@@ -121,7 +121,7 @@ class Part:
     about: Obj
     data: Iterator[bytes] = field(default_factory=lambda: iter(()))
     outcome: Obj = field(default_factory=dict)
-    """Known once the data have been read."""
+    """The part's outcome, known once its data have been read."""
 
 
 @contextlib.contextmanager

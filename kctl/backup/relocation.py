@@ -28,16 +28,16 @@ Listing = Callable[[str], Iterator[tuple[bytes, Obj]]]
 @dataclass(frozen=True, slots=True)
 class Relocation:
     volumes: Collection[str]
-    """Those that are restored into this machine's store."""
+    """The names of the volumes that are restored into this machine's store."""
     store: str
-    """Its id."""
+    """The id of this machine's volume store."""
     nodes: list[str]
-    """Of this machine."""
+    """The names of this machine's nodes."""
     gone: Collection[str]
     """Nodes that a cluster of one machine no longer has."""
 
     def changes(self, listed: Listing) -> Iterator[tuple[bytes, Obj | None]]:
-        """Keys with their new objects; None deletes."""
+        """The keys to change, each with its new object, or with None to delete it."""
         claims = set[str]()
         for key, volume in listed('persistentvolumes'):
             if moved := name_of(volume) in self.volumes:
@@ -95,7 +95,7 @@ class Relocation:
 
 
 def claims_of(pod: Obj) -> set[str]:
-    """The keys of the claims that a pod mounts. Source of an ephemeral volume's: k8s.io/component-helpers."""
+    """The keys of the claims that a pod mounts. An ephemeral volume's is named as in k8s.io/component-helpers."""
     names = (
         f'{name_of(pod)}-{volume["name"]}'
         if 'ephemeral' in volume

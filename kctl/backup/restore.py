@@ -33,7 +33,7 @@ from knode.storage.store import Store, converse
 from kstore.ops import backup
 
 SCHEDULE = [f.name for f in fields(Layout) if f.name.startswith('backup_')]
-"""These settings are the machine's own. A rehearsal must not run the original's command that copies backups."""
+"""The backup settings, which are not restored: a rehearsal must not run the original's command that copies backups."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -54,7 +54,7 @@ class Restored:
 
 
 async def restore(file: Path, passphrase: str, data: Path, wishes: Wishes, env: Env) -> Restored:
-    """Nothing changes unless the whole file can be read, and all that is replaced is kept.
+    """Restore a backup. Nothing changes unless the whole file can be read, and all that is replaced is kept.
 
     Raises ClusterError, StoreError, OSError.
     """
@@ -211,7 +211,7 @@ def _layout(saved: Layout, here: Layout | None, wishes: Wishes, env: Env) -> Lay
 
 
 async def _make_members(layout: Layout, snapshot: Path, relocation: Relocation, env: Env) -> None:
-    """Each has a directory of its own, because its id is new."""
+    """Create the store members from the snapshot. Each gets a new directory, because its id is new."""
     with contextlib.ExitStack() as undo:
         for member in map(layout.store_data, range(1, layout.stores + 1)):
             if not env.disk.exists(member):
@@ -222,7 +222,7 @@ async def _make_members(layout: Layout, snapshot: Path, relocation: Relocation, 
 
 
 def _set_aside(layout: Layout, here: Layout | None, env: Env) -> list[str]:
-    """Returns where things are kept."""
+    """Set the existing keys and layout aside, and return a note that says where they are kept."""
     kept = layout.pki.with_suffix(f'.{env.clock.wall():%Y%m%d%H%M%S%f}')
     if env.disk.exists(layout.pki):
         env.disk.rename(layout.pki, kept)

@@ -25,11 +25,14 @@ from kstore.errors import StoreError
 log = structlog.get_logger('kctl.backup')
 
 COMMAND_S = 6 * 3600.0
-"""A command that hangs must not prevent all later backups."""
+"""The time limit of the backup command. One that hangs must not prevent all later backups."""
 
 
 def run(layout: Layout, env: Env, attempted: str) -> None:
-    """attempted: as the supervisor saw it. Another value means that a second supervisor was quicker."""
+    """Make one scheduled backup.
+
+    attempted: the time of the last attempt as the supervisor saw it. If that has changed, another one was quicker.
+    """
     with journal.run_lock(layout, fcntl.LOCK_EX):
         with journal.changed(layout, env) as entries:
             if entries.attempted != attempted:
@@ -94,7 +97,10 @@ def _is_present(made: Made) -> bool:
 
 
 def superfluous(backups: Sequence[Made], keep: int) -> list[Made]:
-    """Those with `keep` later ones that are at least as complete. While a machine is down, its volumes stay."""
+    """The backups to delete: those with `keep` later ones that are at least as complete.
+
+    So a down machine's volumes stay.
+    """
     found, later, later_complete = [], 0, 0
     for made in reversed(backups):
         if (later_complete if made['complete'] else later) >= keep:
@@ -104,7 +110,7 @@ def superfluous(backups: Sequence[Made], keep: int) -> list[Made]:
 
 
 def _run_command(command: str, file: Path) -> None:
-    """Its output goes to the log. Raises ClusterError, OSError."""
+    """Run the user's command for a new backup, with its output in the log. Raises ClusterError, OSError."""
     with subprocess.Popen(['/bin/sh', '-c', command, 'sh', file], start_new_session=True) as child:  # noqa: S603
         try:
             if code := child.wait(COMMAND_S):

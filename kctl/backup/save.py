@@ -23,7 +23,7 @@ from kstore.errors import StoreError
 
 NOTE_CHARS_MAX = 2000
 STORE_ATTEMPTS = 5
-"""A member abandons a snapshot when the connection breaks, or when its tables must grow."""
+"""Attempts to snapshot the store. A member abandons one when the connection breaks, or when its tables must grow."""
 
 
 @dataclass(slots=True)
@@ -36,7 +36,7 @@ class Saved:
 
 
 def default_name(layout: Layout, env: Env) -> str:
-    """Servers may share a directory."""
+    """The default file name of a backup. It includes the machine's name, because servers may share a directory."""
     machine = f'-{layout.machine}' if isinstance(layout, MachineLayout) else ''
     return f'{layout.context}-{env.clock.wall():%Y%m%d-%H%M%S}{machine}.backup'
 
@@ -81,7 +81,7 @@ async def _save_store(layout: Layout, writer: Writer, env: Env) -> None:
 
 
 def _save_volumes(layout: Layout, writer: Writer, env: Env) -> Saved:
-    """After the objects, so that each volume that they name exists."""
+    """Save the volumes. This comes after the objects, so that each volume that they name exists."""
     saved = Saved()
     with closing(Http(load(layout.kubeconfig, env), ())) as http:
         try:

@@ -16,7 +16,7 @@ from kctl.local.layout import ClusterError
 
 
 def find(fleet: Fleet, name: str, namespace: str) -> Volume:
-    """name: of a volume, or of its claim or VolumeSnapshot. Raises ClusterError."""
+    """Find a volume by its own name, or by that of its claim or VolumeSnapshot. Raises ClusterError."""
     if name in fleet.volumes:
         return fleet.volumes[name]
     owner = name if '/' in name else f'{namespace}/{name}'
@@ -32,7 +32,7 @@ def _only(volumes: list[Volume], what: str, where: str) -> Volume:
 
 
 def save(fleet: Fleet, volume: Volume, file: Path, passphrase: str, env: Env) -> list[str]:
-    """Returns warnings. Raises ClusterError, OSError."""
+    """Write one volume to an encrypted file, and return warnings. Raises ClusterError, OSError."""
     with writing(file, {'kind': 'volume'}, passphrase, env) as writer:
         if 'error' in (outcome := fleet.save(volume, writer)):
             raise ClusterError(f'{volume} was not saved: {outcome["error"]}.')
@@ -40,9 +40,9 @@ def save(fleet: Fleet, volume: Volume, file: Path, passphrase: str, env: Env) ->
 
 
 def restore(http: Http, fleet: Fleet, volume: Volume, file: Path, passphrase: str, *, source: str) -> list[str]:
-    """source: the volume or claim in the file; empty for the one of the same name. Returns notes.
+    """Replace a volume's data from a file, and return notes for the user. Raises ClusterError, OSError.
 
-    Raises ClusterError, OSError.
+    source: the volume or claim in the file; empty for the one of the same name.
     """
     if volume.snapshot:
         raise ClusterError(f'{volume} is a snapshot, which never changes; restore into a claim.')

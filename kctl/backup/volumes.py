@@ -1,4 +1,4 @@
-"""Volumes on their way between a backup and the nodes. The server is `knode.storage.handlers`."""
+"""Transfers volumes between a backup and the nodes. The server is `knode.storage.handlers`."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ class Volume(BaseModel):
     """Namespace and name of its claim or VolumeSnapshot."""
     store: str = Field(pattern=r'^[\w.-]{1,63}$')
     nodes: list[str]
-    """Those of its store."""
+    """The nodes that have the volume's store."""
     size: NonNegativeInt
     snapshot: bool = False
 
@@ -52,7 +52,7 @@ class Fleet:
         self._http = http
         self._nodes = {name_of(node): node for node in self._list(NODES)}
         self._silent: dict[str, str] = {}
-        """Why a node was given up. It is not asked for each of its volumes."""
+        """Why each unresponsive node was given up, so that it is not asked again for each of its volumes."""
         persistent = {name_of(volume): volume for volume in self._list(PERSISTENTVOLUMES)}
         self.hand_made = [
             f'{name} ({directory_of(volume) or "not a directory"})'
@@ -94,14 +94,14 @@ class Fleet:
         return outcome
 
     def is_deleted(self, volume: Volume) -> bool:
-        """Whether it is known to have been deleted since it was listed."""
+        """Whether the volume is known to have been deleted since it was listed."""
         try:
             return not _has_data(self._http.get(LOCALVOLUMES.path(name=volume.name)))
         except (Refused, Unreachable) as e:
             return isinstance(e, Refused) and e.code == 404
 
     def replace(self, volume: Volume, archive: Iterator[bytes]) -> Obj:
-        """Returns the outcome. Raises ClusterError."""
+        """Send an archive to a node to replace the volume's data, and return the outcome. Raises ClusterError."""
         if not volume.nodes:
             raise ClusterError(f'no node has the volume store of {volume}.')
         outcome = self._call(volume.nodes[0], f'{volume.name}/import', {'size': volume.size}, archive, len)
@@ -110,7 +110,7 @@ class Fleet:
         return outcome
 
     def loaded_images(self) -> list[str]:
-        """Names of the images that no registry may have, as far as the nodes answer."""
+        """The images that were loaded from archives, which no registry may have, as far as the nodes answer."""
         names = set[str]()
         for name, node in self._nodes.items():
             if name not in self._silent and store_of_node(node) not in ('', SIMULATED) and condition_is(node, 'Ready'):
@@ -141,7 +141,7 @@ def _has_data(local: Obj) -> bool:
 
 
 def _unframe(chunks: Iterable[bytes], take: Callable[[bytes], object]) -> Obj:
-    """Returns the result that ends a node's answer. Raises Unreachable."""
+    """Pass the data frames of a node's answer to `take`, and return its final result. Raises Unreachable."""
     rest = bytearray()
     for chunk in chunks:
         rest += chunk

@@ -50,6 +50,6 @@ def definition(resource: Resource) -> Obj:
 
 
 def is_own(crd: Obj, resource: Resource) -> bool:
-    """Whether a join of any release has made it. Nothing but the description shows that."""
+    """Whether a CRD was created by a join of any release. Only its description shows that."""
     found = [get_path(version, 'schema.openAPIV3Schema.description') for version in spec_of(crd).get('versions', ())]
     return _kinds()[resource.kind]['description'] in found

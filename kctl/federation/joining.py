@@ -125,7 +125,7 @@ async def _grant(member: Client, hub_id: str) -> str:
 
 
 async def _define(client: Client, kinds: Sequence[Resource]) -> None:
-    """Definitions of the Multi-Cluster Services API that no join has made stay as they are."""
+    """Create the CRDs. Those of the Multi-Cluster Services API that no join has made stay as they are."""
     for kind in kinds:
         ours = kind.group == GROUP or is_own(await _find(client, CRDS, kind.qualified), kind)
         await _ensure(client, CRDS, definition(kind), update=ours)
@@ -151,7 +151,7 @@ async def _find(client: Client, resource: Resource, name: str, namespace: str | 
 
 
 async def _wait(client: Client, resource: Resource, name: str, done: Callable[[Obj], bool], timeout_s: float) -> Obj:
-    """The object as it was seen last; empty if it does not exist."""
+    """Wait until `done` or the timeout, and return the object as last seen; empty if it does not exist."""
     deadline = client.env.clock.monotonic() + timeout_s
     while True:
         found = await _find(client, resource, name)

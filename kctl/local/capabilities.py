@@ -14,7 +14,7 @@ HEADER = ('CONTAINERS', 'ON THIS MACHINE', 'TO CHANGE IT, AS ROOT')
 
 
 def tables(nodes: Iterable[Obj]) -> list[str]:
-    """One for all nodes that say the same; several are named by their nodes."""
+    """One capability table for all nodes that report the same. If there are several, each names its nodes."""
     said: dict[str, list[str]] = {}
     for node in nodes:
         text = (node['metadata'].get('annotations') or {}).get(ANNOTATION)

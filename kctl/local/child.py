@@ -15,7 +15,7 @@ from kctl.local.warm import Warm
 from knode.runtime.shim.host import close_all_but
 
 STOP_SIGNALS = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP)
-"""The supervisor ends all in order at any of these."""
+"""The signals at which the supervisor stops all components in order."""
 
 
 def become(component: Component, warm: Warm, layout: Layout, ready: int, kept: Iterable[int]) -> int:

@@ -29,7 +29,7 @@ _NAME = re.compile(
 )
 TURN = '\0kubeling-turn'
 TURN_S = 10.0
-"""How long to wait before looking again whose turn it is."""
+"""The pause between two attempts to get the turn to claim addresses."""
 NAME_BYTES_MAX = 107
 """The kernel's limit on a socket name. A longer data directory is identified by the end of its path."""
 
@@ -39,13 +39,13 @@ class Claim:
     block: int
     port_base: int
     cluster: str
-    """What no other data directory has."""
+    """An id that is unique to the cluster's data directory."""
     pid: int
     data: str
     addresses: bool = True
-    """Whether the block is taken, too."""
+    """Whether the claim also covers the address block."""
     inode: int = field(default=0, compare=False)
-    """Of the socket, as in /proc."""
+    """The inode of the claim's socket, as /proc shows it."""
 
     @property
     def name(self) -> str:
@@ -61,7 +61,7 @@ def claim_of(layout: Layout) -> Claim:
 
 
 def claims(env: Env) -> list[Claim]:
-    """All that hold, on this machine; none where the kernel has no such names."""
+    """All current claims on this machine; none if the kernel has no abstract sockets."""
     try:
         lines = env.disk.read(SOCKETS).decode(errors='replace').splitlines()
     except FileNotFoundError:
@@ -76,7 +76,7 @@ def claims(env: Env) -> list[Claim]:
 
 
 def check(layout: Layout, env: Env) -> None:
-    """Raises ClusterError that names the cluster that has the addresses of this one."""
+    """Raise ClusterError, naming the other cluster, if one has claimed this cluster's addresses."""
     mine, held = claim_of(layout), [claim for claim in claims(env) if claim.addresses]
     for other in held:
         if other.block == mine.block and other.cluster != mine.cluster and mine.addresses:
@@ -97,9 +97,9 @@ def _free(layout: Layout, taken: set[int]) -> int:
 
 @contextlib.contextmanager
 def held(layout: Layout, env: Env) -> Iterator[int]:
-    """Claim a cluster; the socket's descriptor, -1 where the kernel has none.
+    """Claim a cluster for the block, and yield the socket's descriptor; -1 if the kernel has no abstract sockets.
 
-    Raises ClusterError; of two at the same instant both may hear it.
+    Raises ClusterError. Two clusters that claim at the same instant may both get it.
     """
     if not SOCKETS.exists():
         yield -1

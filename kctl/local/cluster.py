@@ -36,7 +36,7 @@ from kctl.local.layout import (
 from kctl.local.stopping import stop_leftovers
 
 NAME = re.compile(r'[a-z](?:[-a-z0-9]{0,48}[a-z0-9])?')
-"""Of a cluster."""
+"""The pattern of a cluster's name."""
 
 
 def shape(
@@ -159,7 +159,7 @@ def _port_trouble(layout: Layout, component: Component, address: tuple[str, int]
 
 
 def holder_of(port: int) -> str:
-    """` by process 7 (nginx)`, where that can be found out."""
+    """The text ` by process 7 (nginx)` for the process that has a port, if that can be found out."""
     with contextlib.suppress(psutil.Error):
         for c in psutil.net_connections('tcp'):
             if c.status == psutil.CONN_LISTEN and c.laddr and c.laddr.port == port and c.pid:

@@ -28,15 +28,15 @@ class Running:
     """A supervisor."""
 
     name: str
-    """`supervisor`, or `server-1` … for a single machine."""
+    """The supervisor's name: `supervisor`, or `server-1` … for a single machine."""
     process: psutil.Process
     data: Path
     deleted: bool
-    """Its pid file is no more, and probably its directory."""
+    """Whether its pid file has been deleted, and probably its directory too."""
     claim: Claim
 
     def layout(self, env: Env) -> Layout:
-        """As its directory says, or as far as the claim tells."""
+        """The cluster's layout from its directory, or as much of it as the claim tells."""
         return replace(Layout.load_or_default(self.data, env), port_base=self.claim.port_base)
 
 
@@ -55,7 +55,7 @@ def post(layout: Layout, name: str, env: Env) -> Iterator[None]:
 
 
 def everywhere(env: Env) -> list[Running]:
-    """All of this machine whose processes may be looked into."""
+    """All supervisors on this machine whose processes this user may inspect."""
     found = []
     for claim in claims(env):
         with contextlib.suppress(psutil.Error, OSError):
@@ -74,7 +74,7 @@ def _held(pid: int) -> Iterator[str]:
 
 
 def _running(claim: Claim, held: set[str]) -> Running:
-    """One of the first release holds no pid file open."""
+    """Describe the supervisor that has a claim. One of the first release holds no pid file open."""
     post = next(filter(None, map(_POST.fullmatch, held)), None)
     process = psutil.Process(claim.pid)
     if post is None:

@@ -65,11 +65,11 @@ ENTRIES: dict[Role, Entry] = {
     'coordinator': Entry('kctl.machines', 'kctl.machines.coordinator', 'kctl.machines.coordinator:CoordinatorConfig'),
 }
 SHUTDOWN_GRACE_S = 5.0
-"""What pods of a machine get when it is stopped; with the agent's last words less than the supervisor's own grace."""
+"""The grace period of a stopped machine's pods. With the agent's final reports it is less than the supervisor's."""
 START_STAGES: tuple[tuple[Role, ...], ...] = (('store', 'api', 'coordinator'), ('node',), ('manager', 'simulator'))
 """The roles of a stage are imported together, and their forks inherit no later stage."""
 STOP_ORDER: tuple[Role, ...] = ('manager', 'simulator', 'node', 'coordinator', 'api', 'store')
-"""Who acts stops before who is acted upon."""
+"""The order in which roles stop: clients before the servers that they act on."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -105,7 +105,10 @@ def everyone(layout: Layout) -> list[Component]:
 
 
 def _sharing_flags(n: int) -> dict[str, str]:
-    """Of an API server that shares its port. With one audit log, each would rotate the others' events away."""
+    """The flags of an API server that shares its port.
+
+    Each has its own audit log, or they would rotate each other's away.
+    """
     flags = {'permit-port-sharing': ''}
     if n > 1 and (audit_log := os.environ.get('KAPI_AUDIT_LOG_PATH')):
         flags['audit-log-path'] = f'{audit_log}-{n}'
@@ -113,7 +116,7 @@ def _sharing_flags(n: int) -> dict[str, str]:
 
 
 def _programs_flag(layout: Layout) -> dict[str, str]:
-    """`allow` is the default of the components, and must not override a variable that refuses."""
+    """The flag for `--machine-programs`. `allow` is the default and is left out, so that it overrides no variable."""
     return {'machine-programs': 'refuse'} if layout.machine_programs != 'allow' else {}
 
 
@@ -131,7 +134,10 @@ class Plan:
 
     @cached_property
     def _pki(self) -> Path:
-        """Only a new cluster gets new keys. With others, its Secrets would be unreadable and all credentials void."""
+        """The directory of keys.
+
+        Only a new cluster gets new ones: they would make Secrets unreadable and credentials void.
+        """
         lay, disk = self._layout, self._env.disk
         lost = [name for name in self._keys if not (disk.exists(lay.pki / name) and disk.read(lay.pki / name))]
         if lost and disk.exists(lay.data / 'cluster.json'):
@@ -151,11 +157,11 @@ class Plan:
 
     @cached_property
     def _store_authority(self) -> Authority:
-        """Separate, because the cluster's authority signs users and nodes, which must not reach the store."""
+        """The store's own authority. The cluster's signs users and nodes, which must not reach the store."""
         return Authority(self._pki, self._env, name='store-ca', common_name='store-ca')
 
     def prepare(self) -> None:
-        """Everything on disk that the components will read."""
+        """Write all files that the components will read."""
         for folder in ('logs', 'run'):
             self._env.disk.mkdir(self._layout.data / folder)
         for n in range(1, self._layout.nodes + 1):
@@ -214,7 +220,7 @@ class Plan:
             self._anew = False
 
     def forget_old(self) -> None:
-        """Believe no authority and no token key but the newest. Certificates they signed, wherever, are worthless."""
+        """Trust only the newest authority and token key. Everything that older ones signed becomes invalid."""
         self._authority = self._authority.forget()
         self._front_proxy = self._front_proxy.forget()
         self._store_authority = self._store_authority.forget()
@@ -229,7 +235,7 @@ class Plan:
         return Identity(self._env, self._store_authority.ensure(STORE_CLIENT), (self._store_authority.file,))
 
     def components(self, machine: int | None = None) -> list[Component]:
-        """All of them, or those of one machine of a three-terminal cluster."""
+        """The components to run: all, or those of one machine of a three-terminal cluster."""
         # One machine of several reports its shutdown, so that the others replace its pods at once. When the whole
         # cluster stops, no node is left to replace them.
         more = {} if machine is None else {'node': ('--shutdown-grace-period-s', f'{SHUTDOWN_GRACE_S:g}')}
@@ -237,13 +243,13 @@ class Plan:
         return [replace(c, flags=(*self._flags(c.role, c.number), *more.get(c.role, ()))) for c in wanted]
 
     def again(self, component: Component) -> Component:
-        """A store member with the flags that this plan has for it; anything else as it is."""
+        """A store member with the flags that this plan has for it. Any other component is returned unchanged."""
         if component.role != 'store':
             return component
         return replace(component, flags=self._flags('store', component.number))
 
     def _flags(self, role: Role, n: int) -> tuple[str, ...]:
-        """A flag without a value has an empty one."""
+        """The flags of one component. A flag that takes no value has an empty one."""
         match role:
             case 'store':
                 flags = self._store_flags(n)
@@ -279,7 +285,7 @@ class Plan:
         }
 
     def store_url(self) -> str:
-        """Of the built-in store."""
+        """The storage URL of the built-in store."""
         lay = self._layout
         members = (join(lay.address('store', i)) for i in range(1, lay.stores + 1))
         store_certificate, store_key = self._store_authority.ensure(STORE_CLIENT)
@@ -287,7 +293,7 @@ class Plan:
         return f'kstore://{",".join(members)}?{urlencode(credentials)}'
 
     def _storage_url(self) -> str:
-        """Only `kctl` creates a cluster in etcd. If an API server served an emptied one, agents would end every pod."""
+        """The API servers' storage URL. Only `kctl` may initialise etcd: serving an emptied one would end every pod."""
         url = urlsplit(self._layout.storage)
         if url.scheme == 'etcd':
             return url._replace(query=f'{url.query}&create=false'.lstrip('&')).geturl()
@@ -393,7 +399,7 @@ class Plan:
         return self._layout.api_urls()
 
     def personal_kubeconfig(self, user: str) -> bytes:
-        """Of an administrator, with a new certificate that belongs to no server."""
+        """An administrator's kubeconfig, with a new certificate that is not tied to any server."""
         authority = Authority(self._pki, self._env)
         pair = authority.issue(Leaf(user, user, (SYSTEM_MASTERS,)))
         return kubeconfig(self._public_urls(), authority.certificate_pem, *pair, user, name=self._layout.context)

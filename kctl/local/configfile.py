@@ -76,7 +76,7 @@ def check(data: Path, components: Iterable[Component], env: Env) -> None:
 
 
 def _read(file: Path, env: Env) -> dict[str, Any]:
-    """A link whose target is gone is an error: the cluster would start without its settings."""
+    """Read the configuration file. A dangling link is an error: the cluster would start without its settings."""
     if not os.path.lexists(file):
         return {}
     try:

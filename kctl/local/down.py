@@ -12,7 +12,7 @@ from kctl.local.lock import exclusive
 from kctl.local.stopping import STOP_GRACE_S, stop, stop_leftovers
 
 STOP_TIMEOUT_S = sum(STOP_GRACE_S.values()) + 10.0
-"""For a supervisor, beyond what its slowest pod may take to end."""
+"""How long a supervisor may take to stop, in addition to the grace period of its slowest pod."""
 
 
 def down(layout: Layout, env: Env, say: Callable[[str], None]) -> bool:

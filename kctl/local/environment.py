@@ -9,11 +9,11 @@ from contextlib import contextmanager
 from pathlib import Path
 
 NAMES = ('KUBECONFIG', 'KUBECACHEDIR', 'KUBERNETES_SERVICE_HOST', 'KUBERNETES_SERVICE_PORT')
-"""With the last two, clients in a CI pod would prefer the cluster that runs the pod."""
+"""The variables that select a cluster. With the last two, clients in a CI pod would prefer the cluster that runs it."""
 _READ_AT_IMPORT = [f'{p}.config{m}' for p in ('kubernetes', 'kubernetes_asyncio') for m in ('', '.kube_config')]
 """These modules copy KUBECONFIG into KUBE_CONFIG_DEFAULT_LOCATION once. Source: config/kube_config.py of both."""
 _layers: dict[object, dict[str, str]] = {}
-"""The last one is in effect. The first one is the user's."""
+"""The stack of variable settings. The last is in effect, and the first is the user's own."""
 
 
 def variables(kubeconfig: Path) -> dict[str, str]:
@@ -24,7 +24,7 @@ def variables(kubeconfig: Path) -> dict[str, str]:
 
 @contextmanager
 def pointing_at(kubeconfig: Path) -> Iterator[None]:
-    """Blocks may end in any order."""
+    """Point this process's clients at a cluster during the block. Nested blocks may end in any order."""
     if len(_layers) <= 1:
         _layers[None] = {name: os.environ[name] for name in NAMES if name in os.environ}
     _layers[key := object()] = variables(kubeconfig)

@@ -55,7 +55,7 @@ async def run_example(name: str, layout: Layout, env: Env, progress: Progress) -
 
 
 def _check_ports(name: str, objects: Iterable[Obj], layout: Layout) -> None:
-    """Raises ClusterError that names who has a port on all addresses: a pod of host programs could not take it."""
+    """Raise ClusterError if a process has a port of the example on all addresses: host programs could not bind it."""
     address = layout.cluster_cidr.replace('0.0/16', '255.254')
     templates = [o['spec']['template']['spec'] for o in objects if o['kind'] == DEPLOYMENTS.kind]
     for port in (p['containerPort'] for t in templates for c in t['containers'] for p in c.get('ports') or ()):

@@ -23,7 +23,7 @@ NO_COMPACTION = 'this cluster does not compact etcd, so give etcd --auto-compact
 
 
 def normalized(url: str, flag: str = '--storage') -> str:
-    """With absolute paths, so that it is valid in any directory. Raises ClusterError."""
+    """The etcd URL with absolute paths, so that it is valid in any directory. Raises ClusterError."""
     if not url.startswith(SCHEME):
         raise ClusterError(f'{flag} must begin with {SCHEME}.')
     try:
@@ -52,7 +52,10 @@ async def connected(url: str, env: Env) -> AsyncIterator[EtcdStorage]:
 
 
 def check(url: str, env: Env, *, new: bool) -> None:
-    """A new cluster needs an unused prefix, and an existing one needs its own. Raises ClusterError."""
+    """Check the etcd prefix: a new cluster needs an unused one, and an existing cluster its own.
+
+    Raises ClusterError.
+    """
 
     async def ask() -> None:
         async with connected(url, env) as etcd:

@@ -13,7 +13,7 @@ AWAITED = FORWARDED | {signal.SIGCHLD}
 SI_KERNEL = 0x80
 """The `si_code` of a signal from the terminal. Source: sigaction(2) of Linux."""
 SIGNALLED = 128
-"""Plus the signal's number: the exit code that shells report."""
+"""Shells report this plus the signal's number as the exit code of a signalled command."""
 
 
 def exit_on_signals() -> None:
@@ -25,7 +25,10 @@ def exit_on_signals() -> None:
 
 
 def run(argv: Sequence[str], environment: Mapping[str, str], started: Callable[[int], None]) -> int:
-    """Returns the exit code. Signals stay blocked, so that they cannot interrupt the cleanup. Raises OSError."""
+    """Run the command and return its exit code.
+
+    Signals stay blocked, so that the cleanup can finish. Raises OSError.
+    """
     mask = signal.pthread_sigmask(signal.SIG_BLOCK, AWAITED)
     ignored_by_python = signal.SIGPIPE, signal.SIGXFSZ
     pid = os.posix_spawnp(argv[0], list(argv), environment, setsigmask=mask, setsigdef=ignored_by_python)

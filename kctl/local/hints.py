@@ -17,7 +17,7 @@ HELLO = """  {kubectl} scale deployment hello --replicas=5
 
 
 def kctl() -> str:
-    """This program as the person may call it: by its name where that finds it, else by its path."""
+    """How the user can call this program: by its name if that finds it, else by its path."""
     beside, found = Path(sys.executable).parent / 'kctl', shutil.which('kctl')
     if found is not None and Path(found).resolve() == beside.resolve():
         return 'kctl'

@@ -1,4 +1,4 @@
-"""Data that are missing are never mistaken for a new cluster."""
+"""Checks that keep a cluster with missing data from being mistaken for a new one."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ REMAINS = (
     'mover-id',
     'pki.[0-9]*',
 )
-"""Only a cluster that has run leaves these. A first start or a join that has failed leaves none of them."""
+"""Files that only a cluster that has run leaves. A failed first start or join leaves none of them."""
 
 
 def remains(data: Path) -> str:
@@ -34,7 +34,7 @@ def lost_layout(data: Path, sign: str) -> ClusterError:
 
 
 def require_new(data: Path, env: Env) -> None:
-    """Of a directory without cluster.json. Raises ClusterError."""
+    """Raise ClusterError unless a directory without cluster.json is really new."""
     if sign := remains(data):
         raise lost_layout(data, sign)
     layout = Layout(data)
@@ -43,7 +43,7 @@ def require_new(data: Path, env: Env) -> None:
 
 
 def _marker(layout: Layout, member: int) -> Path:
-    """Exists from the founding of a store member until it has served once."""
+    """The marker file that exists from the creation of a store member until it has served once."""
     return layout.data / 'run' / f'member-{member}.new'
 
 
@@ -70,7 +70,7 @@ def is_lost(layout: Layout, n: int, env: Env) -> bool:
 
 
 def require_majority(layout: Layout, env: Env) -> None:
-    """Of the store members in this directory. Raises ClusterError."""
+    """Raise ClusterError if the majority of this directory's store members have lost their data."""
     lost = [layout.store_data(n).name for n in range(1, layout.stores + 1) if is_lost(layout, n, env)]
     if lost and layout.stores - len(lost) <= layout.stores // 2:
         raise ClusterError(
@@ -80,7 +80,7 @@ def require_majority(layout: Layout, env: Env) -> None:
 
 
 def remedy(layout: Layout, n: int) -> str:
-    """For a store member whose data are damaged."""
+    """The advice for a store member whose data are damaged."""
     if layout.stores == 1 and not isinstance(layout, MachineLayout):
         return f'To repair it, {RESTORE}'
     return f'Run `kctl cluster replace store-{n}` while a majority of the members works; otherwise {RESTORE}'

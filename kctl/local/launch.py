@@ -27,7 +27,7 @@ from kctl.local.upkeep import Upkeep
 from knode.runtime.shim.host import close_all_but
 
 KEPT = b'.'
-"""What the starter says when the cluster is to go on without it."""
+"""The message with which the launcher lets the cluster go on without it."""
 
 
 def supervise(layout: Layout, machine: int, env: Env, report: Report) -> None:
@@ -46,7 +46,7 @@ def _supervise(
     layout: Layout, name: str, components: Sequence[Component], env: Env, report: Report, *,
     claimed: Callable[[], object], ties: Mapping[int, Callable[[], str]] | None = None, machine: int | None = None,
 ) -> None:  # fmt: skip
-    """claimed: called when other processes can see that the cluster runs."""
+    """Run the supervisor. claimed: called when other processes can see that the cluster runs."""
 
     def cleanup(nodes: list[str]) -> None:
         from kctl.local.pods import stop_pods  # noqa: PLC0415 — the store and the API server start without the agent
@@ -67,12 +67,12 @@ def _supervise(
 
 @dataclass(frozen=True, slots=True)
 class Inherited:
-    """Descriptors that the supervisor in the background has from who started it."""
+    """The descriptors that a background supervisor inherits from its launcher."""
 
     feed: int
-    """Takes a report a line."""
+    """The pipe to which the supervisor writes its reports, one per line."""
     leash: int
-    """Its other end is the starter's."""
+    """The pipe that ties the supervisor to its launcher, which holds the other end."""
     lock: int
     owner: int | None
 
@@ -124,7 +124,7 @@ def launched(
 
 
 def _run_in_background(layout: Layout, components: Sequence[Component], env: Env, inherited: Inherited) -> None:
-    """Never returns."""
+    """Run the supervisor in the forked child. Never returns."""
 
     def report(what: str, component: str, detail: str) -> None:
         line = f'{what} {component} {detail}'.rstrip()

@@ -39,14 +39,14 @@ from kcore.env import Env
 from kcore.statefile import seal, unseal
 
 PORT_BASE = 6440
-"""API server 1 then listens on 6443, the conventional port."""
+"""The default port base. API server 1 then listens on 6443, the conventional port."""
 TEST_PORT_BASE = 26_440
 """Test clusters search for free ports from here on, away from those of `kctl cluster up`."""
 PORT_BASE_MAX = 65535 - 100
 KUBELET_PORT = 10250
 HEALTHZ_PORT = 10248
 DNS_PORT = 10053
-"""Of each node's name server, which pods reach at port 53 of the Service."""
+"""The port of each node's name server, which pods reach at port 53 of the Service."""
 AGENT_PORTS = (KUBELET_PORT, HEALTHZ_PORT, DNS_PORT)
 ADDRESS_BLOCKS = 32
 STORES_MAX, NODES_MAX, APIS_MAX = 9, 200, 9
@@ -62,7 +62,7 @@ PORTS = {'api': range(3, 12), 'store': range(21, 30), 'store http': range(41, 50
 NEW_SOURCES = ('registry', 'catalogue')
 """Where the images of a new cluster come from."""
 OLD_SOURCES = ('catalogue', 'registry')
-"""Of a cluster whose file names none, as commit 7cb9d41 wrote it."""
+"""The image sources of a cluster whose file names none, as commit 7cb9d41 wrote it."""
 
 OPTIONAL = ('controllers', 'scheduler')
 
@@ -70,7 +70,7 @@ Role = Literal['store', 'api', 'manager', 'node', 'coordinator', 'simulator']
 
 
 class ClusterError(Exception):
-    """One sentence for the person who ran the command."""
+    """A cluster command failed. The message is one sentence for the user."""
 
     exit_code = 1
 
@@ -84,9 +84,9 @@ class Layout:
     managers: int = 2
     port_base: int = PORT_BASE
     members: tuple[int, ...] = ()
-    """Raft ids of the store's members in order; empty while each founder is there and has its number as id."""
+    """The Raft ids of the store's members in order; empty while each is the original one, with its number as id."""
     name: str = ''
-    """As `up --name` gave it."""
+    """The cluster's name, as `up --name` gave it."""
     image_sources: tuple[str, ...] = NEW_SOURCES
     registry_mirrors: tuple[str, ...] = ()
     insecure_registries: tuple[str, ...] = ()
@@ -147,7 +147,7 @@ class Layout:
 
     @property
     def cluster_dns(self) -> str:
-        """Of the Service kube-system/kube-dns: the tenth, as everywhere."""
+        """The address of the Service kube-system/kube-dns: the tenth of the range, as is usual."""
         return self._at('services', 10)
 
     def node_name(self, n: int) -> str:
@@ -167,7 +167,7 @@ class Layout:
 
     @property
     def spare_address(self) -> str:
-        """One of the nodes' block that no node has: what is taken here is taken on all addresses."""
+        """An address of the nodes' block that no node has. A port that is taken there is taken on all addresses."""
         return f'127.{128 + self.block}.255.254'
 
     def agent_port(self, usual: int) -> int:
@@ -200,7 +200,10 @@ class Layout:
         return self.members[n - 1] if self.members else n
 
     def store_data(self, n: int) -> Path:
-        """A replacement has a directory of its own, so that what was there before can still be looked at."""
+        """The data directory of store member `n`.
+
+        A replacement gets a new one, so that the old data can be examined.
+        """
         return self.data / (f'store-{n}' if self.member(n) == n else f'store-{n}.{self.member(n)}')
 
     def with_member(self, n: int, member: int) -> Self:
@@ -250,7 +253,7 @@ class Layout:
 
     @staticmethod
     def load_or_default(data: Path, env: Env) -> Layout:
-        """For stopping and listing processes, which must work whatever has happened to the file."""
+        """The saved layout, or the default if it is unreadable: stopping and listing processes must always work."""
         try:
             return Layout.load(data, env) or Layout(data)
         except ClusterError:
@@ -258,7 +261,7 @@ class Layout:
 
     @staticmethod
     def parse(data: Path, text: bytes) -> Layout:
-        """Raises ValueError, TypeError; ClusterError for unknown keys."""
+        """Parse the text of cluster.json. Raises ValueError or TypeError, and ClusterError for unknown keys."""
         shape: dict[str, Any] = {'image_sources': OLD_SOURCES} | unseal(text)
         shape |= {name: tuple(value) for name, value in shape.items() if isinstance(value, list)}
         if unknown := ', '.join(sorted(shape.keys() - {field.name for field in fields(MachineLayout)})):
@@ -278,7 +281,7 @@ class MachineLayout(Layout):
     machine: str
     """Its name, which is also the name of its Node."""
     uid: str
-    """Distinguishes it from earlier and later machines of that name."""
+    """Distinguishes the machine from earlier and later ones of the same name."""
     ip: str
     tls_sans: tuple[str, ...] = ()
     network: str = ''

@@ -16,7 +16,7 @@ from kctl.local.removal import note_earlier
 def exclusive(
     layout: Layout, env: Env, say: Callable[[str], None] = lambda text: None, *, wait: bool = True
 ) -> Iterator[int]:
-    """One command at a time that starts or changes a cluster. Yields the lock, which a fork may keep for longer.
+    """Take the lock for starting or changing a cluster, and yield it. A fork may keep it for longer.
 
     Raises BlockingIOError when it may not wait.
     """

@@ -40,7 +40,7 @@ class LogFile:
         return len(text)
 
     def flush(self) -> None:
-        """Nothing is held back."""
+        """Do nothing, since writes are not buffered."""
 
     def isatty(self) -> bool:
         return False

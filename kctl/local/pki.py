@@ -55,17 +55,17 @@ class Leaf:
 
 
 class Authority:
-    """One certificate authority, `<folder>/<name>.crt`: the cluster's own, or the one of its front proxies."""
+    """A certificate authority in `<folder>/<name>.crt`: the cluster's own, or that of its front proxies."""
 
     def __init__(
         self, folder: Path, env: Env, *, name: str = 'ca', common_name: str = 'kubernetes', group: str = ''
     ) -> None:
-        """group: added to every leaf."""
+        """group: a group that is added to every issued certificate."""
         self._groups = (group,) if group else ()
         self._folder = folder
         self._env = env
         self.file = folder / f'{name}.crt'
-        """Who is believed: this authority, and after a rotation the ones before it, until they are forgotten."""
+        """The file of trusted certificates: this authority, and after a rotation the earlier ones until `forget`."""
         self._key_file = folder / f'{name}.key'
         self._bridge_file = folder / f'{name}-bridge.crt'
         self._common_name = common_name
@@ -96,7 +96,7 @@ class Authority:
         return next((c for c in certificates if c.public_key() == self._key.public_key()), None)
 
     def _lasting(self, certificate: x509.Certificate, days: int) -> bool:
-        """Whether it has begun, and will not end within so many days."""
+        """Whether a certificate is valid now, and stays so for this many days."""
         now = self._env.clock.wall()
         return certificate.not_valid_before_utc <= now < certificate.not_valid_after_utc - timedelta(days=days)
 
@@ -125,7 +125,7 @@ class Authority:
         return Authority(self._folder, self._env, name=self.file.stem, common_name=self._common_name)
 
     def forget(self) -> Authority:
-        """Believe only the newest authority from now on."""
+        """Trust only the newest authority from now on."""
         self._env.disk.replace(self.file, _pem(self._certificate), mode=0o644)
         self._env.disk.remove(self._bridge_file)
         return Authority(self._folder, self._env, name=self.file.stem, common_name=self._common_name)
@@ -140,7 +140,7 @@ class Authority:
     def _authority(
         self, key: ec.EllipticCurvePrivateKey, name: x509.Name, signer: ec.EllipticCurvePrivateKey
     ) -> x509.Certificate:
-        """An authority's certificate, by itself or by the one before it."""
+        """Create an authority's certificate, signed by itself or by the previous authority."""
         usage = x509.KeyUsage(
             digital_signature=True, key_cert_sign=True, crl_sign=True, content_commitment=False,
             key_encipherment=False, data_encipherment=False, key_agreement=False, encipher_only=False,
@@ -218,19 +218,19 @@ class Authority:
         return self._key.sign(data, ec.ECDSA(hashes.SHA256()))
 
     def signing_key(self, name: str) -> Path:
-        """A file of keys for service account tokens, made now unless it exists: the first signs, all are believed."""
+        """The file of keys for service account tokens, created if missing. The first key signs, and all are trusted."""
         file = self._folder / f'{name}.key'
         if not self._env.disk.exists(file):
             self._env.disk.replace(file, key_pem(new_key()))
         return file
 
     def renew_signing_key(self, name: str) -> None:
-        """A new key signs; tokens of those before it stay good."""
+        """Add a new signing key. Tokens of the earlier keys stay valid."""
         file = self.signing_key(name)
         self._env.disk.replace(file, key_pem(new_key()) + self._env.disk.read(file))
 
     def forget_signing_keys(self, name: str) -> None:
-        """Only tokens of the key that signs now are good."""
+        """Drop all keys but the one that signs now, which invalidates the tokens of the others."""
         file = self.signing_key(name)
         first, end, _ = self._env.disk.read(file).partition(b'-----END PRIVATE KEY-----\n')
         self._env.disk.replace(file, first + end)
@@ -243,7 +243,10 @@ class Authority:
         return file
 
     def renew_secret_keys(self, name: str) -> None:
-        """A new key encrypts. Those before it stay: only the API servers know when nothing needs them any more."""
+        """Add a new encryption key.
+
+        The earlier ones stay: only the API servers know when nothing needs them any more.
+        """
         file = self.secret_keys(name)
         lines = self._env.disk.read(file)
         numbers = [int(n) for n in re.findall(rb'^key-(\d+) ', lines, re.MULTILINE)]
@@ -261,7 +264,7 @@ def signed_by(authorities: bytes, data: bytes, signature: bytes) -> bool:
 
 
 def _is_root(certificate: x509.Certificate) -> bool:
-    """By two signs, because a flipped bit may have removed one."""
+    """Whether a certificate is self-signed. Either of two signs suffices, since a flipped bit may have removed one."""
     if certificate.issuer == certificate.subject:
         return True
     ids = [e.value.key_identifier for e in certificate.extensions if hasattr(e.value, 'key_identifier')]

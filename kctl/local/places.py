@@ -12,7 +12,7 @@ from kctl.local.components import everyone
 from kctl.local.layout import ADDRESS_BLOCKS, AGENT_PORTS, PORT_BASE_MAX, ClusterError, Layout
 
 OWN_PORTS = 80
-"""From here on in a cluster's hundred ports its agents listen where the usual ones are taken."""
+"""The offset in a cluster's hundred ports from which its agents listen if the usual ports are taken."""
 
 
 def choose(layout: Layout, env: Env, *, movable: bool) -> Layout:

@@ -26,9 +26,9 @@ from knode.runtime.shim_client import connect_socket
 from knode.volumes import memory
 
 MARGIN_S = 3.0
-"""Beyond a pod's own grace, before its shim is killed."""
+"""Time in addition to a pod's grace period, before its shim is killed."""
 GRACE_S = 30.0
-"""Of a pod that names none."""
+"""The grace period of a pod that names none."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,7 +37,7 @@ class Pod:
 
     directory: Path
     state: Mapping[str, Any]
-    """As its shim has written it."""
+    """The pod's state, as its shim has written it."""
     checkpoint: Checkpoint | None
 
     @property

@@ -20,12 +20,14 @@ from knode.runtime.shim.host import read_file, start_ticks
 
 PR_SET_PDEATHSIG, PR_SET_NAME = 1, 15
 POLL_S = 0.01
-"""Processes are polled: old kernels and some sandboxes have no pidfd."""
+"""The interval at which processes are polled. Old kernels and some sandboxes have no pidfd."""
 
 
 def identity(pid: int) -> bytes:
-    """What a pid file says. Clock ticks since boot tell a process from a later one with its number, whatever the clock
-    does; `created` is for readers of the first release.
+    """The content of a process's pid file.
+
+    Clock ticks since boot tell it from a later process with its number, whatever the clock does. `created` is for
+    readers of the first release.
     """
     return orjson.dumps({'pid': pid, 'created': psutil.Process(pid).create_time(), 'ticks': start_ticks(pid)})
 
@@ -64,7 +66,7 @@ def survivors(processes: Iterable[psutil.Process], timeout_s: float) -> list[psu
 
 
 def redirect(log: Path) -> None:
-    """Standard input from nowhere, output and errors to the end of a file."""
+    """Redirect standard input to /dev/null, and append output and errors to a file."""
     while (null := os.open(os.devnull, os.O_RDWR)) <= 2:  # the person's shell may have closed some of the three
         pass
     os.dup2(null, 0)
@@ -83,7 +85,7 @@ def die_with_parent(parent: int) -> None:
 
 
 def call_oneself(name: str, data: Path) -> None:
-    """What `ps`, `top` and `pgrep -f` show of this process: a fork has the command line of the one it came from."""
+    """Set what `ps`, `top` and `pgrep -f` show of this process. A fork would keep its parent's command line."""
     _prctl(PR_SET_NAME, ctypes.c_char_p(name.encode()))
     with contextlib.suppress(OSError, ValueError):
         first, end = map(int, read_file('/proc/self/stat').rpartition(b')')[2].split()[45:47])
@@ -92,6 +94,6 @@ def call_oneself(name: str, data: Path) -> None:
 
 
 def _prctl(option: int, argument: ctypes.c_char_p | ctypes.c_int) -> None:
-    """Linux has it; where there is none, nothing that matters is lost."""
+    """Call prctl(2). On systems without it, nothing that matters is lost."""
     with contextlib.suppress(OSError, AttributeError):
         ctypes.CDLL(None, use_errno=True).prctl(option, argument)

@@ -24,7 +24,7 @@ LEFTOVERS = ('store-[0-9]*/lock', 'api-[0-9]*/history', 'node-[0-9]*/pods', 'log
 
 
 def note_earlier(data: Path, env: Env) -> None:
-    """Before the first command writes to a directory."""
+    """Record the files that already have a cluster's names. Call it before the first command writes to a directory."""
     names = env.disk.listdir(data)
     earlier = sorted(name for name in names if (name in COMMON or OWN.fullmatch(name)) and not _is_empty(data / name))
     if earlier and not {'.lock', LAYOUT_FILE} & set(names) and not any(any(data.glob(sign)) for sign in LEFTOVERS):
@@ -46,7 +46,7 @@ def _is_own(path: Path) -> bool:
 
 
 def remove(data: Path, env: Env, backups: tuple[str, ...] = ()) -> list[str]:
-    """Returns the names that stay in the directory; empty: it is deleted. Raises ClusterError.
+    """Delete a cluster's files, and return the names that stay; empty if the directory is gone. Raises ClusterError.
 
     backups: directories that stay wherever they are.
     """

@@ -27,12 +27,12 @@ from kstore.errors import Refused, StoreError
 
 ASK_TIMEOUT_S = 10.0
 CATCH_UP_TIMEOUT_S = 300.0
-"""A snapshot of a large store, read and written by one machine."""
+"""The time for a new member to catch up: enough for one machine to read and write a large store's snapshot."""
 POLL_S = 0.1
 
 
 async def replace_member(layout: Layout, who: str, env: Env, progress: Progress) -> str:
-    """Returns a sentence for the person. Raises ClusterError."""
+    """Replace a store member, and return a sentence for the user. Raises ClusterError."""
     number = _number(layout, who)
     if not clusters.of(layout, env):
         raise ClusterError('the cluster does not run; start it first: the other members bring the new one up to date.')
@@ -67,7 +67,7 @@ def _number(layout: Layout, who: str) -> int:
 
 
 async def _exchange(client: StoreClient, layout: Layout, number: int, env: Env) -> Layout:
-    """The layout with the place's new id, which the others know as a learner and the disk remembers."""
+    """Give the member a new id, add that as a learner and save it. Returns the new layout."""
     status = await client.status()
     voters, learners = set(status['voters']), set(status['learners'])
     mine = layout.member(number)
@@ -86,7 +86,7 @@ async def _exchange(client: StoreClient, layout: Layout, number: int, env: Env) 
 
 
 async def agreed(change: Callable[..., Awaitable[None]], *words: int | str) -> None:
-    """A leader that is to be removed refuses while it hands over, as does one that is busy with another change."""
+    """Retry a membership change. A leader refuses while it hands over before its removal, or makes another change."""
     try:
         async with asyncio.timeout(ASK_TIMEOUT_S):
             while True:
@@ -100,7 +100,7 @@ async def agreed(change: Callable[..., Awaitable[None]], *words: int | str) -> N
 
 
 def restart(layout: Layout, who: str, env: Env) -> None:
-    """End the old one, if it runs; its supervisor starts the new one in its place."""
+    """Kill a component if it runs, so that its supervisor starts it anew."""
     process = running(layout, who, env)
     if process is not None:
         with contextlib.suppress(psutil.Error):

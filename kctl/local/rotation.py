@@ -20,7 +20,7 @@ from kctl.local.lock import exclusive
 
 
 def rotate(layout: Layout, env: Env, *, authorities: bool, forget_old: bool) -> Iterator[str]:
-    """Sentences about what was done."""
+    """Rotate the keys and certificates, and yield sentences about what was done."""
     with exclusive(layout, env):
         plan = Plan(layout, env)
         if authorities or not forget_old:
@@ -36,7 +36,7 @@ def rotate(layout: Layout, env: Env, *, authorities: bool, forget_old: bool) -> 
 
 
 def _tell_nodes(layout: Layout, env: Env) -> Iterator[str]:
-    """Nodes that joined by a token learn of the authority from the cluster's own description."""
+    """Publish the new authority in cluster-info, where nodes that joined by a token learn of it."""
     http = for_command(load([layout.kubeconfig], env), 'kctl')
     try:
         http.get(f'{PUBLIC}/cluster-info')

@@ -1,4 +1,4 @@
-"""The part of `kctl cluster up` that follows a smaller --simulated-nodes."""
+"""Deletes the surplus nodes when `kctl cluster up` gets a smaller --simulated-nodes."""
 
 from __future__ import annotations
 
@@ -15,7 +15,10 @@ from kctl.local.progress import Progress
 
 
 async def delete_surplus(client: Client, wanted: int, progress: Progress) -> None:
-    """The controllers then delete the leases and pods of those nodes. Raises ClusterError."""
+    """Delete the simulated nodes beyond `wanted`.
+
+    Controllers then delete their leases and pods. Raises ClusterError.
+    """
 
     async def delete(name: str) -> None:
         with contextlib.suppress(NotFound):

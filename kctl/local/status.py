@@ -37,7 +37,7 @@ LEASE_OF = {'manager-leader': 'kube-controller-manager', 'scheduler-leader': 'ku
 
 
 async def store_leader(layout: Layout, env: Env) -> str | None:
-    """`store-2`, say; None when no member knows of a leader."""
+    """The name of the store's leader, such as `store-2`; None when no member knows of one."""
     tls = Plan(layout, env).store_identity().client
     for n in range(1, layout.stores + 1):
         try:

@@ -20,7 +20,7 @@ STOP_GRACE_S: Mapping[Role, float] = {
     'coordinator': 5.0,
     'simulator': 5.0,
 }
-"""Between SIGTERM and SIGKILL at an orderly stop."""
+"""The time between SIGTERM and SIGKILL at an orderly stop, by role."""
 
 
 def stop_leftovers(layout: Layout, names: Iterable[str], env: Env) -> int:

@@ -70,7 +70,7 @@ class Supervisor:
     place: Callable[[], Path] = Path
     """Where the data directory is now."""
     ties: dict[int, Callable[[], str]] = field(default_factory=dict)
-    """Descriptors that become readable once; what is called then says the same as `upkeep`."""
+    """Descriptors that become readable once, each with a callback that then answers like `upkeep`."""
     kept: tuple[int, ...] = ()
     """Descriptors that the components inherit: they live as long as the last of them."""
     planned: Callable[[], list[Component]] = list
@@ -102,7 +102,7 @@ class Supervisor:
             self._stopping = True
 
     def _start_all(self) -> None:
-        """Each stage is imported while the one before starts."""
+        """Start the components stage by stage. Each stage is imported while the one before starts."""
         for roles in START_STAGES:
             stage = [c for c in self.components if c.role in roles]
             self._warm.load(shared(stage))
@@ -154,7 +154,7 @@ class Supervisor:
         return min([UPKEEP_S, *(max(0.0, c.restart_at - now) for c in self._children.values() if c.restart_at)])
 
     def _wait(self, timeout: float | None) -> None:
-        """Until a signal, a child's readiness, or `timeout` seconds."""
+        """Wait for a signal, a child's readiness, or `timeout` seconds."""
         for key, _ in self._selector.select(timeout):
             if isinstance(key.data, Child):
                 self._hear(key.data)
@@ -205,7 +205,7 @@ class Supervisor:
         self.report('started', child.component.name, str(pid))
 
     def _remember(self, child: Child) -> None:
-        """So that another `kctl` can tell this very process from a later one with the same number."""
+        """Write the child's pid file, so that another `kctl` can tell it from a later process with the same number."""
         try:
             self.env.disk.replace(self.layout.pid_file(child.component.name), identity(child.pid), sync=False)
         except OSError as e:  # a full disk: the component matters more than what `status` shows

@@ -29,7 +29,7 @@ log = structlog.get_logger('kctl.termination')
 
 
 def needs_order(pod: Obj) -> bool:
-    """False: one signal to all containers is the whole termination."""
+    """Whether the pod has sidecars or preStop hooks. Otherwise one signal to all containers terminates it."""
     return any(kind == 'sidecar' or (c.get('lifecycle') or {}).get('preStop') for c, kind in containers_of(pod['spec']))
 
 
@@ -44,7 +44,7 @@ class Termination:
         self._changed = asyncio.Event()
 
     async def run(self) -> None:
-        """Returns when all containers have ended or the grace period is over."""
+        """Terminate the pod, and return when all containers have ended or the grace period is over."""
         try:
             if await self._driver.recover(self._handle, self._changed.set):
                 with contextlib.suppress(TimeoutError):  # the caller kills what is left

@@ -36,7 +36,7 @@ class Reports:
         self._rest = b''
 
     async def read(self) -> None:
-        """Until the supervisor ends (which, while `up` waits, is a failure)."""
+        """Read reports until the supervisor ends, which is a failure while `up` waits."""
         loop = asyncio.get_running_loop()
         reader = asyncio.StreamReader()
         await loop.connect_read_pipe(lambda: asyncio.StreamReaderProtocol(reader), os.fdopen(self._fd, 'rb'))
@@ -56,8 +56,9 @@ class Reports:
             self._changed.notify_all()
 
     async def until_ready(self, names: set[str], need: int) -> None:
-        """Until `need` of `names` are ready. Raises ClusterError when the supervisor ended, all refuse a flag,
-        or too many have damaged data.
+        """Wait until `need` of `names` are ready.
+
+        Raises ClusterError when the supervisor ended, all refuse a flag, or too many have damaged data.
         """
 
         def hopeless() -> bool:

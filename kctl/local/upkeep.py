@@ -24,7 +24,7 @@ class Directory:
         return Path(os.readlink(f'/proc/self/fd/{self._directory}'))
 
     def loss(self) -> str:
-        """What has happened to it; empty: nothing."""
+        """Whether the directory was moved or deleted, as a sentence; empty if it is still in place."""
         if self._env.disk.exists(self._layout.data / 'cluster.json'):
             return ''
         if (place := self.place()) == self._layout.data:

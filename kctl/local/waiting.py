@@ -12,7 +12,7 @@ from kctl.local.layout import ClusterError
 from kctl.local.progress import Progress
 
 STORE_START_S = 120.0
-"""A member verifies all its tables before it serves."""
+"""The time that a store member may take to start. It verifies all its tables before it serves."""
 START_TIMEOUT_S = 60.0
 
 

@@ -18,11 +18,11 @@ from kcore.config import Config
 from kctl.local.components import ENTRIES, Component
 
 LIBRARIES = ('uvloop', 'aiohttp.web', 'kcore.metrics')
-"""Used by several roles, but not imported by the first one."""
+"""Libraries that several roles use, but that the first one does not import."""
 
 
 def shared(components: Sequence[Component]) -> list[Component]:
-    """All but a single store member or API server: it imports its modules after the fork, and only it holds them."""
+    """The components to import before forking. A single store member or API server imports its own modules later."""
     count = Counter(c.role for c in components)
     return [c for c in components if c.role not in ('store', 'api') or count[c.role] > 1]
 
@@ -32,7 +32,10 @@ class Warm:
         self._entries: dict[Component, tuple[process.Run[Config], Config]] = {}
 
     def load(self, components: Sequence[Component]) -> None:
-        """In the supervisor. A fork with bad settings parses them again, and reports the mistake in its own log."""
+        """Import and parse in the supervisor.
+
+        A fork with bad settings parses them again, and logs the mistake itself.
+        """
         with imports.quickly():
             for name in LIBRARIES:
                 importlib.import_module(name)

@@ -22,7 +22,7 @@ DEADLINE_S = 20
 
 @contextlib.asynccontextmanager
 async def opened(layout: Layout, env: Env, *, running: bool) -> AsyncIterator[KstoreStorage]:
-    """Members that are not running are run in this process."""
+    """Open the built-in store. Members that are not running are run in this process."""
     plan = ServerPlan(layout, env) if isinstance(layout, MachineLayout) else Plan(layout, env)
     async with contextlib.AsyncExitStack() as stack:
         if not running:

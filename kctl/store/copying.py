@@ -18,7 +18,7 @@ WRITERS = 32
 
 
 async def require_unused(storage: Storage, name: str, stopped: Collection[str] = ()) -> None:
-    """stopped: addresses of API servers whose leases may linger. Raises ClusterError."""
+    """Raise ClusterError if an API server uses the store. stopped: addresses of servers whose leases may linger."""
     for lease in (await storage.list(MASTER_LEASES)).items:
         if (address := lease.key.removeprefix(MASTER_LEASES)) not in stopped:
             raise ClusterError(f'the API server at {address} uses {name}; stop it first.')
@@ -42,7 +42,10 @@ async def copy(source: Storage, target: Storage, event_ttl_s: int) -> None:
 
 
 async def verify(source: Storage, target: Storage, rv: int) -> int:
-    """Read both again. Returns the number of objects. rv: of the source before the copy. Raises ClusterError."""
+    """Compare source and target, and return the number of objects.
+
+    rv: the source's before the copy. Raises ClusterError.
+    """
     copies = {item.key: (_digest(item), item.rv) async for page in _pages(target) for item in page}
     count = len(copies)
     async for page in _pages(source):
@@ -59,7 +62,10 @@ async def verify(source: Storage, target: Storage, rv: int) -> int:
 
 
 async def _pages(storage: Storage) -> AsyncIterator[Sequence[Versioned]]:
-    """Without the keys that describe running API servers. Each page is current, so compactions do no harm."""
+    """The stored objects in pages, without the keys of running API servers.
+
+    Each page is current, so compaction is harmless.
+    """
     after = ''
     while items := (await storage.list(REGISTRY, limit=PAGE_KEYS, after=after)).items:
         yield [item for item in items if not item.key.startswith((MASTER_LEASES, NOTES))]

@@ -34,7 +34,7 @@ from knode.removal import remove_tree
 
 
 def destination(old: Layout, url: str, env: Env) -> Layout:
-    """url: empty for the built-in store. Raises ClusterError."""
+    """The layout after a move to `url`, which is empty for the built-in store. Raises ClusterError."""
     if old.storage and not old.storage.startswith(external_store.SCHEME):
         raise ClusterError(f'only the built-in store and etcd can be moved, not {shown(old.storage)}.')
     if isinstance(old, MachineLayout) and (others := Roster.load(old, env).servers.keys() - {old.machine}):
@@ -48,7 +48,7 @@ def destination(old: Layout, url: str, env: Env) -> Layout:
 
 @dataclass(frozen=True)
 class Move:
-    """The caller holds the lock of the data directory."""
+    """One move of a cluster's objects to another store. The caller holds the lock of the data directory."""
 
     old: Layout
     new: Layout
@@ -102,14 +102,20 @@ class Move:
         await copying.require_unused(storage, shown(layout.storage), own)
 
     def _identity(self) -> str:
-        """Marks the keys that a later move may overwrite. A copy of the directory has another inode."""
+        """An id of this data directory, which marks the keys that a later move may overwrite.
+
+        A copy has another inode.
+        """
         file = self.old.data / 'mover-id'
         if not self.env.disk.exists(file):
             self.env.disk.replace(file, self.env.new_uid().encode())
         return f'{self.env.disk.read(file).decode()}-{file.stat().st_ino}'
 
     async def _mark(self, storage: Storage | None, **changes: str) -> None:
-        """Also makes etcd refuse the writes that are still on their way."""
+        """Change the cluster's state record in etcd.
+
+        That also makes etcd refuse the writes that are still in flight.
+        """
         if isinstance(storage, EtcdStorage) and (state := storage.keyspace.state):
             await storage.keyspace.declare(state.model_copy(update=changes))
 

@@ -94,7 +94,7 @@ def _run_machine(
     urls: tuple[str, ...], token: Callable[[], str], data_dir: Path, env: Env, *,
     name: str | None, listen: str, labels: str, cluster_dns: str, **more: Any,
 ) -> None:  # fmt: skip
-    """In a cluster of `kctl server`, whose roster also gives the address of the name server."""
+    """Run as an agent in a cluster of `kctl server`, whose roster also gives the address of the name server."""
     with imports.quickly():
         from kctl.machines import launch  # noqa: PLC0415
         from kctl.machines.settings import Options  # noqa: PLC0415
@@ -110,7 +110,7 @@ def _run_node(
     urls: tuple[str, ...], found: Discovery | None, data_dir: Path, env: Env, *,
     name: str | None, listen: str, labels: str, taints: tuple[str, ...] | None, cluster_dns: str, **images: Any,
 ) -> int:  # fmt: skip
-    """In any other cluster: a node agent alone. found: None if the node has its credentials."""
+    """Run a node agent alone, in any other cluster. found: None if the node has its credentials."""
     with imports.quickly():
         from kcore import process  # noqa: PLC0415
         from knode import agent  # noqa: PLC0415
@@ -135,7 +135,7 @@ def _run_node(
 
 
 def names(cluster_dns: str, where: str) -> list[str]:
-    """Flags with which a node answers questions about names, beside the others of its cluster."""
+    """The flags with which a node runs a name server, beside the others of its cluster."""
     if not cluster_dns:
         return []
     return ['--cluster-dns', cluster_dns, '--dns-listen', f'{where.rpartition(":")[0]}:{DNS_PORT}']
@@ -145,7 +145,10 @@ def image_flags(
     data_dir: Path, env: Env, *, image_sources: str | None, registry_mirrors: tuple[str, ...] | None,
     insecure_registries: tuple[str, ...] | None,
 ) -> list[str]:  # fmt: skip
-    """A node keeps its sources. One that has run without them is from release 0.1. Raises CliError."""
+    """The node's image flags.
+
+    It keeps its sources; one that has run without them is from release 0.1. Raises CliError.
+    """
     file = data_dir / 'image-sources'
     default = ','.join(OLD_SOURCES if env.disk.exists(data_dir / 'pods') else NEW_SOURCES)
     text = image_sources or (env.disk.read(file).decode() if env.disk.exists(file) else default)
@@ -175,7 +178,7 @@ def url(text: str, option: str = '--server') -> str:
 
 
 def own_address(server: str, name: str) -> str:
-    """The address by which this machine reaches the server; beside a server of this machine one that is free."""
+    """The address by which this machine reaches the server. For a server on this machine, it is a free loopback one."""
     from kctl.machines.settings import source_address  # noqa: PLC0415
 
     parts = urlsplit(server)

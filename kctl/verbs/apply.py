@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 MANAGER, SERVER_SIDE_MANAGER = 'kubectl-client-side-apply', 'kubectl'
 """kubectl's own names: the two tools are one manager of the fields that they apply."""
 ATTEMPTS = 5
-"""Tries of a patch that conflicts with another writer."""
+"""Most attempts of a patch that conflicts with another writer."""
 
 
 @click.command('apply', cls=Verb)
@@ -69,7 +69,9 @@ def command(session: Session, **options: Any) -> None:
 
 
 def _server_side(session: Session, options: dict[str, Any], target: Target, obj: Obj) -> Obj:
-    """Fields that plain `apply` owns pass to this manager. Otherwise they would stay when the manifest drops them.
+    """Apply server-side, taking over the fields of plain `apply`.
+
+    Otherwise they would stay when the manifest drops them.
 
     Source: kubectl pkg/cmd/apply/apply.go (migrateToSSAIfNecessary), client-go util/csaupgrade.
     """
@@ -120,7 +122,7 @@ def _merged(obj: Obj, earlier: list[Obj], manager: str) -> list[Obj]:
 
 
 def _client_side(session: Session, writer: Writer, target: Target, wanted: Obj) -> tuple[str, Obj]:
-    """(what was done, the object). A patch that conflicts is computed anew."""
+    """Apply client-side, and return what was done and the object. A patch that conflicts is computed anew."""
     resource = target.known.resource
     for attempt in range(ATTEMPTS):
         try:
@@ -144,7 +146,7 @@ def _client_side(session: Session, writer: Writer, target: Target, wanted: Obj) 
 
 
 def difference(wanted: Obj, live: Obj, known: Known) -> tuple[Obj, str]:
-    """(patch, its kind); the patch is empty when nothing but the annotation could change, and does not."""
+    """The patch for `apply` and its kind. It is empty if neither the object nor its last-applied annotation changes."""
     from kapi.schemas import builtin  # noqa: PLC0415 — only when there is something to compare
     from kctl.verbs.lib import threeway  # noqa: PLC0415
 

@@ -16,7 +16,7 @@ from kctl.local.layout import ClusterError
 
 LINUX = sys.platform == 'linux'
 NO_CLUSTER, NOT_EXECUTABLE, NOT_FOUND = 125, 126, 127
-"""Exit codes, as those of env(1) and timeout(1)."""
+"""Exit codes, the same as those of env(1) and timeout(1)."""
 
 
 @click.command(context_settings={'allow_interspersed_args': False})

@@ -83,7 +83,7 @@ def _allow(names: Collection[str]) -> None:
 
 
 def _from_files(session: Session, writer: Writer, options: dict[str, Any]) -> None:
-    """These objects need no name, so they are no targets."""
+    """Create the objects of manifests. They need no name, so they are not handled as targets."""
     found = manifests.read(options['files'], recursive=options['recursive'])
     if not (found := [manifest for manifest in found if targets.selected(options, manifest.obj)]):
         raise CliError('no objects passed to create')

@@ -18,7 +18,7 @@ from kctl.verbs.lib.targets import Target, objects
 from kctl.verbs.lib.writing import DRY_RUN, SUFFIXES
 
 POLL_S = 0.1
-"""First pause between looks whether an object is gone; it doubles up to a second."""
+"""The first pause between checks whether an object is gone. It doubles up to a second."""
 PROPAGATION = {'background': 'Background', 'foreground': 'Foreground', 'orphan': 'Orphan'}
 IMMEDIATE = (
     'Warning: Immediate deletion does not wait for confirmation that the running resource has been terminated. '

@@ -96,7 +96,7 @@ async def _run(session: Session, path: str, params: list[tuple[str, str]], optio
 
 
 async def _check_upgrade(response: aiohttp.ClientResponse) -> None:
-    """aiohttp's own error lacks the body, which has the reason."""
+    """Raise for a refused upgrade. aiohttp's own error lacks the body, which has the reason."""
     if response.status != 101:
         raise CliError(f'unable to upgrade connection: {refusal(response.status, await response.read())}')
 
@@ -124,7 +124,7 @@ async def _talk(ws: aiohttp.ClientWebSocketResponse, options: dict[str, Any]) ->
 
 
 async def _feed(ws: aiohttp.ClientWebSocketResponse) -> None:
-    """A daemon thread reads: one that waits for a key must not hold up the end of the program."""
+    """Send standard input. A daemon thread reads it, so that waiting for a key does not hold up the program's exit."""
     loop = asyncio.get_running_loop()
     chunks: asyncio.Queue[bytes] = asyncio.Queue()
     room = threading.Semaphore(CHUNKS_WAITING_MAX)
@@ -147,7 +147,7 @@ async def _feed(ws: aiohttp.ClientWebSocketResponse) -> None:
 
 @contextlib.contextmanager
 def _raw_terminal(wanted: bool) -> Iterator[None]:
-    """Every key goes to the other side as it is; the terminal is put back at the end."""
+    """Put the terminal into raw mode during the block, so that every key goes to the other side as it is."""
     if not wanted or not sys.stdin.isatty():
         yield
         return

@@ -63,7 +63,10 @@ def _selector(obj: Obj) -> Obj:
 
 
 def _ports(obj: Obj, options: dict[str, Any]) -> list[Obj]:
-    """The one asked for, else those that the containers name, each with its declared protocols. Raises CliError."""
+    """The Service's ports: the one asked for, else the containers', each with its declared protocols.
+
+    Raises CliError.
+    """
     declared: dict[int, list[str]] = {}
     for number, protocol in dict.fromkeys(_declared(obj)):
         declared.setdefault(number, []).append(protocol)

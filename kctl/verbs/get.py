@@ -71,7 +71,7 @@ def _raw(session: Session, options: dict[str, Any]) -> None:
 
 
 class Getting:
-    """One invocation."""
+    """One invocation of `kctl get`."""
 
     def __init__(self, session: Session, options: dict[str, Any]) -> None:
         self.session, self.options = session, options
@@ -94,7 +94,7 @@ class Getting:
             yield from chosen.pages(self.session, {**self.params, 'limit': limit}, **self.how)
 
     def _each(self, chosen: Sequence[Chosen]) -> Iterator[tuple[Chosen, Obj]]:
-        """What cannot be read is reported, and the rest is still shown."""
+        """Yield the pages of each choice. What cannot be read is reported, and the rest is still shown."""
         for each in chosen:
             with self.session.going_on(missing_ok=self.options['ignore_not_found']):
                 yield from [(each, page) for page in self._pages(each)]

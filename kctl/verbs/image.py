@@ -122,7 +122,7 @@ def _nodes(session: Session, names: Sequence[str]) -> list[Node]:
 
 
 def _each(nodes: Sequence[Node], action: Callable[[Node], None]) -> int:
-    """One node after another, so that nodes with a shared store transfer each layer once. Returns the exit code."""
+    """Act on one node after another, so that a shared store gets each layer once. Returns the exit code."""
     code = 0
     for node in nodes:
         try:

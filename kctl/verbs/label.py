@@ -15,7 +15,7 @@ from kctl.verbs.lib.session import Session, Verb, say, with_session
 from kctl.verbs.lib.targets import Target, objects
 
 Changes = dict[str, str | None]
-"""None removes a key."""
+"""The new values by key. None removes a key."""
 
 _options: Callable[[Any], Any] = flags.together(
     flags.ARGS,
@@ -72,7 +72,7 @@ def _change(session: Session, options: dict[str, Any], noun: str, writer: writin
 
 
 def _split(args: Sequence[str], noun: str) -> tuple[list[str], Changes]:
-    """(what objects, changes). Raises CliError."""
+    """Split the arguments into those that name objects, and the changes. Raises CliError."""
     what: list[str] = []
     changes: Changes = {}
     for arg in args:

@@ -24,7 +24,7 @@ from kctl.verbs.lib.targets import named
 STREAMS_MAX = 5
 """Logs followed at once unless --max-log-requests says otherwise; more is an error."""
 SELECTED_TAIL = 10
-"""Lines of each pod when they are chosen by a selector."""
+"""How many lines are shown of each pod that a selector chooses."""
 
 
 @click.command('logs', cls=Verb)
@@ -203,7 +203,7 @@ def _selector(obj: Obj, label: str) -> str:
 
 
 def _preference(pod: Obj) -> tuple[bool, bool, str]:
-    """Running ones first, and of those the one that has run longest."""
+    """The sort key that puts running pods first, and of those the one that has run longest."""
     status = status_of(pod)
     ready = any(c.get('type') == 'Ready' and c.get('status') == 'True' for c in status.get('conditions') or ())
     return status.get('phase') != 'Running', not ready, status.get('startTime') or '~'
@@ -227,7 +227,7 @@ def default_container(pod: Obj, *, quiet: bool) -> str:
 
 
 def valid_container(pod: Obj, name: str) -> str:
-    """Returns `name`. Raises CliError."""
+    """Return `name` if the pod has such a container, or raise CliError."""
     if name not in (names := _container_names(pod)):
         raise CliError(f'container {name} is not valid for pod {pod["metadata"]["name"]} out of: {", ".join(names)}')
     return name
@@ -268,7 +268,7 @@ def _copy(session: Session, pod: Obj, container: str, options: dict[str, Any], *
 
 
 def _follow_all(session: Session, sources: list[tuple[Obj, str]], options: dict[str, Any]) -> int:
-    """All at once, one thread each; the first error is reported when all have ended."""
+    """Follow all logs at once, each on a thread. The first error is reported when all have ended."""
     failures: list[str] = []
 
     def run(pod: Obj, container: str) -> None:

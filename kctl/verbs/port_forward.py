@@ -64,7 +64,7 @@ def _pod(session: Session, text: str) -> tuple[Obj, Obj | None]:
 
 
 def parse(text: str, pod: Obj, service: Obj | None = None) -> Forward:
-    """`8080:80`, `80`, `:http`; of a Service its own ports. Raises CliError."""
+    """Parse `8080:80`, `80` or `:http`. For a Service, the ports are its own. Raises CliError."""
     local, colon, remote = text.partition(':')
     remote = remote if colon else local
     number = _service_port(service, remote) if service else remote

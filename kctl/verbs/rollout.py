@@ -105,7 +105,7 @@ def resume(session: Session, **options: Any) -> None:
 
 
 def _patch_all(session: Session, options: dict[str, Any], change: Callable[[Obj], Obj | str], done: str) -> None:
-    """change: the patch of an object's spec, or why there is none."""
+    """Patch each workload. change: returns the patch of an object's spec, or why there is none."""
     writer = writing.Writer(session, options, 'kctl-rollout')
     for target, obj in _workloads(session, options):
         with session.going_on():

@@ -81,7 +81,7 @@ def _gets_signed(session: Session, token: JoinToken) -> bool:
 
 
 def join_command(session: Session, token: str) -> str:
-    """It also tells the node of the cluster's name servers, where there are some."""
+    """The `kctl agent` command for a token. It includes the cluster's name server, if there is one."""
     found = f'kctl agent --server {",".join(session.config.servers)} --token {token}'
     services = session.http.get(
         f'/api/v1/namespaces/{NAMESPACE}/services', {'fieldSelector': f'metadata.name={SERVICE}'}

@@ -59,7 +59,7 @@ def _node_row(name: str, use: Use, allocatable: Obj) -> list[str]:
 
 
 def _share(used: int, of: str | None) -> str:
-    """used:  thousandths."""
+    """The usage as a percentage of the quantity `of`. used: in thousandths."""
     return f'{used * 100 // max(1, quantity.milli(of))}%' if of else '<unknown>'
 
 
@@ -114,7 +114,7 @@ def _ask(session: Session, path: str, name: str, selector: str) -> list[Obj]:
 
 
 def _use(usages: Iterable[Obj]) -> Use:
-    """Thousandths of cores and of bytes."""
+    """The total usage, in thousandths of cores and of bytes."""
     listed = list(usages)
     return {k: sum(quantity.milli(u.get(k) or 0) for u in listed) for k in ('cpu', 'memory')}
 
@@ -124,5 +124,5 @@ def _shown(use: Use) -> list[str]:
 
 
 def _sorted(used: list[tuple[Any, Use]], by: str | None) -> list[tuple[Any, Use]]:
-    """The greediest first; without a wish, as the server gave them."""
+    """Sort by usage, highest first. Without `by`, the server's order stays."""
     return sorted(used, key=lambda u: -u[1][by]) if by else used

@@ -62,7 +62,7 @@ def command(session: Session, what: tuple[str, ...], **options: Any) -> None:
 def _found(
     session: Session, options: dict[str, Any], forms: set[str], left: Callable[[], float]
 ) -> list[tuple[Target, Obj]]:
-    """A missing object is no failure when its deletion is awaited, and is waited for when its creation is."""
+    """Find the objects to wait for. A missing one is fine for `delete`, and is waited for with `create`."""
     while True:
         found = objects(session, options)
         others = [e for e in session.failures if not (isinstance(e, Refused) and e.code == 404)]

@@ -21,9 +21,9 @@ FILE = 'backups.json'
 class Made(TypedDict):
     path: str
     id: str
-    """Tells the file from another one that was given its name later."""
+    """The backup's identity, which distinguishes it from another file that got its name later."""
     complete: bool
-    """No volume is missing from it."""
+    """Whether the backup has all volumes."""
 
 
 @dataclass(slots=True)
@@ -31,14 +31,14 @@ class Journal:
     succeeded: str = ''
     """When the last complete backup was made, in ISO 8601."""
     file: str = ''
-    """That backup."""
+    """The file of the last complete backup."""
     attempted: str = ''
     """When the last scheduled backup began."""
     running: bool = False
     error: str = ''
     """What went wrong with the last scheduled backup."""
     made: list[Made] = field(default_factory=list)
-    """In the order of their making, which no clock can disturb."""
+    """The scheduled backups in the order of their creation, which a wrong clock cannot disturb."""
 
     @staticmethod
     def load(layout: Layout, env: Env) -> Journal:

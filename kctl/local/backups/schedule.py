@@ -15,9 +15,9 @@ from kctl.local.backups.journal import Journal
 from kctl.local.layout import Layout
 
 CATCH_UP_S = 60.0
-"""From a start to a backup that was missed, so that the nodes are there."""
+"""The delay from a start until a missed backup is made, so that the nodes are up by then."""
 RETRY_S = 300.0
-"""From an attempt that has written no file to the next one."""
+"""The pause after an attempt that has written no file."""
 
 
 class Scheduler:
@@ -36,7 +36,10 @@ class Scheduler:
                 self._last, self._extra_s = last, math.inf
 
     def tick(self) -> str:
-        """Call it every few seconds. Returns no reason to end the cluster."""
+        """Start or conclude a backup; call it every few seconds.
+
+        Always returns '', since no backup ends the cluster.
+        """
         try:
             if self._child is not None and self._child.poll() is not None:
                 self._child = None
@@ -68,7 +71,10 @@ class Scheduler:
             )  # fmt: skip
 
     def _conclude(self) -> None:
-        """The supervisor reaps every child and drops the exit code, so the journal tells how it went."""
+        """Check how the backup went.
+
+        The journal has to tell, because the supervisor drops its children's exit codes.
+        """
         journal = Journal.load(self._layout, self._env)
         if journal.made[-1:] == self._before.made[-1:]:
             self._extra_s = self._env.clock.monotonic() + RETRY_S

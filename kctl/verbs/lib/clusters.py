@@ -20,7 +20,7 @@ AGENT_DATA = Path('.kubeling-agent')
 
 
 class _NotEmpty(click.ParamType):  # type: ignore[type-arg]  # generic only in recent releases of click
-    """An empty value comes from an unset variable. It must not select the default, or the working directory."""
+    """Refuses an empty value, as from an unset variable. It must not select the default or the working directory."""
 
     def __init__(self, inner: Any) -> None:
         self._inner, self.name = inner, inner.name
@@ -80,18 +80,18 @@ def _usual_data() -> Path:
 
 DATA_DIR = data_dir_option(_usual_data)
 ALSO = {'create': 'up', 'start': 'up', 'stop': 'down', 'ls': 'list', 'remove': 'delete', 'rm': 'delete'}
-"""What kind, k3d and minikube call the same."""
+"""The names that kind, k3d and minikube have for our verbs."""
 
 
 class Verbs(click.Group):
-    """Also hears the words of other tools."""
+    """A command group that also accepts the verbs of other tools."""
 
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
         return super().get_command(ctx, ALSO.get(cmd_name, cmd_name))
 
 
 def one_line_errors(command: Callable[..., None]) -> Callable[..., None]:
-    """An expected error is one sentence on standard error and exit code 1."""
+    """Make a command report an expected error as one sentence on standard error, with exit code 1."""
 
     @wraps(command)
     def guarded(*args: Any, **kwargs: Any) -> None:

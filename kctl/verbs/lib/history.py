@@ -55,7 +55,7 @@ def ask(session: Session, route: str, params: Mapping[str, Any] | None = None) -
 
 
 def show(answer: Obj, output: str | None, lines: Iterable[str]) -> None:
-    """Control characters are escaped, because other users wrote much of the text."""
+    """Print an answer. Control characters are escaped, because other users wrote much of the text."""
     if output:
         say((printers.to_json if output == 'json' else printers.to_yaml)(answer).rstrip())
     elif text := '\n'.join(lines).rstrip():

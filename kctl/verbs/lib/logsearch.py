@@ -25,7 +25,10 @@ class Line(NamedTuple):
 
 
 def query_of(exact: Mapping[str, str], selector: str, options: Mapping[str, Any]) -> str:
-    """exact: values of stream labels; empty ones select all. selector: of pod labels. Raises CliError."""
+    """Build the LogQL query.
+
+    exact: values of stream labels, empty for all. selector: of pod labels. Raises CliError.
+    """
     try:
         requirements = selectors.parse_label_selector(selector).requirements
     except selectors.SelectorError as e:
@@ -55,14 +58,17 @@ def _quoted(text: str) -> str:
 
 
 class LogSearch:
-    """Its methods raise CliError, Refused, Unreachable."""
+    """One search in the log store. Its methods raise CliError, Refused, Unreachable."""
 
     def __init__(self, session: Session, params: Mapping[str, Any]) -> None:
         self._http, self._params = session.http, params
         self.warnings: set[str] = set()
 
     def pages(self, *, forward: bool, most: int | None = None) -> Iterator[list[Line]]:
-        """Each page starts at the time of the line before it, because several lines can have that time."""
+        """Yield the lines in pages.
+
+        Each starts at the time of the line before it, since several lines can have that time.
+        """
         params = {**self._params, 'direction': 'forward' if forward else 'backward'}
         seen: Counter[Line] = Counter()
         while most != 0:

@@ -19,7 +19,7 @@ from kctl.verbs.lib.clusters import DATA_DIR, one_line_errors
 
 
 def _taints(_: click.Context, option: click.Parameter, values: Sequence[str]) -> tuple[str, ...] | None:
-    """None if not given. An empty value clears a saved list."""
+    """Parse the option's taints; None if it is not given. An empty value clears a saved list."""
     given = tuple(text for value in values for text in value.split(',') if text)
     for text in given:
         taint = taint_of(text)
@@ -65,7 +65,7 @@ def machine_in(data_dir: Path, env: Env, *, server: bool = False) -> MachineLayo
 
 
 def require_usable(layout: Layout, env: Env) -> None:
-    """Commands write files, which the machine's own user could not read if root created them."""
+    """Refuse a retired machine, or another user's directory: its owner could not read the files that we write."""
     with imports.quickly():
         from kctl.machines import retirement  # noqa: PLC0415
 
@@ -94,6 +94,6 @@ def install(data_dir: Path, *, user: bool | None, print_only: bool) -> None:
 
 
 def options_follow_subcommand(ctx: click.Context) -> None:
-    """Options before `install` would be ignored."""
+    """Refuse options before `install`, where they would be ignored."""
     if any(ctx.get_parameter_source(name) is click.core.ParameterSource.COMMANDLINE for name in ctx.params):
         raise click.UsageError(f'options go after `{ctx.invoked_subcommand}`')

@@ -134,7 +134,7 @@ def _deployment(name: str, rest: Sequence[str], options: dict[str, Any]) -> Obj:
 
 
 def _job(name: str, rest: Sequence[str], options: dict[str, Any]) -> Obj:
-    """options['source']: the CronJob of --from."""
+    """Build a Job. options['source'] is the CronJob of --from."""
     job, source = {'apiVersion': 'batch/v1', 'kind': 'Job', 'status': {}}, options['source']
     if bool(source) == bool(options['images']):
         raise CliError('either --image or --from must be specified')
@@ -155,7 +155,7 @@ def _job(name: str, rest: Sequence[str], options: dict[str, Any]) -> Obj:
 
 
 def pod(name: str, args: Sequence[str], options: dict[str, Any]) -> Obj:
-    """Of `kctl run`."""
+    """Build the pod of `kctl run`."""
     variables = [values.pair(text, 'env') for text in options['variables']]
     container = {
         'name': name,

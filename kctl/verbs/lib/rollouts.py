@@ -106,7 +106,7 @@ def cause(revision: Obj) -> str:
 
 
 def described(revision: Obj, *, with_cause: bool = False) -> str:
-    """The pod template of a revision."""
+    """The description of a revision's pod template."""
     template, page = _template(revision), Page()
     if with_cause and cause(revision):
         template['metadata']['annotations'] = {**_notes(template), CAUSE: cause(revision)}

@@ -65,7 +65,7 @@ class Flags:
     as_group: tuple[str, ...] = ()
 
     def over(self, outer: Flags) -> Flags:
-        """These, completed by those given before the verb."""
+        """These flags, completed by those given before the verb."""
         return Flags(
             self.kubeconfig or outer.kubeconfig,
             self.context or outer.context,
@@ -83,9 +83,9 @@ def usual_files() -> tuple[Path, Path]:
 class Session:
     flags: Flags = field(default_factory=Flags)
     command: str = 'kctl'
-    """Without arguments. It is sent as the cause of writes."""
+    """The command without its arguments. It is sent as the cause of writes."""
     failures: list[Exception] = field(default_factory=list)
-    """Those of `going_on`. The command ends by reporting them, with exit code 1."""
+    """The failures that `going_on` has noted. The command ends by reporting them, with exit code 1."""
 
     @contextmanager
     def going_on(self, doing: str = '', *, missing_ok: bool = False) -> Iterator[None]:
@@ -126,7 +126,7 @@ class Session:
             self.http.close()
 
     def _kubeconfig(self) -> list[Path]:
-        """--kubeconfig, the files of $KUBECONFIG, ./.kubeling/kubeconfig, ~/.kube/config; empty: none of them."""
+        """The kubeconfig to use: --kubeconfig, $KUBECONFIG, ./.kubeling/kubeconfig or ~/.kube/config; empty if none."""
         if self.flags.kubeconfig:
             return [Path(self.flags.kubeconfig)]
         if named := [Path(p) for p in os.environ.get('KUBECONFIG', '').split(os.pathsep) if p]:
@@ -169,7 +169,7 @@ class Session:
 
 
 def with_session(command: Callable[..., int | None]) -> Callable[..., int | None]:
-    """The global flags on a verb (they may also stand before it); the command gets a Session first."""
+    """Add the global flags to a verb, and pass it a Session as its first argument. They may also precede the verb."""
 
     @GLOBAL_OPTIONS
     @click.pass_context

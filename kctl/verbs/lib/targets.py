@@ -31,7 +31,7 @@ class Target:
     known: Known
     name: str
     namespace: str | None = None
-    """None for a cluster-scoped object."""
+    """The object's namespace; None for a cluster-scoped object."""
     manifest: Manifest | None = field(default=None, compare=False)
 
     def __post_init__(self) -> None:
@@ -39,7 +39,7 @@ class Target:
 
     @property
     def label(self) -> str:
-        """`deployment.apps/hello`."""
+        """The object's kind and name as kubectl prints them: `deployment.apps/hello`."""
         return f'{self.known.label}/{self.name}'
 
     @property
@@ -56,7 +56,7 @@ class Selection:
 
     known: Known
     namespace: str | None
-    """None for all of them."""
+    """The namespace; None for all namespaces."""
     labels: str = ''
     fields: str = ''
 

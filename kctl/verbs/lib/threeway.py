@@ -15,7 +15,7 @@ from kcore.meta.schema import ANY, Node
 
 
 def patch(last: Obj, wanted: Obj, live: Obj, schema: Node | None) -> Obj:
-    """Empty when there is nothing to do. `schema` None: a JSON merge patch."""
+    """The three-way patch; empty if there is nothing to do. Without a schema it is a JSON merge patch."""
     return _Diff(strategic=schema is not None).maps(last, wanted, live, schema or ANY)
 
 

@@ -27,12 +27,12 @@ OPTIONS = ('literals', 'from_files', 'env_files')
 
 
 def given(fields: Obj) -> Obj:
-    """Without the fields that are empty."""
+    """The fields that are not empty."""
     return {key: value for key, value in fields.items() if value}
 
 
 def pair(text: str, what: str) -> tuple[str, str]:
-    """Of `key=value`. Raises CliError."""
+    """Split `key=value`. Raises CliError."""
     key, equals, value = text.partition('=')
     if not equals or not key:
         raise CliError(f'invalid {what} {text}, expected key=value')
@@ -45,7 +45,7 @@ def pairs(text: str) -> dict[str, str]:
 
 
 def collect(asked: dict[str, Any]) -> dict[str, bytes]:
-    """All of them. Raises CliError."""
+    """The keys and values from all literals and files. Raises CliError."""
     found: dict[str, bytes] = {}
     for key, value in _entries(asked):
         if complaints := names.config_key(key):

@@ -57,7 +57,7 @@ class Writer:
         self._session, self._dry_run = session, options.get('dry_run', 'none')
         self.format = printers.Format(options.get('output', ''))
         self.offline = self._dry_run == 'client'
-        """Nothing may be sent."""
+        """Whether nothing may be sent to the server, as with `--dry-run=client`."""
         self._params = {
             'fieldManager': options.get('field_manager') or manager,
             'fieldValidation': options.get('validate'),

@@ -58,7 +58,7 @@ def value(layout):
     return folder / 'value'
 
 
-async def test_a_restore_keeps_the_data_that_it_replaces_and_leaves_those_that_it_is_told_to(layout, env, value):
+async def test_a_restore_keeps_the_data_that_it_replaces_and_skips_the_volumes_that_it_is_told_to(layout, env, value):
     failed = {'name': 'w', 'owner': '', 'cut': 9, 'outcome': {'error': 'silent'}}
     file = write(layout.data.parent / 'backup', layout, env, failed, {})
     for wishes in (Wishes(leave=frozenset({'node-1'})), Wishes(leave=frozenset({'a/b'})), Wishes(volumes=False)):
@@ -130,7 +130,7 @@ async def test_a_restore_keeps_the_earlier_layout_and_roster(env, tmp_path, monk
 
 
 async def test_a_backup_of_the_previous_release_is_restored(tmp_path):
-    """0.2.0 wrote it, with a passphrase from a file that began with a byte order mark."""
+    """Release 0.2.0 wrote this backup, with a passphrase from a file that began with a byte order mark."""
     done = await restore(Path(__file__).with_name('format-1.backup'), 'secret', tmp_path, Wishes(), Env.real())
     engine = Engine(LmdbBackend(done.layout.store_data(1) / 'state'))
     assert b'saved' in StoreFsm(engine).store.current(b'key')
@@ -165,7 +165,7 @@ async def test_an_abandoned_backup_begins_again_and_restores_all_members(tmp_pat
         assert found.revision > later.revision
 
 
-def test_only_restored_volumes_and_their_pods_move():
+def test_only_restored_volumes_and_their_pods_are_relocated():
     def volume(name, key, value):
         terms = [{'matchExpressions': [{'key': key, 'operator': 'In', 'values': [value]}]}]
         spec = {

@@ -21,7 +21,7 @@ YEAR = timedelta(days=365)
 
 @pytest.fixture
 def missing(monkeypatch):
-    """What the next backups lack. No API server runs here."""
+    """The list of what the next backups lack, set by the test, since no API server runs here."""
     monkeypatch.setattr(save, '_save_volumes', lambda *_: save.Saved(missing=list(sentences)))
     return (sentences := [])
 
@@ -38,7 +38,7 @@ def layout(layout, env, tmp_path, missing):
 
 
 def back_up(layout, env, after=timedelta(days=1)):
-    """Returns the new file."""
+    """Advance the clock, make a scheduled backup, and return its file."""
     env.clock.now += after
     rounds.run(layout, env, Journal.load(layout, env).attempted)
     return Path(layout.backup_dir, save.default_name(layout, env))
@@ -138,7 +138,9 @@ def test_a_backup_whose_process_has_died_is_reported(layout, env):
         (10 * YEAR, [0, 24]),
     ],
 )
-def test_a_start_makes_up_for_one_missed_backup_and_then_follows_the_schedule(layout, env, monkeypatch, last, hours):
+def test_one_missed_backup_is_made_at_the_start_and_then_the_schedule_is_followed(
+    layout, env, monkeypatch, last, hours
+):
     start, made = env.clock.now, []
 
     def run(_):

@@ -16,7 +16,7 @@ def node(name, *rows):
 ROW = ('users', 'one for each container', 'apt install uidmap')
 
 
-def test_nodes_that_say_the_same_share_a_table_and_one_that_says_nothing_has_none():
+def test_nodes_with_equal_capabilities_share_a_table_and_one_that_reports_none_has_no_table():
     [table] = tables([node('a', ROW), node('b', ROW), node('c')])
     assert [line.split('   ')[0] for line in table.splitlines()] == ['CONTAINERS', 'users']
     assert table.endswith('apt install uidmap')

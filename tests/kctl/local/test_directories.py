@@ -23,7 +23,7 @@ ENV = Env.real()
 
 
 class Started(BaseException):
-    """In place of the processes."""
+    """Raised where a command would start the cluster's processes."""
 
 
 @pytest.fixture
@@ -93,13 +93,13 @@ def test_lost_keys_are_not_replaced_by_new_ones(kctl, data, start, lost):
 
 @STARTS
 @pytest.mark.parametrize('sign', ['store-1/wal/0.wal', 'api-1/history/x', 'node-1/pod-cidr'])
-def test_a_cluster_that_has_run_is_not_founded_again_without_its_file(kctl, data, start, sign):
+def test_a_cluster_that_has_run_is_not_created_anew_when_its_file_is_lost(kctl, data, start, sign):
     touch(data, sign)
     assert f'has {sign.partition("/")[0]}, but no cluster.json' in kctl(start).err
 
 
 @pytest.mark.parametrize('start', ['cluster up --stores 1', 'cluster up --stores 3', 'server'])
-def test_a_store_that_has_served_is_not_founded_again(kctl, data, start):
+def test_a_store_that_has_served_is_not_created_anew(kctl, data, start):
     assert '--existing' not in kctl(start).flags['store-1'] + kctl(start).flags['store-1']
     layout = Layout.load(data, ENV)
     shutil.rmtree(data / 'run')  # as after the first service, or in a directory of an earlier release
@@ -108,7 +108,7 @@ def test_a_store_that_has_served_is_not_founded_again(kctl, data, start):
     assert (done.code, 'store-1' in done.err, 'kctl restore' in done.err) == (1, True, True)
 
 
-def test_the_only_server_learns_how_to_get_its_roster_back(kctl, data):
+def test_a_damaged_roster_of_the_only_server_is_reported_with_its_remedy(kctl, data):
     assert kctl('server').flags
     roster = data / 'roster.json'
     roster.write_text(roster.read_text().replace('"serial": 0', '"serial": 1'))
@@ -129,7 +129,7 @@ def test_a_cluster_with_a_damaged_file_can_be_stopped_and_deleted(kctl, data):
         'server --name', 'server --join', 'server --address', 'agent --name', 'server --config',
     ],
 )  # fmt: skip
-def test_an_empty_value_is_refused(kctl, tmp_path, line):
+def test_an_empty_option_value_is_refused(kctl, tmp_path, line):
     done = kctl(line.rpartition(' ')[0], line.rpartition(' ')[2], '')
     assert (bool(done.code), 'is empty' in done.err, list(tmp_path.iterdir())) == (True, True, [])
 
@@ -137,7 +137,7 @@ def test_an_empty_value_is_refused(kctl, tmp_path, line):
 @pytest.mark.parametrize(
     ('before', 'after'), [(['images/cat.png'], []), (['pki/private/mine.key'], []), ([], ['node-18/bin/node', 'api-2'])]
 )
-def test_delete_keeps_other_files_that_have_the_names_of_a_cluster(kctl, data, before, after):
+def test_delete_keeps_foreign_files_whose_names_look_like_those_of_a_cluster(kctl, data, before, after):
     touch(data, *before)
     assert kctl('cluster up').flags
     touch(data, *after)
@@ -158,12 +158,12 @@ def test_a_new_cluster_does_not_overwrite_a_kubeconfig(kctl, data, start):
     assert 'would overwrite' in kctl(start).err
 
 
-def test_upgrade_names_the_way_for_a_cluster_on_one_machine(kctl):
+def test_upgrade_of_a_local_cluster_explains_what_to_do_instead(kctl):
     assert kctl('cluster up').flags
     assert 'cluster down`, then `' in kctl('upgrade').err
 
 
-def test_a_server_names_the_way_to_another_address(kctl, monkeypatch):
+def test_a_server_with_another_address_explains_how_to_change_it(kctl, monkeypatch):
     assert kctl('server').flags
     way = '`kctl machines remove km1 --force` on another server'
     assert way in kctl('server', '--address=127.0.0.2').err
@@ -196,7 +196,7 @@ def test_the_api_server_of_a_server_accepts_only_its_own_store(kctl):
     assert re.search(r'&cluster=(\S+)', flags['api-1'])[1] == re.search(r'--cluster (\S+)', flags['store-1'])[1]
 
 
-def test_a_personal_kubeconfig_belongs_to_no_server(kctl, tmp_path, base):
+def test_a_personal_kubeconfig_is_not_tied_to_one_server(kctl, tmp_path, base):
     assert kctl('server').flags
     (tmp_path / 'mine').write_text(kctl('cluster kubeconfig --user ada').out)
     access = load(tmp_path / 'mine', ENV)

@@ -50,7 +50,7 @@ def test_everything_listens_where_the_table_says(tmp_path: Path) -> None:
             assert layout.owner(*address).startswith(component.role)
 
 
-def test_no_two_owners_share_an_address() -> None:
+def test_the_address_ranges_and_ports_of_different_owners_do_not_overlap() -> None:
     blocks = [IPv4Network(f'127.{first}.0.0/11') for first in ADDRESSES.values()]
     assert not any(one.overlaps(other) for one, other in itertools.combinations(blocks, 2))
     ports = [port for owned in PORTS.values() for port in owned]
@@ -72,7 +72,7 @@ def test_clusters_a_hundred_ports_apart_share_no_pod_service_or_node_address(tmp
     assert one.node_address(1) != two.node_address(1)
 
 
-def test_a_directory_remembers_its_shape(tmp_path: Path) -> None:
+def test_a_data_directory_remembers_its_layout(tmp_path: Path) -> None:
     first = start(tmp_path, stores=1, nodes=3, port_base=7000)
     first.save(ENV)
     assert start(tmp_path) == first
@@ -150,7 +150,7 @@ def test_a_joined_node_keeps_the_image_sources_of_its_first_start(tmp_path: Path
 
 
 @pytest.mark.parametrize(('flag', 'value'), [('stores', 5), ('port_base', 9000)])
-def test_what_is_part_of_the_data_may_not_change(tmp_path: Path, flag: str, value: int) -> None:
+def test_settings_that_the_stored_data_depend_on_cannot_change(tmp_path: Path, flag: str, value: int) -> None:
     start(tmp_path).save(ENV)
     with pytest.raises(ClusterError, match='--data-dir'):
         start(tmp_path, **{flag: value})
@@ -167,7 +167,7 @@ def test_what_is_part_of_the_data_may_not_change(tmp_path: Path, flag: str, valu
         ('port_base', 80),
     ],
 )
-def test_a_senseless_number_is_refused_by_the_name_of_its_flag(tmp_path: Path, flag: str, value: int) -> None:
+def test_an_invalid_number_is_refused_with_the_name_of_its_flag(tmp_path: Path, flag: str, value: int) -> None:
     with pytest.raises(ClusterError, match='--' + flag.replace('_', '-')):
         start(tmp_path, **{flag: value})
 
@@ -180,7 +180,7 @@ def test_a_damaged_cluster_file_is_named(tmp_path: Path, text: str) -> None:
 
 
 @pytest.mark.parametrize('further', [3200, 10])
-def test_a_cluster_with_the_addresses_of_one_that_runs_is_refused_by_both_names(
+def test_a_cluster_with_the_addresses_of_a_running_one_is_refused_and_both_are_named(
     tmp_path: Path, base: int, further: int
 ) -> None:
     mine, base = base, base + further
@@ -203,7 +203,7 @@ def test_a_cluster_with_the_addresses_of_one_that_runs_is_refused_by_both_names(
     claims.check(two, ENV)
 
 
-def test_a_name_that_only_looks_like_a_claim_stops_nobody() -> None:
+def test_a_socket_name_that_only_looks_like_an_address_claim_is_ignored() -> None:
     with socket.socket(socket.AF_UNIX) as stray:
         stray.bind(f'\0{claims.PREFIX}mine')
         assert 'mine' not in [claim.data for claim in claims.claims(ENV)]
@@ -225,7 +225,7 @@ def test_a_new_cluster_takes_the_next_ports_that_are_free(tmp_path: Path, base: 
         assert choose(second, ENV, movable=False) == second
 
 
-def test_agents_take_other_ports_where_somebody_has_the_usual_ones_on_all_addresses(tmp_path: Path, base: int) -> None:
+def test_agents_take_other_ports_if_the_usual_ones_are_bound_on_all_addresses(tmp_path: Path, base: int) -> None:
     layout = Layout(tmp_path, port_base=base)
     with socket.socket() as kubelet:
         kubelet.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
@@ -242,7 +242,7 @@ def test_agents_take_other_ports_where_somebody_has_the_usual_ones_on_all_addres
     assert choose(chosen, ENV, movable=False).agent_ports == 0
 
 
-def test_a_taken_port_is_named_together_with_the_way_out(tmp_path: Path) -> None:
+def test_a_taken_port_is_reported_with_a_remedy(tmp_path: Path) -> None:
     with socket.socket() as taken:
         taken.bind(('127.0.0.1', 0))
         taken.listen()

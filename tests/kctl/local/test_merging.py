@@ -1,4 +1,4 @@
-"""The person's own kubeconfig takes a cluster in and gives it back."""
+"""Merging a cluster into the user's own kubeconfig, and removing it again."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ def made(folder: Path, **more: object) -> Layout:
     return layout
 
 
-def test_a_cluster_is_added_beside_what_is_there_and_taken_out_again(own: Path, tmp_path: Path) -> None:
+def test_a_cluster_is_merged_into_a_kubeconfig_and_removed_again(own: Path, tmp_path: Path) -> None:
     one, two = made(tmp_path / 'one'), made(tmp_path / 'two', port_base=7000)
     for layout in (one, two, one):
         merge(layout, ENV)
@@ -77,7 +77,9 @@ def test_a_merged_cluster_follows_new_certificates(own: Path, tmp_path: Path) ->
 
 
 @pytest.mark.parametrize('parent', ['a', 'b'])
-def test_a_deleted_cluster_gives_way_to_a_new_one_of_its_name(own: Path, tmp_path: Path, parent: str) -> None:
+def test_the_entry_of_a_deleted_cluster_is_replaced_by_a_new_cluster_of_its_name(
+    own: Path, tmp_path: Path, parent: str
+) -> None:
     merge(made(tmp_path / 'a' / 'shop'), ENV)
     shutil.rmtree(tmp_path / 'a')
     merge(made(tmp_path / parent / 'shop', port_base=7000), ENV)

@@ -68,20 +68,20 @@ def test_openssl_accepts_what_was_made(authority: Authority, tmp_path: Path) -> 
     context.load_cert_chain(certificate, key)
 
 
-def test_a_second_start_keeps_authority_and_leaves(authority: Authority, tmp_path: Path) -> None:
+def test_a_second_start_keeps_the_authority_and_the_leaf_certificates(authority: Authority, tmp_path: Path) -> None:
     before = authority.ensure(NODE)[0].read_bytes()
     again = Authority(tmp_path / 'pki', Env.real())
     assert again.certificate_pem == authority.certificate_pem
     assert again.ensure(NODE)[0].read_bytes() == before
 
 
-def test_a_leaf_near_its_end_is_made_anew(authority: Authority, clock: FixedClock) -> None:
+def test_a_certificate_near_its_expiry_is_issued_again(authority: Authority, clock: FixedClock) -> None:
     before = authority.ensure(NODE)[0].read_bytes()
     clock.now += timedelta(days=LEAF_DAYS - RENEW_BEFORE_DAYS + 1)
     assert authority.ensure(NODE)[0].read_bytes() != before
 
 
-def test_a_damaged_leaf_is_made_anew(authority: Authority) -> None:
+def test_a_damaged_certificate_is_issued_again(authority: Authority) -> None:
     certificate = authority.ensure(NODE)[0]
     certificate.write_text('x')
     assert load(authority.ensure(NODE)[0]).subject
@@ -94,7 +94,7 @@ def test_a_leaf_is_usable_whichever_bit_of_its_files_was_flipped(authority: Auth
         ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER).load_cert_chain(*authority.ensure(NODE))
 
 
-def test_an_authority_with_a_flipped_bit_is_named_or_unchanged(authority: Authority) -> None:
+def test_an_authority_with_a_flipped_bit_is_reported_unless_it_is_still_the_same(authority: Authority) -> None:
     rng, sound, right = random.Random(1), authority.file.read_bytes(), load(authority.file)
     for _ in range(100):
         authority.file.write_bytes(sound)
@@ -107,7 +107,9 @@ def test_an_authority_with_a_flipped_bit_is_named_or_unchanged(authority: Author
         assert outcome
 
 
-def test_a_damaged_authority_is_one_sentence_that_names_the_folder(authority: Authority, tmp_path: Path) -> None:
+def test_a_damaged_authority_is_reported_in_one_sentence_that_names_the_folder(
+    authority: Authority, tmp_path: Path
+) -> None:
     (tmp_path / 'pki' / 'ca.crt').write_text('x')
     with pytest.raises(ClusterError, match=r'ca\.crt is damaged'):
         Authority(tmp_path / 'pki', Env.real())
@@ -124,7 +126,9 @@ def test_keys_and_kubeconfigs_are_for_the_owner_only(authority: Authority) -> No
     assert key.stat().st_mode & 0o777 == 0o600
 
 
-def test_a_kubeconfig_has_a_context_a_server_under_the_clusters_name_and_the_short_one(authority: Authority) -> None:
+def test_a_kubeconfig_has_a_context_for_each_server_under_the_clusters_name_and_a_short_name(
+    authority: Authority,
+) -> None:
     text = kubeconfig(['https://a:1', 'https://b:2'], authority.certificate_pem, b'c', b'k', 'me', name='kubeling-shop')
     document = yaml.safe_load(text)
     assert document['current-context'] == 'kubeling-shop'

@@ -28,7 +28,7 @@ def test_bad_settings_are_reported_by_the_component_and_not_by_the_supervisor(ca
 
 @dataclass
 class Scripted(supervisor.Supervisor):
-    """Forks nothing. In each wait, the next component of `serving` becomes ready."""
+    """A supervisor that forks nothing. In each wait, the next component of `serving` becomes ready."""
 
     serving: list[str] = field(default_factory=list)
     events: list[str] = field(default_factory=list)

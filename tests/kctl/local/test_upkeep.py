@@ -1,4 +1,4 @@
-"""What a cluster that runs for years notices by itself."""
+"""The periodic upkeep of a long-running cluster: certificate renewal, and checks of its directory."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ def good(layout: Layout, env: Env) -> bool:
 
 
 @pytest.mark.parametrize('days', [400, 11 * 365, -300, -800])
-def test_certificates_are_good_again_after_years_and_after_a_clock_was_put_right(layout, env, clock, days):
+def test_certificates_are_renewed_after_years_and_after_the_clock_was_corrected(layout, env, clock, days):
     upkeep = Upkeep(layout, env)
     before = layout.kubeconfig.read_bytes()
     clock.now += timedelta(days=days)
@@ -63,13 +63,13 @@ def test_certificates_are_good_again_after_years_and_after_a_clock_was_put_right
     assert (layout.kubeconfig.read_bytes() == before) == (days == -300), 'certificates begin a year early'
 
 
-def test_nothing_is_written_while_all_is_good(layout, env):
+def test_nothing_is_written_while_all_certificates_are_valid(layout, env):
     before = layout.kubeconfig.stat().st_ino
     assert Upkeep(layout, env).look() == ''
     assert layout.kubeconfig.stat().st_ino == before
 
 
-def test_a_command_that_changes_the_cluster_is_not_waited_for(layout, env, clock):
+def test_upkeep_does_not_wait_for_a_command_that_holds_the_clusters_lock(layout, env, clock):
     upkeep = Upkeep(layout, env)
     clock.now += timedelta(days=400)
     with exclusive(layout, env):
@@ -88,7 +88,7 @@ def test_a_directory_that_was_moved_or_deleted_ends_the_cluster(layout, env, tmp
     assert upkeep.look() == f'{layout.data} has been deleted'
 
 
-def test_a_process_is_known_by_its_pid_file_whatever_the_clock_says_since(layout, env, monkeypatch):
+def test_a_process_is_recognised_by_its_pid_file_even_after_the_clock_changed(layout, env, monkeypatch):
     layout.pid_file('store-1').write_bytes(identity(os.getpid()))
     monkeypatch.setattr(psutil.Process, 'create_time', lambda self: 12345.0)
     assert running(layout, 'store-1', env) == psutil.Process()

@@ -80,7 +80,7 @@ def kctl(server: Path, monkeypatch: pytest.MonkeyPatch, capfdbinary: pytest.Capt
 
 @pytest.fixture
 def space(kctl: Kctl, request: pytest.FixtureRequest) -> Kctl:
-    """`kctl` in a namespace of its own."""
+    """A function that runs `kctl` in a namespace of the test's own."""
     name = 'n' + str(abs(hash(request.node.nodeid)))[:12]
     assert kctl('create', 'namespace', name).code == 0
 

@@ -51,6 +51,6 @@ def test_a_mistake_gets_a_message_that_names_it(kctl, command, error):
     assert (result.code, error in result.err) == (1, True), result.err
 
 
-def test_a_server_without_a_history_does_not_pass_the_present_off_as_the_past(kctl, monkeypatch):
+def test_a_server_without_history_does_not_answer_a_past_query_with_the_present(kctl, monkeypatch):
     monkeypatch.setattr(routes, 'PATHS', ())
     assert 'keeps no history' in kctl('get', 'ns', '--as-of', '0s').err

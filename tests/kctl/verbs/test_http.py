@@ -16,7 +16,7 @@ from tests.support.servers import serving
 
 
 class Kept(http.server.BaseHTTPRequestHandler):
-    """Answers `{}`; closes the connection without an answer where the path says so."""
+    """A server that records requests and answers `{}`, or closes the connection if the path says so."""
 
     protocol_version = 'HTTP/1.1'
 
@@ -36,7 +36,7 @@ class Kept(http.server.BaseHTTPRequestHandler):
     do_GET = do_POST = do_CONNECT = _answer
 
     def log_message(self, *args: object) -> None:
-        """Nothing."""
+        """Log nothing."""
 
 
 @pytest.fixture

@@ -45,7 +45,7 @@ LIST = {
         ('{.missing}', ''),
     ],
 )
-def test_a_template_prints(template, text):
+def test_a_jsonpath_template_renders_the_expected_text(template, text):
     assert jsonpath.render(template, LIST) == text
 
 

@@ -109,13 +109,13 @@ def kctl(tmp_path, capfdbinary) -> Iterator[Any]:
         yield call
 
 
-def test_a_log_is_copied_with_the_flags_as_parameters(kctl):
+def test_logs_passes_its_flags_as_query_parameters_and_prints_the_log(kctl):
     code, out, err = kctl('logs', 'one', '--tail=5', '--since=1m', '-p', '--timestamps')
     asked = 'container=main,previous=true,sinceSeconds=60,tailLines=5,timestamps=true'
     assert (code, out, err) == (0, f'one {asked}\nsecond\nunfinished', '')
 
 
-def test_of_several_containers_the_first_is_taken_and_named(kctl):
+def test_logs_takes_the_first_of_several_containers_and_names_it(kctl):
     _, out, err = kctl('logs', 'two')
     assert out.startswith('two container=a\n')
     assert err == 'Defaulted container "a" out of: a, b\n'
@@ -130,7 +130,7 @@ def test_a_workloads_log_is_that_of_its_longest_running_pod(kctl):
     assert err == 'Found 3 pods, using pod/one\n'
 
 
-def test_a_selector_means_ten_lines_of_each_pod(kctl):
+def test_logs_with_a_selector_prints_ten_lines_of_each_pod(kctl):
     out = kctl('logs', '-l', 'app=x', '--prefix')[1]
     assert '[pod/one/main] one container=main,tailLines=10\n' in out
     assert '[pod/two/a] two container=a,tailLines=10\n' in out
@@ -165,7 +165,7 @@ def test_a_busy_server_is_asked_again(kctl):
     assert kctl('get', 'pod', 'busy', '-o', 'jsonpath={.metadata.name}')[:2] == (0, 'one')
 
 
-def test_a_server_that_is_not_there_is_one_line(tmp_path, capfd):
+def test_an_unreachable_server_is_reported_in_one_line(tmp_path, capfd):
     config = tmp_path / 'config'
     config.write_text(json.dumps({
         'current-context': 'c',
@@ -189,6 +189,6 @@ def test_a_server_that_is_not_there_is_one_line(tmp_path, capfd):
         (['--kubeconfig', '/none', 'get', 'pods'], 'error: /none: no such kubeconfig file\n'),
     ],
 )
-def test_a_wrong_command_line_is_told_apart(capfd, args, message):
+def test_a_wrong_command_line_is_reported_with_exit_code_1(capfd, args, message):
     assert main(args) == 1
     assert capfd.readouterr().err == message

@@ -33,7 +33,7 @@ def test_a_watch_keeps_its_columns_and_prints_the_header_once():
 @pytest.mark.parametrize(
     'text', ['', 'true', '1', '1.5', 'null', 'y', 'a: b', '- x', 'plain', 'two\nlines\n', '0x1f', '~']
 )
-def test_text_survives_yaml(text):
+def test_text_survives_a_yaml_round_trip(text):
     assert yaml.safe_load(printers.to_yaml({'k': text})) == {'k': text}
 
 
@@ -59,7 +59,7 @@ def test_field_names_are_spread_into_words_even_where_kubectl_does_it_badly(name
     ('text', 'value'),
     [('30s', 30), ('1h30m', 5400), ('500ms', 0.5), ('5', 5), ('-1s', -1), ('1.5m', 90), ('1d', 86400)],
 )
-def test_durations(text, value):
+def test_durations_are_parsed_into_seconds(text, value):
     assert seconds(text) == value
 
 
@@ -86,5 +86,5 @@ def test_a_wrong_duration_is_an_error(text):
         ({'code': 500, 'message': 'oops'}, 'Error from server: oops'),
     ],
 )  # fmt: skip
-def test_a_refusal_is_said_as_kubectl_says_it(status, text):
+def test_an_api_error_is_printed_as_kubectl_prints_it(status, text):
     assert Refused(status).text() == text

@@ -33,6 +33,6 @@ def test_ports_are_numbers_or_names(text, service, local, remote):
 @pytest.mark.parametrize(
     ('text', 'service'), [('a:80', None), ('99999', None), ('none', None), (':1', SERVICE), ('0:0', None)]
 )
-def test_what_is_no_port_is_said(text, service):
+def test_an_invalid_port_is_reported(text, service):
     with pytest.raises(CliError):
         parse(text, POD, service)

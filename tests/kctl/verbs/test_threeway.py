@@ -70,7 +70,7 @@ OBJECTS = st.builds(lambda labels, cs: {'metadata': {'labels': labels}, 'spec': 
 
 
 @given(last=OBJECTS, wanted=OBJECTS, live=OBJECTS)
-def test_after_the_patch_the_wanted_holds_the_dropped_is_gone_and_a_second_apply_does_nothing(pod, last, wanted, live):
+def test_a_three_way_patch_sets_what_is_wanted_removes_what_was_dropped_and_is_idempotent(pod, last, wanted, live):
     after = strategic_merge_patch(live, threeway.patch(last, wanted, live, pod), pod)
     labels = after['metadata']['labels']
     assert wanted['metadata']['labels'].items() <= labels.items()

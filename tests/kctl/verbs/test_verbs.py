@@ -30,7 +30,7 @@ data: {key: "%s"}
         ('a: &x [*x]\nb: *y', 'STDIN:2:4: found undefined alias'),
     ],
 )
-def test_a_broken_manifest_is_one_line_that_says_where(space, text, message):
+def test_a_broken_manifest_is_reported_in_one_line_with_its_position(space, text, message):
     reply = space('apply', '-f', '-', stdin=text)
     assert reply.code == 1
     assert reply.err == f'error: {message}\n'
@@ -50,14 +50,14 @@ def test_a_broken_manifest_is_one_line_that_says_where(space, text, message):
         (('create', 'secret', 'x'), 'one of generic, tls, docker-registry'),
     ],
 )
-def test_what_kctl_has_not_comes_with_the_way_to_have_it(kctl, words, advice):
+def test_an_unsupported_verb_or_flag_is_refused_with_an_alternative(kctl, words, advice):
     refused = kctl(*words)
     assert refused.code == 1
     assert advice in refused.err
     assert len(refused.err.splitlines()) == 1
 
 
-def test_version_and_completion(kctl):
+def test_version_completion_and_help_print_what_they_should(kctl):
     assert kctl('--version').out == f'kubeling {__version__} (Kubernetes v{KUBERNETES})\n'
     assert '_KCTL_COMPLETE' in kctl('completion', 'bash').out
     assert kctl('help', 'cluster', 'up').out == kctl('cluster', 'up', '--help').out

@@ -19,6 +19,6 @@ DESCRIBERS: Mapping[str, Callable[[Session, dict[str, Any], Page], None]] = {
     'configmaps': small.config_map,
     'secrets': small.secret,
 }
-"""By qualified resource name."""
+"""The describer of each kind, by qualified resource name."""
 
 GENERIC = generic.describe

@@ -1,4 +1,4 @@
-"""Any kind: all fields, with their names spread into words."""
+"""The description of any kind: all fields, with their names spread into words."""
 
 from __future__ import annotations
 

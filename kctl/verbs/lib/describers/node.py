@@ -1,4 +1,4 @@
-"""Nodes: conditions, capacity, and how much of it the pods take."""
+"""The description of a Node: conditions, capacity, and how much of it the pods take."""
 
 from __future__ import annotations
 

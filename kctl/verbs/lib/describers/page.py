@@ -20,7 +20,7 @@ HIDDEN_ANNOTATIONS = ('kubectl.kubernetes.io/last-applied-configuration',)
 
 
 def tabulate(lines: Sequence[str], padding: int = PADDING) -> str:
-    """Tabs become columns."""
+    """Align the tab-separated cells of lines as columns."""
     cells = [line.split('\t') for line in lines]
     widths = [[0] * len(row) for row in cells]
     for column in range(max((len(row) for row in cells), default=0)):
@@ -47,7 +47,7 @@ class Page:
         self.now = Env.real().clock.wall()
 
     def line(self, text: str, level: int = 0) -> None:
-        """`text` may hold tabs between cells."""
+        """Add an indented line. `text` may hold tabs between cells."""
         self._lines.append('  ' * level + text)
 
     def field(self, name: str, value: Any, level: int = 0) -> None:
@@ -60,7 +60,7 @@ class Page:
         return '\n'.join(self._lines)
 
     def pairs(self, title: str, values: Mapping[str, Any] | None, *, separator: str = '=', level: int = 0) -> None:
-        """Labels and the like: one a line, below each other."""
+        """Add a map such as labels, with one pair per line."""
         shown = [f'{k}{separator}{v}' for k, v in sorted((values or {}).items())]
         for i, text in enumerate(shown or ['<none>']):
             self.line(f'\t{text}' if i else f'{"  " * level}{title}:\t{text}')
@@ -109,7 +109,7 @@ class Page:
 
 
 def when(timestamp: str | None) -> str:
-    """`Mon, 23 Nov 2026 07:11:59 +0000`."""
+    """Format a time stamp as `Mon, 23 Nov 2026 07:11:59 +0000`."""
     if not timestamp:
         return '<unset>'
     try:

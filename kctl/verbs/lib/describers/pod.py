@@ -1,4 +1,4 @@
-"""Pods, and the pod templates of workloads."""
+"""The descriptions of pods, and of the pod templates of workloads."""
 
 from __future__ import annotations
 
@@ -92,7 +92,7 @@ def _toleration(t: Obj) -> str:
 
 
 def _container(page: Page, c: Obj, status: Obj | None) -> None:
-    """`status` None: within a template, or before a node has reported."""
+    """Describe a container. `status` is None within a template, or before a node has reported."""
     if status is not None:
         page.field('Container ID', status.get('containerID') or '', 2)
     page.field('Image', c.get('image', ''), 2)

@@ -19,7 +19,7 @@ def events(session: Session, obj: Obj) -> list[Obj]:
 
 
 def events_of_node(session: Session, obj: Obj) -> list[Obj]:
-    """A kubelet names its node by name where others use the uid."""
+    """The events about a Node. A kubelet refers to its node by name where others use the uid."""
     meta = obj['metadata']
     found = [
         e for uid in (meta.get('uid', ''), meta['name'])

@@ -1,4 +1,4 @@
-"""Services, namespaces, config maps, secrets."""
+"""The descriptions of Services, namespaces, ConfigMaps and Secrets."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from kctl.verbs.lib.session import Session
 
 ENDPOINT_SLICES = Resource('discovery.k8s.io', 'v1', 'endpointslices', 'EndpointSlice')
 ENDPOINTS_SHOWN = 3
-"""Addresses shown of a port; the rest is a number."""
+"""Most addresses shown for a port. The rest are only counted."""
 QUOTAS = Resource('', 'v1', 'resourcequotas', 'ResourceQuota')
 LIMIT_RANGES = Resource('', 'v1', 'limitranges', 'LimitRange')
 
@@ -105,7 +105,7 @@ def config_map(session: Session, obj: Obj, page: Page) -> None:
 
 
 def secret(_session: Session, obj: Obj, page: Page) -> None:
-    """Sizes only: a description may be read over a shoulder."""
+    """Describe a Secret with only the sizes of its values, since a description may be read over a shoulder."""
     head(page, obj)
     page.labels(obj)
     page.annotations(obj)

@@ -1,4 +1,4 @@
-"""Deployments and ReplicaSets."""
+"""The descriptions of Deployments and ReplicaSets."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ def deployment(session: Session, obj: Obj, page: Page) -> None:
 
 
 def _replica_sets(session: Session, obj: Obj, page: Page) -> None:
-    """The one of the present revision is new, others are old."""
+    """List a Deployment's ReplicaSets: that of the present revision as new, and the others as old."""
     selector = str(selectors.from_label_selector(obj['spec'].get('selector')))
     found = related.listed(session, REPLICASETS, obj['metadata'].get('namespace'), labelSelector=selector)
     uid = obj['metadata'].get('uid')

@@ -34,7 +34,7 @@ Program = Callable[[list[str], bytes, dict[str, str]], tuple[int, bytes, bytes]]
 HERE = Path(__file__).parent
 STATES = (HERE / 'states.yaml').read_text()
 READERS = {'get', 'logs', 'exec', 'port-forward'}
-"""Their reads are compared too, if they succeed. How other verbs look objects up and wait is their own matter."""
+"""The verbs whose successful reads are compared too. Other verbs may look objects up and wait in their own way."""
 DISCOVERY = re.compile(r'/(api(/v1)?|apis(/[^/]+){0,2}|openapi/.*|version)')
 VARYING = [
     (r'kubectl(?![./])', 'kctl'),
@@ -54,7 +54,7 @@ class Row:
     state: str
     line: str
     differs: frozenset[str]
-    """Fields of `Outcome`, or `refused`, or `says`."""
+    """What may differ between the two programs: fields of `Outcome`, or `refused`, or `says`."""
     reason: str = ''
 
     @property
@@ -76,7 +76,7 @@ def rows() -> Iterator[Row]:
 
 @dataclass
 class Outcome:
-    """Each list has an entry for each step of the row."""
+    """What one program did with a row. Each list has an entry for each step of the row."""
 
     requests: list[list[Request]]
     code: list[int]
@@ -92,7 +92,7 @@ def kubectl(args: list[str], stdin: bytes, env: dict[str, str]) -> tuple[int, by
 
 
 def kctl(args: list[str], stdin: bytes, env: dict[str, str]) -> tuple[int, bytes, bytes]:
-    """In this process, whose working directory must be that of the files."""
+    """Run `kctl` in this process, whose working directory must be that of the files."""
     out, err = io.BytesIO(), io.BytesIO()
     with (
         Path(env['HOME'], 'stdin').open('w+') as given,
@@ -184,7 +184,7 @@ def _counts(request: Request, args: list[str]) -> bool:
 
 
 def _meaning(request: Request, plain: Callable[[str], str]) -> Request:
-    """Without what only the encoding decides: the order of parameters, protobuf or JSON, and empty structures."""
+    """Normalise a request, ignoring the order of parameters, protobuf or JSON, and empty structures."""
     method, path, query, kind, body = request
     query = sorted(
         ((key, 'N' if key in {'resourceVersion', 'continue'} else plain(value)) for key, value in query),

@@ -82,7 +82,7 @@ def _case(number: int, row: Row):
 
 
 @pytest.mark.parametrize('row', [_case(*each) for each in enumerate(ROWS)])
-def test_kctl_does_what_kubectl_does(both, row):
+def test_kctl_behaves_as_kubectl_does_for_a_command_line(both, row):
     theirs, ours = map(asdict, both(row))
     assert 'KCTL_TRACEBACK' not in ''.join(ours['err'])
     if 'refused' in row.differs:
