@@ -74,7 +74,7 @@ def parse() -> argparse.Namespace:
 
 
 def write_page(args: argparse.Namespace) -> int:
-    """Also runs the benchmarks that have no table."""
+    """Rewrite the page's tables, and also run the benchmarks that have no table."""
     more = ['--seconds', f'{args.seconds:g}'] if args.seconds else []
     listed = [c for c in page.commands() if not args.case or {c, c.split()[0]} & set(args.case)]
     others = [name for name in args.case or NAMES if not any(name in (c, c.split()[0]) for c in listed)]

@@ -23,7 +23,7 @@ FLUSH_S = 0.3
 
 
 def one_round(target: Target, clients: int, seconds: float, prefix: str) -> tuple[float, float]:
-    """Puts, and the members' CPU for each."""
+    """Run one round, and return the number of puts and the members' CPU time for each."""
     before = sum(map(cpu_s, target.pids))
     puts = len(put.measure(target, clients, seconds, prefix))
     asyncio.run(asyncio.sleep(FLUSH_S))

@@ -18,9 +18,10 @@ while not select.select([0], [], [], 0)[0]:
 
 @contextlib.contextmanager
 def busy_loops(count: int) -> Iterator[list[int]]:
-    """Their process ids. Each has its own session, like each server, so all get equal shares of the processors.
+    """Run busy loops during the block, and yield their pids.
 
-    Source: sched(7), "The autogroup feature".
+    Each has its own session, like each server, so all get equal shares of the processors. Source: sched(7), "The
+    autogroup feature".
     """
     with contextlib.ExitStack() as stack:
         pids = []

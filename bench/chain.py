@@ -43,7 +43,7 @@ WARM_CALLS = 20
 MERGE = 'application/merge-patch+json'
 Samples = dict[str, list[float]]
 Make = Callable[[int], tuple[str, str, bytes, str]]
-"""From the turn to method, path, body and media type."""
+"""Builds the method, path, body and media type of the n-th request."""
 CHAIN = ('authenticate', 'audit', 'fairness', 'in_flight_limit', 'impersonate', 'authorize')
 """The stages that judge a request before it is handled; with admission they are the chain."""
 

@@ -50,7 +50,7 @@ class Settings:
     peers: tuple[Side, ...] = ()
     """Measured in turn with Kubeling; the better one is what a figure is compared with."""
     cases: frozenset[tuple[str, str]] | None = None
-    """Names of benchmark and case to measure; None for all."""
+    """The names of the benchmarks and cases to measure; None for all."""
     results: list[Result] = field(default_factory=list)
     """What was measured, in order."""
     ours: Side = field(default_factory=lambda: Side('kubeling', 'kubeling', kstore))
@@ -92,7 +92,7 @@ class Target:
     """A running store under test."""
 
     kind: str
-    """`kubeling` or `etcd`: which driver to load it with."""
+    """Which driver loads the store: `kubeling` or `etcd`."""
     endpoints: Endpoints
     pids: list[int]
     data: Path
@@ -122,7 +122,10 @@ def kstore(members: int = MEMBERS, checkout: Path | None = None) -> Iterator[Tar
 
 
 async def _wait_for_kstore(endpoints: Endpoints) -> None:
-    """Every member must know the leader: one that does not keeps its clients, and begins their watches in the past."""
+    """Wait until every member knows the leader.
+
+    One that does not keeps its clients, and begins their watches in the past.
+    """
     for endpoint in endpoints:
         async with StoreClient([endpoint], Env.real(), deadline_s=20.0) as client:
             await client.put(b'ready', b'')
@@ -320,7 +323,7 @@ def compare(settings: Settings, bench: str, case: str, measure: Measure, main: s
 
 
 def emit(bench: str, case: str, figures: Figures, peer: tuple[str, Figures] | None = None) -> None:
-    """One JSON object a figure on standard out, one line a case on standard error."""
+    """Print one JSON object per figure on standard output, and one line per case on standard error."""
     shown = []
     for metric, runs in figures.values.items():
         value = figures.median(metric)

@@ -52,7 +52,7 @@ def cpu_s(processes: list[psutil.Process]) -> float:
 
 
 async def requests(client: Client) -> float:
-    """Answered by the API server so far."""
+    """The number of requests that the API server has answered so far."""
     response = await client.request('GET', '/metrics')
     text = (await response.read()).decode()
     return sum(float(n) for n in re.findall(r'^apiserver_request_total\{[^}]*\} (\S+)$', text, re.MULTILINE))

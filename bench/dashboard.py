@@ -36,7 +36,7 @@ SCROLL = """async frames => {
 
 
 def send(server: Server, requests: Iterable[bytes], interval_s: float = 0.0) -> None:
-    """On a thread, because Playwright's event loop occupies this one."""
+    """Send the requests at an interval, on a thread, because Playwright's event loop occupies this one."""
 
     async def in_turn() -> None:
         async with connected(server, 1) as (connection,):

@@ -22,16 +22,16 @@ from kcore.meta.gvk import CRDS
 from kcore.meta.objects import Obj
 
 SMALL, LARGE = 0, 4
-"""Levels of nested structs."""
+"""The sizes of the definitions, in levels of nested structs."""
 CASES = {
     'small': (SMALL, 20, 0),
     'large': (LARGE, 4, 0),
     'small/100-present': (SMALL, 20, 100),
     'large/100-present': (LARGE, 4, 100),
 }
-"""(levels, definitions measured, definitions present at least)."""
+"""Each case's levels of nesting, number of measured definitions, and least number of existing ones."""
 PAUSE_S = 0.005
-"""Between two reads, and between two attempts to create the custom object."""
+"""The pause between two reads, and between two attempts to create the custom object."""
 SERVED_S = 60.0
 
 

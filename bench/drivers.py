@@ -34,7 +34,7 @@ class Driver(Protocol):
         """The key's mod revision; 0 without it."""
 
     async def cas(self, key: bytes, mod: int, value: bytes) -> tuple[bool, int]:
-        """Whether it succeeded; when not, the current mod revision."""
+        """Compare and swap. Returns whether it succeeded, and if not, the current mod revision."""
 
     async def watch(self, key: bytes, on_events: OnEvents) -> None:
         """Returns once the watch is registered. `on_events` gets the events of each message."""
@@ -49,7 +49,7 @@ class Driver(Protocol):
 
 
 class KstoreDriver:
-    """Over `kstore.client`."""
+    """The driver for Kubeling's store, built on `kstore.client`."""
 
     def __init__(self, client: StoreClient) -> None:
         assert client.endpoint is not None
@@ -95,14 +95,14 @@ class KstoreDriver:
 
 
 class EtcdDriver:
-    """Over `bench.grpc`; watches of one connection share one stream, as clientv3's do."""
+    """The driver for etcd, built on `bench.grpc`. Watches of one connection share one stream, as clientv3's do."""
 
     def __init__(self, channel: Channel, endpoint: tuple[str, int]) -> None:
         self._channel, self.endpoint = channel, endpoint
         self._watch: Callable[[bytes], None] | None = None
         self._created: list[asyncio.Future[None]] = []
         self._watchers: list[OnEvents] = []
-        """By watch id, which etcd counts from 0 on each stream."""
+        """The callbacks by watch id, which etcd counts from 0 on each stream."""
 
     @classmethod
     async def open(cls, endpoints: Endpoints) -> Self:

@@ -33,7 +33,7 @@ async def once_kstore(target: Target) -> float:
 
 
 async def once_etcd(target: Target) -> float:
-    """The same with a probe at each survivor; the first acknowledgement counts."""
+    """Like `once_kstore`, with a probe at each surviving member. The first acknowledgement counts."""
     leader = await etcd_leader(target.endpoints)
     channels = {e: await Channel.open(*e) for e in target.endpoints}
     for n in range(50):

@@ -102,7 +102,7 @@ def _floods() -> dict[str, bytes]:
 
 
 class Flood(Protocol):
-    """What the flooding process tells."""
+    """The state that the flooding process shares with the benchmark."""
 
     answered: Any
     arrived: Any
@@ -150,7 +150,7 @@ class Flooding:
 
 @contextmanager
 def flooding(server: Server, directory: Path, case: str, connections: int) -> Iterator[Flooding]:
-    """A flood at its height."""
+    """Run a flood during the block, which begins when the flood is at full rate."""
     context = multiprocessing.get_context('spawn')
     flood = Flooding(0, context.Value('Q', 0, lock=False), context.Event())
     child = context.Process(target=_flooder, args=(server.port, directory, case, connections, flood))

@@ -37,7 +37,10 @@ def kctl(verb: str, *flags: str, group: str = 'cluster') -> float:
 
 
 def processes(data: Path) -> Iterator[tuple[str, psutil.Process]]:
-    """Each with its role. The holder of pod networks is no descendant; it has the namespace that the agents keep."""
+    """The cluster's processes with their roles.
+
+    The holder of pod networks is no descendant, and is found by its namespace.
+    """
     supervisor = clusters.of(Layout(data), Env.real())[clusters.SUPERVISOR]
     yield 'supervisor', supervisor
     opened = set()
@@ -53,7 +56,7 @@ def processes(data: Path) -> Iterator[tuple[str, psutil.Process]]:
 
 
 def idle(data: Path, seconds: float) -> dict[str, float]:
-    """Totals, and the share of each role."""
+    """Measure the idle cluster's usage: the totals, and the share of each role."""
     found = [(role, process, cpu_s(process.pid)) for role, process in processes(data)]
     began = now()
     time.sleep(seconds)
@@ -69,7 +72,7 @@ def idle(data: Path, seconds: float) -> dict[str, float]:
 
 
 def measure(flags: tuple[str, ...], figures: Figures, settings: Settings) -> None:
-    """Cold: a new data directory. Warm: the same directory after `down`."""
+    """Measure a cold start with a new data directory, and a warm one with the same directory after `down`."""
     with tempfile.TemporaryDirectory(prefix='bench-') as folder:
         data = Path(folder).resolve()
         place = f'--data-dir={data}'

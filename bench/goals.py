@@ -9,7 +9,10 @@ FAILOVER = 'kill -9 leader, 20 trials'
 
 
 class Goal(NamedTuple):
-    """Has one bound. `ratio` is ours divided by the peer's: at least for rates, at most for times and sizes."""
+    """A target with one bound.
+
+    `ratio` is ours divided by the peer's: a minimum for rates, a maximum for times and sizes.
+    """
 
     bench: str
     case: str
@@ -31,7 +34,7 @@ class Goal(NamedTuple):
         return f'{"≤" if self.lower_is_better else "≥"} {self.ratio:g}×'
 
     def met(self, value: float, peer: float | None) -> bool | None:
-        """None: there is nothing to compare with."""
+        """Whether the value meets the target; None if there is nothing to compare with."""
         if self.most:
             return value <= self.most
         if self.least:
@@ -100,7 +103,7 @@ CLUSTER = (
     Goal('dashboard', '* pods', 'frame_cpu_ms', most=16),
 )
 BUSY = (Goal('*', '*', '*_per_s', 1),)
-"""Beside busy loops, no rate falls behind the peer's."""
+"""The target beside busy loops: no rate falls behind the peer's."""
 
 
 def goals(bench: str, case: str, metric: str, *, busy: bool = False) -> list[Goal]:

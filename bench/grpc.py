@@ -19,7 +19,7 @@ WINDOW = (1 << 31) - 1
 REFILL_BYTES = 1 << 30
 """Received bytes after which the window is opened again."""
 FRAME_HEAD = struct.Struct('>IBI')
-"""Length and type, flags, stream."""
+"""The HTTP/2 frame header: length and type, flags, stream."""
 MESSAGE_HEAD = struct.Struct('>xI')
 PREFACE = b'PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n'
 
@@ -68,7 +68,7 @@ class Channel(asyncio.Protocol):
     # -- calls ---------------------------------------------------------------------------------------------------
 
     def unary(self, path: str, message: bytes) -> asyncio.Future[bytes]:
-        """The reply, or GrpcError, or ConnectionError."""
+        """Make a unary call and return its reply. Raises GrpcError or ConnectionError."""
         future: asyncio.Future[bytes] = self._loop.create_future()
 
         def done(reply: bytes) -> None:
@@ -155,7 +155,7 @@ class Channel(asyncio.Protocol):
             self.close()
 
     def _message(self, call: Call, data: bytes) -> None:
-        """A message is a flag, a length and its bytes, cut into frames as the server likes."""
+        """Reassemble gRPC messages: each is a flag, a length and its bytes, cut into frames as the server likes."""
         data = call.partial + data if call.partial else data
         while len(data) >= 5 and len(data) >= (stop := 5 + MESSAGE_HEAD.unpack_from(data)[0]):
             call.on_message(data[5:stop])
@@ -198,7 +198,7 @@ def _header_block(path: str, authority: bytes) -> bytes:
 
 
 def fields(data: bytes) -> Iterator[tuple[int, int | bytes]]:
-    """(number, integer or bytes) of a message, in order. Raises IndexError, ValueError for what is none."""
+    """The number and value of each field of a protobuf message. Raises IndexError or ValueError for malformed data."""
     at, end = 0, len(data)
     while at < end:
         tag, at = _read_varint(data, at)

@@ -37,7 +37,7 @@ PORTS = {'http': 18080, 'https': 18443}
 CORES = sorted(os.sched_getaffinity(0))
 PROXY_CORE, OTHER_CORES = CORES[:1], CORES[1:] or CORES
 WARM_UP_REQUESTS = 15
-"""For each TLS connection."""
+"""The number of warm-up requests on each TLS connection."""
 HOST = 'app-50.example.com'
 HEADERS = (
     'User-Agent: Mozilla/5.0 (X11; Linux x86_64; rv:140.0) Gecko/20100101 Firefox/140.0',
@@ -117,7 +117,7 @@ def request(scheme: str, address: str) -> list[str]:
 
 
 def wrk(script: Path, seconds: int, connections: int, address: str, mark: Mark) -> dict[str, float]:
-    """A first run of one second opens the proxy's connections to the backend."""
+    """Load the proxy with wrk. A first run of one second opens the proxy's connections to the backend."""
     command = ['wrk', '-t1', f'-c{connections}', '--timeout=30', f'-s{script}', f'-HHost: {HOST}']
     for length in (1, seconds) if connections > 100 else (seconds,):
         mark()
@@ -128,7 +128,7 @@ def wrk(script: Path, seconds: int, connections: int, address: str, mark: Mark) 
 
 
 def h2load(mode: str, seconds: float, connections: int, address: str, mark: Mark) -> dict[str, float]:
-    """With TLS, which `wrk` cannot measure apart from the handshakes. The time runs from a steady state."""
+    """Load the proxy with h2load, timed from a steady state. `wrk` cannot measure TLS apart from the handshakes."""
     with tempfile.NamedTemporaryFile('r') as log:
         command = ['h2load', mode, f'-c{connections}', '-n100000000', f'--log-file={log.name}', f'-H:authority: {HOST}']
         with subprocess.Popen([*command, *request('https', address)], stdout=subprocess.DEVNULL) as child:

@@ -27,7 +27,7 @@ from kcore.logql.model import SECOND, Search, format_nano
 PODS, HOURS, HOUR = 100, 24, 3600 * SECOND
 START = 1_767_225_600 * SECOND
 RARE, RARE_ID = 'segfault', '7f3a9c0de1b24455'
-"""In three lines, one of them in the last hour."""
+"""Search terms that occur in only three lines, one of them in the last hour."""
 SEARCHES = {
     'rare word, all': (f'{{}} |= "{RARE}"', HOURS, 3),
     'rare word, last hour': (f'{{}} |= "{RARE}"', 1, 1),
@@ -88,7 +88,7 @@ def hour_of(line: Callable[[], str], size: int, rng: random.Random) -> bytes:
 
 
 def write_hours(paths: list[Path], size: int) -> Iterator[int]:
-    """Each step rotates all logs and writes one hour. It yields the bytes of text."""
+    """Write the logs hour by hour, rotating them each time, and yield the bytes of text of each hour."""
     rng = random.Random(1)
     texts = [hour_of(line, size // HOURS // len(paths), rng) for line in formats(rng)]
     for hour in range(HOURS):

@@ -32,7 +32,7 @@ PORT, DIRECT_PORT = 8080, 8081
 LOADS = {'requests_per_s': ('/',), 'connections_per_s': ('/', '-HConnection: close'), 'mib_per_s': ('/mib',)}
 """Figure → path and options of wrk."""
 IDLE_S = 20.0
-"""Two periods of an agent's heartbeat and statistics."""
+"""How long an idle agent is measured: two periods of its heartbeat and statistics."""
 
 
 def run(settings: Settings) -> None:

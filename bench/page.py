@@ -39,7 +39,7 @@ def commands(page: Path = PAGE) -> list[str]:
 
 
 def run_benchmark(argv: Sequence[str]) -> list[Record]:
-    """In a process of its own, so that it inherits no heap from the one before. Raises NotMeasured."""
+    """Run a benchmark in its own process, so that it inherits no heap from the one before. Raises NotMeasured."""
     done = subprocess.run(
         [sys.executable, '-m', 'bench', *argv], cwd=ROOT, stdout=subprocess.PIPE, text=True, check=False
     )

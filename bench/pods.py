@@ -32,7 +32,7 @@ from scripts.localcluster import cluster
 
 
 class BenchError(Exception):
-    """What was measured did not work."""
+    """The operation that was to be measured failed."""
 
 
 RATE_PER_S = 10
@@ -40,11 +40,11 @@ WARM, BURST = 10, 100
 IDLE_AT = (0, 110, 500)
 FIRST_NODE_MOST = 110
 SETTLE_S = 5.0
-"""From the last start or end until events and statuses have been sent and an agent is idle."""
+"""The time after the last start or end in which an agent sends its events and statuses, and becomes idle."""
 LOG_LINE, LOG_LINES = 'x' * 99, 200_000
 PORT_BASE = 11900
 NODES = ('node-1', 'node-2', 'node-3')
-"""A node has 253 pod addresses: its part of the cluster's range is a /24."""
+"""The nodes. Each has only 253 pod addresses, since its part of the cluster's range is a /24."""
 
 
 class Costs:
@@ -59,7 +59,7 @@ class Costs:
         return [psutil.Process(self._components[node]) for node in NODES]
 
     def now(self) -> dict[str, dict[int, float]]:
-        """Part → process → milliseconds so far."""
+        """The CPU milliseconds so far, by part and process."""
         parts: dict[str, dict[int, float]] = {'bench': _used_ms([os.getpid()])}
         for name, pid in self._components.items():
             parts.setdefault(name.partition('-')[0], {}).update(_used_ms([pid]))
@@ -77,7 +77,10 @@ class Costs:
 
 
 def _used_ms(pids: Iterable[int]) -> dict[int, float]:
-    """Of all threads; a process that is gone is left out. The first field of schedstat is nanoseconds on a CPU."""
+    """The CPU milliseconds of all threads of each living process.
+
+    The first field of schedstat is nanoseconds on a CPU.
+    """
     found = {}
     for pid in pids:
         with contextlib.suppress(OSError):
@@ -155,7 +158,7 @@ class Bench:
         await self._client.create(PODS, make_pod(name, node))
 
     async def paced(self, seconds: float, figures: Figures) -> None:
-        """RATE_PER_S creations, whatever becomes of them; the time until each is seen Running."""
+        """Create pods at RATE_PER_S without waiting for them, and measure the time until each is seen Running."""
         born: dict[str, float] = {}
         began = now()
         async with asyncio.TaskGroup() as group:
@@ -168,7 +171,7 @@ class Bench:
         figures.add(**{name: one.median(name) for name in one.values})
 
     async def burst(self, count: int, figures: Figures) -> None:
-        """All at once: how many a second come to run, and what one costs each part of the cluster."""
+        """Create all pods at once, and measure the starts per second and what one costs each part of the cluster."""
         born: dict[str, float] = {}
         before, began = self._costs.now(), now()
         async with asyncio.TaskGroup() as group:

@@ -41,11 +41,11 @@ class Side:
     name: str
     host: str
     pid: int
-    """Whose CPU time counts."""
+    """The process whose CPU time is measured."""
 
 
 async def backend(ready: Connection) -> None:
-    """Answers `d` with bytes without end, and everything else with itself; datagrams too."""
+    """The backend server. It answers `d` with endless bytes, and echoes everything else, including datagrams."""
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         with contextlib.suppress(ConnectionError):
@@ -90,7 +90,7 @@ async def names(ready: Connection) -> None:
 
 @contextlib.contextmanager
 def process(main: Callable[[Connection], Any]) -> Iterator[int]:
-    """Its pid, once it serves."""
+    """Run a server in a child process, and yield its pid once it serves."""
     mine, its = multiprocessing.Pipe()
     child = multiprocessing.get_context('fork').Process(target=lambda: uvloop.run(main(its)), daemon=True)
     child.start()
@@ -120,7 +120,7 @@ def download(side: Side, seconds: float) -> Figures:
 
 
 def timed(side: Side, seconds: float, once: Callable[[], Any]) -> Figures:
-    """One after the other, in this process."""
+    """Time repeated calls of `once`, one after the other in this process."""
     times: list[float] = []
     before, end = used_us(side.pid), now() + seconds
     while (started := now()) < end:

@@ -22,7 +22,7 @@ from bench.common import (
 )
 
 CONNECTIONS_MAX = 100
-"""Connections at 1000 clients, as etcd's own benchmark does: ten clients share one."""
+"""Most connections of a run. At 1000 clients ten share one, as in etcd's own benchmark."""
 PROCESSES = 2
 KEYS = 100_000
 

@@ -35,7 +35,7 @@ BINDINGS = Resource('rbac.authorization.k8s.io', 'v1', 'rolebindings', 'RoleBind
 @dataclass(frozen=True)
 class Usage:
     cpu_s: Counter[str]
-    """By role."""
+    """The CPU seconds by role."""
     pss_kb: float
 
     @staticmethod
@@ -106,7 +106,7 @@ async def _measure(nodes: int, empty: Usage) -> dict[str, float]:
 
 
 async def _connect(data: Path, env: Env) -> Client:
-    """As soon as the API server of a starting cluster is ready."""
+    """Connect to a starting cluster as soon as its API server is ready."""
     while True:
         if env.disk.exists(data / 'cluster.json'):
             client = Client(load(data / 'kubeconfig', env), env, user_agent='bench')
@@ -129,7 +129,10 @@ async def _run_pods(client: Client, pods: int) -> None:
 
 
 async def _probe(data: Path, env: Env, latencies: list[float], over: asyncio.Event) -> None:
-    """Requests do not wait for each other, so a stall counts in full. An administrator would bypass flow control."""
+    """Send an ordinary user's requests at a fixed rate, so that a stall counts in full.
+
+    An administrator would bypass flow control.
+    """
     meta = {'name': 'probe', 'namespace': 'default'}
     headers = {'Impersonate-User': 'probe', 'Content-Type': 'application/merge-patch+json'}
 

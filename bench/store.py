@@ -25,7 +25,7 @@ def run(settings: Settings) -> None:
 
 
 def table(results: list[Result]) -> list[str]:
-    """Lines of Markdown, one a goal that was measured."""
+    """The lines of a Markdown table, one for each goal that was measured."""
     by_case = {(r.bench, r.case): r for r in results}
     lines = ['| work | figure | target | Kubeling | etcd | ratio | met |', '|---|---|---|---|---|---|---|']
     for goal in STORE:

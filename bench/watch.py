@@ -36,7 +36,7 @@ from bench.drivers import VALUE_BYTES, Driver
 PROCESSES = 2
 KEY = b'bench-watch'
 VALUE = struct.Struct(f'd{VALUE_BYTES - 8}x')
-"""The start of the put, on the machine's monotonic clock."""
+"""The format of a put's value: the time of its start, on the machine's monotonic clock."""
 P99_S_MAX = 0.1
 PROBES = 5
 """Steps of the search for the sustained rate. Each takes half of `--seconds`."""
@@ -125,13 +125,16 @@ class Writer:
     driver: Driver
     case: Case
     pids: list[int]
-    """Of the members, the serving one first."""
+    """The pids of the members, the serving one first."""
     watchers: list[tuple[Any, Any]]
     """Pipe and counter of each watching process."""
     puts: int = 0
 
     async def closed_loop(self, seconds: float) -> None:
-        """Ends early if the watchers lag, so that their backlog too is delivered after about `seconds`."""
+        """Put as fast as possible.
+
+        It stops early if the watchers lag, so that their backlog too ends after about `seconds`.
+        """
         began, before = now(), self.puts
 
         async def one() -> None:

@@ -47,7 +47,7 @@ class Group:
 
 
 def _groups(settings: Settings, *, ours: bool) -> list[list[Group]]:
-    """Each inner list gets a fresh store and server."""
+    """The groups of cases to measure. Each inner list gets a fresh store and server."""
     seconds = settings.seconds
     watchers, pods, nodes = (20, 200, 100) if settings.smoke else (1_000, 10_000, 5_000)
 
@@ -79,7 +79,7 @@ def _on_store(settings: Settings, side: Side) -> Iterator[tuple[str, Figures]]:
 
 
 async def _measure(server: Server, target: Target, groups: Sequence[Group]) -> list[tuple[str, Figures]]:
-    """`store_cpu_us` is the time of all members for one request."""
+    """Measure groups of cases on one server. `store_cpu_us` is the time of all members for one request."""
     # Every namespace of a cluster has it; a create that does not find it asks the store once more.
     await create_all(server, ACCOUNTS, [b'{"metadata":{"name":"default"}}'])
     server = replace(server, store_pids=target.pids)

@@ -58,7 +58,7 @@ async def one_round(server: Server, prefix: str, count: int, together: asyncio.B
 
 
 async def rounds(servers: Sequence[Server], number: int, count: int) -> list[list[dict[str, float]]]:
-    """Without the first, which warms the servers."""
+    """The figures of each round but the first, which warms the servers."""
     together, core = asyncio.Barrier(len(servers)), max(os.sched_getaffinity(0))
     for server in servers:
         os.sched_setaffinity(server.pid, {core})

@@ -26,7 +26,7 @@ GET = request('GET', '/api/v1/namespaces/default')
 
 
 def _storm(port: int, directory: Path, seconds: float) -> float:
-    """Connections per second. Each serves one request."""
+    """Open connections for one request each, and return their rate per second."""
     server = Server(port, 0, client_tls(directory, 'kubernetes-admin', 'system:masters'))
 
     async def dial() -> int:
@@ -45,12 +45,12 @@ def _storm(port: int, directory: Path, seconds: float) -> float:
 
 
 def _loop_cpu_s(server: Server) -> float:
-    """Of the main thread alone. Source: the kernel's Documentation/scheduler/sched-stats.rst."""
+    """The CPU time of the server's main thread. Source: the kernel's Documentation/scheduler/sched-stats.rst."""
     return int(Path(f'/proc/{server.pid}/schedstat').read_text().split()[0]) / 1e9
 
 
 async def handshakes(server: Server, directory: Path, seconds: float) -> Cases:
-    """`cpu_us` and `loop_cpu_us` are those of one connection, in a storm without gets."""
+    """Measure a storm of handshakes. `cpu_us` and `loop_cpu_us` are those of one connection, without gets."""
     quiet = await load(server, 1, itertools.repeat(GET), seconds / 3)
     with ProcessPoolExecutor(1, multiprocessing.get_context('spawn')) as pool:
         storm = partial(asyncio.get_running_loop().run_in_executor, pool, _storm, server.port, directory)

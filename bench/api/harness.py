@@ -59,7 +59,7 @@ class Connection:
         self._reader, self._writer = reader, writer
 
     async def call(self, data: bytes) -> tuple[int, bytes]:
-        """(status, body)."""
+        """Send a request, and return the response's status and body."""
         self._writer.write(data)
         head = await self._reader.readuntil(b'\r\n\r\n')
         at = head.index(b'Content-Length: ') + 16
@@ -90,7 +90,7 @@ MANY_IN_FLIGHT = ('--max-requests-inflight', '4000', '--max-mutating-requests-in
 
 
 def client_tls(directory: Path, name: str, *groups: str) -> ssl.SSLContext:
-    """With a certificate that the server of this directory accepts."""
+    """A client's TLS context, with a certificate that the server of this directory accepts."""
     authority = Authority(directory / 'pki', Env.real())
     pair = authority.ensure(Leaf(name.removeprefix('kubernetes-'), name, groups=groups))
     tls = ssl.create_default_context(cafile=str(authority.file))

@@ -64,7 +64,7 @@ async def lists(server: Server, pods: int, nodes: int) -> Cases:
 
 
 async def _all_pages(connection: Connection, path: str) -> float:
-    """In seconds."""
+    """The seconds that it takes to list all pages."""
     began, page = now(), path
     while True:
         status, body = await connection.call(request('GET', page))

@@ -22,11 +22,11 @@ from bench.api.harness import (
 
 BINDINGS = '/apis/rbac.authorization.k8s.io/v1/namespaces/default/rolebindings'
 VERBS = ('create', 'get', 'get-as-user', 'list', 'patch', 'delete')
-"""`get-as-user` passes RBAC and fair queuing, from which the administrator is exempt."""
+"""The measured verbs. `get-as-user` passes RBAC and fair queuing, from which the administrator is exempt."""
 
 
 async def rates(server: Server, directory: Path, seconds: float, clients: int, verbs: Sequence[str]) -> Cases:
-    """`verbs` starts with `create`."""
+    """Measure the rate of each verb. The first of `verbs` must be `create`."""
     names: list[str] = []
 
     def creates() -> Iterator[bytes]:

@@ -37,7 +37,7 @@ class Watching(asyncio.Protocol):
         self.sent: list[float] | None = None
         self.delays: list[float] = []
         self.seen = -1
-        """-1 before the head of the response."""
+        """The number of events seen; -1 before the head of the response."""
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         cast(asyncio.Transport, transport).write(self._opening)
@@ -78,7 +78,7 @@ async def delivered(watches: Sequence[Watching], events: int) -> None:
 
 
 async def fanout(server: Server, seconds: float, watchers: int) -> Cases:
-    """The server's CPU time includes that of the writes."""
+    """Measure events to many watchers. The server's CPU time includes that of the writes."""
     sent: list[float] = []
 
     def writes() -> Iterator[bytes]:

@@ -17,12 +17,12 @@ SMOKE_FRACTION = 50
 
 @dataclass(frozen=True)
 class Case:
-    """Something that people do `usual` times, or with so many parts."""
+    """An operation whose cost is measured at its `usual` count or size, and at a larger one."""
 
     name: str
     usual: int
     measure: Callable[[int], Figures]
-    """The costs of doing it at a size: seconds of CPU, memory, …"""
+    """Measures the costs at a given size, such as seconds of CPU and memory."""
 
 
 def run(settings: Settings) -> None:

@@ -40,7 +40,7 @@ def _containers(count: int) -> Figures:
 
 
 def _followed_log(megabytes: int) -> Figures:
-    """Lines of 100 bytes, written as fast as possible once the follower is connected."""
+    """Follow a log of 100-byte lines, which are written as fast as possible once the follower is connected."""
     figures = Figures()
     script = f'mkfifo go; echo ready; read _ <go; yes {"x" * 99} | head -c {megabytes * MB}'
     container = {'name': 'c', 'image': 'busybox', 'command': ['sh', '-c', script]}

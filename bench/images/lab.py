@@ -43,7 +43,7 @@ class Lab:
         return f'{self.registry.address}/{recipe.__name__}:1'
 
     def large_image(self) -> str:
-        """Python: a few large files and many small ones."""
+        """Publish a large image, Python's, with a few large files and many small ones."""
         return self.image(busybox if self.settings.smoke else agnhost)
 
     @contextlib.asynccontextmanager
@@ -60,7 +60,7 @@ class Lab:
 
 
 def report_starts(case: str, cpu_s: Sequence[float], wall_s: Sequence[float]) -> float:
-    """Returns the median CPU time in milliseconds."""
+    """Report the times of container starts, and return the median CPU time in milliseconds."""
     figures = Figures()
     for name, samples in (('cpu', cpu_s), ('wall', wall_s)):
         figures.add(**{f'{name}_p{p}_ms': 1000 * percentile(sorted(samples), p / 100) for p in (50, 99)})

@@ -50,7 +50,7 @@ def _write_bundle(lab: Lab) -> None:
 
 @contextlib.contextmanager
 def _podman(lab: Lab) -> Iterator[list[str]]:
-    """The command, with storage of its own."""
+    """Yield a podman command that has its own storage."""
     podman = ['podman', *(f'--{name}={lab.directory}/{name}' for name in ('root', 'runroot', 'tmpdir'))]
     _timed(lab, *podman, 'images')
     try:

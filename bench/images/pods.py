@@ -56,7 +56,7 @@ async def connected(data: Path) -> AsyncIterator[Pods]:
 
 
 async def measure(lab: Lab, data: Path) -> None:
-    """Both sets stay until the end, because deleted files slow down the creation of new ones on some file systems."""
+    """Measure both sets of pods. Both stay until the end: on some file systems, deleted files slow down new ones."""
     count, settle_s = lab.count(COUNT), 0 if lab.settings.smoke else SETTLE_S
     images, figures = {'process': f'host:{SLEEP[0]}', 'image': lab.image(busybox)}, dict[str, Figures]()
     async with connected(data) as pods:
@@ -83,7 +83,7 @@ def _processes(data: Path) -> set[psutil.Process]:
 
 
 def _footprint_kib(data: Path) -> dict[str, float]:
-    """Kernel memory is that of the whole machine, so it needs a quiet one."""
+    """The cluster's memory and disk usage. Kernel memory is that of the whole machine, which must be quiet."""
     meminfo = dict(line.split(':') for line in Path('/proc/meminfo').read_text().splitlines())
     return {
         'pss': sum(process.memory_full_info().pss for process in _processes(data)) / 1024,

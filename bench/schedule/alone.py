@@ -80,7 +80,7 @@ class World:
 
 
 def measure(workload: Workload, nodes: int, seconds: float) -> dict[str, float]:
-    """Until the workload's pods or the seconds run out."""
+    """Schedule pods until the workload's pods or the seconds run out, and return the figures."""
     world, (share, make) = World(workload, nodes), workload.measured
     pods = [make(next(world.numbers)) for _ in range(int(share * nodes))]
     gc.set_threshold(*GC_THRESHOLDS)  # as in the manager's process
@@ -100,7 +100,7 @@ def measure(workload: Workload, nodes: int, seconds: float) -> dict[str, float]:
 
 
 def check_placements(nodes: list[Obj], pods: list[Obj]) -> None:
-    """No node is overfull, and each app keeps its rule."""
+    """Check that no node is overfull, and that each app keeps its rule."""
     by_name = {name_of(one): one for one in nodes}
     used: Counter[tuple[str, str]] = Counter()
     apps: dict[str, list[Obj]] = defaultdict(list)

@@ -20,7 +20,7 @@ REPLICA_SETS = 200
 
 
 def node(i: int, zones: int = 1, cpu: int = 4_000, memory: int = 32_768) -> Obj:
-    """Millicores and MiB, as for pods."""
+    """Build a Node. `cpu` is in millicores and `memory` in MiB, as for pods."""
     meta = {'name': f'node-{i}', 'labels': {HOSTNAME: f'node-{i}', ZONE: f'zone-{i % zones}'}}
     status = {'capacity': {'cpu': f'{cpu}m', 'memory': f'{memory}Mi', 'pods': '110'}}
     return {'apiVersion': 'v1', 'kind': 'Node', 'metadata': meta, 'spec': {}, 'status': status}
@@ -73,7 +73,7 @@ def _varied_node(i: int) -> Obj:
 
 
 def _varied_pod(i: int) -> Obj:
-    """Each pod has its own requests. The rules differ between the ReplicaSets, which take turns."""
+    """A pod with its own requests. The scheduling rules differ between the ReplicaSets, which take turns."""
     rng, app = random.Random(i), f'app-{i % REPLICA_SETS}'
     shy = {'affinity': {'podAntiAffinity': {PREFERRED: [{'weight': 50, 'podAffinityTerm': _term(app, HOSTNAME)}]}}}
     rules = [{}, {}, {}, _in_two_zones(), _together(app), _apart(app), _spread(app), shy][i % 8]

@@ -1,4 +1,4 @@
-"""Every benchmark runs, and says what DESIGN §9 asks for, so that none rots; and the load generator's codec."""
+"""Smoke tests of every benchmark, so that none rots, and tests of the load generator's codec."""
 
 from __future__ import annotations
 

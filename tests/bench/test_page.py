@@ -1,4 +1,4 @@
-"""The page of figures, the picture and the background load."""
+"""Tests of the benchmarks' page of figures, their chart, and their background load."""
 
 import psutil
 import pytest
@@ -45,13 +45,13 @@ def test_a_table_shows_the_median_of_three_runs_and_the_rest_of_the_page_stays(f
     assert page.commands(file) == ['put --vs etcd', 'get']
 
 
-def test_a_benchmark_without_the_listed_figure_leaves_the_table(file):
+def test_a_benchmark_without_the_listed_figure_is_an_error_and_leaves_the_page_unchanged(file):
     with pytest.raises(page.NotMeasured):
         page.refresh('put --vs etcd', page=file, run=lambda _: [record(1, 'other_ms')])
     assert file.read_text() == TEXT
 
 
-def test_a_missed_target_is_marked_and_a_busy_machine_has_its_own():
+def test_a_missed_target_is_marked_and_a_busy_machine_has_its_own_targets():
     twice = [record(2000, 'wins_per_s', bench='cas', case='16 contenders')]
     assert 'wins/s ≥ 4×: **missed**' in tables(twice)
     assert 'wins/s ≥ 1×: met' in tables(twice, busy=True)
