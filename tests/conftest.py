@@ -1,5 +1,4 @@
-"""For all rooms: examples are judged by what they show, never by how long a busy machine takes to make them; and what
-a run leaves behind shows no secret."""
+"""Settings for all tests: Hypothesis has no deadlines, and the files that a run leaves are searched for secrets."""
 
 from __future__ import annotations
 
@@ -22,9 +21,9 @@ pytest_plugins = ['tests.support.garbage', 'tests.support.selection']
 
 WHOLE_ROOMS = ('tests/conformance/', 'tests/bench/', 'tests/testing/')
 WHOLE_FIXTURES = frozenset({'_kubeling_runner', 'shared_cluster', 'authority', 'pki', 'stores', 'config_of[kapi]'})
-"""Who asks for certificates, or for members of a store, runs whole servers with them."""
+"""A test that uses one of these fixtures (certificates, or members of a store) runs whole servers."""
 LONGEST = ('tests/e2e/test_machines.py', 'tests/bench/', 'tests/storage/', 'tests/testing/', 'tests/ui/')
-"""These start early, so that no worker runs one of them alone at the end."""
+"""The slowest tests. They start early, so that no worker runs one of them alone at the end."""
 
 settings.register_profile(
     'kubeling', deadline=None, suppress_health_check=[HealthCheck.too_slow, HealthCheck.function_scoped_fixture]
@@ -39,7 +38,7 @@ def pytest_configure() -> None:
 
 @pytest.fixture(autouse=True)
 def _same_logging():
-    """A command that runs inside a test sets up the logging of the whole process."""
+    """Restore the logging after each test: a command that runs inside a test sets it up for the whole process."""
     before = structlog.get_config()
     yield
     final = structlog.get_config()['cache_logger_on_first_use']
@@ -67,7 +66,7 @@ def _runs_plane(item: pytest.Item) -> bool:
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Tells the tests of whole servers from those that `./scripts/check` has the time for."""
+    """Put the slowest tests first, and mark those that run whole servers, which `./scripts/check` leaves out."""
     items.sort(key=lambda item: not item.nodeid.startswith(LONGEST))
     for item in items:
         params = item.callspec.params if hasattr(item, 'callspec') else {}
@@ -78,7 +77,7 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 
 @pytest.hookimpl(trylast=True)
 def pytest_sessionfinish(session: pytest.Session) -> None:
-    """After the last test, where all workers' directories are: a secret in clear text fails the run."""
+    """Fail the run if any worker's directory holds a secret in clear text after the last test."""
     factory = getattr(session.config, '_tmp_path_factory', None)
     if hasattr(session.config, 'workerinput') or factory is None or factory._basetemp is None:
         return

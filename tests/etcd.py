@@ -19,7 +19,7 @@ PASSWORD = 'correct horse'
 
 
 class Etcd:
-    """secure: it requires TLS, a client certificate, and the user `app`, who may only use keys under /app."""
+    """A cluster of etcd members. secure: require TLS, a client certificate, and the user `app`, limited to /app."""
 
     def __init__(self, folder: Path, members: int, *flags: str, secure: bool) -> None:
         ports = free_ports(2 * members)
@@ -69,7 +69,7 @@ class Etcd:
         return self._urls.index(until_sync(leading, every_s=0.05)[0])
 
     def url(self, prefix: str = '', *, first: int = 0, **changes: object) -> str:
-        """By default with an unused prefix. A parameter that is None is left out."""
+        """The storage URL, by default with an unused prefix. A parameter that is None is left out."""
         query = urlencode({k: v for k, v in (self._query | changes).items() if v is not None}, safe='/')
         members = ','.join(self.addresses[first:] + self.addresses[:first])
         return f'etcd://{members}{prefix or f"/app/{next(self._prefixes)}"}?{query}'

@@ -43,11 +43,11 @@ def test_every_named_file_and_function_exists() -> None:
 
 
 @pytest.mark.parametrize('name', ['kstore/gone.py', 'kstore/command.py: encode', 'kstore/command.py: Action.encode'])
-def test_a_wrong_name_is_found(name: str) -> None:
+def test_a_wrong_name_in_the_document_is_found(name: str) -> None:
     assert list(missing(f'`{name}` and `kstore/command.py: Command.encode`')) == [name]
 
 
-def test_each_path_has_few_stations_and_each_names_a_function() -> None:
+def test_each_documented_path_has_few_steps_and_each_names_a_function() -> None:
     paths = [section for section in TEXT.split('\n## ') if re.search(r'\n1\. `\S+\.py: ', section)]
     assert paths
     for section in paths:

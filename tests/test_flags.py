@@ -6,7 +6,7 @@ from kctl.local.components import ENTRIES
 from scripts import flags
 
 
-def test_the_page_is_current() -> None:
+def test_the_flags_page_is_current() -> None:
     assert flags.PAGE.read_text() == flags.page(), f'run `{flags.COMMAND}`'
 
 

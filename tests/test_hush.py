@@ -21,7 +21,7 @@ SHOWN += [base64.b64encode(b' ' * n + hushed('more').encode()).decode() for n in
 
 
 @pytest.mark.parametrize('text', SHOWN, ids=lambda t: t[:20])
-def test_a_secret_is_found_in_whatever_form_it_lies_there(tmp_path: Path, text: str) -> None:
+def test_a_leaked_secret_is_found_in_any_encoding(tmp_path: Path, text: str) -> None:
     path = tmp_path / 'logs' / 'api-1.log'
     path.parent.mkdir()
     path.write_bytes(b'\0' * 4096 + text.encode() + b'\xff' * 10)
@@ -31,7 +31,7 @@ def test_a_secret_is_found_in_whatever_form_it_lies_there(tmp_path: Path, text: 
 
 
 @pytest.mark.parametrize('home', ['pki/ca.key', 'kubeconfig', 'node-1/pods/u/volumes/v/password'])
-def test_where_secrets_belong_they_may_be(tmp_path: Path, home: str) -> None:
+def test_a_secret_in_a_file_meant_for_secrets_is_no_leak(tmp_path: Path, home: str) -> None:
     path = tmp_path / home
     path.parent.mkdir(parents=True, exist_ok=True)
     path.write_text(hushed('x'))

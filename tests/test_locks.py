@@ -56,7 +56,7 @@ def test_a_lock_file_names_all_that_its_packages_need(name: str) -> None:
     assert missing([Requirement(f'{package}=={version}') for package, version in lock.items()], lock) == []
 
 
-def test_a_package_that_only_an_extra_asks_for_is_missed() -> None:
+def test_a_missing_package_is_found_even_if_only_an_extra_needs_it() -> None:
     lock = locked((ROOT / 'requirements-dev.lock').read_text())
     assert missing([Requirement('httpx2[http2]')], lock) == []
     del lock['h2']

@@ -79,7 +79,7 @@ def test_the_full_run_lists_each_unmet_need_with_its_remedy(run):
     assert '1  needs absent: sudo apt-get install absent-server\n    1  needs refused: boot another kernel' in text
 
 
-def test_the_rest_is_what_the_full_run_adds(run):
+def test_the_rest_option_runs_only_what_the_full_run_adds(run):
     assert run(NEEDY, '--rest')[0] == {'slow': 'PASSED', 'program': 'SKIPPED'}
 
 

@@ -27,7 +27,7 @@ MAY_IMPORT: Mapping[str, set[str]] = {
     'kctl': set(PACKAGES),
 }
 DOORS = {('kapi.storage.kstore', 'kstore'), ('kingress.dial', 'knode'), ('kingress.endpoints', 'knode')}
-"""The single door from the API server into the store. The ingress finds and reaches pods as the node agent does."""
+"""The exceptions to the layers: the API server's one import of the store, and the ingress's of the node agent."""
 STRATA = tomllib.loads((ROOT / 'tests' / 'tidy_strata.toml').read_text())
 DEPTHS = {
     f'{package}.{part}': depth
@@ -79,7 +79,7 @@ def parse(name: str, text: str) -> Module:
 
 
 ALL = {name: path for package in PACKAGES for name, path in module_files(ROOT, package).items()}
-"""Files are parsed inside the tests, because each worker collects all tests but runs only some."""
+"""The modules to check. They are parsed inside the tests, because each worker collects all tests but runs only some."""
 
 
 @cache
@@ -248,11 +248,11 @@ BROKEN: tuple[tuple[str, str, object], ...] = (
 @pytest.mark.parametrize(
     ('name', 'text', 'rule'), BROKEN, ids=lambda value: str(getattr(value, '__name__', value))[:40]
 )
-def test_a_rule_finds_what_breaks_it(name: str, text: str, rule: object) -> None:
+def test_each_house_rule_finds_an_example_that_breaks_it(name: str, text: str, rule: object) -> None:
     assert list(rule(parse(name, text)))  # type: ignore[operator]
 
 
-def test_the_single_door_into_the_store_is_open() -> None:
+def test_the_one_permitted_import_of_kstore_in_kapi_is_allowed() -> None:
     assert not list(layer_breaks(parse('kapi.storage.kstore', 'from kstore.client import StoreClient')))
 
 

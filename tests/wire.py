@@ -19,7 +19,7 @@ PIECES = 20
 
 
 async def awkward_json(request: web.BaseRequest, document: Any) -> web.StreamResponse:
-    """With a long header, compressed when the client allows it, and in pieces that arrive one by one."""
+    """A JSON response with a long header, compressed if the client allows it, and sent in separate pieces."""
     body = orjson.dumps(document)
     response = web.StreamResponse(headers={'Content-Type': 'application/json', 'Content-Security-Policy': 'x' * 20_000})
     if 'gzip' in request.headers.get('Accept-Encoding', ''):
@@ -36,7 +36,7 @@ async def awkward_json(request: web.BaseRequest, document: Any) -> web.StreamRes
 async def server(
     handle: Callable[[web.Request], Awaitable[web.StreamResponse]], tls: ssl.SSLContext | None = None
 ) -> AsyncIterator[int]:
-    """Yields its port on 127.0.0.1."""
+    """Serve the handler on 127.0.0.1 during the block, and yield the port."""
     app = web.Application()
     app.router.add_route('*', '/{path:.*}', handle)
     async with serving(RealNetwork(), app, '127.0.0.1:0', tls, shutdown_timeout=0.1) as (_, port):

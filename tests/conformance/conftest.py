@@ -43,7 +43,10 @@ class Kubectl:
         return await asyncio.create_subprocess_exec(KUBECTL, *words, env=self._env, **kw)
 
     async def __call__(self, *words: str, stdin: Any = None, fails: bool = False) -> str:
-        """What it says, both streams; its exit code must be as expected. `stdin` is text, or an object sent as JSON."""
+        """Run kubectl, check its exit code, and return both output streams.
+
+        `stdin` is text, or an object sent as JSON.
+        """
         pipe = asyncio.subprocess.PIPE
         body = stdin if isinstance(stdin, str) or stdin is None else orjson.dumps(stdin).decode()
         process = await self.start(*words, stdin=pipe, stdout=pipe, stderr=asyncio.subprocess.STDOUT)

@@ -20,13 +20,13 @@ from tests.support.waiting import until
 
 WITHIN_S = 90.0
 PATIENTLY = {'within_s': WITHIN_S, 'every_s': 0.2}
-"""For `until`: many scenarios ask one API server at once."""
+"""Slower polling options for `until`, because many scenarios ask one API server at once."""
 WITH_IMAGES = os.environ.get('CONFORMANCE_RUNTIME') == 'oci'
 """Set by `scripts/conformance.py --runtime oci`: pods run images of a registry, and no stand-ins."""
 
 
 class World:
-    """A namespace of one test's own and what it does there."""
+    """One test's own namespace, with helpers for its pods."""
 
     def __init__(self, client: Client, namespace: str) -> None:
         self.client, self.namespace = client, namespace

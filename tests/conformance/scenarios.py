@@ -34,7 +34,7 @@ def selected(request: pytest.FixtureRequest) -> list[pytest.Function]:
 
 
 async def at_once(runs: Mapping[Any, Callable[[], Awaitable[Any]]]) -> dict[Any, Any]:
-    """What each returned or raised."""
+    """Run the coroutines concurrently, and return what each returned or raised."""
     limit = asyncio.Semaphore(AT_ONCE)
 
     async def one(run: Callable[[], Awaitable[Any]]) -> Any:
@@ -62,7 +62,7 @@ def together(body: Callable[..., Awaitable[None]]) -> Callable[..., None]:
 
 
 def run_together(request: pytest.FixtureRequest, cluster: LocalCluster) -> Ends:
-    """For the module's fixture `ends`. Each test gets a namespace of its own."""
+    """Run the module's scenarios, for its fixture `ends`. Each test gets a namespace of its own."""
 
     async def run(item: pytest.Function) -> None:
         body = inspect.unwrap(item.function)
@@ -83,7 +83,7 @@ class Scenarios:
         self._needs: dict[str, tuple[str, ...]] = {}
 
     def add(self, *names: str, needs: tuple[str, ...] = ()) -> Callable[[Scenario], Scenario]:
-        """names: of upstream's tests that this scenario re-expresses."""
+        """Register a scenario under the names of the upstream tests that it re-expresses."""
 
         def add(run: Scenario) -> Scenario:
             self._by_name.update(dict.fromkeys(names, run))

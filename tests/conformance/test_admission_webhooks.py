@@ -25,7 +25,7 @@ EVERYWHERE = {'apiGroups': ['*'], 'apiVersions': ['*'], 'resources': ['*/*']}
 
 
 class Hook:
-    """A webhook server that knows what is asked of it by the path; `seen` are the requests."""
+    """A webhook server whose behaviour depends on the request's path. `seen` collects the requests."""
 
     def __init__(self) -> None:
         self.seen: list[Obj] = []
@@ -104,7 +104,7 @@ def rule(resource: str, *operations: str, group: str = '') -> Obj:
 
 
 def webhooks(url: str, *rules: Obj, name: str = 'w', **more: Any) -> Obj:
-    """A configuration with one webhook, for the marked namespace and what is in none."""
+    """A configuration with one webhook, for the marked namespace and for cluster-scoped objects."""
     hook = {
         'name': f'{name}.example.com', 'clientConfig': {'url': url, 'caBundle': BUNDLE[0]}, 'rules': list(rules),
         'sideEffects': 'None', 'admissionReviewVersions': ['v1'],
@@ -133,7 +133,7 @@ async def refused(answer: Any, why: str = 'no') -> None:
 
 
 @conformance(f'{SUITE} should include webhook resources in discovery documents')
-async def test_discovery_tells_of_webhook_configurations(api):
+async def test_discovery_lists_webhook_configurations(api):
     groups = {g['name']: g for g in (await api.get('/apis')).json['groups']}
     found = groups['admissionregistration.k8s.io']
     assert {v['version'] for v in found['versions']} >= {'v1'}
@@ -143,7 +143,7 @@ async def test_discovery_tells_of_webhook_configurations(api):
 
 
 @conformance(f'{SUITE} should be able to deny pod and configmap creation')
-async def test_pods_and_configmaps_are_refused_and_others_are_not(api, hook):
+async def test_a_webhook_denies_pods_and_configmaps_except_in_an_exempt_namespace(api, hook):
     await install(api, 'validating', webhooks(f'{hook.base}/deny', rule('pods', 'CREATE'), name='pods'))
     await install(api, 'validating', webhooks(f'{hook.base}/unwanted', rule('configmaps'), name='maps'))
     await refused(await api.post(f'{CORE}/pods', pod()))
@@ -158,7 +158,7 @@ async def test_pods_and_configmaps_are_refused_and_others_are_not(api, hook):
 
 
 @conformance(f'{SUITE} should be able to deny attaching pod')
-async def test_attaching_is_refused(api, hook):
+async def test_a_webhook_denies_attaching_to_a_pod(api, hook):
     assert (await api.post(f'{CORE}/pods', pod())).status == 201
     await install(api, 'validating', webhooks(f'{hook.base}/deny', rule('pods/attach', 'CONNECT')))
     await refused(await api.get(f'{CORE}/pods/p/attach?stdout=true'))
@@ -166,7 +166,7 @@ async def test_attaching_is_refused(api, hook):
 
 
 @conformance(f'{SUITE} should be able to deny custom resource creation, update and deletion')
-async def test_custom_resources_are_refused_at_every_verb(api, custom, define, hook):
+async def test_a_webhook_is_called_for_every_write_of_a_custom_resource_and_can_deny_it(api, custom, define, hook):
     await custom.declare(define(root=ANYTHING))
     things = '/apis/stable.example.com/v1/namespaces/marked/crontabs'
     await install(api, 'validating', webhooks(f'{hook.base}/unwanted', rule('crontabs', group='stable.example.com')))
@@ -179,7 +179,7 @@ async def test_custom_resources_are_refused_at_every_verb(api, custom, define, h
 
 
 @conformance(f'{SUITE} should unconditionally reject operations on fail closed webhook')
-async def test_a_webhook_that_cannot_be_reached_refuses(api, hook):
+async def test_an_unreachable_webhook_fails_closed(api, hook):
     await install(
         api, 'validating', webhooks('https://localhost:1/', rule('configmaps', 'CREATE'), failurePolicy='Fail')
     )
@@ -204,7 +204,7 @@ async def test_what_a_webhook_adds_to_a_pod_is_defaulted(api, hook):
 
 
 @conformance(f'{SUITE} should not be able to mutate or prevent deletion of webhook configuration objects')
-async def test_configurations_of_webhooks_are_not_theirs_to_judge(api, hook):
+async def test_webhooks_are_not_called_for_webhook_configurations(api, hook):
     rules = {**EVERYWHERE, 'apiGroups': ['admissionregistration.k8s.io'], 'operations': ['*'], 'resources': ['*']}
     await install(api, 'validating', webhooks(f'{hook.base}/deny', rules, name='deny'))
     await install(api, 'mutating', webhooks(f'{hook.base}/label', rules, name='label'))
@@ -220,7 +220,7 @@ def thing(obj: Obj) -> Obj:
 
 
 @conformance(f'{SUITE} should mutate custom resource')
-async def test_a_custom_resource_is_changed(api, custom, define, hook):
+async def test_a_webhook_mutates_a_custom_resource(api, custom, define, hook):
     await custom.declare(define(root=ANYTHING))
     things = '/apis/stable.example.com/v1/namespaces/marked/crontabs'
     for name in ('a', 'b'):
@@ -231,14 +231,14 @@ async def test_a_custom_resource_is_changed(api, custom, define, hook):
 
 
 @conformance(f'{SUITE} should deny crd creation')
-async def test_definitions_are_refused(api, define, hook):
+async def test_a_webhook_denies_custom_resource_definitions(api, define, hook):
     rules = rule('customresourcedefinitions', 'CREATE', group='apiextensions.k8s.io')
     await install(api, 'validating', webhooks(f'{hook.base}/deny', rules))
     await refused(await api.post('/apis/apiextensions.k8s.io/v1/customresourcedefinitions', define()))
 
 
 @conformance(f'{SUITE} should mutate custom resource with different stored version')
-async def test_a_custom_resource_is_changed_when_the_stored_version_moves(api, custom, define, hook):
+async def test_a_webhook_mutates_a_custom_resource_after_its_storage_version_changed(api, custom, define, hook):
     definition = define(root=ANYTHING)
     version = definition['spec']['versions'][0]
     definition['spec']['versions'] = [version, {**version, 'name': 'v2', 'storage': False}]
@@ -257,7 +257,7 @@ async def test_a_custom_resource_is_changed_when_the_stored_version_moves(api, c
 
 
 @conformance(f'{SUITE} should mutate custom resource with pruning')
-async def test_what_the_schema_does_not_know_is_pruned_from_what_a_webhook_adds(api, custom, define, hook):
+async def test_unknown_fields_that_a_webhook_adds_are_pruned(api, custom, define, hook):
     schema = {
         'type': 'object',
         'properties': {'data': {'type': 'object', 'properties': {
@@ -274,7 +274,7 @@ async def test_what_the_schema_does_not_know_is_pruned_from_what_a_webhook_adds(
 
 
 @conformance(f'{SUITE} should honor timeout')
-async def test_a_slow_webhook_is_waited_for_as_long_as_told(api, hook):
+async def test_a_slow_webhook_is_awaited_up_to_its_timeout(api, hook):
     patient = webhooks(f'{hook.base}/slow', rule('configmaps', 'CREATE'), timeoutSeconds=1)
     made = await install(api, 'validating', patient)
     late = await api.post(f'{CORE}/configmaps', configmap('late'))
@@ -351,7 +351,7 @@ async def test_match_conditions_are_kept_and_bad_ones_refused(api, hook, kind):
 
 
 @conformance(f"{SUITE} should mutate everything except 'skip-me' configmaps")
-async def test_a_match_condition_spares_what_it_names(api, hook):
+async def test_a_match_condition_exempts_requests_from_a_webhook(api, hook):
     spare = [{'name': 'not-skip-me', 'expression': "object.metadata.name != 'skip-me'"}]
     await install(api, 'mutating', webhooks(f'{hook.base}/stages', rule('configmaps', 'CREATE'), matchConditions=spare))
     assert (await api.post(f'{CORE}/configmaps', configmap('skip-me'))).json['data'] == {'key': 'fine'}

@@ -26,7 +26,7 @@ VERBS = ['create', 'delete', 'deletecollection', 'get', 'list', 'update']
 
 
 class Wardle:
-    """Serves Flunders out of memory, to nobody but the front proxy."""
+    """A sample extension API server. It serves Flunders from memory, and only to the front proxy."""
 
     def __init__(self, user_header: str) -> None:
         self._user_header = user_header
@@ -98,7 +98,7 @@ async def world(serve: Any, authority: Any) -> AsyncIterator[SimpleNamespace]:
 
 @pytest.fixture
 async def wardle(api: Any, authority: Any) -> AsyncIterator[SimpleNamespace]:
-    """The extension server; it learns whom to believe the way each does, from the API it extends."""
+    """The extension server. Like any other, it reads which authorities to trust from the API that it extends."""
     maps = '/api/v1/namespaces/kube-system/configmaps'
     async with api.watch(
         f'{maps}?watch=true&fieldSelector=metadata.name%3Dextension-apiserver-authentication'
@@ -118,7 +118,7 @@ async def wardle(api: Any, authority: Any) -> AsyncIterator[SimpleNamespace]:
 
 
 async def register(api: Any, wardle: SimpleNamespace) -> None:
-    """Service, endpoints and APIService; waits until it is available."""
+    """Create the Service, its endpoints and the APIService, and wait until that is available."""
     meta = {'name': 'sample-api', 'namespace': 'default'}
     ports = [{'port': 7443, 'protocol': 'TCP', 'targetPort': wardle.port}]
     subsets = [{'addresses': [{'ip': '127.0.0.1'}], 'ports': [{'port': wardle.port}]}]
@@ -162,7 +162,7 @@ async def test_an_extension_server_is_part_of_the_api(api, wardle, kubectl):
 
 
 @conformance('Aggregator Should be able to support the 1.17 Sample API Server using the current Aggregator')
-async def test_the_registration_itself_is_an_object_like_any(api, wardle):
+async def test_an_api_service_and_its_status_can_be_read_and_changed(api, wardle):
     await register(api, wardle)
     status = f'{APISERVICES}/{NAME}/status'
     found = (await api.get(status)).json

@@ -30,7 +30,7 @@ async def test_watch_sees_every_change(api):
     'Watchers should be able to start watching from a specific resource version',
     'Watchers should be able to restart watching from the last resource version observed by the previous watch',
 )
-async def test_watch_goes_on_where_it_ended(api):
+async def test_a_watch_resumes_from_its_last_resource_version(api):
     first = (await api.post(MAPS, {'metadata': {'name': 'w'}})).json['metadata']['resourceVersion']
     second = (await api.patch(f'{MAPS}/w', {'data': {'a': '1'}})).json['metadata']['resourceVersion']
     await api.delete(f'{MAPS}/w')
@@ -42,7 +42,7 @@ async def test_watch_goes_on_where_it_ended(api):
 
 
 @conformance('Watchers should observe an object deletion if it stops meeting the requirements of the selector')
-async def test_leaving_the_selector_is_a_deletion(api):
+async def test_an_object_that_leaves_the_selector_is_a_deleted_event(api):
     async with api.watch(f'{MAPS}?watch=true&labelSelector=w%3Dy') as event:
         await api.post(MAPS, {'metadata': {'name': 'w', 'labels': {'w': 'y'}}})
         await api.patch(f'{MAPS}/w', {'metadata': {'labels': {'w': 'n'}}})
@@ -107,7 +107,7 @@ async def test_an_expired_list_goes_on_from_its_last_key(api, monkeypatch):
 
 
 @conformance('server version should find the server version')
-async def test_version_is_made_of_numbers(api):
+async def test_the_server_version_is_made_of_numbers(api):
     version = (await api.get('/version')).json
     assert version['major'].isdecimal()
     assert version['minor'].isdecimal()
@@ -116,7 +116,7 @@ async def test_version_is_made_of_numbers(api):
 @conformance(
     'Servers with support for Table transformation should return a 406 for a backend which does not implement metadata'
 )
-async def test_a_review_has_no_table(api):
+async def test_a_table_of_an_access_review_is_refused_with_406(api):
     body = {'spec': {'nonResourceAttributes': {'path': '/', 'verb': 'get'}}}
     path = '/apis/authorization.k8s.io/v1/selfsubjectaccessreviews'
     reply = await api.post(path, body, headers={'Accept': 'application/json;as=Table;v=v1;g=meta.k8s.io'})
@@ -169,7 +169,7 @@ DEPLOYMENTS = '/apis/apps/v1/namespaces/default/deployments'
 
 
 @conformance('FieldValidation should detect unknown and duplicate fields of a typed object')
-async def test_unknown_and_duplicate_fields_are_told(api):
+async def test_unknown_and_duplicate_fields_are_reported(api):
     strict = await api.post(f'{DEPLOYMENTS}?fieldValidation=Strict', DEPLOYMENT % b'')
     assert strict.status == 400
     both = 'strict decoding error: unknown field "spec.unknownField", duplicate field "spec.replicas"'
@@ -180,7 +180,7 @@ async def test_unknown_and_duplicate_fields_are_told(api):
 
 
 @conformance('FieldValidation should detect unknown metadata fields of a typed object')
-async def test_unknown_metadata_fields_are_told(api):
+async def test_unknown_metadata_fields_are_reported(api):
     strict = await api.post(f'{DEPLOYMENTS}?fieldValidation=Strict', DEPLOYMENT % b',"unknownMeta":"foo"')
     assert strict.status == 400
     assert 'strict decoding error: unknown field "metadata.unknownMeta"' in strict.json['message']
@@ -202,7 +202,7 @@ async def test_an_empty_key_of_a_secret_is_refused(api):
     'Secrets should be immutable if `immutable` field is set',
 )
 @pytest.mark.parametrize('plural', ['configmaps', 'secrets'])
-async def test_what_is_immutable_stays(api, plural):
+async def test_immutable_data_cannot_be_changed(api, plural):
     path = f'/api/v1/namespaces/default/{plural}'
     await api.post(path, {'metadata': {'name': 'i'}, 'data': {'a': 'eA=='}})
     assert (await api.patch(f'{path}/i', {'immutable': True})).status == 200
@@ -215,7 +215,7 @@ async def test_what_is_immutable_stays(api, plural):
     'Pods Extended Pods Set QOS Class should be set on Pods with matching resource requests and limits for memory '
     'and cpu'
 )
-async def test_a_pod_has_a_quality_of_service(api):
+async def test_a_pod_gets_a_qos_class(api):
     await api.post('/api/v1/namespaces/default/serviceaccounts', {'metadata': {'name': 'default'}})
     amounts = {'cpu': '100m', 'memory': '100Mi'}
     container = {'name': 'c', 'image': 'i', 'resources': {'requests': amounts, 'limits': amounts}}
@@ -226,7 +226,7 @@ async def test_a_pod_has_a_quality_of_service(api):
 
 
 @conformance('Services should provide secure master service')
-async def test_the_servers_own_service_stands(api):
+async def test_the_kubernetes_service_has_port_443(api):
     assert (await api.get('/api/v1/namespaces/default/services/kubernetes')).json['spec']['ports'][0]['port'] == 443
 
 

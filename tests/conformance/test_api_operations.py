@@ -1,4 +1,4 @@
-"""The life of an object through every verb, for the kinds whose conformance test is just that."""
+"""Conformance tests that take an object of one kind through every verb."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ def _where(group: str, plural: str, namespace: str | None) -> str:
 
 
 async def life(api: Any, group: str, plural: str, obj: Obj, namespace: str | None = 'default') -> Obj:
-    """Create, get, list (here and everywhere), watch, patch, update, delete, delete by label; the object as patched."""
+    """Create, get, list, watch, patch, update, delete, and delete by label. Returns the updated object."""
     path = _where(group, plural, namespace)
     label = 'labelSelector=life%3Dyes'
     wanted = {**obj, 'metadata': {**obj.get('metadata', {}), 'name': 'life', 'labels': {'life': 'yes'}}}
@@ -58,7 +58,7 @@ async def life(api: Any, group: str, plural: str, obj: Obj, namespace: str | Non
 
 
 async def through_status(api: Any, path: str, status: Obj, *, annotates: bool = True) -> None:
-    """Get, patch and update through /status leave spec alone. Some kinds also ignore the metadata."""
+    """Check that get, patch and update through /status leave the spec alone. Some kinds also ignore the metadata."""
     before = (await api.get(f'{path}/status')).json
     patched = await api.patch(f'{path}/status', {'metadata': {'annotations': {'s': 'patched'}}, 'status': status})
     assert patched.status == 200, patched.text
@@ -78,17 +78,17 @@ TEMPLATE: Obj = {
 
 
 @conformance('ConfigMap should run through a ConfigMap lifecycle')
-async def test_config_map(api):
+async def test_a_config_map_supports_every_verb(api):
     await life(api, 'v1', 'configmaps', {'data': {'a': 'b'}})
 
 
 @conformance('Secrets should patch a secret')
-async def test_secret(api):
+async def test_a_secret_supports_every_verb(api):
     await life(api, 'v1', 'secrets', {'stringData': {'a': hushed('b')}})
 
 
 @conformance('ServiceAccounts should run through the lifecycle of a ServiceAccount')
-async def test_service_account(api):
+async def test_a_service_account_supports_every_verb(api):
     await life(api, 'v1', 'serviceaccounts', {})
 
 
@@ -101,7 +101,7 @@ async def test_a_service_account_is_updated(api):
 
 
 @conformance('PodTemplates should run the lifecycle of PodTemplates')
-async def test_pod_template(api):
+async def test_a_pod_template_supports_every_verb(api):
     await life(api, 'v1', 'podtemplates', {'template': TEMPLATE})
 
 
@@ -119,7 +119,7 @@ async def test_pod_templates_are_deleted_by_label(api):
 
 
 @conformance('CronJob should support CronJob API operations')
-async def test_cron_job(api):
+async def test_a_cron_job_supports_every_verb(api):
     job = {'spec': {'template': TEMPLATE}}
     await life(api, 'batch/v1', 'cronjobs', {'spec': {'schedule': '* * * * *', 'jobTemplate': job}})
     path = '/apis/batch/v1/namespaces/default/cronjobs'
@@ -129,7 +129,7 @@ async def test_cron_job(api):
 
 
 @conformance('Ingress API should support creating Ingress API operations')
-async def test_ingress(api):
+async def test_an_ingress_supports_every_verb(api):
     spec = {'defaultBackend': {'service': {'name': 's', 'port': {'number': 80}}}}
     await life(api, 'networking.k8s.io/v1', 'ingresses', {'spec': spec})
     path = '/apis/networking.k8s.io/v1/namespaces/default/ingresses'
@@ -138,12 +138,12 @@ async def test_ingress(api):
 
 
 @conformance('IngressClass API should support creating IngressClass API operations')
-async def test_ingress_class(api):
+async def test_an_ingress_class_supports_every_verb(api):
     await life(api, 'networking.k8s.io/v1', 'ingressclasses', {'spec': {'controller': 'example.com/c'}}, None)
 
 
 @conformance('EndpointSlice should support creating EndpointSlice API operations')
-async def test_endpoint_slice(api):
+async def test_an_endpoint_slice_supports_every_verb(api):
     await life(
         api, 'discovery.k8s.io/v1', 'endpointslices',
         {'addressType': 'IPv4', 'endpoints': [{'addresses': ['10.0.0.1']}], 'ports': [{'port': 80}]},
@@ -151,12 +151,12 @@ async def test_endpoint_slice(api):
 
 
 @conformance('Lease lease API should be available')
-async def test_lease(api):
+async def test_a_lease_supports_every_verb(api):
     await life(api, 'coordination.k8s.io/v1', 'leases', {'spec': {'holderIdentity': 'h', 'leaseDurationSeconds': 30}})
 
 
 @conformance('RuntimeClass should support RuntimeClasses API operations')
-async def test_runtime_class(api):
+async def test_a_runtime_class_supports_every_verb(api):
     await life(api, 'node.k8s.io/v1', 'runtimeclasses', {'handler': 'h'}, None)
 
 
@@ -164,7 +164,7 @@ async def test_runtime_class(api):
     'SchedulerPreemption [Serial] PriorityClass endpoints verify PriorityClass endpoints can be operated with '
     'different HTTP methods'
 )
-async def test_priority_class(api):
+async def test_a_priority_class_supports_every_verb(api):
     await life(api, 'scheduling.k8s.io/v1', 'priorityclasses', {'value': 10}, None)
     path = '/apis/scheduling.k8s.io/v1/priorityclasses'
     await api.post(path, {'metadata': {'name': 'p'}, 'value': 1})
@@ -172,22 +172,22 @@ async def test_priority_class(api):
 
 
 @conformance('StorageClasses CSI Conformance should run through the lifecycle of a StorageClass')
-async def test_storage_class(api):
+async def test_a_storage_class_supports_every_verb(api):
     await life(api, 'storage.k8s.io/v1', 'storageclasses', {'provisioner': 'example.com/p'}, None)
 
 
 @conformance('CSIInlineVolumes should run through the lifecycle of a CSIDriver')
-async def test_csi_driver(api):
+async def test_a_csi_driver_supports_every_verb(api):
     await life(api, 'storage.k8s.io/v1', 'csidrivers', {'spec': {'attachRequired': False}}, None)
 
 
 @conformance('CSINodes CSI Conformance should run through the lifecycle of a csinode')
-async def test_csi_node(api):
+async def test_a_csi_node_supports_every_verb(api):
     await life(api, 'storage.k8s.io/v1', 'csinodes', {'spec': {'drivers': []}}, None)
 
 
 @conformance('CSIStorageCapacity should support CSIStorageCapacities API operations')
-async def test_csi_storage_capacity(api):
+async def test_a_csi_storage_capacity_supports_every_verb(api):
     await life(api, 'storage.k8s.io/v1', 'csistoragecapacities', {'storageClassName': 'x', 'capacity': '1Gi'})
 
 
@@ -195,19 +195,19 @@ ATTACHMENT = {'spec': {'attacher': 'example.com', 'nodeName': 'n', 'source': {'p
 
 
 @conformance('VolumeAttachment Conformance should run through the lifecycle of a VolumeAttachment')
-async def test_volume_attachment(api):
+async def test_a_volume_attachment_supports_every_verb(api):
     await life(api, 'storage.k8s.io/v1', 'volumeattachments', ATTACHMENT, None)
 
 
 @conformance('VolumeAttachment Conformance should apply changes to a volumeattachment status')
-async def test_volume_attachment_status(api):
+async def test_the_status_of_a_volume_attachment_can_be_written(api):
     path = '/apis/storage.k8s.io/v1/volumeattachments'
     await api.post(path, {'metadata': {'name': 'v'}, **ATTACHMENT})
     await through_status(api, f'{path}/v', {'attached': True}, annotates=False)
 
 
 @conformance('Namespaces [Serial] should apply changes to a namespace status')
-async def test_namespace_status(api):
+async def test_the_status_of_a_namespace_can_be_written(api):
     await api.post('/api/v1/namespaces', {'metadata': {'name': 'n'}})
     await through_status(api, '/api/v1/namespaces/n', {'phase': 'Active', 'conditions': []})
 
@@ -227,19 +227,19 @@ async def test_a_namespace_is_updated(api):
 
 
 @conformance('ResourceQuota should apply changes to a resourcequota status')
-async def test_resource_quota_status(api):
+async def test_the_status_of_a_resource_quota_can_be_written(api):
     path = '/api/v1/namespaces/default/resourcequotas'
     await api.post(path, {'metadata': {'name': 'q'}, 'spec': {'hard': {'pods': '1'}}})
     await through_status(api, f'{path}/q', {'hard': {'pods': '1'}, 'used': {'pods': '0'}})
 
 
 @conformance('ResourceQuota should manage the lifecycle of a ResourceQuota')
-async def test_resource_quota(api):
+async def test_a_resource_quota_supports_every_verb(api):
     await life(api, 'v1', 'resourcequotas', {'spec': {'hard': {'pods': '1'}}})
 
 
 @conformance('LimitRange should list, patch and delete a LimitRange by collection')
-async def test_limit_range(api):
+async def test_a_limit_range_supports_every_verb(api):
     limits = [{'type': 'Container', 'default': {'cpu': '1'}}]
     await life(api, 'v1', 'limitranges', {'spec': {'limits': limits}})
 
@@ -249,7 +249,7 @@ BUDGET: Obj = {'spec': {'minAvailable': 1, 'selector': {'matchLabels': {'foo': '
 
 
 @conformance('DisruptionController should create a PodDisruptionBudget')
-async def test_pod_disruption_budget(api):
+async def test_a_pod_disruption_budget_supports_every_verb(api):
     await life(api, 'policy/v1', 'poddisruptionbudgets', BUDGET)
     path = BUDGETS.format('default')
     await api.post(path, {'metadata': {'name': 'b'}, **BUDGET})
@@ -272,7 +272,7 @@ async def test_budgets_of_all_namespaces_are_listed_and_deleted_by_namespace(api
 
 
 @conformance('DisruptionController should update/patch PodDisruptionBudget status')
-async def test_pod_disruption_budget_status(api):
+async def test_the_status_of_a_pod_disruption_budget_can_be_written(api):
     path = BUDGETS.format('default')
     await api.post(path, {'metadata': {'name': 'b'}, **BUDGET})
     status = {'currentHealthy': 1, 'desiredHealthy': 1, 'disruptionsAllowed': 0, 'expectedPods': 1}
@@ -282,7 +282,7 @@ async def test_pod_disruption_budget_status(api):
 
 
 @conformance('Job should manage the lifecycle of a job')
-async def test_job(api):
+async def test_a_job_supports_every_verb(api):
     updated = await life(api, 'batch/v1', 'jobs', {'spec': {'suspend': True, 'parallelism': 2, 'template': TEMPLATE}})
     assert updated['spec']['suspend'] is True
     path = '/apis/batch/v1/namespaces/default/jobs'
@@ -303,13 +303,13 @@ CLAIM: Obj = {'spec': {
 
 
 @conformance('PersistentVolumes CSI Conformance should run through the lifecycle of a PV and a PVC')
-async def test_persistent_volume_and_claim(api):
+async def test_persistent_volumes_and_claims_support_every_verb(api):
     await life(api, 'v1', 'persistentvolumes', VOLUME, None)
     await life(api, 'v1', 'persistentvolumeclaims', CLAIM)
 
 
 @conformance('PersistentVolumes CSI Conformance should apply changes to a pv/pvc status')
-async def test_persistent_volume_and_claim_status(api):
+async def test_the_status_of_persistent_volumes_and_claims_can_be_written(api):
     claims = '/api/v1/namespaces/default/persistentvolumeclaims'
     await api.post('/api/v1/persistentvolumes', {'metadata': {'name': 'v'}, **VOLUME})
     await api.post(claims, {'metadata': {'name': 'c'}, **CLAIM})
@@ -334,7 +334,7 @@ async def test_a_pod_may_carry_an_inline_csi_volume(api):
 
 
 @conformance('Namespaces [Serial] should apply a finalizer to a Namespace')
-async def test_a_namespace_takes_a_finalizer_and_gives_it_back(api):
+async def test_a_finalizer_is_added_to_a_namespace_and_removed_again(api):
     made = (await api.post('/api/v1/namespaces', {'metadata': {'name': 'n'}})).json
     assert made['spec']['finalizers'] == ['kubernetes']
     made['spec']['finalizers'].append('e2e.example.com/fakeFinalizer')
@@ -346,25 +346,25 @@ async def test_a_namespace_takes_a_finalizer_and_gives_it_back(api):
 
 
 @conformance('Services should delete a collection of services')
-async def test_services(api):
+async def test_a_service_supports_every_verb(api):
     await life(api, 'v1', 'services', {'spec': {'ports': [{'port': 80}]}})
 
 
 @conformance('Services should complete a service status lifecycle')
-async def test_service_status(api):
+async def test_the_status_of_a_service_can_be_written(api):
     path = '/api/v1/namespaces/default/services'
     await api.post(path, {'metadata': {'name': 's'}, 'spec': {'ports': [{'port': 80}], 'type': 'LoadBalancer'}})
     await through_status(api, f'{path}/s', {'loadBalancer': {'ingress': [{'ip': '203.0.113.1'}]}})
 
 
 @conformance('Services should test the lifecycle of an Endpoint')
-async def test_endpoints(api):
+async def test_endpoints_support_every_verb(api):
     subsets = [{'addresses': [{'ip': '10.0.0.1'}], 'ports': [{'port': 80}]}]
     await life(api, 'v1', 'endpoints', {'subsets': subsets})
 
 
 @conformance('Events should delete a collection of events', 'Events should manage the lifecycle of an event')
-async def test_events(api):
+async def test_core_events_support_every_verb(api):
     await life(api, 'v1', 'events', {'involvedObject': {'namespace': 'default'}, 'message': 'm'})
 
 
@@ -372,7 +372,7 @@ async def test_events(api):
     'Events API should delete a collection of events',
     'Events API should ensure that an event can be fetched, patched, deleted, and listed',
 )
-async def test_events_of_the_newer_group(api):
+async def test_events_of_the_events_group_support_every_verb(api):
     event = {
         'regarding': {'namespace': 'default'}, 'reason': 'r', 'action': 'a', 'type': 'Normal', 'note': 'n',
         'reportingController': 'c', 'reportingInstance': 'i', 'eventTime': '2026-01-01T00:00:00.000000Z',
@@ -381,12 +381,12 @@ async def test_events_of_the_newer_group(api):
 
 
 @conformance('Node Lifecycle should run through the lifecycle of a node')
-async def test_node(api):
+async def test_a_node_supports_every_verb(api):
     await life(api, 'v1', 'nodes', {'status': {'capacity': {'cpu': '1'}}}, None)
 
 
 @conformance('API priority and fairness should support FlowSchema API operations')
-async def test_flow_schema(api):
+async def test_a_flow_schema_supports_every_verb(api):
     rule = {'subjects': [{'kind': 'Group', 'group': {'name': 'g'}}],
             'nonResourceRules': [{'verbs': ['get'], 'nonResourceURLs': ['/x']}]}  # fmt: skip
     spec = {'priorityLevelConfiguration': {'name': 'global-default'}, 'matchingPrecedence': 9000, 'rules': [rule]}
@@ -398,7 +398,7 @@ async def test_flow_schema(api):
 
 
 @conformance('API priority and fairness should support PriorityLevelConfiguration API operations')
-async def test_priority_level_configuration(api):
+async def test_a_priority_level_configuration_supports_every_verb(api):
     spec = {'type': 'Limited', 'limited': {'nominalConcurrencyShares': 2, 'limitResponse': {'type': 'Reject'}}}
     await life(api, 'flowcontrol.apiserver.k8s.io/v1', 'prioritylevelconfigurations', {'spec': spec}, None)
     path = '/apis/flowcontrol.apiserver.k8s.io/v1/prioritylevelconfigurations'
@@ -417,7 +417,7 @@ POLICY: Obj = {
 @conformance(
     'ValidatingAdmissionPolicy [Privileged:ClusterAdmin] should support ValidatingAdmissionPolicy API operations'
 )
-async def test_validating_admission_policy(api):
+async def test_a_validating_admission_policy_supports_every_verb(api):
     await life(api, 'admissionregistration.k8s.io/v1', 'validatingadmissionpolicies', {'spec': POLICY}, None)
     path = '/apis/admissionregistration.k8s.io/v1/validatingadmissionpolicies'
     await api.post(path, {'metadata': {'name': 'v'}, 'spec': POLICY})
@@ -427,13 +427,13 @@ async def test_validating_admission_policy(api):
 @conformance(
     'ValidatingAdmissionPolicy [Privileged:ClusterAdmin] should support ValidatingAdmissionPolicyBinding API operations'
 )
-async def test_validating_admission_policy_binding(api):
+async def test_a_validating_admission_policy_binding_supports_every_verb(api):
     spec = {'policyName': 'replicas', 'validationActions': ['Deny']}
     await life(api, 'admissionregistration.k8s.io/v1', 'validatingadmissionpolicybindings', {'spec': spec}, None)
 
 
 @conformance('Certificates API [Privileged:ClusterAdmin] should support CSR API operations')
-async def test_certificate_signing_request(api):
+async def test_a_certificate_signing_request_supports_every_verb(api):
     key = ec.generate_private_key(ec.SECP256R1())
     name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, 'e2e')])
     pem = x509.CertificateSigningRequestBuilder().subject_name(name).sign(key, hashes.SHA256())
@@ -468,7 +468,7 @@ async def test_a_token_of_a_service_account_is_reviewed(api):
 
 
 @conformance('SubjectReview should support SubjectReview API operations')
-async def test_what_a_subject_may_is_reviewed(api):
+async def test_a_subject_access_review_follows_the_subjects_roles(api):
     await api.post('/api/v1/namespaces/default/serviceaccounts', {'metadata': {'name': 's'}})
     rbac = '/apis/rbac.authorization.k8s.io/v1/namespaces/default'
     subject = {'kind': 'ServiceAccount', 'name': 's', 'namespace': 'default'}

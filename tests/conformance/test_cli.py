@@ -26,7 +26,7 @@ spec:
 
 
 @conformance('Kubectl client Kubectl api-versions should check if v1 is in available api versions')
-async def test_api_versions_name_v1(kubectl):
+async def test_api_versions_lists_v1(kubectl):
     assert 'v1' in (await kubectl('api-versions')).splitlines()
 
 
@@ -40,7 +40,7 @@ async def test_cluster_info_names_the_control_plane(kubectl, world):
 
 
 @conformance('Kubectl client Kubectl version should check is all data is printed')
-async def test_version_tells_both_sides(kubectl):
+async def test_version_prints_the_client_and_the_server_version(kubectl):
     said = await kubectl('version')
     assert 'Client Version: v' in said
     assert 'Server Version: v1.' in said
@@ -62,7 +62,7 @@ async def test_diff_shows_what_apply_would_change(kubectl):
 
 @contextlib.asynccontextmanager
 async def proxying(kubectl: Any, *words: str) -> AsyncIterator[str]:
-    """`kubectl proxy` as long as the block runs; what it says when it serves."""
+    """Run `kubectl proxy` during the block, and yield the line that it prints when it serves."""
     process = await kubectl.start('proxy', *words, stdout=asyncio.subprocess.PIPE)
     try:
         async with asyncio.timeout(60):
@@ -73,7 +73,7 @@ async def proxying(kubectl: Any, *words: str) -> AsyncIterator[str]:
 
 
 @conformance('Kubectl client Proxy server should support proxy with --port 0')
-async def test_a_proxy_takes_a_port_of_its_own(kubectl):
+async def test_kubectl_proxy_picks_a_free_port(kubectl):
     async with proxying(kubectl, '--port=0', '--disable-filter') as said:
         address = said.split()[-1]
         async with aiohttp.ClientSession() as session, session.get(f'http://{address}/api/') as reply:

@@ -50,7 +50,7 @@ def kubectl(cluster: LocalCluster, request: pytest.FixtureRequest) -> Iterator[R
 
 @pytest.fixture
 def pod(kubectl: Run) -> Callable[..., None]:
-    """`kubectl run` one that sleeps, and wait until it is ready."""
+    """A function that starts a sleeping pod with `kubectl run`, and waits until it is ready."""
 
     def make(name: str) -> None:
         kubectl('run', name, '--image=busybox', '--restart=Never', '--command', '--', *SLEEP)
@@ -87,7 +87,7 @@ def test_a_controller_is_created_scaled_and_stopped(kubectl: Run) -> None:
 @conformance(
     '[sig-cli] Kubectl client Kubectl describe should check if kubectl describe prints relevant information for rc and pods [Conformance]'
 )
-def test_describe_prints_what_matters(kubectl: Run, cluster: LocalCluster) -> None:
+def test_describe_prints_the_main_fields_of_a_resource(kubectl: Run, cluster: LocalCluster) -> None:
     labels = {'name': 'primary', 'app': 'agnhost'}
     kubectl('create', '-f', '-', stdin=controller('primary', labels))
     kubectl('create', 'service', 'clusterip', 'primary', '--tcp=6379:6379')
@@ -123,7 +123,7 @@ def test_expose_makes_services_that_find_the_pods(kubectl: Run) -> None:
 
 
 @conformance('[sig-cli] Kubectl client Kubectl label should update the label on a resource [Conformance]')
-def test_a_label_comes_and_goes(kubectl: Run, pod: Any) -> None:
+def test_kubectl_label_adds_and_removes_a_label(kubectl: Run, pod: Any) -> None:
     pod('pause')
     kubectl('label', 'pods', 'pause', 'testing-label=testing-label-value')
     assert 'testing-label-value' in kubectl('get', 'pod', 'pause', '-L', 'testing-label')
@@ -155,7 +155,7 @@ def test_replace_changes_an_image(kubectl: Run, pod: Any) -> None:
 @conformance(
     '[sig-cli] Kubectl client Kubectl server-side dry-run should check if kubectl can dry-run update Pods [Conformance]'
 )
-def test_run_makes_a_pod_and_a_dry_run_leaves_it(kubectl: Run, pod: Any) -> None:
+def test_run_creates_a_pod_and_a_dry_run_does_not_change_it(kubectl: Run, pod: Any) -> None:
     pod('e2e-test-httpd-pod')
     said = json.loads(kubectl('get', 'pod', 'e2e-test-httpd-pod', '-o', 'json'))
     assert said['spec']['restartPolicy'] == 'Never'

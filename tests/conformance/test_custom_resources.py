@@ -94,14 +94,14 @@ async def published(api: Any, group: str, version: str, kind: str) -> Obj | None
 
 
 async def accepts_anything(kubectl: Any, body: Obj) -> None:
-    """kubectl validates, and lets it pass, by create and by apply."""
+    """Check that kubectl's validation accepts the object, with both create and apply."""
     for verb in ('create', 'apply'):
         assert 'created' in await kubectl(verb, '-f', '-', stdin=body)
         await kubectl('delete', body['kind'].lower(), body['metadata']['name'])
 
 
 @conformance('CustomResourcePublishOpenAPI [Privileged:ClusterAdmin] works for CRD with validation schema')
-async def test_kubectl_validates_and_explains_what_is_published(custom, kubectl):
+async def test_kubectl_validates_and_explains_custom_resources_by_their_published_schema(custom, kubectl):
     await custom.declare(crd('schema', 'Foo', FOO, 'v1'))
     assert await published(custom.api, 'schema', 'v1', 'Foo') == FOO
     body = {'apiVersion': 'schema.example.com/v1', 'kind': 'Foo', 'metadata': {'name': 'test'}}
@@ -148,7 +148,7 @@ async def test_kubectl_validates_and_explains_what_is_published(custom, kubectl)
     ],
     ids=['without schema', 'at the root', 'in an embedded object'],
 )  # fmt: skip
-async def test_kubectl_lets_unknown_fields_pass_where_they_are_kept(custom, kubectl, schema, body, explained):
+async def test_kubectl_accepts_unknown_fields_where_the_schema_preserves_them(custom, kubectl, schema, body, explained):
     await custom.declare(crd('any', 'Foo', schema, 'v1'))
     assert await published(custom.api, 'any', 'v1', 'Foo') is not None
     whole = {'apiVersion': 'any.example.com/v1', 'kind': 'Foo', 'metadata': {'name': 'test'}, **body}
@@ -309,7 +309,7 @@ async def test_unknown_metadata_is_named_at_the_root_and_in_embedded_objects(cus
 
 
 @conformance('FieldValidation should detect duplicates in a CR when preserving unknown fields')
-async def test_a_repeated_key_is_told_with_its_line(custom, define):
+async def test_a_duplicate_key_is_reported_with_its_line(custom, define):
     await custom.declare(define({'type': 'object', PRESERVE: True, 'properties': SPEC}))
     text = MANIFEST.replace('  foo: foo1', '  unknown: uk1\n  foo: foo1\n  foo: foo2')
     refused = await applied(custom, text)

@@ -36,7 +36,7 @@ def ends(request: pytest.FixtureRequest, cluster: LocalCluster) -> Ends:
 
 @conformance('[sig-node] Pods should get a host IP [NodeConformance] [Conformance]')
 @together
-async def test_a_running_pod_says_where_its_host_is(world: World) -> None:
+async def test_a_running_pod_has_a_host_ip(world: World) -> None:
     await world.create('p', 'sleep', '1000')
     pod = await world.running('p')
     node = await world.client.get(NODES, pod['spec']['nodeName'])
@@ -108,7 +108,7 @@ DOWNWARD = '[sig-node] Downward API should provide '
     ],
 )  # fmt: skip
 @together
-async def test_a_pod_is_told_about_itself(world: World, field: str, path: tuple[str, str]) -> None:
+async def test_the_downward_api_gives_a_pod_its_own_fields(world: World, field: str, path: tuple[str, str]) -> None:
     env = [{'name': 'X', 'valueFrom': {'fieldRef': {'fieldPath': field}}}]
     text = await world.output('p', 'env', container={'env': env})
     pod = await world.client.get(PODS, 'p', world.namespace)
@@ -134,7 +134,9 @@ async def test_a_pod_is_told_about_itself(world: World, field: str, path: tuple[
     ],
 )  # fmt: skip
 @together
-async def test_a_container_is_told_its_resources(world: World, resources: Obj, expected: dict[str, str]) -> None:
+async def test_the_downward_api_gives_a_container_its_resources(
+    world: World, resources: Obj, expected: dict[str, str]
+) -> None:
     env = [{'name': r.replace('.', '_').upper(), 'valueFrom': {'resourceFieldRef': {'resource': r}}} for r in expected]
     text = await world.output('p', 'env', container={'env': env, 'resources': resources})
     got = dict(line.partition('=')[::2] for line in text.splitlines())
@@ -224,7 +226,7 @@ BLACKBOX = '[sig-node] Container Runtime blackbox test on terminated container s
     ],
 )  # fmt: skip
 @together
-async def test_a_container_leaves_its_last_words(
+async def test_a_container_reports_its_termination_message(
     world: World, script: str, policy: str, phase: str, message: str | None
 ) -> None:
     await world.create('p', 'sh', '-c', script, container={'terminationMessagePolicy': policy})
@@ -277,7 +279,7 @@ async def test_a_failing_pod_has_a_reason_and_can_be_deleted(world: World) -> No
 
 @conformance('[sig-node] Pods should be submitted and removed [NodeConformance] [Conformance]')
 @together
-async def test_a_pod_comes_and_goes(world: World) -> None:
+async def test_a_pod_runs_and_is_deleted_with_its_grace_period(world: World) -> None:
     await world.create('p', 'sleep', '1000', terminationGracePeriodSeconds=30)
     await world.running('p')
     pod = await world.client.delete(PODS, 'p', world.namespace, grace_period_s=30)
@@ -478,7 +480,7 @@ def live(kind: str, *, fails: bool) -> Obj:
 )  # fmt: skip
 @pytest.mark.needs('userns')
 @together
-async def test_a_failed_liveness_probe_restarts(world: World, kind: str) -> None:
+async def test_a_failed_liveness_probe_restarts_the_container(world: World, kind: str) -> None:
     await world.create('p', container=live(kind, fails=True), restartPolicy='Always')
     pod = await world.until('p', lambda p: first(p).get('restartCount', 0) >= 1)
     assert first(pod)['lastState']['terminated']['exitCode'] != 0 or kind != 'exec "cat /tmp/health"'
@@ -559,7 +561,7 @@ async def test_a_failing_readiness_probe_restarts_nothing(world: World) -> None:
     '[sig-node] Ephemeral Containers [NodeConformance] should update the ephemeral containers in an existing pod [Conformance]'
 )
 @together
-async def test_a_debugger_is_put_into_a_running_pod(world: World) -> None:
+async def test_an_ephemeral_container_is_added_to_a_running_pod(world: World) -> None:
     await world.create('p', 'sleep', '1000')
     await world.running('p')
     debugger = {'name': 'debugger', 'image': 'busybox', 'command': ['sh', '-c', 'echo polo; sleep 1000']}
@@ -624,7 +626,7 @@ async def test_logs_come_over_websockets(world: World) -> None:
     '[sig-node] Security Context When creating a pod with readOnlyRootFilesystem should run the container with writable rootfs when readOnlyRootFilesystem=false [NodeConformance] [Conformance]'
 )
 @together
-async def test_the_root_file_system_is_writable_unless_it_is_said_otherwise(world: World) -> None:
+async def test_the_root_file_system_is_writable_by_default(world: World) -> None:
     script = 'touch here && echo written'
     security = {'securityContext': {'readOnlyRootFilesystem': False}}
     assert await world.output('p', 'sh', '-c', script, container=security) == 'written\n'
@@ -646,7 +648,7 @@ async def test_a_read_only_root_file_system_is_read_only(world: World) -> None:
     '[sig-node] Sysctls [LinuxOnly] [NodeConformance] should reject invalid sysctls [MinimumKubeletVersion:1.21] [Conformance]'
 )
 @together
-async def test_sysctls_that_are_no_names_are_refused(world: World) -> None:
+async def test_sysctls_with_invalid_names_are_refused(world: World) -> None:
     sysctls = [
         {'name': 'foo-', 'value': 'bar'},
         {'name': 'kernel.shmmax', 'value': '1'},

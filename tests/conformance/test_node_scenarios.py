@@ -419,5 +419,5 @@ def ends(request: pytest.FixtureRequest, cluster: LocalCluster) -> Ends:
 
 
 @pytest.mark.parametrize('name', scenarios.rows())
-def test_a_scenario_ends_well(ends: Ends, name: str) -> None:
+def test_a_node_scenario_passes(ends: Ends, name: str) -> None:
     scenarios.judge(ends, name)

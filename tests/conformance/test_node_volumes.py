@@ -34,15 +34,15 @@ CPU, MEMORY = {'requests': {'cpu': '250m', 'memory': '32Mi'}, 'limits': {'cpu': 
 @dataclass(frozen=True)
 class Row:
     name: str
-    """Upstream's, without its tags."""
+    """The name of upstream's test, without its tags."""
     volumes: dict[str, Obj]
     script: str
     prints: str
-    """Empty: the row's test judges by itself."""
+    """The expected output; empty if the row's test checks it by itself."""
     container: Obj = field(default_factory=dict)
     spec: Obj = field(default_factory=dict)
     mounts: tuple[Obj, ...] = ()
-    """Beside `/v/<volume>` for each volume."""
+    """Further mounts, in addition to `/v/<volume>` for each volume."""
 
     @property
     def needs_root(self) -> bool:
@@ -168,7 +168,7 @@ def wrapped() -> Iterator[Row]:
 
 
 def sub_paths() -> Iterator[Row]:
-    """A file of an atomic volume mounted by itself: it stays readable under its own name."""
+    """The rows that mount one file of an atomically updated volume by subPath, under its own name."""
     own = {'path': 'downward/podname', 'fieldRef': {'fieldPath': 'metadata.name'}}
     title = 'Subpath Atomic writer volumes should support subpaths with '
     script = 'for i in 1 2 3; do cat /sub/file || exit 1; done'

@@ -39,7 +39,7 @@ async def deploy(api: Any, name: str, replicas: int, namespace: str = 'marked') 
 
 
 @conformance(f'{SUITE} should validate against a Deployment')
-async def test_deployments_are_judged_where_the_binding_says(api):
+async def test_an_admission_policy_validates_deployments_where_its_binding_applies(api):
     await enforce(api, [
         {'expression': 'object.spec.replicas > 1', 'messageExpression': "'wants more, got ' + object.spec.replicas"},
         {'expression': "namespaceObject.metadata.name == 'marked'", 'message': 'wrong namespace'},

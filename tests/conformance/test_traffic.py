@@ -39,7 +39,7 @@ until = partial(waiting.until, **PATIENTLY)
 async def serve(
     world: World, app: str, count: int = 1, ports: Any = (), *, http: int = HTTP, udp: int = UDP, **spec: Any
 ) -> list[str]:
-    """Addresses of pods that say their names; they are ready."""
+    """Start ready pods that answer with their names, and return their addresses."""
     names = [f'{app}-{n}' for n in range(count)]
     args = ['netexec', f'--http-port={http}', f'--udp-port={udp}']
     for name in names:
@@ -72,7 +72,7 @@ async def node_address(world: World) -> str:
 
 
 async def dial(by: str, host: str, port: int, tries: int = 1, protocol: str = 'http', *, at: int = HTTP) -> list[str]:
-    """Who answers the pod at `by`; empty where nobody does."""
+    """The names of the pods that answer when the pod at `by` dials; empty if none does."""
     query = {'host': host, 'port': port, 'tries': tries, 'protocol': protocol, 'request': 'hostname'}
     reader, writer = await asyncio.open_connection(by, at)
     with closing(writer):
@@ -82,12 +82,12 @@ async def dial(by: str, host: str, port: int, tries: int = 1, protocol: str = 'h
 
 
 async def reaches(by: str, host: str, port: int, *pods: str, protocol: str = 'http') -> None:
-    """Until all of these answer there, and nobody else."""
+    """Wait until exactly these pods answer at the address."""
     await until(lambda: dial(by, host, port, OFTEN, protocol), lambda found: {*found} == {*pods})
 
 
 async def stays(by: str, host: str, port: int) -> None:
-    """Until one pod answers all that is asked in a row."""
+    """Wait until a single pod answers all requests of a series."""
     await until(lambda: dial(by, host, port, OFTEN), lambda found: len({*found}) == 1 and len(found) == OFTEN)
 
 
@@ -173,7 +173,7 @@ async def one_host_port_of_three_pods(world: World, name: str) -> None:
 
 
 async def external(world: World, name: str) -> str:
-    """The full name of a Service that others are to stand for."""
+    """Create a Service for ExternalName Services to point to, and return its full name."""
     await make(world, f'{name}x')
     await serve(world, f'{name}x')
     return f'{name}x.{world.namespace}.svc.cluster.local'
@@ -227,7 +227,7 @@ BOOK: dict[str, tuple[int, int, tuple[str, ...]]] = {
     'agnhost-replica': (2, 6379, ('--replicaof=agnhost-primary', '--http-port=6379')),
     'frontend': (3, 8080, ('--backend-port=6379', '--http-port=8080')),
 }
-"""Name → replicas, port, flags."""
+"""The guestbook's Deployments: replicas, port and flags, by name."""
 
 
 @scenario('Kubectl client Guestbook application should create and stop a working application')
@@ -283,14 +283,14 @@ for row in sys.argv[1:]:
 
 
 async def told(world: World, name: str, rows: dict[str, str], **spec: Any) -> None:
-    """A pod's resolver has these answers, sooner or later. rows: `TYPE name` → records."""
+    """Wait until a pod's resolver gives these answers. rows: the records for each `TYPE name`."""
     await world.create(name, sys.executable, '-c', ASK, *rows, image='python', **spec)
     for question, answer in rows.items():
         await says(world, name, f'{question} {answer}\n')
 
 
 async def headless(world: World, name: str, **spec: Any) -> str:
-    """A Service of one pod that has the name `host` below it; the pod's address."""
+    """Create a headless Service with one pod named `host`, and return the pod's address."""
     await make(world, name, clusterIP='None', **spec)
     [address] = await serve(world, name, hostname='host', subdomain=name)
     return address
@@ -345,7 +345,7 @@ async def names_of_external_services(world: World, name: str) -> None:
 
 
 async def _name(world: World, full: str, pod: str) -> str:
-    """What a pod that asks once is told."""
+    """The CNAME answer that a pod gets for one query."""
     line = await world.output(
         f'{pod}-{world.client.env.new_uid()[:8]}', sys.executable, '-c', ASK, f'CNAME {full}', image='python'
     )
@@ -358,5 +358,5 @@ def ends(request: pytest.FixtureRequest, cluster: LocalCluster) -> Ends:
 
 
 @pytest.mark.parametrize('name', scenarios.rows())
-def test_traffic(ends: Ends, name: str) -> None:
+def test_a_traffic_scenario_passes(ends: Ends, name: str) -> None:
     scenarios.judge(ends, name)

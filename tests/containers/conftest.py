@@ -35,7 +35,7 @@ def machine(user, registry, tmp_path_factory, port_bases):  # noqa: F811
 
 
 class Pods(World):
-    """`image` names a recipe, or is a whole reference."""
+    """A namespace whose pods run images of the test registry. `image` names a recipe, or is a whole reference."""
 
     def __init__(self, world, machine, registry):
         super().__init__(world.client, world.namespace)
@@ -68,7 +68,7 @@ class Pods(World):
         return self.kubectl('exec', pod, *flags, '--', 'sh', '-c', text).strip()
 
     async def event(self, reason):
-        """The message of the first one."""
+        """Wait for the first event with this reason, and return its message."""
         async with asyncio.timeout(WITHIN_S):
             watch = self.client.watch(EVENTS, self.namespace, resource_version='', field_selector=f'reason={reason}')
             async for event in watch:

@@ -9,7 +9,7 @@ import socket
 import sys
 
 PATIENCE_S, GRACE_S = 0.4, 0.05
-"""For the answers that are expected; then for those that are not."""
+"""How long to wait for the expected answers, and then for unexpected ones."""
 
 
 class Stream(asyncio.Protocol):
@@ -42,7 +42,7 @@ async def probe(address, port, protocol='TCP', source='', request=''):
 
 
 async def probe_all(probes, attempt):
-    """probes: the arguments of `probe`, and whether an answer is expected."""
+    """Run probes concurrently. probes: the arguments of `probe`, each with whether an answer is expected."""
     tasks = [asyncio.ensure_future(probe(*target)) for target, _ in probes]
     if expected := [task for task, (_, wanted) in zip(tasks, probes, strict=True) if wanted]:
         await asyncio.wait(expected, timeout=PATIENCE_S * attempt)

@@ -10,7 +10,7 @@ from tests.support.damage import flip_bit
 
 
 @pytest.mark.needs('minutes')
-async def test_it_keeps_its_processes_its_memory_and_its_address(pods):
+async def test_a_pod_with_a_damaged_checkpoint_keeps_its_processes_its_memory_and_its_address(pods):
     before = await pods.idle()
     pods.sh('p', 'echo kept > /dev/shm/x')
     node = before['spec']['nodeName']

@@ -20,7 +20,7 @@ pytestmark = pytest.mark.e2e
 
 
 def built(pods, *layers, **config):
-    """`shell` with further layers."""
+    """Publish the image `shell` with further layers."""
     base, usual = shell()
     pods.registry.content.image(pods.namespace, '1', [*base, *layers], config=usual | config, packing='zstd')
     return f'{pods.registry.address}/{pods.namespace}:1'
@@ -80,7 +80,7 @@ async def test_the_stop_signal_of_the_image_ends_its_container(pods):
     assert ended(await pods.until('p', ended))['exitCode'] == 7
 
 
-async def test_layers_and_whiteouts_add_up(pods):
+async def test_the_layers_and_whiteouts_of_an_image_are_applied_in_order(pods):
     layers = [[Entry(f'd/{n}'), Entry(f'd/.wh.{n - 2}'), Entry(f'opaque/{n}')] for n in range(12)]
     image = built(pods, *layers, [directory('opaque'), Entry('opaque/.wh..wh..opq'), Entry('opaque/new')])
     assert await pods.script('ls /d; ls /opaque', image=image) == ['10', '11', 'new']
@@ -100,7 +100,7 @@ async def test_a_restarted_container_has_the_files_of_its_image_and_its_old_volu
     assert await pods.script(script, **more) == ['/etc/group']
 
 
-async def test_links_of_an_image_lead_no_mount_point_to_the_machine(pods, tmp_path):
+async def test_symlinks_in_an_image_cannot_redirect_a_mount_to_the_machine(pods, tmp_path):
     image = built(pods, [link('out', str(tmp_path)), link('up', f'{"../" * 20}{tmp_path}')])
     await pods.make(CONFIGMAPS, 'c', data={'k': 'value\n'})
     mounts = [{'name': 'v', 'mountPath': '/out/a'}, {'name': 'v', 'mountPath': '/up/b', 'subPath': 'k'}]

@@ -51,7 +51,7 @@ os._exit(0)
 
 
 def peer(space=None, pod=None):
-    """Each letter names one; an empty string selects all."""
+    """A NetworkPolicy peer. Each letter selects one namespace or pod, and an empty string selects all."""
     selectors = {'namespaceSelector': space, 'podSelector': pod}
     return {
         field: {'matchExpressions': [{'key': 'name', 'operator': 'In', 'values': [*names]}]} if names else {}
@@ -120,7 +120,7 @@ def tables(ip):
 
 
 async def settled(mismatches):
-    """Changes take effect after a moment. mismatches: called with the number of the attempt."""
+    """Wait until there are no mismatches, since changes take a moment. mismatches: called with the attempt's number."""
     deadline = time.monotonic() + WITHIN_S
     for attempt in itertools.count(1):
         if not (wrong := await mismatches(attempt)):
@@ -159,7 +159,7 @@ class Model:
         return await self.spaces[name[0]].make(SERVICES, service, spec=spec)
 
     async def apply(self, **policies):
-        """Replaces all."""
+        """Replace all NetworkPolicies by these."""
         for meta in self.policies:
             await self.client.delete(NETWORKPOLICIES, meta['name'], meta['namespace'])
         self.policies = [
@@ -175,7 +175,7 @@ class Model:
             return json.loads(await reader.read())
 
     async def expect(self, title, reaches, *, ways=None):
-        """ways: only the first so many to each pod. A pod always reaches itself."""
+        """Check the truth table. ways: how many of the ways to each pod to try. A pod always reaches itself."""
 
         async def row(s, attempt):
             cells = [
@@ -196,7 +196,7 @@ class Model:
         await settled(table)
 
     async def sees(self, source, wanted):
-        """wanted: target → the address that the server sees. source: a pod; None: the machine."""
+        """Check which client address each target's server sees. source: a pod, or None for the machine."""
 
         async def wrong(attempt):
             probes = [*wanted.items()]
@@ -215,7 +215,7 @@ async def model(machine, registry):
         yield Model(spaces, stack.enter_context(tempfile.TemporaryDirectory()))
 
 
-async def test_truth_tables(model, machine):
+async def test_network_policies_allow_exactly_what_their_truth_tables_say(model, machine):
     await asyncio.gather(*map(model.start, NAMES))
     for title, (policies, reaches) in tables(model.ip).items():
         await model.apply(**policies)
@@ -249,7 +249,7 @@ async def test_truth_tables(model, machine):
     await settled(published)
 
 
-async def test_a_policy_holds_from_the_first_packet_and_names_the_pods_that_it_misses(model):
+async def test_a_policy_holds_from_the_first_packet_and_reports_pods_where_it_is_not_enforced(model):
     x = model.spaces['x']
     dns = {'namespaceSelector': {}, 'podSelector': {'matchLabels': {'k8s-app': 'kube-dns'}}}
     await model.apply(x=[DENY_ALL, out_of('d', dns, ports=[{'port': 53, 'protocol': 'UDP'}])])
@@ -271,7 +271,7 @@ async def test_a_policy_holds_from_the_first_packet_and_names_the_pods_that_it_m
     assert 'not enforced' in await x.event('NetworkPolicyNotEnforced')
 
 
-async def test_clients_of_load_balancers_node_ports_and_host_ports(model, machine):
+async def test_policies_apply_to_clients_of_load_balancers_node_ports_and_host_ports(model, machine):
     x, (friend, stranger, outsider) = model.spaces['x'], ('127.9.0.1', '127.9.0.2', '127.10.0.1')
     await asyncio.gather(model.start('xa', {'containerPort': 80, 'hostPort': 18090}), model.start('xb'))
     service = await model.expose(

@@ -65,7 +65,7 @@ def pod(*images, network=None):
     return {'metadata': meta, 'spec': {'containers': [{'name': 'c', 'image': image} for image in images]}}
 
 
-def test_programs_of_the_machine_keep_its_network_unless_pod_or_node_ask():
+def test_programs_of_the_machine_use_its_network_unless_the_pod_or_the_node_asks_otherwise():
     own = isolation.wants_own_network
     assert own(pod('nginx'), 'auto')
     assert not any(own(pod('nginx', image), 'auto') for image in ('host:/bin/x', 'py://a:b', 'venv:/r.txt'))

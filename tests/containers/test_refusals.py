@@ -1,4 +1,4 @@
-"""A machine whose kernel gives no namespaces says so."""
+"""On a machine whose kernel allows no namespaces, `up` and the pods' events explain what is missing."""
 
 from __future__ import annotations
 
@@ -14,11 +14,11 @@ WITHOUT_NAMESPACES = (
     'unshare', '--map-user=4242', '--map-group=4242', '--keep-caps', 'sh', '-c',
     'echo 0 > /proc/sys/user/max_user_namespaces && exec setpriv --inh-caps=-all --ambient-caps=-all "$@"', '-',
 )  # fmt: skip
-"""The limit belongs to the new user namespace, not to the machine."""
+"""A command prefix that forbids further namespaces. The limit belongs to a new user namespace, not to the machine."""
 
 
 @pytest.mark.needs('minutes')
-async def test_up_prints_the_remedy_and_pods_get_events(registry, tmp_path, port_bases):
+async def test_without_namespaces_up_prints_the_remedy_and_pods_get_events(registry, tmp_path, port_bases):
     machine = LocalCluster(tmp_path / 'cluster', next(port_bases))
     machine.prefix = WITHOUT_NAMESPACES
     machine.printed = machine.up('--stores', '1', '--nodes', '1', '--image-sources', 'catalogue,registry').stderr

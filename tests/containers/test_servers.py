@@ -26,12 +26,12 @@ def probed(**probe):
 
 
 def patiently(command):
-    """Services are programmed a moment after their pods are ready."""
+    """Wrap a command so that it is retried: Services are programmed a moment after their pods are ready."""
     return f'for i in $(seq 300); do {command} 2>/dev/null && break; sleep 0.1; done'
 
 
 async def ask(address, port, request=b'GET / HTTP/1.0\r\n\r\n'):
-    """From the machine, as soon as the port is served."""
+    """Send a request from the machine as soon as the port is served, and return the answer."""
     async with asyncio.timeout(WITHIN_S):
         while True:
             try:

@@ -24,11 +24,11 @@ ROOT = Path(__file__).resolve().parent.parent.parent
 PACKAGED = ('kapi', 'kclient', 'kcontrol', 'kcore', 'kctl', 'kingress', 'knode', 'kstore')
 COMMAND_TIMEOUT_S = 90
 CLIENT_PORTS = 32768
-"""From here on a UDP socket is one that waits for answers."""
+"""The kernel's ephemeral ports begin here. A UDP socket on such a port is a client that waits for answers."""
 
 
 def command_line(process: psutil.Process) -> str:
-    """Empty for a process that has ended since it was listed."""
+    """A process's command line; empty if it has ended since it was listed."""
     try:
         return ' '.join(process.cmdline())
     except psutil.NoSuchProcess:
@@ -58,7 +58,7 @@ class LocalCluster:
         }  # fmt: skip
 
     def _tell_all(self) -> Path:
-        """An audit policy that keeps what it may, so that the search for secrets after the run has much to read."""
+        """Write an audit policy that records all it may, for the search for secrets after the run."""
         policy = self.data.parent / 'audit-policy.yaml'
         if not policy.exists():
             policy.write_text('rules: [{level: RequestResponse}]')

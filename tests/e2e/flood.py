@@ -1,6 +1,6 @@
 """`python -m tests.e2e.flood KUBECONFIG CONNECTIONS`: lists pods as fast as it is answered, on so many connections.
 
-Prints a line a hundred answers, the first when every connection has had one.
+Prints a line per hundred answers, the first when every connection has had one.
 """
 
 from __future__ import annotations

@@ -51,7 +51,7 @@ def values(kctl):
 
 
 def newest_backup(directory, kctl, volumes):
-    """Once a scheduled backup holds that many volumes."""
+    """Wait until a scheduled backup holds that many volumes, and return its file."""
 
     def look():
         files = sorted(directory.glob('*.backup'))
@@ -75,7 +75,7 @@ def schedule(tmp_path):
     )  # fmt: skip
 
 
-def test_a_scheduled_backup_gives_a_running_statefulset_in_a_new_directory_with_fewer_nodes(
+def test_a_scheduled_backup_restores_a_running_statefulset_in_a_new_directory_with_fewer_nodes(
     new_cluster, tmp_path, image, schedule
 ):
     old, new = clusters = new_cluster(), new_cluster()
@@ -124,7 +124,7 @@ def test_a_scheduled_backup_gives_a_running_statefulset_in_a_new_directory_with_
 
 
 @pytest.mark.needs('lab')
-def test_the_volumes_of_a_server_and_an_agent_follow_to_a_machine_of_another_name(tmp_path, image, schedule):
+def test_the_volumes_of_a_server_and_an_agent_are_restored_on_a_machine_of_another_name(tmp_path, image, schedule):
     with Lab(tmp_path) as lab:
         cluster = LabCluster(lab, {'KUBELING_BACKUP_PASSPHRASE': 'secret'})
         server, agent = cluster.form(1, 1, *schedule)

@@ -45,7 +45,7 @@ def start(tmp_path):
 
 
 def family(process):
-    """All its processes, once the command has printed the id of its orphan."""
+    """All processes of a `cluster run`, once its command has printed the id of its orphan."""
     orphan = process.stdout.readline()
     assert orphan, process.stderr.read()
     return [psutil.Process(int(orphan)), *psutil.Process(process.pid).children(recursive=True)]
@@ -93,7 +93,7 @@ def test_the_command_can_use_the_cluster_after_a_signal(start):
     ('args', 'code', 'message'),
     [(['no-such-program'], 127, 'command not found'), (['--nodes=-1', 'true'], 125, '--nodes')],
 )
-def test_a_mistake_is_one_line(start, args, code, message):
+def test_a_usage_error_is_printed_as_one_line(start, args, code, message):
     process = start(*args)
     assert re.fullmatch(f'kubeling: .*{message}.*\n', process.communicate()[1])
     assert process.returncode == code

@@ -1,4 +1,4 @@
-"""Who may speak to whom in a local cluster: every pair of components proves itself to the other."""
+"""Authentication in a local cluster: every pair of components proves its identity to the other."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ from tests.e2e.conftest import LocalCluster
 pytestmark = [pytest.mark.e2e, pytest.mark.needs('minutes')]
 
 
-def test_the_store_answers_those_with_its_own_certificates_and_nobody_else(cluster: LocalCluster):
+def test_the_store_accepts_only_clients_with_its_own_certificates(cluster: LocalCluster):
     pki = cluster.data / 'pki'
     endpoint = ('--endpoints', f'127.0.0.1:{cluster.port_base + 21}', '--timeout', '2')
 
@@ -44,7 +44,9 @@ def test_the_store_answers_those_with_its_own_certificates_and_nobody_else(clust
     assert cluster.run(sys.executable, '-m', 'kstore', 'status', *endpoint, check=False).returncode == 1
 
 
-def test_a_created_user_is_who_the_certificate_says_and_may_what_roles_say(cluster: LocalCluster, tmp_path: Path):
+def test_a_created_user_has_the_identity_of_the_certificate_and_the_rights_of_the_roles(
+    cluster: LocalCluster, tmp_path: Path
+):
     config = tmp_path / 'alice'
     config.write_text(cluster.kctl('create', 'user', 'alice', '--group', 'dev', '--lasts', '1h').stdout)
 
@@ -108,7 +110,7 @@ def test_a_machine_joins_with_a_token_and_runs_pods_with_credentials_of_its_own(
     assert 'User "system:node:worker"' in told
 
 
-def test_a_token_of_another_cluster_or_none_gives_nothing(cluster: LocalCluster, tmp_path: Path):
+def test_a_join_fails_without_a_token_or_with_that_of_another_cluster(cluster: LocalCluster, tmp_path: Path):
     server = f'https://127.0.0.1:{cluster.port_base + 3}'
     cluster.kctl('token', 'create')  # the cluster describes itself
     file = tmp_path / 'token'
@@ -123,7 +125,9 @@ def test_a_token_of_another_cluster_or_none_gives_nothing(cluster: LocalCluster,
         assert (refused.returncode, why in refused.stderr) == (1, True), refused.stderr
 
 
-async def test_keys_and_authorities_rotate_under_traffic_and_nobody_restarts(cluster: LocalCluster, tmp_path: Path):
+async def test_keys_and_authorities_rotate_under_traffic_and_no_component_restarts(
+    cluster: LocalCluster, tmp_path: Path
+):
     env, old, new = Env.real(), tmp_path / 'old', cluster.data / 'kubeconfig'
     old.write_bytes(new.read_bytes())
     cluster.kctl('create', 'sa', 'turner')
@@ -173,7 +177,7 @@ async def test_keys_and_authorities_rotate_under_traffic_and_nobody_restarts(clu
 
 
 async def as_user(config: Path, token: str, outcome: type[ClientError]) -> None:
-    """A request with `token` ends as told, at the latest once the server has looked at its files again."""
+    """Check that a request with `token` gets this outcome, at the latest once the server has reread its files."""
     env, base = Env.real(), load(config, Env.real())
     async with (
         asyncio.timeout(30),
@@ -199,7 +203,7 @@ async def fingerprint(cluster: LocalCluster) -> bytes:
 
 
 class Later:
-    """A clock that may be put forward; everybody else's stays."""
+    """A clock that a test can put forward without affecting other processes."""
 
     def __init__(self, clock: Clock) -> None:
         self._clock, self.by = clock, timedelta(0)

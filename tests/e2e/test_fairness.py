@@ -1,4 +1,4 @@
-"""A user who floods the API server, and a cluster that does not notice."""
+"""A user floods the API server, and the cluster keeps working."""
 
 from __future__ import annotations
 
@@ -72,7 +72,7 @@ def transitions(cluster: LocalCluster) -> dict[str, int]:
     return {i['metadata']['name']: i['spec'].get('leaseTransitions', 0) for i in leases}
 
 
-def test_leases_are_renewed_and_a_deployment_rolls_while_a_user_floods(
+def test_leases_are_renewed_and_a_deployment_rolls_while_a_user_floods_the_api(
     cluster: LocalCluster, namespace: str, flood: subprocess.Popen[str]
 ) -> None:
     assert flood.stdout is not None

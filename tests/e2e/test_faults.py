@@ -18,7 +18,7 @@ pytestmark = pytest.mark.e2e
 
 @pytest.fixture(scope='module')
 def hello(tmp_path_factory: pytest.TempPathFactory, port_bases: Iterator[int]) -> Iterator[LocalCluster]:
-    """Each test leaves it working, with all its pods ready."""
+    """A cluster that runs the example. Each test leaves it working, with all its pods ready."""
     cluster = LocalCluster(tmp_path_factory.mktemp('faults') / 'cluster', next(port_bases))
     cluster.up('--example', 'hello')
     yield cluster

@@ -1,4 +1,4 @@
-"""The fixture for other people's tests, in a test of theirs."""
+"""The fixture `kubeling`, used in a test outside this project."""
 
 from __future__ import annotations
 

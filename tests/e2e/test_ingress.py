@@ -48,7 +48,7 @@ def proxies(cluster: LocalCluster) -> set[psutil.Process]:
 
 def test_an_ingress_answers_and_survives_the_death_of_proxy_agent_and_manager(new_cluster):
     def status() -> int:
-        """0: no answer."""
+        """The response's status; 0 if there is no answer."""
         with contextlib.suppress(ConnectionError, HTTPException):
             return fetch(address=entry['ip'], port=port).status
         return 0

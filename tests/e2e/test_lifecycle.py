@@ -1,4 +1,4 @@
-"""The end of a cluster: in order, early, with its owner, with its directory. Nothing of it may stay."""
+"""How a cluster ends: in order, early, with its owner, or with its directory. It must leave nothing behind."""
 
 from __future__ import annotations
 
@@ -63,7 +63,7 @@ def ordered_pod(notes: Path) -> str:
 
 
 @pytest.mark.parametrize('number', [signal.SIGINT, signal.SIGTERM, signal.SIGKILL])
-def test_what_ends_up_early_ends_all_that_it_has_started(
+def test_an_interrupted_up_ends_all_that_it_has_started(
     new_cluster: Callable[[], LocalCluster], number: signal.Signals
 ) -> None:
     cluster = new_cluster()
@@ -73,7 +73,7 @@ def test_what_ends_up_early_ends_all_that_it_has_started(
     assert gone(cluster)
 
 
-def test_of_two_at_once_one_starts_the_cluster_and_both_succeed(new_cluster: Callable[[], LocalCluster]) -> None:
+def test_of_two_concurrent_ups_one_starts_the_cluster_and_both_succeed(new_cluster: Callable[[], LocalCluster]) -> None:
     cluster = new_cluster()
     with begin(cluster) as first:
         second = cluster.up(*SMALL)
@@ -84,7 +84,7 @@ def test_of_two_at_once_one_starts_the_cluster_and_both_succeed(new_cluster: Cal
     assert gone(cluster)
 
 
-def test_pods_end_in_their_own_time_and_have_no_descriptor_of_the_callers_shell(
+def test_pods_get_their_grace_period_and_inherit_no_descriptor_of_the_callers_shell(
     new_cluster: Callable[[], LocalCluster], tmp_path: Path
 ) -> None:
     cluster = new_cluster()

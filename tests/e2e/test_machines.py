@@ -308,7 +308,7 @@ def restore(s):
     assert s.call(s.km3, 'GET', '/api/v1/namespaces/default/secrets/kept')['data'] == {'a': 'Yg=='}
 
 
-def test_the_guide_works_word_by_word(tmp_path):
+def test_the_commands_of_the_machines_guide_work_as_written(tmp_path):
     with Lab(tmp_path) as lab:
         s = Session(lab)
         start(s)
@@ -320,7 +320,7 @@ def test_the_guide_works_word_by_word(tmp_path):
         assert not s.lines
 
 
-def test_a_majority_outlasts_the_recovery_of_a_server_that_was_cut_off(tmp_path):
+def test_the_majority_keeps_serving_when_a_cut_off_server_is_recovered_by_force(tmp_path):
     with Lab(tmp_path) as lab:
         cluster = LabCluster(lab, QUICK)
         km1, km2, km3, km4 = cluster.form(3, 1)

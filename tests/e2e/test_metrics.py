@@ -27,7 +27,7 @@ while True:
         pass
     time.sleep(0.1)
 """
-"""Uses some 150m and 40 MiB."""
+"""A program that uses about 150m of CPU and 40 MiB."""
 LABELS = {'app': 'burn'}
 
 
@@ -55,7 +55,7 @@ def manifests() -> list[dict[str, object]]:
 
 @pytest.fixture(scope='module')
 def burning(cluster: LocalCluster) -> Iterator[LocalCluster]:
-    """The autoscaler has made three pods of one."""
+    """A cluster in which the autoscaler has scaled a busy pod up to three."""
     for obj in manifests():
         cluster.kctl('create', '-f', '-', stdin=json.dumps(obj))
     cluster.kctl('wait', '-n', NAMESPACE, '--for=jsonpath={.status.readyReplicas}=3', 'deploy/burn', '--timeout=90s')
@@ -63,7 +63,7 @@ def burning(cluster: LocalCluster) -> Iterator[LocalCluster]:
     cluster.kctl('delete', 'namespace', NAMESPACE, '--wait=false')
 
 
-def test_load_makes_more_pods_and_the_autoscaler_says_why(burning: LocalCluster) -> None:
+def test_load_scales_up_the_pods_and_the_autoscaler_says_why(burning: LocalCluster) -> None:
     hpa = burning.get('hpa', 'burn', '-n', NAMESPACE)
     assert hpa['status']['desiredReplicas'] == 3
     conditions = {c['type']: (c['status'], c['reason']) for c in hpa['status']['conditions']}
@@ -82,11 +82,11 @@ def test_top_shows_nodes_and_pods(burning: LocalCluster, each_kubectl: Run) -> N
 
 
 def first_column(lines: list[str]) -> list[str]:
-    """Names and rulers. The sum's line begins with a figure, and two samples need not agree on that."""
+    """The names and rulers of a table. The sum's line begins with a figure, on which two samples need not agree."""
     return [re.sub(r'^\d+m$', '<cpu>', line.split()[0]) for line in lines]
 
 
-def test_kctl_shows_the_same(burning: LocalCluster) -> None:
+def test_kctl_top_shows_the_same_as_kubectl_top(burning: LocalCluster) -> None:
     for what in (('node',), ('pod', '-n', NAMESPACE, '--containers'), ('pod', '-A', '--sum')):
         while True:  # pods get their first samples meanwhile
             runs = burning.kubectl, burning.kctl, burning.kubectl
@@ -109,7 +109,7 @@ def resident() -> dict[str, int]:
     return found
 
 
-def test_memory_is_what_psutil_says(burning: LocalCluster) -> None:
+def test_the_reported_memory_agrees_with_psutil(burning: LocalCluster) -> None:
     items = burning.get('pods.metrics.k8s.io', '-n', NAMESPACE)['items']
     shown = {i['metadata']['name']: quantity.value(i['containers'][0]['usage']['memory']) for i in items}
     pods = burning.get('pods', '-n', NAMESPACE)['items']

@@ -49,7 +49,7 @@ def pod(name: str, script: str, node: str = '', **metadata: object) -> str:
 
 @pytest.fixture(scope='module')
 def cluster(tmp_path_factory: pytest.TempPathFactory, port_bases: Iterator[int]) -> Iterator[LocalCluster]:
-    """The pods with the label app=web have run and are deleted."""
+    """A cluster in which the pods with the label app=web have run and been deleted."""
     made = LocalCluster(tmp_path_factory.mktemp('observed') / 'cluster', next(port_bases))
     made.settings['KNODE_STATS_PERIOD_S'] = '1'
     made.up()
@@ -73,7 +73,7 @@ def cluster(tmp_path_factory: pytest.TempPathFactory, port_bases: Iterator[int])
 
 @pytest.fixture
 async def loki(cluster: LocalCluster) -> AsyncIterator[aiohttp.ClientSession]:
-    """With Grafana's account and headers."""
+    """A session for the Loki API with Grafana's account and headers."""
     token = cluster.kubectl('-n', 'monitoring', 'create', 'token', 'grafana').stdout.strip()
     headers = {'Authorization': f'Bearer {token}', 'X-Loki-Response-Encoding-Flags': 'categorize-labels'}
     connector = aiohttp.TCPConnector(ssl=foreign_client(cafile=str(cluster.data / 'pki/ca.crt')))

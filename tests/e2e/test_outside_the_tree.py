@@ -30,7 +30,7 @@ def commands(cluster: LocalCluster) -> str:
 
 
 async def told(cluster: LocalCluster, namespace: str) -> str:
-    """Waits for the copy in `namespace`; its data's value."""
+    """Wait for the copy in `namespace`, and return the value in its data."""
     env = Env.real()
     async with Client(load(cluster.data / 'kubeconfig', env), env, user_agent='test') as client, asyncio.timeout(60):
         async for event in client.watch(CONFIGMAPS, namespace):
@@ -39,7 +39,7 @@ async def told(cluster: LocalCluster, namespace: str) -> str:
     raise AssertionError('the watch ended without a copy')
 
 
-def test_the_example_is_typed_as_the_document_says_and_copies_into_every_namespace(
+def test_the_example_controller_runs_as_documented_and_copies_into_every_namespace(
     cluster: LocalCluster, namespace: str, tmp_path: Path
 ):
     shell = ['bash', '-ec', commands(cluster)]

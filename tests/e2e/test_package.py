@@ -54,7 +54,7 @@ def provide(site: Path, requirements: list[str]) -> None:
 
 @pytest.fixture(scope='module')
 def wheel(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """Built from the source distribution, which has to be complete for that."""
+    """The wheel, built from the source distribution, which shows that this is complete."""
     folder = tmp_path_factory.mktemp('package')
     for name in PACKAGED:
         shutil.copytree(ROOT / name, folder / 'source' / name, ignore=shutil.ignore_patterns('__pycache__'))

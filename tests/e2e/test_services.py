@@ -1,5 +1,4 @@
-"""Services of a cluster of real processes: clients that see nothing of rollouts, and of killed agents only what was on
-its way through them."""
+"""Services on a cluster of real processes: rollouts fail no request, and a killed agent only those in flight."""
 
 from __future__ import annotations
 
@@ -61,13 +60,13 @@ async def ask(ip: str, port: int) -> str:
 
 
 class Load:
-    """Clients that ask one after the other until they are told to stop."""
+    """Clients that send one request after another until they are stopped."""
 
     def __init__(self, ip: str, port: int) -> None:
         self.answers: Counter[str] = Counter()
         self.errors: list[str] = []
         self.late: list[str] = []
-        """Those that cannot have been on their way when it happened."""
+        """The failures that cannot be explained by a request in flight during the disturbance."""
         self._where = ip, port
         self._done = asyncio.Event()
 
@@ -79,7 +78,7 @@ class Load:
                 self.errors.append(f'{type(e).__name__}: {e}')
 
     async def during(self, act: Callable[[], Any]) -> None:
-        """All clients have had an answer before, and after."""
+        """Run `act` under load. All clients get an answer before it and after it."""
         async with asyncio.TaskGroup() as group:
             for _ in range(CLIENTS):
                 group.create_task(self._client())
@@ -133,7 +132,7 @@ async def test_a_rolling_restart_under_load_fails_no_request(cluster, namespace,
 
 @pytest.mark.needs('minutes')
 async def test_when_an_agent_is_killed_the_others_serve_new_connections_at_once(cluster, served):
-    """What was on its way through the killed one, or reached it while it died, is lost."""
+    """Only requests that were in flight through the killed agent, or reached it while it died, are lost."""
     for node in ('node-1', 'node-2'):
         load = Load(served['clusterIP'], 8000)
         before = int(json.loads((cluster.data / 'run' / f'{node}.pid').read_text())['pid'])
@@ -147,7 +146,7 @@ async def test_when_an_agent_is_killed_the_others_serve_new_connections_at_once(
 
 
 async def serves_again(cluster: LocalCluster, node: str, before: int) -> bool:
-    """Whether its successor listens where it did: the node port is each node's own."""
+    """Whether a node's new agent listens where the old one did. Each node has its own node port."""
     [address] = [a['address'] for a in cluster.get('node', node)['status']['addresses'] if a['type'] == 'InternalIP']
     [service] = [s for s in cluster.get('services', '-A')['items'] if s['metadata']['name'] == 'web']
     try:

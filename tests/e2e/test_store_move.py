@@ -36,7 +36,7 @@ def urls(tmp_path_factory):
         yield a.url(), b.url()
 
 
-def test_moves_lose_no_write_and_restart_no_pod(urls, new_cluster):
+def test_moving_the_store_loses_no_write_and_restarts_no_pod(urls, new_cluster):
     cluster, written = new_cluster(), {}
     where = ('--data-dir', str(cluster.data))
     cluster.up('--storage', urls[0], '--nodes', '1', '--example', 'hello')

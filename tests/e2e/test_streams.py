@@ -66,7 +66,7 @@ def manifest() -> dict[str, Any]:
 
 @pytest.fixture(scope='module')
 def pod(cluster: LocalCluster) -> Iterator[str]:
-    """Its namespace; it is called `p`."""
+    """Start the pod `p`, and yield its namespace."""
     cluster.kctl(
         'create',
         '-f',
@@ -80,7 +80,7 @@ def pod(cluster: LocalCluster) -> Iterator[str]:
 
 
 class Kubectl:
-    """One version, in the pod's namespace."""
+    """One version of kubectl, working in the pod's namespace."""
 
     def __init__(self, path: str, cluster: LocalCluster) -> None:
         self.path, self.env = path, cluster.environment
@@ -178,7 +178,7 @@ def test_cp_carries_files_and_directories_both_ways(kubectl: Kubectl, tmp_path: 
     assert (tmp_path / 'back' / 'sub' / 'small').read_text() == 'x'
 
 
-def test_logs_come_in_every_form(kubectl: Kubectl) -> None:
+def test_kubectl_logs_works_with_each_of_its_options(kubectl: Kubectl) -> None:
     def logs(*flags: str) -> str:
         return kubectl.run('logs', 'p', '-c', 'main', *flags).stdout.decode()
 
@@ -448,5 +448,5 @@ asyncio.run(main())
 
 
 @pytest.mark.parametrize('script', [OFFICIAL, ASYNCHRONOUS, KR8S], ids=['kubernetes', 'kubernetes_asyncio', 'kr8s'])
-def test_the_clients_of_python_execute_read_logs_and_forward(cluster: LocalCluster, pod: str, script: str) -> None:
+def test_python_client_libraries_exec_read_logs_and_forward_ports(cluster: LocalCluster, pod: str, script: str) -> None:
     cluster.run(sys.executable, '-c', script)

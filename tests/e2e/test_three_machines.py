@@ -74,7 +74,7 @@ def machines(new_cluster: Callable[[], LocalCluster]) -> Iterator[Machines]:
         three.stop(n, signal.SIGTERM)
 
 
-def test_a_closed_machine_is_made_up_for_by_the_other_two(machines: Machines) -> None:
+def test_two_machines_take_over_from_a_third_that_stops(machines: Machines) -> None:
     cluster = machines.cluster
     cluster.kubectl('wait', 'nodes', '--all', '--for=condition=Ready', '--timeout=60s')
     cluster.kubectl('apply', '-f', str(ROOT / 'examples' / 'hello.yaml'))
@@ -105,7 +105,7 @@ def test_the_same_machine_cannot_run_twice(machines: Machines) -> None:
     assert 'already runs' in second.stderr
 
 
-async def test_a_quota_is_exact_while_the_stores_leader_dies_and_no_secret_lies_open(
+async def test_a_quota_is_exact_while_the_stores_leader_dies_and_no_secret_is_stored_in_clear(
     machines: Machines,
 ) -> None:
     cluster, env = machines.cluster, Env.real()

@@ -21,9 +21,10 @@ from tests.e2e.conftest import LocalCluster
 pytestmark = pytest.mark.e2e
 
 AGENT_RSS_BYTES_MAX = (64 if sys.version_info < (3, 12) else 78) * 2**20
-"""Forked after the imports of the API server and the manager, an agent would take over 10 MiB more.
+"""The most resident memory that a node agent may have.
 
-Later Pythons are larger: the same agent takes 72 MiB on 3.14.
+Forked after the imports of the API server and the manager, an agent would take over 10 MiB more. Later Pythons are
+larger: the same agent takes 72 MiB on 3.14.
 """
 
 
@@ -32,7 +33,9 @@ def listening(host: str, port: int) -> bool:
         return probe.connect_ex((host, port)) == 0
 
 
-def test_up_runs_the_example_up_again_says_so_and_down_leaves_nothing(new_cluster: Callable[[], LocalCluster]) -> None:
+def test_up_runs_the_example_a_second_up_says_that_it_runs_and_down_leaves_nothing(
+    new_cluster: Callable[[], LocalCluster],
+) -> None:
     cluster = new_cluster()
     first = cluster.up('--example', 'hello')
     assert 'The cluster is up after' in first.stderr
@@ -96,7 +99,7 @@ def test_api_processes_share_connections_and_objects_and_outlive_each_other(new_
         assert {on_a_new_connection('GET', f'{path}/c{n}') for n in range(16)} == {200}
 
 
-def test_a_taken_port_is_one_sentence(new_cluster: Callable[[], LocalCluster]) -> None:
+def test_a_taken_port_is_reported_in_one_sentence(new_cluster: Callable[[], LocalCluster]) -> None:
     cluster = new_cluster()
     with socket.socket() as taken:
         taken.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)  # connections of an earlier cluster may linger

@@ -17,7 +17,7 @@ from kcore.sim import Deadlock, live, outside
 
 
 def run(main):
-    """Beside a timer that would let the clock run away."""
+    """Run `main` on the loop, beside a periodic timer that would let the virtual clock run away."""
 
     async def tick():
         while True:

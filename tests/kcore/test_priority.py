@@ -32,7 +32,7 @@ def test_a_thread_gets_a_short_slice_and_keeps_its_nice_value() -> None:
 @pytest.mark.parametrize('own_session', [True, False])
 def test_the_priority_rises_where_permitted_but_not_for_a_shared_session(own_session: bool) -> None:
     def last_word(*argv: str) -> list[str]:
-        """Empty for the autogroup of init's session, which has no nice value."""
+        """The last word of a command's output; empty for the autogroup of init's session, which has no nice value."""
         return subprocess.check_output(argv, start_new_session=own_session, text=True).split()[-1:]
 
     raised = [str(NICE)]

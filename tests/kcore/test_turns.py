@@ -1,4 +1,4 @@
-"""A few have their turn at a time, and nobody waits for one that hangs."""
+"""Tests of `Turns`: only a few tasks run at a time, and none waits for one that hangs."""
 
 from __future__ import annotations
 

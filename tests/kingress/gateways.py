@@ -18,7 +18,7 @@ def https(host: str, *refs: dict) -> dict:
 
 
 def gateway(lab: Lab, *listeners: dict, name='gw', **spec):
-    """Returns `fetch` for its address, if it has one."""
+    """Create a Gateway, and return a `fetch` for its address if it has one."""
     lab.put(GATEWAYS, name, {'gatewayClassName': 'kubeling', 'listeners': [*listeners] or [WEB], **spec})
     lab.settle()
     addresses = lab.get(GATEWAYS, name)['status'].get('addresses')
@@ -26,7 +26,7 @@ def gateway(lab: Lab, *listeners: dict, name='gw', **spec):
 
 
 def rule(service: str, *matches: str, **filters: str) -> dict:
-    """A match is a prefix or YAML. Filters are named by their field."""
+    """A route's rule. A match is a prefix or YAML, and filters are named by their field."""
     parsed = [{'path': {'value': m}} if m.startswith('/') else yaml.safe_load(f'{{{m}}}') for m in matches]
     backends = [{'name': service, 'port': 80}] if service else []
     return {'backendRefs': backends, 'filters': filter_list(**filters)} | ({'matches': parsed} if parsed else {})
@@ -38,7 +38,7 @@ def filter_list(**filters: str) -> list[dict]:
 
 
 def route(lab: Lab, *rules: dict, name='r', parents=({},), kind=HTTPROUTES, **spec) -> list[dict]:
-    """Returns the problems with each parent."""
+    """Create a route, and return its problems with each parent."""
     lab.put(kind, name, {'parentRefs': [{'name': 'gw'} | one for one in parents], 'rules': [*rules], **spec})
     lab.settle()
     found = lab.get(kind, name)

@@ -68,7 +68,7 @@ class Reply:
 
 
 def connect(address=INGRESS, port=0, *, tls: str = '', trust: bytes = b'', source='') -> socket.socket:
-    """tls: the server name."""
+    """Open a connection to the proxy. tls: the server name, if it is to use TLS."""
     sock = socket.create_connection((address, port or (HTTPS if tls else HTTP)), PATIENCE_S, (source, 0))
     if not tls:
         return sock
@@ -87,7 +87,7 @@ def reply(sock: socket.socket, method='GET') -> Reply:
 
 
 def ask(sock: socket.socket, url='/', headers=(), *, method='GET', body=None) -> Reply:
-    """url: host/path"""
+    """Send a request on a connection and return the reply. url: host/path."""
     host, _, path = url.partition('/')
     connection = http.client.HTTPConnection('unused')
     connection.sock = sock
@@ -105,7 +105,7 @@ def to(service: str, port: int | str = 80) -> dict:
 
 
 def rules(*lines: str) -> list[dict]:
-    """Each line is `host/path service [pathType]`."""
+    """Build the rules of an Ingress from lines of `host/path service [pathType]`."""
     found = []
     for url, service, kind, *_ in (f'{line} Prefix'.split() for line in lines):
         host, _, path = url.partition('/')
@@ -121,7 +121,7 @@ class Lab:
         self._numbers = itertools.count()
         self.ports: dict[str, int] = {}
         self.requests: list[dict] = []
-        """All that the echo servers got."""
+        """All requests that the echo servers have received."""
         self.crashes: list[dict] = []
         loop.set_exception_handler(lambda _, context: self.crashes.append(context))
 
@@ -182,7 +182,7 @@ class Lab:
         return (await self._stack.enter_async_context(server))[1]
 
     def furnish(self) -> None:
-        """The objects that all tests share."""
+        """Create the objects that all tests share."""
         self.put(NAMESPACES, 'other', labels={'team': 'blue'})
         for name in ('a', 'b', 'c', 'secure', 'other/a', 'other/b'):
             self.service(name, self.ports[name.rpartition('/')[2]])
@@ -213,7 +213,7 @@ class Lab:
         until_sync(lambda: uid_of(store.get(key_of(gone)) or {}) != uid_of(gone))  # the controller may take the name
 
     def keep(self, resource, key: str) -> None:
-        """Do not delete it after the test. No controller would finish the deletion of a namespace."""
+        """Keep an object after the test. No controller would finish the deletion of a namespace."""
         self.settle()
         del self._made[resource, key]
 

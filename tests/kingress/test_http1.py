@@ -55,7 +55,7 @@ REFUSED = {
 
 
 def read(sock: socket.socket, end: bytes = b'\r\n\r\n') -> bytes:
-    """Up to `end`; without one, to the end of the stream."""
+    """Read up to `end`, or without one to the end of the stream."""
     data = b''
     while not (end and data.endswith(end)) and (more := sock.recv(1 if end else 65536)):
         data += more

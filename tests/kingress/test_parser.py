@@ -18,7 +18,7 @@ METHODS = b'GET', b'POST', b'LIST', b'BAN', b'M-SEARCH', b'GETX', b'x.1'
 TARGETS = b'/', b'/a?q=1', '/ü?q=ü'.encode(), b'/\x85\xa0\xff'
 PARTS = b'\r\n', b'\n', b'\r', b'0\r\n\r\n', b'x', b'LIST /\xff HTTP/1.1\r\nHost: x\r\n\r\n'
 Sent = tuple[bytes, bytes, bytes]
-"""Method, target and body."""
+"""A request's method, target and body."""
 
 
 def message(rng: random.Random) -> tuple[bytes, Sent]:

@@ -49,7 +49,10 @@ def certificate(
     extensions: Iterable[x509.ExtensionType] = (),
     critical: Iterable[x509.ExtensionType] = (),
 ) -> x509.Certificate:
-    """Has only the given extensions. By default it is self-signed and valid from yesterday until tomorrow."""
+    """A certificate with only the given extensions.
+
+    By default it is self-signed, and valid from yesterday to tomorrow.
+    """
     now = datetime.now(UTC)
     builder = x509.CertificateBuilder(
         subject if issuer is None else issuer, subject, key.public_key(), x509.random_serial_number(),

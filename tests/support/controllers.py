@@ -18,7 +18,7 @@ EVERY_S = 0.1
 
 @pytest.fixture
 async def plane(_kubeling_runner):
-    """The runner puts the test and all its fixtures on the event loop that has virtual time."""
+    """A bare cluster. The runner puts the test and all its fixtures on the event loop that has virtual time."""
     async with bare_cluster() as cluster, aclosing(Plane(cluster, asyncio.get_running_loop())) as made:
         yield made
 
@@ -50,7 +50,7 @@ async def agent(plane) -> Agent:
 
 @pytest.fixture
 def until():
-    """`waiting.until`, with fewer looks: virtual time costs nothing, but each look does."""
+    """`waiting.until` with slower polling: virtual time costs nothing, but each check does."""
     return partial(waiting.until, every_s=EVERY_S)
 
 

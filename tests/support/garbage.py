@@ -13,7 +13,7 @@ from collections.abc import Generator
 import pytest
 
 MOST_SURVIVORS = 20_000
-"""More objects than these are imports and caches. They are frozen, or each later test would pay for walking them."""
+"""More surviving objects than this are imports and caches. They are frozen, or each later test would walk them."""
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -44,7 +44,7 @@ def _freeze() -> None:
 
 
 def _collect() -> list[str]:
-    """Returns the errors that finalizers raised. Warnings are errors in this suite."""
+    """Collect garbage, and return the errors that finalizers raised. Warnings are errors in this suite."""
     found: list[str] = []
     before, sys.unraisablehook = sys.unraisablehook, lambda error: found.append(f'{error.exc_value!r}')
     try:

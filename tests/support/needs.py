@@ -16,7 +16,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 SUPPORTED_PYTHONS = ('3.11', '3.14')
-"""The oldest and the newest."""
+"""The oldest and the newest supported Python."""
 ADMINISTRATORS_PATH = '/usr/local/sbin:/usr/sbin:/sbin'
 """Debian keeps servers and `mkfs` here, and leaves these folders out of an ordinary user's PATH."""
 
@@ -28,7 +28,7 @@ class Need:
     full: bool = True
     """Only `--full` runs the tests with this need."""
     program: bool = False
-    """It can be installed, so CI must have it."""
+    """Whether the need can be installed, in which case CI must have it."""
     packages: tuple[str, ...] = ()
     """The Debian packages that provide it."""
 
@@ -38,7 +38,7 @@ def which(program: str) -> str | None:
 
 
 def debian(packages: str, *files: str) -> Need:
-    """`files` are names of programs, or absolute paths."""
+    """A need that Debian packages provide. `files` are names of programs, or absolute paths."""
 
     def probe() -> bool:
         return all(Path(file).exists() if file.startswith('/') else which(file) for file in files)

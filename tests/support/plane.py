@@ -30,11 +30,11 @@ from kctl.testing.site import ADMIN, MANAGER
 
 BEAT_S = 10.0
 CHECK_S = 1.0
-"""How often `until` looks."""
+"""How often `until` checks its condition."""
 
 
 class Plane:
-    """What a scenario works with."""
+    """A bare cluster, with helpers to add controllers and to wait."""
 
     def __init__(self, cluster: Cluster, group: asyncio.TaskGroup | asyncio.AbstractEventLoop) -> None:
         self.cluster, self._world, self._group = cluster, cluster._world, group
@@ -49,7 +49,7 @@ class Plane:
         self.refused: list[tuple[str, int, str]] = []
         """(user agent, status, path) of every write that it refused."""
         self.on_write: Callable[[str, str], None] = lambda agent, path: None
-        """Called with (user agent, path) after each of them."""
+        """Called with (user agent, path) after each write."""
         self.admin = self.client('admin')
 
     def client(self, name: str, host: str = '10.0.1.1', user: str = ADMIN) -> Client:
@@ -80,7 +80,7 @@ class Plane:
         return self._tasks[-1]
 
     def start_on(self, host: str, coro) -> asyncio.Task:
-        """On another machine, which can be paused."""
+        """Start a coroutine on another simulated machine, which can be paused."""
         self._hosts.add(host)
         asyncio.get_running_loop().shuffled.add(host)
         self._tasks.append(self.host(host).start(coro))
@@ -90,7 +90,7 @@ class Plane:
         return self.env.clock.monotonic()
 
     async def until(self, condition: Callable[[], Awaitable[object]], within_s: float = 3600.0):
-        """Looks once a (virtual) second. Returns what was awaited for."""
+        """Check the condition once a virtual second, and return its value when it holds."""
         async with asyncio.timeout(within_s):
             while not (held := await condition()):
                 await asyncio.sleep(CHECK_S)
@@ -130,7 +130,7 @@ def run_virtually(scenario: Callable[[Plane], Awaitable[None]], seed: int = 1, *
 
 
 class Agent:
-    """Binds pods to its node, calls them ready, and lets deleted ones go."""
+    """A pretended node agent. It binds pods to its node, marks them ready, and removes deleted ones."""
 
     def __init__(self, client: Client, node: str) -> None:
         self.client, self.node = client, node
@@ -139,7 +139,7 @@ class Agent:
         self.ready = True
         """Whether pods become ready."""
         self.healthy = lambda pod: True
-        """The same, pod by pod."""
+        """Whether a given pod becomes ready."""
         self.binds = True
         """Whether it plays the scheduler, too."""
         self.alive = True
@@ -163,7 +163,7 @@ class Agent:
             self.nodes.add(node)
 
     async def _register(self, node: str) -> None:
-        """Without the taint that a new node carries until it is ready."""
+        """Create a Node, without the taint that a new node carries until it is ready."""
         await self.client.create(NODES, {'metadata': {'name': node}})
         await self.client.patch(NODES, node, {'spec': {'taints': None}})
 
@@ -228,7 +228,7 @@ class Agent:
 
 
 class Nodes(Agent):
-    """Pretended node agents that beat as long as they live; a pod goes to the living node with the fewest."""
+    """Pretended node agents that send heartbeats while they live. A pod goes to the living node with the fewest."""
 
     def __init__(self, plane: Plane) -> None:
         super().__init__(plane.admin, '')

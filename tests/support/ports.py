@@ -20,7 +20,7 @@ from kctl.local.layout import Layout
 BATCH = 50
 BATCHES = (*range(11_000, 14_000, BATCH), *range(15_100, 18_000, BATCH))
 PORT_BASES = range(25_500, 22_400, -100)
-"""One for each block of addresses but the default one. Clusters that choose for themselves count upwards."""
+"""A port base for each block of addresses but the default one. Clusters that choose for themselves count upwards."""
 
 
 def _reserve(name: str) -> socket.socket | None:

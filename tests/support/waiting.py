@@ -27,7 +27,7 @@ async def until(
     within_s: float = WITHIN_S,
     every_s: float = EVERY_S,
 ) -> Any:
-    """`look` may return an awaitable. Time is that of the running loop, so it may be virtual."""
+    """Poll `look`, which may return an awaitable, until `holds`. Time is the running loop's, so it may be virtual."""
     __tracebackhide__ = True
     last = 'the first look never ended'
     try:
@@ -53,7 +53,7 @@ def until_sync(
     within_s: float = WITHIN_S,
     every_s: float = EVERY_S,
 ) -> Any:
-    """The same for a test without an event loop."""
+    """`until` for a test without an event loop."""
     __tracebackhide__ = True
     deadline = time.monotonic() + within_s
     while not holds(seen := look()):

@@ -28,7 +28,7 @@ def table():
     return {name: ['allowed', baseline, restricted] for name, baseline, restricted in rows[1:]}
 
 
-def test_every_row_has_a_trial_and_every_trial_a_row():
+def test_every_row_of_the_security_table_has_a_test_and_every_test_a_row():
     assert sorted(table()) == sorted([*TRIALS, *ELSEWHERE])
     for test in ELSEWHERE.values():
         file, _, name = test.partition('::')

@@ -23,7 +23,7 @@ TRIALS = {}
 INGRESSES = Resource('networking.k8s.io', 'v1', 'ingresses', 'Ingress')
 FAULTRULES = Resource('testing.kubeling.dev', 'v1', 'faultrules', 'FaultRule', namespaced=False)
 NO_NAMESPACES = 'a node without namespaces'
-"""This row is tried on a cluster of its own."""
+"""The name of the row that is tried on a cluster of its own."""
 ELSEWHERE = {
     "`externalIPs`, a node port or a load balancer at a component's port": (
         'tests/knode/proxy/test_plan.py::test_no_service_takes_the_port_of_a_component'
@@ -62,7 +62,7 @@ def host_path(path):
 
 
 async def service(t, name, port, pod='web'):
-    """Returns once the pod is its endpoint."""
+    """Create a Service, and return once the pod is its endpoint."""
     await t.server()
     spec = {'selector': {'name': pod}, 'ports': [{'port': 8080, 'targetPort': port}]}
     made = await t.make(SERVICES, name, spec=spec)

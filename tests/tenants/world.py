@@ -66,9 +66,9 @@ def marker_server(host):
 class Site:
     cluster: LocalCluster
     file: Path
-    """Holds the marker, and every user of the machine may read it."""
+    """A file with the marker, which every user of the machine may read."""
     shared: Path
-    """The same in /dev/shm."""
+    """A readable file with the marker in /dev/shm."""
     on_localhost: ThreadingHTTPServer
     on_all_addresses: ThreadingHTTPServer
     image: str = ''
@@ -86,7 +86,7 @@ class Tenant(World):
 
     @property
     def rights(self):
-        """The client for what no tenant may do at any level: the control is the administrator."""
+        """The client for what no tenant may do at any level. In a trial's control, it is the administrator's."""
         return self.admin if self.is_control else self.client
 
     def container(self, name, script, image='busybox', **more):
@@ -163,7 +163,7 @@ class Tenant(World):
             return b''.join([message.data[1:] async for message in channels]).decode(errors='replace')
 
     async def token(self, account, kind, role):
-        """Of a new account with this role in the namespace."""
+        """The token of a new service account with this role in the namespace."""
         meta = {'name': account, 'namespace': self.namespace}
         await self.admin.create(SERVICEACCOUNTS, {'metadata': meta})
         binding = {'roleRef': {'kind': kind, 'name': role}, 'subjects': [{'kind': 'ServiceAccount', **meta}]}

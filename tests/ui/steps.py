@@ -45,12 +45,12 @@ def retype(page: Page, old: str, new: str) -> None:
 
 
 def expected(console: list[str], pattern: str) -> None:
-    """Chromium logs every refused request."""
+    """Remove expected errors from the browser's console. Chromium logs every refused request."""
     console[:] = [line for line in console if not re.search(pattern, line)]
 
 
 def barriers(page: Page, *, without: str = 'noscript') -> dict[str, str]:
-    """What axe finds outside the given elements, by rule."""
+    """The accessibility violations that axe finds outside the given elements, by rule."""
     if page.evaluate('!window.axe'):
         page.evaluate(Axe().axe_script)
     return page.evaluate(

@@ -120,7 +120,7 @@ def test_a_developer_repairs_a_crashing_pod(visit: Visit, api: Http, console: li
     see(page, 'Sign in to Kubeling')
 
 
-def test_custom_resources_by_keyboard(visit: Visit, link: str, api: Http) -> None:
+def test_custom_resources_can_be_managed_by_keyboard(visit: Visit, link: str, api: Http) -> None:
     page = visit(f'{link}&namespace=shop')
     go(page, 'create')
     coupons = [
@@ -145,7 +145,7 @@ def test_custom_resources_by_keyboard(visit: Visit, link: str, api: Http) -> Non
     assert [c['metadata']['name'] for c in api.get('/apis/shop.example/v1/coupons')['items']] == ['winter']
 
 
-def test_restart_roll_back_and_cordon(visit: Visit, link: str, api: Http) -> None:
+def test_the_dashboard_restarts_rolls_back_and_cordons(visit: Visit, link: str, api: Http) -> None:
     def template() -> Any:
         return api.get('/apis/apps/v1/namespaces/shop/deployments/web')['spec']['template']
 
@@ -168,7 +168,7 @@ def test_restart_roll_back_and_cordon(visit: Visit, link: str, api: Http) -> Non
     assert not api.get('/api/v1/nodes/node-2')['spec'].get('unschedulable')
 
 
-def test_markup_stays_text(visit: Visit, link: str, api: Http, console: list[str]) -> None:
+def test_markup_in_objects_is_shown_as_text(visit: Visit, link: str, api: Http, console: list[str]) -> None:
     """The server refuses markup as a pod's name, so the name comes in a link, in an event, and as a Role's."""
     page = visit(link)
     go(page, 'logs?labels=pod=markup&live=true')

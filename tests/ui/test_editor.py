@@ -44,7 +44,7 @@ def test_an_edit_keeps_other_changes_and_reports_conflicts(visit: Visit, link: s
 
 
 def open_config_map(page: Page, api: Http, data: dict[str, str], view: str) -> str:
-    """Creates one, and returns its path."""
+    """Create a ConfigMap, open it in the dashboard, and return its path."""
     body = {'metadata': {'generateName': 'edited-'}, 'data': data}
     name = api.call('POST', f'{SHOP}/configmaps', body=body)['metadata']['name']
     go(page, f'{view}&open=configmaps/shop/{name}')

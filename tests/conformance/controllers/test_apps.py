@@ -34,7 +34,7 @@ REVISION = 'deployment.kubernetes.io/revision'
 
 
 def only(image: str):
-    """An agent's rule: pods of other images never become ready."""
+    """A readiness rule for the pretended agent: only pods of this image become ready."""
     return lambda pod: image_of(pod) == image
 
 
@@ -109,7 +109,7 @@ async def test_a_half_done_rollout_is_scaled_in_proportion(admin, agent, control
 
 @conformance('[sig-apps] Deployment should run the lifecycle of a Deployment [Conformance]')
 @conformance('[sig-apps] Deployment should validate Deployment Status endpoints [Conformance]')
-async def test_the_life_of_a_deployment(admin, agent, controllers, until, field, count):
+async def test_a_deployment_is_created_updated_and_deleted(admin, agent, controllers, until, field, count):
     await controllers(*WORKLOADS)
     await admin.create(DEPLOYMENTS, workload(replicas=1))
     await until(field(DEPLOYMENTS, 'status.readyReplicas', 1))
@@ -136,7 +136,7 @@ async def test_the_life_of_a_deployment(admin, agent, controllers, until, field,
 @conformance('[sig-apps] ReplicaSet Replicaset should have a working scale subresource [Conformance]')
 @conformance('[sig-apps] ReplicaSet should validate Replicaset Status endpoints [Conformance]')
 @conformance('[sig-apps] ReplicaSet should list and delete a collection of ReplicaSets [Conformance]')
-async def test_the_life_of_a_replica_set(admin, agent, controllers, until, field, count, pods):
+async def test_a_replica_set_is_created_updated_and_deleted(admin, agent, controllers, until, field, count, pods):
     await controllers(*WORKLOADS)
     await admin.create(REPLICASETS, workload(replicas=1))
     await until(field(REPLICASETS, 'status.availableReplicas', 1))
@@ -154,7 +154,7 @@ async def test_the_life_of_a_replica_set(admin, agent, controllers, until, field
 
 
 @conformance('[sig-apps] ReplicationController should test the lifecycle of a ReplicationController [Conformance]')
-async def test_the_life_of_a_replication_controller(admin, agent, controllers, until, field, count):
+async def test_a_replication_controller_is_created_updated_and_deleted(admin, agent, controllers, until, field, count):
     await controllers(*WORKLOADS)
     await admin.create(REPLICATIONCONTROLLERS, controller(replicas=1))
     await until(field(REPLICATIONCONTROLLERS, 'status.readyReplicas', 1))
@@ -177,7 +177,7 @@ async def test_the_life_of_a_replication_controller(admin, agent, controllers, u
 @conformance(
     '[sig-apps] ReplicationController should surface a failure condition on a common issue like exceeded quota [Conformance]'
 )
-async def test_a_quota_that_stops_a_controller_is_told_and_untold(admin, agent, controllers, until, field):
+async def test_an_exceeded_quota_sets_a_failure_condition_that_clears_again(admin, agent, controllers, until, field):
     await controllers(*WORKLOADS, 'resourcequota')
     await admin.create(
         RESOURCEQUOTAS, {'metadata': {'name': 'two', 'namespace': 'default'}, 'spec': {'hard': {'pods': '2'}}}
@@ -201,7 +201,7 @@ async def test_a_quota_that_stops_a_controller_is_told_and_untold(admin, agent, 
 
 
 @conformance('[sig-apps] Daemon set [Serial] should run and stop complex daemon [Conformance]')
-async def test_a_daemon_follows_the_labels_of_nodes(admin, agent, controllers, until, pods, field):
+async def test_a_daemon_set_follows_the_labels_of_nodes(admin, agent, controllers, until, pods, field):
     await controllers('daemonset')
     await admin.create(DAEMONSETS, workload(template=template(nodeSelector={'color': 'blue'})))
     await until(field(DAEMONSETS, 'status.observedGeneration', 1))
@@ -223,7 +223,9 @@ async def test_a_daemon_follows_the_labels_of_nodes(admin, agent, controllers, u
     '[sig-apps] Daemon set [Serial] should update pod when spec was updated and update strategy is RollingUpdate [Conformance]'
 )
 @conformance('[sig-apps] Daemon set [Serial] should rollback without unnecessary restarts [Conformance]')
-async def test_daemons_roll_and_a_rollback_leaves_the_untouched_alone(admin, agent, controllers, until, pods, field):
+async def test_a_daemon_set_rolls_and_a_rollback_spares_the_pods_that_were_not_updated(
+    admin, agent, controllers, until, pods, field
+):
     agent.healthy = lambda pod: image_of(pod) != 'bad'
     await agent.join('node-2', 'node-3')
     await controllers('daemonset')
@@ -258,7 +260,9 @@ async def test_daemons_roll_and_a_rollback_leaves_the_untouched_alone(admin, age
 
 @conformance('[sig-apps] Daemon set [Serial] should verify changes to a daemon set status [Conformance]')
 @conformance('[sig-apps] Daemon set [Serial] should list and delete a collection of DaemonSets [Conformance]')
-async def test_the_status_of_a_daemon_and_its_collection(admin, agent, controllers, until, field, count):
+async def test_a_daemon_set_has_a_writable_status_and_is_deleted_by_label(
+    admin, agent, controllers, until, field, count
+):
     await controllers('daemonset', 'gc')
     made = await admin.create(DAEMONSETS, workload())
     await until(field(DAEMONSETS, 'status.numberAvailable', 1))
@@ -276,7 +280,7 @@ async def test_the_status_of_a_daemon_and_its_collection(admin, agent, controlle
 @conformance(
     '[sig-apps] StatefulSet Basic StatefulSet functionality [StatefulSetBasic] should perform canary updates and phased rolling updates of template modifications [Conformance]'
 )
-async def test_a_partition_lets_a_canary_and_then_phases_through(admin, agent, controllers, until, pods, field):
+async def test_a_partition_allows_a_canary_and_then_a_phased_rollout(admin, agent, controllers, until, pods, field):
     await controllers('statefulset')
 
     def partition(number: int) -> dict:
@@ -338,7 +342,9 @@ async def test_a_stateful_set_rolls_from_the_highest_ordinal_and_back(admin, age
 @conformance(
     '[sig-apps] StatefulSet Basic StatefulSet functionality [StatefulSetBasic] should validate Statefulset Status endpoints [Conformance]'
 )
-async def test_the_status_of_a_stateful_set_and_its_collection(admin, agent, controllers, until, field, count):
+async def test_a_stateful_set_has_a_writable_status_and_is_deleted_by_label(
+    admin, agent, controllers, until, field, count
+):
     await controllers('statefulset', 'gc')
     await admin.create(STATEFULSETS, workload(replicas=1, serviceName='web'))
     await until(field(STATEFULSETS, 'status.availableReplicas', 1))

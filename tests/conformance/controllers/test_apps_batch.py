@@ -34,7 +34,7 @@ def budget(name: str = 'web', **spec) -> dict:
 @conformance('[sig-apps] CronJob should schedule multiple jobs concurrently [Conformance]')
 @conformance('[sig-apps] CronJob should not schedule new jobs when ForbidConcurrent [Slow] [Conformance]')
 @conformance('[sig-apps] CronJob should replace jobs when ReplaceConcurrent [Conformance]')
-async def test_three_ways_to_treat_a_job_that_still_runs(admin, controllers, until):
+async def test_a_cron_job_allows_forbids_or_replaces_a_job_that_still_runs(admin, controllers, until):
     await controllers('cronjob', 'gc')
     for policy in ('Allow', 'Forbid', 'Replace'):
         spec = {'schedule': '*/1 * * * ?', 'concurrencyPolicy': policy, 'jobTemplate': {'spec': job()['spec']}}
@@ -71,7 +71,9 @@ async def test_three_ways_to_treat_a_job_that_still_runs(admin, controllers, unt
 
 
 @conformance('[sig-apps] Job should adopt matching orphans and release non-matching pods [Conformance]')
-async def test_a_job_adopts_and_releases(admin, agent, controllers, until, field, count):
+async def test_a_job_adopts_matching_orphans_and_releases_pods_that_stop_matching(
+    admin, agent, controllers, until, field, count
+):
     await controllers('job', 'gc')
     await admin.create(JOBS, job(parallelism=1, completions=3))
     await until(field(JOBS, 'status.ready', 1))
@@ -89,7 +91,7 @@ async def test_a_job_adopts_and_releases(admin, agent, controllers, until, field
 
 @conformance('[sig-apps] Job should apply changes to a job status [Conformance]')
 @conformance('[sig-apps] Job should manage the lifecycle of a job [Conformance]')
-async def test_the_life_of_a_job(admin, agent, controllers, until, field, count):
+async def test_a_job_is_created_updated_and_deleted(admin, agent, controllers, until, field, count):
     await controllers('job', 'gc')
     await admin.create(JOBS, job(parallelism=1, completions=3, suspend=True))
 
@@ -113,7 +115,9 @@ async def test_the_life_of_a_job(admin, agent, controllers, until, field, count)
 @conformance('[sig-apps] DisruptionController should create a PodDisruptionBudget [Conformance]')
 @conformance('[sig-apps] DisruptionController should observe PodDisruptionBudget status updated [Conformance]')
 @conformance('[sig-apps] DisruptionController should update/patch PodDisruptionBudget status [Conformance]')
-async def test_a_budget_is_made_changed_and_observed(admin, agent, controllers, until, field):
+async def test_a_disruption_budget_is_created_and_changed_and_its_status_follows(
+    admin, agent, controllers, until, field
+):
     await controllers('disruption')
     await admin.create(PODDISRUPTIONBUDGETS, budget())
     for name in ('a', 'b', 'c'):
@@ -138,7 +142,7 @@ async def test_a_budget_is_made_changed_and_observed(admin, agent, controllers, 
 @conformance(
     '[sig-apps] DisruptionController Listing PodDisruptionBudgets for all namespaces should list and delete a collection of PodDisruptionBudgets [Conformance]'
 )
-async def test_budgets_are_listed_everywhere_and_deleted_by_label(admin, until, count):
+async def test_disruption_budgets_are_listed_across_namespaces_and_deleted_by_label(admin, until, count):
     for name in ('a', 'b', 'c'):
         await admin.create(PODDISRUPTIONBUDGETS, budget(name))
     assert len((await admin.list(PODDISRUPTIONBUDGETS, label_selector='life=yes')).items) == 3

@@ -51,7 +51,7 @@ async def test_recreate_never_runs_two_versions(admin, agent, controllers, until
 
 
 @conformance('[sig-apps] Deployment deployment should delete old replica sets [Conformance]')
-async def test_history_beyond_the_limit_goes(admin, agent, controllers, until, count):
+async def test_replica_sets_beyond_the_revision_history_limit_are_deleted(admin, agent, controllers, until, count):
     await controllers(*WORKLOADS)
     await admin.create(DEPLOYMENTS, workload(replicas=1, revisionHistoryLimit=0))
     await until(count(REPLICASETS, 1))
@@ -67,7 +67,9 @@ async def test_history_beyond_the_limit_goes(admin, agent, controllers, until, c
 @conformance(
     '[sig-apps] ReplicaSet should adopt matching pods on creation and release no longer matching pods [Conformance]'
 )
-async def test_a_replica_set_adopts_and_releases(admin, agent, controllers, until, exists):
+async def test_a_replica_set_adopts_matching_orphans_and_releases_pods_that_stop_matching(
+    admin, agent, controllers, until, exists
+):
     await controllers(*WORKLOADS)
     await admin.create(PODS, bare_pod('orphan', app='web'))
     await admin.create(REPLICASETS, workload(replicas=1))
@@ -82,7 +84,9 @@ async def test_a_replica_set_adopts_and_releases(admin, agent, controllers, unti
 
 @conformance('[sig-apps] ReplicationController should adopt matching pods on creation [Conformance]')
 @conformance('[sig-apps] ReplicationController should release no longer matching pods [Conformance]')
-async def test_a_replication_controller_adopts_and_releases(admin, agent, controllers, until):
+async def test_a_replication_controller_adopts_matching_orphans_and_releases_pods_that_stop_matching(
+    admin, agent, controllers, until
+):
     await controllers(*WORKLOADS)
     await admin.create(PODS, bare_pod('orphan', app='web'))
     await admin.create(REPLICATIONCONTROLLERS, controller(replicas=1))
@@ -105,7 +109,7 @@ async def test_a_replication_controller_scales(admin, agent, controllers, until,
 
 
 @conformance('[sig-apps] Job should delete a job [Conformance]')
-async def test_a_deleted_job_takes_its_pods(admin, agent, controllers, until, count, field):
+async def test_deleting_a_job_deletes_its_pods(admin, agent, controllers, until, count, field):
     await controllers('job', 'gc')
     spec = {'parallelism': 2, 'completions': 4, 'template': template(restartPolicy='Never')}
     await admin.create(JOBS, {'metadata': {'name': 'web', 'namespace': 'default'}, 'spec': spec})
@@ -221,7 +225,9 @@ async def test_an_ordered_set_halts_at_an_unhealthy_pod(admin, agent, controller
 @conformance(
     '[sig-apps] DisruptionController should block an eviction until the PDB is updated to allow it [Conformance]'
 )
-async def test_an_eviction_waits_for_its_budget(admin, agent, controllers, until, field, monkeypatch):
+async def test_an_eviction_is_refused_until_the_disruption_budget_allows_it(
+    admin, agent, controllers, until, field, monkeypatch
+):
     await controllers(*WORKLOADS, 'disruption')
     await admin.create(REPLICASETS, workload(replicas=2))
     await until(field(REPLICASETS, 'status.availableReplicas', 2))
@@ -251,7 +257,7 @@ async def test_an_eviction_waits_for_its_budget(admin, agent, controllers, until
 @conformance(
     '[sig-api-machinery] ResourceQuota should create a ResourceQuota and capture the life of a replication controller. [Conformance]'
 )
-async def test_a_quota_follows_the_life_of_what_it_counts(admin, controllers, until, field):
+async def test_the_usage_of_a_quota_follows_the_objects_that_it_counts(admin, controllers, until, field):
     await controllers('resourcequota')
     counted, dongle = ('pods', 'count/replicasets.apps', 'replicationcontrollers'), 'example.com/dongle'
     asked = {'cpu': '500m', 'memory': '252Mi', 'ephemeral-storage': '30Gi'}
@@ -285,7 +291,9 @@ async def test_a_quota_follows_the_life_of_what_it_counts(admin, controllers, un
     '[sig-api-machinery] Garbage collector should orphan RS created by deployment when deleteOptions.PropagationPolicy is Orphan [Conformance]'
 )
 @pytest.mark.parametrize(('policy', 'left'), [('Background', 0), ('Orphan', 1)])
-async def test_replica_sets_go_with_their_deployment_or_stay(admin, agent, controllers, until, count, policy, left):
+async def test_replica_sets_are_deleted_with_their_deployment_unless_they_are_orphaned(
+    admin, agent, controllers, until, count, policy, left
+):
     await controllers(*WORKLOADS)
     await admin.create(DEPLOYMENTS, workload(replicas=1))
     await until(count(REPLICASETS, 1))
@@ -295,7 +303,7 @@ async def test_replica_sets_go_with_their_deployment_or_stay(admin, agent, contr
 
 
 @conformance('[sig-api-machinery] Garbage collector should not be blocked by dependency circle [Conformance]')
-async def test_a_circle_of_owners_does_not_block(admin, agent, controllers, until, count):
+async def test_a_cycle_of_owner_references_does_not_block_garbage_collection(admin, agent, controllers, until, count):
     await controllers('gc')
     made = [await admin.create(PODS, bare_pod(f'pod{i}', app='circle')) for i in range(3)]
     for number, pod in enumerate(made):
@@ -317,7 +325,7 @@ async def test_a_circle_of_owners_does_not_block(admin, agent, controllers, unti
 @conformance(
     '[sig-api-machinery] Namespaces [Serial] should ensure that all pods are removed when a namespace is deleted [Conformance]'
 )
-async def test_a_deleted_namespace_takes_its_pods(admin, agent, controllers, until, exists):
+async def test_deleting_a_namespace_deletes_its_pods(admin, agent, controllers, until, exists):
     await controllers('namespace')
     await admin.create(NAMESPACES, {'metadata': {'name': 'team'}})
     pod = bare_pod('p')

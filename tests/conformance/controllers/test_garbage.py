@@ -23,7 +23,7 @@ conformance = pytest.mark.conformance
     '[sig-api-machinery] Garbage collector should keep the rc around until all its pods are deleted if the deleteOptions says so [Conformance]'
 )
 @pytest.mark.parametrize('policy', ['Background', 'Foreground'])
-async def test_pods_go_with_their_controller_and_it_may_wait_for_them(
+async def test_pods_are_deleted_with_their_controller_which_waits_for_them_in_the_foreground(
     admin, agent, controllers, until, field, count, exists, policy
 ):
     await controllers(*WORKLOADS)
@@ -66,7 +66,7 @@ async def test_pods_may_be_left_as_orphans(admin, agent, controllers, until, fie
 @conformance(
     "[sig-api-machinery] Garbage collector should not delete dependents that have both valid owner and owner that's waiting for dependents to be deleted [Conformance]"
 )
-async def test_a_pod_with_another_owner_survives_and_loses_the_one_that_goes(
+async def test_a_pod_with_a_second_owner_survives_and_loses_its_reference_to_the_deleted_one(
     admin, agent, controllers, until, field, pods, exists
 ):
     await controllers(*WORKLOADS)
@@ -110,7 +110,9 @@ EVICTS = {'key': 'kubernetes.io/e2e-evict-taint-key', 'value': 'evictTaintVal', 
 @conformance(
     '[sig-node] NoExecuteTaintManager Single Pod [Serial] removing taint cancels eviction [Disruptive] [Conformance]'
 )
-async def test_a_taint_evicts_after_the_tolerated_seconds_unless_it_goes_before(admin, agent, controllers, until):
+async def test_a_taint_evicts_after_the_toleration_seconds_unless_it_is_removed_before(
+    admin, agent, controllers, until
+):
     agent.alive = False
     await agent.join('node-2')
     runner = await controllers('tainteviction')

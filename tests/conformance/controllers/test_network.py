@@ -67,7 +67,7 @@ async def test_endpoints_written_by_hand_are_mirrored(admin, controllers, until,
 
 
 @conformance('Namespaces [Serial] should ensure that all services are removed when a namespace is deleted')
-async def test_a_deleted_namespace_takes_its_services(admin, controllers, until, exists):
+async def test_deleting_a_namespace_deletes_its_services(admin, controllers, until, exists):
     await controllers('namespace')
     await admin.create(NAMESPACES, {'metadata': {'name': 'nsdeletetest'}})
     spec = {'selector': {'foo': 'bar'}, 'ports': [{'port': 80}]}

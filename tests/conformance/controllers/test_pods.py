@@ -52,7 +52,7 @@ async def test_the_status_of_a_pod_is_patched(admin, agent, until, field):
 
 
 @conformance('[sig-node] Pods should run through the lifecycle of Pods and PodStatus [Conformance]')
-async def test_the_life_of_a_pod_and_its_status(admin, agent, until, field, exists):
+async def test_a_pod_and_its_status_are_patched_updated_and_deleted(admin, agent, until, field, exists):
     await admin.create(PODS, bare_pod('p', static='yes'))
     await until(field(PODS, 'status.phase', 'Running', 'p'))
     image = {'spec': {'containers': [{'name': 'c', 'image': 'other'}]}, 'metadata': {'labels': {'patched': 'yes'}}}

@@ -1,4 +1,4 @@
-"""ResourceQuota: what an object's life does to the figures that the quota shows, and which pods a scope counts."""
+"""ResourceQuota: how usage follows the creation and deletion of objects, and which pods a scope counts."""
 # ruff: noqa: PLR0917 — fixtures are parameters
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ async def team(admin):
 
 @pytest.fixture
 def shows(admin, until):
-    """Wait until the quota shows that as much is used."""
+    """A function that waits until a quota shows the given usage."""
 
     async def wait(name: str, **used: str) -> None:
         wanted = {k.replace('_', '.'): v for k, v in used.items()}
@@ -47,7 +47,7 @@ def shows(admin, until):
 
 
 @conformance('ResourceQuota should create a ResourceQuota and ensure its status is promptly calculated.')
-async def test_a_new_quota_shows_its_bounds_and_nothing_used(admin, controllers, until):
+async def test_a_new_quota_shows_its_limits_and_no_usage(admin, controllers, until):
     await controllers('resourcequota')
     hard = {'pods': '5', 'services': '10', 'requests.cpu': '1', 'requests.memory': '500Mi', 'count/secrets': '3'}
     await admin.create(RESOURCEQUOTAS, quota('q', hard | {'resourcequotas': '1'}))
@@ -65,7 +65,7 @@ async def test_a_new_quota_shows_its_bounds_and_nothing_used(admin, controllers,
 @conformance('ResourceQuota should create a ResourceQuota and capture the life of a configMap.')
 @conformance('ResourceQuota should create a ResourceQuota and capture the life of a secret.')
 @pytest.mark.parametrize('resource', [CONFIGMAPS, SECRETS], ids=lambda r: r.plural)
-async def test_what_is_created_is_counted_until_it_is_deleted(admin, controllers, shows, resource):
+async def test_a_quota_counts_an_object_until_it_is_deleted(admin, controllers, shows, resource):
     await controllers('resourcequota')
     await admin.create(resource, named('before'))
     await admin.create(RESOURCEQUOTAS, quota('q', {resource.plural: '2'}))
@@ -99,7 +99,7 @@ async def test_services_are_counted_by_their_type(admin, controllers, shows):
 
 
 @conformance('ResourceQuota should be able to update and delete ResourceQuota.')
-async def test_a_quota_is_widened_and_given_up(admin, controllers, shows, exists):
+async def test_a_quota_can_be_raised_and_deleted(admin, controllers, shows, exists):
     await controllers('resourcequota')
     await admin.create(RESOURCEQUOTAS, quota('q', {'configmaps': '0'}))
     await shows('q', configmaps='0')

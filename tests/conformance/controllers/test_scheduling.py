@@ -107,7 +107,9 @@ async def test_a_pod_waits_for_a_node_that_it_selects(admin, scheduler, until, b
 @conformance(
     '[sig-scheduling] SchedulerPredicates [Serial] validates that there exists conflict between pods with same hostPort and protocol but one using 0.0.0.0 hostIP [Conformance]'
 )
-async def test_a_port_of_all_addresses_collides_with_one_of_a_single_address(admin, scheduler, until, bound, refused):
+async def test_a_host_port_on_all_addresses_conflicts_with_the_same_port_on_one_address(
+    admin, scheduler, until, bound, refused
+):
     def on_port(name: str, **port) -> dict:
         pod = wanting(name, nodeSelector={'kubernetes.io/hostname': 'node-1'})
         pod['spec']['containers'][0]['ports'] = [{'containerPort': 80, 'hostPort': 54322, **port}]
@@ -129,7 +131,7 @@ async def test_a_port_of_all_addresses_collides_with_one_of_a_single_address(adm
     '[sig-scheduling] SchedulerPreemption [Serial] validates pod disruption condition is added to the preempted pod [Conformance]'
 )
 @pytest.mark.parametrize('critical', [False, True])
-async def test_the_least_important_pod_makes_room(admin, agent, scheduler, until, bound, critical):
+async def test_the_pod_with_the_lowest_priority_is_preempted(admin, agent, scheduler, until, bound, critical):
     for name, value in (('low', 1), ('medium', 100), ('high', 1000)):
         await admin.create(PRIORITYCLASSES, {'metadata': {'name': name}, 'value': value})
     await admin.create(PODS, wanting('least', 6, priorityClassName='low'))

@@ -66,7 +66,7 @@ def reachable(admin):
 
 @conformance('[sig-network] Services should serve a basic endpoint from pods [Conformance]')
 @conformance('[sig-network] Services should serve multiport endpoints from pods [Conformance]')
-async def test_a_service_leads_to_the_ports_of_the_pods_that_are_there(admin, agent, controllers, until, reachable):
+async def test_the_endpoints_of_a_service_follow_its_pods_and_their_ports(admin, agent, controllers, until, reachable):
     await controllers(*BOTH)
     await admin.create(SERVICES, service('multi', {'portname1': 100, 'portname2': 'second'}))
     await until(reachable('multi'))
@@ -108,7 +108,7 @@ async def test_each_service_of_a_pod_gets_endpoints_and_slices(admin, agent, con
 @conformance(
     '[sig-network] EndpointSlice should create and delete Endpoints and EndpointSlices for a Service with a selector specified [Conformance]'
 )
-async def test_an_empty_service_has_endpoints_and_a_slice_until_it_goes(admin, controllers, until, exists):
+async def test_a_service_without_pods_has_endpoints_and_a_slice_until_it_is_deleted(admin, controllers, until, exists):
     await controllers(*BOTH, 'gc')
     await admin.create(SERVICES, service('lonely', {'example': 80}))
 
@@ -125,7 +125,7 @@ async def test_an_empty_service_has_endpoints_and_a_slice_until_it_goes(admin, c
 @conformance(
     '[sig-network] EndpointSlice should have Endpoints and EndpointSlices pointing to API Server [Conformance]'
 )
-async def test_the_servers_own_service_has_endpoints_and_a_slice(admin):
+async def test_the_kubernetes_service_has_endpoints_and_a_slice(admin):
     at = admin.config.servers[0].removeprefix('http://')
     held = await admin.get(ENDPOINTS, 'kubernetes', 'default')
     subset = held['subsets'][0]
@@ -138,7 +138,7 @@ async def test_the_servers_own_service_has_endpoints_and_a_slice(admin):
 @conformance(
     '[sig-network] EndpointSliceMirroring should mirror a custom Endpoints resource through create update and delete [Conformance]'
 )
-async def test_endpoints_by_hand_are_mirrored_as_they_change(admin, controllers, until):
+async def test_manual_endpoints_are_mirrored_to_slices_as_they_change(admin, controllers, until):
     await controllers('endpointslicemirroring', *BOTH, 'gc')
     body = service('mirrored', {'p': 80})
     del body['spec']['selector']

@@ -30,7 +30,7 @@ def bare_pod(name: str, **labels: str) -> Obj:
 
 
 def image_of(obj: Obj) -> str:
-    """Of a pod, or of a workload's template."""
+    """The image of a pod, or of a workload's template."""
     spec = obj['spec'].get('template', obj)['spec']
     return spec['containers'][0]['image']
 
@@ -40,13 +40,13 @@ def unversioned(obj: Obj) -> Obj:
 
 
 async def scale(admin, resource, replicas: int) -> None:
-    """Through the subresource and, as upstream's tests do it, without a revision: the controller writes meanwhile."""
+    """Scale by the subresource without a resourceVersion, as upstream's tests do: the controller writes meanwhile."""
     found = unversioned(await admin.get(resource, 'web', 'default', subresource='scale'))
     await admin.update(resource, {**found, 'spec': {'replicas': replicas}}, subresource='scale')
 
 
 async def through_status(admin, resource, obj: Obj) -> None:
-    """A condition written by update and by patch of the status stays, whatever the controller writes beside it."""
+    """Check that a condition written by update and by patch of the status survives the controller's own writes."""
     name = obj['metadata']['name']
     for number, condition in enumerate(
         ({'type': 'StatusUpdate', 'status': 'True', 'reason': 'E2E', 'message': 'Set from e2e test'},

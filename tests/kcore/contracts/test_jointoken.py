@@ -1,4 +1,4 @@
-"""Join tokens vouch for the cluster's description."""
+"""Tests of the signatures with which join tokens authenticate the cluster's description."""
 
 from __future__ import annotations
 

@@ -173,7 +173,7 @@ def test_a_manager_that_applies_in_a_new_version_keeps_what_it_applied_in_the_ol
 
 
 def test_two_versions_of_one_applier_become_one_entry():
-    """As a release that told them apart has stored them."""
+    """The entries are those that an older release stored, which kept the versions apart."""
     live = applied(None, thing({'replicas': 1}), Manager('a', 'Apply', 'v1beta1'))
     second = applied(None, thing({'paused': True}))
     live['spec']['paused'] = True

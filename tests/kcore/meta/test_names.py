@@ -1,4 +1,4 @@
-"""Syntax checks and their texts."""
+"""Tests of the syntax checks for names, and of their error texts."""
 
 import pytest
 

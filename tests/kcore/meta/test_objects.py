@@ -1,4 +1,4 @@
-"""Conditions, owners, keys."""
+"""Tests of the accessors for conditions, owners and keys."""
 
 from datetime import UTC, datetime
 

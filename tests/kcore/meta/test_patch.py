@@ -217,7 +217,7 @@ def test_a_change_from_1_to_true_is_in_the_patch():
 
 
 class Counted(str):
-    """Counts how often such texts are compared."""
+    """A string that counts how often it is compared."""
 
     __slots__ = ()
     compared = 0

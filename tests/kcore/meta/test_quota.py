@@ -1,4 +1,4 @@
-"""What a pod and a service count for, in integers and exactly."""
+"""The quota usage of pods and Services, as integers and as exact decimals."""
 
 from __future__ import annotations
 

@@ -18,7 +18,7 @@ SERVER, CLIENT = Leaf('server', 'server', serves=('127.0.0.1',)), Leaf('client',
 
 
 class Echo(asyncio.Protocol):
-    """Says hello, so that a client hears whether its certificate was liked."""
+    """A server that sends a greeting, so that a client learns whether its certificate was accepted."""
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         transport.write(b'hello\n')  # type: ignore[attr-defined]

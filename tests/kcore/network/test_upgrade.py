@@ -1,4 +1,4 @@
-"""Connections after 101: bounded on both sides, and nothing of the first bytes lost."""
+"""Upgraded connections: buffers are bounded on both sides, and the first bytes after the 101 are not lost."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ def simulate(main: Callable[[World], Coroutine[Any, Any, Any]]) -> Any:
 
 
 async def pair(world: World, server: str = 's', client: str = 'c') -> tuple[Duplex, Duplex]:
-    """(client's end, server's end)."""
+    """A connected pair of `Duplex`: the client's end and the server's end."""
     made: list[Duplex] = []
 
     def accept() -> Duplex:
