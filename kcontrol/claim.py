@@ -28,7 +28,7 @@ def selects(owner: Obj, obj: Obj) -> bool:
 
 @dataclass(frozen=True, slots=True)
 class Claim:
-    """What to do with the candidates."""
+    """Which candidates an owner keeps, adopts and releases."""
 
     keep: tuple[Obj, ...]
     adopt: tuple[Obj, ...]
@@ -36,7 +36,10 @@ class Claim:
 
 
 def plan_claim(owner: Obj, candidates: Iterable[Obj]) -> Claim:
-    """Pure. `candidates`: objects of the namespace that `owner` owns or that have no owner."""
+    """Decide which objects `owner` keeps, adopts and releases.
+
+    Pure. `candidates` are the objects of the namespace that it owns or that have no owner.
+    """
     uid, selector = owner['metadata']['uid'], selector_of(owner)
     keep: list[Obj] = []
     adopt: list[Obj] = []

@@ -31,7 +31,7 @@ from kcore.meta.patch import two_way_merge_patch
 CONTROLLER_INDEX = 'controller'
 NAMESPACE_INDEX = 'namespace'
 DISCOVERY_S = 30.0
-"""How long the server's kinds, once asked for, are believed."""
+"""How long the result of API discovery is cached."""
 PACED_FROM = 50
 PACE_MIN_S, PACE_PER_OBJECT_S = 0.2, 0.0001
 
@@ -51,7 +51,7 @@ class Terminal(Exception):
 
 Reconcile = Callable[['Ctx', str], Awaitable[Result | None]]
 Keys = Callable[['Ctx', Obj | None, Obj | None], Iterable[str]]
-"""(context, old, new) → keys of the primary resource to look at."""
+"""A function that maps a change (context, old, new) to the keys of the primary resource to reconcile."""
 
 
 def own_key(_: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
@@ -61,7 +61,7 @@ def own_key(_: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
 
 
 def no_keys(_c: Ctx, _old: Obj | None, _new: Obj | None) -> Iterable[str]:
-    """For a resource that is only read."""
+    """Map a change to no keys, for a resource that the controller only reads."""
     return ()
 
 
@@ -85,7 +85,7 @@ class Controller:
     watches: tuple[Watching, ...] = ()
     workers: int = 1
     concerns: Keys = own_key
-    """Keys that a change of the primary resource brings."""
+    """Maps a change of the primary resource to the keys to reconcile."""
 
     @property
     def resources(self) -> tuple[Resource, ...]:
@@ -94,12 +94,12 @@ class Controller:
 
 @dataclass(frozen=True, slots=True)
 class Loop:
-    """A controller that is no function of one key: `run` lasts as long as the leadership."""
+    """A controller that does not work key by key. Its `run` lasts as long as the leadership."""
 
     name: str
     run: Callable[[Ctx], Awaitable[object]]
     resources: tuple[Resource, ...] = ()
-    """What it cannot do without."""
+    """The resources that the server must have for this controller to run."""
 
 
 def controller(
@@ -111,7 +111,10 @@ def controller(
     workers: int = 1,
     concerns: Keys | None = None,
 ) -> Callable[[Reconcile], Controller]:
-    """Declare the function below as a controller. `concerns`: instead of every change of the primary resource."""
+    """Declare the decorated function as a controller.
+
+    `concerns` selects the changes of the primary resource to reconcile; by default all.
+    """
 
     def declare(reconcile: Reconcile) -> Controller:
         keys = concerns if concerns is not None else own_key
@@ -139,7 +142,7 @@ class Ctx:
     """Everything a reconcile may use. One for each controller and term of leadership."""
 
     client: Client
-    """Refuses writes when the leadership is in doubt."""
+    """The API client. It refuses writes when the leadership is in doubt."""
     env: Env
     informers: InformerSet
     recorder: EventRecorder
@@ -147,7 +150,7 @@ class Ctx:
     queue: WorkQueue[str]
     name: str = ''
     primary: Resource | None = None
-    """Whose keys the controller gets; None for a Loop."""
+    """The resource whose keys the controller gets; None for a Loop."""
     expectations: Expectations = field(default_factory=Expectations)
     figures: Figures = field(default_factory=Figures)
     state: dict[str, Any] = field(default_factory=dict)
@@ -158,7 +161,7 @@ class Ctx:
 
     @property
     def deadlines(self) -> Deadlines:
-        """Every deletion by age asks it first."""
+        """The guard against a wrong clock, which a controller asks before it deletes anything by age."""
         if 'deadlines' not in self.state:
             self.state['deadlines'] = Deadlines(self.env.clock)
         return cast('Deadlines', self.state['deadlines'])
@@ -179,7 +182,7 @@ class Ctx:
         return self.informers.get(r, indexers=_INDEXERS)
 
     def get(self, r: Resource, key: str) -> Obj | None:
-        """From the cache: read-only."""
+        """The cached object with this key, or None. It is shared: do not change it."""
         return self.informer(r).store.get(key)
 
     def list(self, r: Resource) -> Objects:
@@ -213,7 +216,10 @@ class Ctx:
         self.recorder.event(obj, type_, reason, message)
 
     async def create(self, r: Resource, obj: Obj, *, owner: str | None = None) -> Obj:
-        """Create; with `owner` (a key of this controller) the cache must show it before `caught_up(owner)`."""
+        """Create an object.
+
+        With `owner`, a key of this controller, `caught_up(owner)` is false until the cache shows it.
+        """
         made = await self.client.create(r, obj)
         if owner is not None:
             self.expectations.created(owner, made, self.env.clock.monotonic())

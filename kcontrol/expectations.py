@@ -48,7 +48,7 @@ class Expectations:
         return owner in self._expected
 
     def forget(self, owner: str) -> None:
-        """The owner was deleted."""
+        """Drop the expectations of an owner that was deleted."""
         del self._expected[owner]
 
     def created(self, owner: str, obj: Obj, now: float) -> None:

@@ -133,7 +133,7 @@ FIGURES = tuple(value for value in list(globals().values()) if isinstance(value,
 
 
 class Figures:
-    """All of the above, in one registry."""
+    """Holds all metrics that this module declares, in one registry."""
 
     def __init__(self, registry: CollectorRegistry | None = None) -> None:
         self._made: Mapping[Figure, MetricWrapperBase] = {
@@ -146,7 +146,7 @@ class Figures:
             found.inc(by)
 
     def observe(self, figure: Figure, value: float, *labels: str) -> None:
-        """A value of a histogram; the value of a gauge."""
+        """Add a value to a histogram, or set a gauge to it."""
         found = self._of(figure, labels)
         if isinstance(found, Histogram):
             found.observe(value)

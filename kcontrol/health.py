@@ -34,7 +34,7 @@ class Observed(Protocol):
 
 
 def _health(stuck: Mapping[str, bool], *, verbose: bool) -> web.Response:
-    """Upstream's form: `ok`, or a line for each part."""
+    """A health response in upstream's form: `ok`, or a line for each part."""
     bad = any(stuck.values())
     if not bad and not verbose:
         return web.Response(text='ok')

@@ -15,7 +15,10 @@ from kcore.meta.objects import Obj, deleting, name_of, namespace_of, status_of
 
 
 async def sync_revisions(c: Ctx, owner: Obj, resource: Resource) -> tuple[list[Obj], Obj] | None:
-    """(all revisions, the one of the present template). None when the pass must start over: the name was taken."""
+    """Record the owner's template as a revision, and return all revisions and the current one.
+
+    Returns None if the name was taken and the pass must start over.
+    """
     candidates = [*c.owned(CONTROLLERREVISIONS, owner), *c.orphans(CONTROLLERREVISIONS, namespace_of(owner))]
     held = await carry_out(c, plan_claim(owner, candidates), owner, resource, CONTROLLERREVISIONS)
     found, number = equal_to(owner, held), next_number(held)

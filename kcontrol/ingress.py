@@ -31,7 +31,10 @@ LINGER_S = 60.0
 STABLE_S = 10.0
 STOP_S = 4.0
 PING_S, SILENT_S = 5.0, 30.0
-"""A proxy that hangs is killed, since the kernel keeps giving it a share of the connections."""
+"""The interval of pings to a proxy, and the silence after which it is killed.
+
+The kernel would keep giving a hung proxy a share of the connections.
+"""
 STDERR = 2
 PACKAGES = Path(__file__).resolve().parent.parent
 """The child's working directory, so that it runs the same installation."""
@@ -79,7 +82,10 @@ class Proxies:
             await asyncio.sleep(backoff.next())
 
     async def _run_once(self, number: int) -> int:
-        """The child echoes its standard input. It ends when that closes, so also if this process is killed."""
+        """Run one proxy process until it ends.
+
+        It echoes its standard input and exits when that closes, so also if this process is killed.
+        """
         config = self._config
         assert config.ingress_kubeconfig is not None
         command = [

@@ -79,7 +79,7 @@ def choose(config: ControlConfig, known: Sequence[Controller | Loop]) -> list[Co
 
 
 def scheduler_policy(config: ControlConfig, env: Env) -> Policy:
-    """Raises BadSetting."""
+    """The scheduler's settings, from the flags and the configuration file. Raises BadSetting."""
     if config.scheduler_config is None:
         return DEFAULT_POLICY
     from kcontrol.scheduler.config.file import read_policy  # noqa: PLC0415 — its models take long to build
@@ -88,7 +88,7 @@ def scheduler_policy(config: ControlConfig, env: Env) -> Policy:
 
 
 class Manager:
-    """Who leads here, and what runs while leading."""
+    """Competes for the two leaderships, and runs the controllers or the scheduler while it holds one."""
 
     def __init__(self, config: ControlConfig, env: Env) -> None:
         self._config, self._env = config, env
@@ -98,7 +98,7 @@ class Manager:
         self.runner: Runner | None = None
 
     def stuck(self) -> dict[str, bool]:
-        """What runs here, and whether it hangs. Empty while another process leads."""
+        """For each controller that runs here, whether it hangs. Empty while another process leads."""
         return self.runner.stuck() if self.runner is not None else {}
 
     async def lead_controllers(self, client: Client, chosen: Sequence[Controller | Loop]) -> None:
@@ -147,7 +147,10 @@ class Manager:
         return counted
 
     async def _served(self, client: Client, chosen: Sequence[Controller | Loop]) -> list[Controller | Loop]:
-        """Without those whose kinds this server does not have: an informer of an unknown kind never gets in step."""
+        """Wait for discovery, and return the controllers whose kinds the server has.
+
+        An informer of an unknown kind would never sync.
+        """
         backoff = Backoff(0.1, 5.0, self._env.rng)
         while True:
             try:

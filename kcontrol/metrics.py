@@ -17,7 +17,7 @@ from kcore.metrics import CollectorRegistry, describe_process
 
 Family = CounterMetricFamily | GaugeMetricFamily
 BUCKETS_S = (1e-6, 1e-5, 1e-4, 1e-3, 1e-2, 0.1, 1.0, 10.0)
-"""Upstream's: a decade each."""
+"""The buckets of the work queue histograms: one per power of ten, as upstream."""
 
 
 QUEUES = {
@@ -89,7 +89,10 @@ class _Volumes(Collector):
 def _bound(
     what: str, name: str, labels: list[str], counted: Iterable[tuple[bool, tuple[str, ...]]]
 ) -> Iterator[Family]:
-    """counted: of each object whether it is bound, and its labels."""
+    """The metrics of bound and of unbound objects.
+
+    `counted` says of each object whether it is bound, and its labels.
+    """
     counts = Counts(counted)
     for word, yes in (('bound', True), ('unbound', False)):
         text = f'{name} that are {"" if yes else "not "}bound.'
@@ -113,7 +116,7 @@ def _kind_of(claim: Obj) -> str:
 
 
 class Metrics:
-    """One set a process, in a registry of its own."""
+    """The metrics of one manager process, in a registry of their own."""
 
     def __init__(self) -> None:
         self.registry = CollectorRegistry()

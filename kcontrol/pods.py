@@ -28,7 +28,7 @@ class Words:
     deleted: str = 'Deleted pod: {name}'
     not_deleted: str = 'Error deleting: {error}'
     expects_namesakes: bool = False
-    """A pod of that name may still be there: no event."""
+    """Whether a pod of the same name may still exist. AlreadyExists then causes no event."""
 
 
 PLAIN = Words()

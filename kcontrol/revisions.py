@@ -27,7 +27,7 @@ from kcore.meta.objects import (
 )
 
 HASH_LABEL = 'controller-revision-hash'
-"""Of pods, and of a DaemonSet's revisions."""
+"""The label that holds a revision's hash, on pods and on a DaemonSet's revisions."""
 STATEFUL_HASH_LABEL = 'controller.kubernetes.io/hash'
 DEFAULT_LIMIT = 10
 
@@ -44,7 +44,7 @@ def _dated(template: Obj) -> Obj:
 
 
 def holds(revision: Obj, data: Obj) -> bool:
-    """Whether this is the revision's data. Revisions of earlier releases lack the template's `creationTimestamp`."""
+    """Whether the revision holds `data`. Revisions of earlier releases lack the template's `creationTimestamp`."""
     template = get_path(revision, 'data.spec.template')
     return isinstance(template, dict) and _dated(template) == data['spec']['template']
 
@@ -61,7 +61,7 @@ def hash_of(revision: Obj) -> str:
 
 
 def by_number(revisions: Iterable[Obj]) -> list[Obj]:
-    """Oldest first."""
+    """Sort revisions by number, oldest first."""
     return sorted(revisions, key=lambda r: (int(r.get('revision') or 0), name_of(r)))
 
 

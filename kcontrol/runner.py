@@ -36,13 +36,16 @@ log = structlog.get_logger('kcontrol')
 
 MANAGER = 'kube-controller-manager'
 REQUESTS_AT_ONCE = 64
-"""Of each controller, so that a burst of pods delays no other controller."""
+"""The most concurrent requests of each controller, so that a burst of pods delays no other controller."""
 _VOLUMES = PERSISTENTVOLUMES, PERSISTENTVOLUMECLAIMS
 RECHECK_MIN_S = 0.05
 """A reconcile that asks to be called again at once is called after this: it must not starve the event loop."""
 
 BEHIND_S = 5.0
-"""Safety net: the event that shows a controller its own write brings the key back much earlier."""
+"""A fallback delay until a key is tried again.
+
+The event that shows the controller its own write usually comes earlier.
+"""
 
 IN_WORK_MAX_S = 600.0
 """A reconcile that takes longer hangs: its requests have deadlines of 30 s. Shown by /healthz."""
@@ -86,7 +89,7 @@ class Runner:
 
     @property
     def idle(self) -> bool:
-        """No controller has anything to do now (delayed work apart)."""
+        """Whether no controller has anything to do now, apart from delayed work."""
         return all(not c.queue.busy for _, c in self._running)
 
     def stuck(self) -> dict[str, bool]:
@@ -102,7 +105,7 @@ class Runner:
         return [v for s in volumes for v in s.list()], [x for s in claims for x in s.list()]
 
     async def run(self) -> None:
-        """Until cancelled, or until something essential dies."""
+        """Run all controllers until cancelled, or until an essential task dies."""
         self.metrics.watch_queues({d.name: c.queue for d, c in self._running})
         try:
             async with asyncio.TaskGroup() as group:
@@ -153,7 +156,7 @@ class Runner:
 
 
 def _release(ctx: Ctx, key: str) -> None:
-    """A paced key stays in work until its interval is over, so the queue merges its changes."""
+    """End the work on a key. A paced key stays in work until its interval is over, so the queue merges its changes."""
     if key in ctx.not_before:
         asyncio.get_running_loop().call_later(ctx.not_before.pop(key) - ctx.env.clock.monotonic(), ctx.queue.done, key)
     else:
@@ -172,7 +175,7 @@ async def _loop(declared: Loop, ctx: Ctx) -> None:
 
 
 def served_only(declared: Iterable[Controller | Loop], found: Discovery) -> list[Controller | Loop]:
-    """Without those whose kinds this server does not have: an informer of an unknown kind never gets in step."""
+    """The controllers whose kinds the server has. An informer of an unknown kind would never sync."""
     kept: list[Controller | Loop] = []
     for one in declared:
         missing = [r for r in one.resources if not r.optional and not found.serves(r)]
@@ -184,7 +187,7 @@ def served_only(declared: Iterable[Controller | Loop], found: Discovery) -> list
 
 
 async def _reconcile(declared: Controller, ctx: Ctx, key: str) -> Result | None:
-    """Skips the templates of a federation."""
+    """Call the controller's reconcile, unless the object is the template of a federation."""
     if declared.name not in WORKLOAD_CONTROLLERS:
         return await declared.reconcile(ctx, key)
     templates = ctx.templates

@@ -1,4 +1,4 @@
-"""Which objects a selector has, and which selectors have an object: by indexes, not by a walk over the namespace."""
+"""Indexes that find the objects which a selector matches, and the selectors which match an object."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ SelectorOf = Callable[[Obj], LabelSelector]
 
 
 def selected(c: Ctx, r: Resource, namespace: str, selector: LabelSelector) -> list[Obj]:
-    """namespace: empty for a cluster-scoped resource."""
+    """The cached objects that a selector matches. `namespace` is empty for a cluster-scoped resource."""
     if terms := _terms(namespace, selector.needs):
         store = c.informers.get(r, indexers={LABEL_INDEX: _by_label}).store
         candidates = store.by_index(LABEL_INDEX, min(terms, key=partial(store.count, LABEL_INDEX)))
@@ -48,7 +48,7 @@ class Selectors:
             self._index.put(key, [*selector.needs, (IN_NAMESPACE, namespace)], (namespace, selector))
 
     def selecting(self, objects: Iterable[Obj | None]) -> Iterator[str]:
-        """Keys of those that select one of `objects` in their namespace. A key may repeat."""
+        """The keys of the selectors that match one of `objects` in their namespace. A key may repeat."""
         for obj in filter(None, objects):
             namespace, labels = namespace_of(obj), labels_of(obj)
             for key, (home, selector) in self._index.candidates({**labels, IN_NAMESPACE: namespace}):

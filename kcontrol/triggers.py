@@ -16,7 +16,10 @@ class Trigger(NamedTuple):
 
 
 def trigger_of(resource: Resource, old: Obj | None, new: Obj | None, *, primary: bool) -> Trigger:
-    """A new spec of the reconciled object outweighs a deletion, and a deletion outweighs all other changes."""
+    """The trigger for a change, with its weight.
+
+    A new spec of the reconciled object outweighs a deletion, and a deletion outweighs all other changes.
+    """
     obj = new or old
     assert obj is not None
     meta = obj['metadata']
@@ -28,7 +31,7 @@ def trigger_of(resource: Resource, old: Obj | None, new: Obj | None, *, primary:
 
 
 class Triggers:
-    """The queue merges the changes of a key. This keeps the heaviest, and the latest among equals."""
+    """The trigger of each queued key. Of several changes it keeps the heaviest, and the latest among equals."""
 
     def __init__(self) -> None:
         self._waiting: dict[str, Trigger] = {}
@@ -41,6 +44,6 @@ class Triggers:
         return self._waiting.pop(key, None)
 
     def put_back(self, key: str, trigger: Trigger) -> None:
-        """The reconcile will be repeated."""
+        """Restore a key's trigger for a reconcile that will be repeated, unless a heavier one is waiting."""
         if key not in self._waiting or trigger.weight > self._waiting[key].weight:
             self._waiting[key] = trigger

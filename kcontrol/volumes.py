@@ -81,7 +81,7 @@ def mismatch(volume: Obj, claim: Obj) -> str:
 
 
 def _unsuited(spec: Obj, wanted: Obj) -> str:
-    """What no reservation makes good: (spec of a volume, spec of a claim)."""
+    """Why a volume's spec cannot serve a claim's, even if it is reserved for that claim; empty if it can."""
     if _mode(spec) != _mode(wanted):
         return 'incompatible volumeMode'
     if not set(wanted.get('accessModes') or ()) <= set(spec.get('accessModes') or ()):

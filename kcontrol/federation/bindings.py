@@ -69,7 +69,10 @@ def decide(
     template: Obj, policy: Obj, before: Obj, records: Mapping[str, Obj], now: datetime, *, room: Callable[[str], int],
     is_up: Callable[[str, int | None], bool],
 ) -> Decision:  # fmt: skip
-    """before: the binding's spec so far. is_up: whether a member runs so many replicas."""
+    """Decide where a template is placed.
+
+    `before` is the binding's spec so far, and `is_up` says whether a member runs a given number of replicas.
+    """
     rules, replicas, held = policy['spec'].get('placement', {}), replicas_of(template), shares_in(before)
     left_s = {name: placement.tolerated_s(rules, record, now, placed=name in held) for name, record in records.items()}
     waits = [float('inf'), *filter(None, left_s.values())]

@@ -13,7 +13,10 @@ from kcore.meta.tolerations import tolerated
 
 
 def room(template: Obj, nodes: Iterable[Obj], pods: Iterable[Obj]) -> int:
-    """pods: unfinished ones. Those of the template itself count as free room."""
+    """How many replicas of the template fit on the nodes.
+
+    `pods` are the unfinished ones; those of the template itself count as free room.
+    """
     spec, own = pod_spec_of(template), from_labels(get_path(template, 'spec.template.metadata.labels'))
     used: defaultdict[str, Counter[str]] = defaultdict(Counter)
     for pod in pods:

@@ -17,7 +17,7 @@ from kcore.meta.objects import Obj, annotations_of, labels_of
 
 COPY_OF, FIELDS, DIGEST = f'{GROUP}/copy-of', f'{GROUP}/fields', f'{GROUP}/digest'
 IMPORT_KEY = f'{GROUP}/import'
-"""On what the hub makes for an exported Service, and on nothing else."""
+"""The key that marks what the hub creates for an exported Service, and nothing else."""
 RETAIN_REPLICAS = f'{GROUP}/retain-replicas'
 _HUB_NOTES = (
     POLICY_ANNOTATION, 'kubectl.kubernetes.io/last-applied-configuration', 'deployment.kubernetes.io/',
@@ -71,7 +71,10 @@ def marked(ref: Ref, obj: Obj, hub: str) -> Obj:
 
 
 def is_copy(ref: Ref, obj: Obj, hub: str) -> bool:
-    """The label is not enough: controllers and users copy metadata to other objects."""
+    """Whether the object is this hub's copy of `ref`.
+
+    The label is not enough: controllers and users copy metadata to other objects.
+    """
     return labels_of(obj).get(HUB_LABEL) == hub and annotations_of(obj).get(COPY_OF) == str(ref)
 
 

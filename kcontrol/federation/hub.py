@@ -16,14 +16,14 @@ from kcore.meta.objects import Obj, condition_is, name_of, status_of
 class Hub:
     c: Ctx
     members: dict[str, Member] = field(default_factory=dict)
-    """Those with usable credentials."""
+    """The members with usable credentials, by name."""
 
     def records(self) -> dict[str, Obj]:
         """The MemberClusters by name."""
         return {name_of(record): record for record in sorted(self.c.list(MEMBERS), key=name_of)}
 
     def check_connected(self) -> None:
-        """Raises Pending while the client of a ready member is being replaced."""
+        """Raise Pending while the client of a ready member is being replaced."""
         for record in self.c.list(MEMBERS):
             if condition_is(record, 'Ready') and name_of(record) not in self.members:
                 raise Pending(name_of(record))

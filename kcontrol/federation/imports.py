@@ -233,7 +233,7 @@ def _conflict(sources: Sequence[Source]) -> Verdict:
 
 
 def _clash(port: Obj, other: Obj) -> bool:
-    """Whether one Service cannot have both."""
+    """Whether two ports cannot be part of one Service."""
     names = {port.get('name', ''), other.get('name', '')}
     return len(names) == 1 or '' in names or (port['port'], port['protocol']) == (other['port'], other['protocol'])
 

@@ -34,12 +34,12 @@ class Member:
     def __init__(
         self, name: str, client: Client, hub: str, *, on_copy: Observer, on_object: Observer, namespace: HubNamespace
     ) -> None:
-        """on_copy: a copy or its error has changed. on_object: an object of `watch` has."""
+        """`on_copy` is called when a copy or its error has changed, and `on_object` when an object of `watch` has."""
         self.name, self.client, self._hub = name, client, hub
         self._on_copy, self._on_object = on_copy, on_object
         self._namespace = namespace
         self.answers = asyncio.Event()
-        """The last probe reached the cluster that joined. Writes wait for it."""
+        """Set while the last probe reached the cluster that joined. Writes wait for it."""
         self.errors: dict[Ref, str] = {}
         self._wanted: dict[Ref, Obj | None] = {}
         self._informers = InformerSet(client, transform=strip_managed_fields)
@@ -60,7 +60,7 @@ class Member:
         return self._observe(self._informers.get(resource, field_selector=fields), self._on_object)
 
     def labelled(self, resource: Resource) -> Informer:
-        """As `watch`, of the objects with the hub's label."""
+        """The member's objects of a kind that have the hub's label. The watch starts at the first call."""
         informer = self._informers.get(replace(resource, optional=True), label_selector=f'{HUB_LABEL}={self._hub}')
         return self._observe(informer, self._on_copy)
 
@@ -84,7 +84,7 @@ class Member:
         self._queue.add(ref)
 
     def follow(self, namespace: str) -> None:
-        """Its labels may have changed, here or on the hub."""
+        """Queue a namespace whose labels may have changed, in the member or on the hub."""
         self._queue.add(namespaces.ref_of(namespace))
 
     def leave_alone(self, ref: Ref) -> None:

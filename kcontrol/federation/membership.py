@@ -37,7 +37,7 @@ from kcore.network.tls import trouble
 from kcore.tasks import start_detached, start_restarting, stop
 
 PROBE_S = 5.0
-"""Between probes, and the deadline of one."""
+"""The interval of probes, and the deadline of each."""
 FAILING_S = 10.0
 """A member whose probes fail for this long is not ready."""
 RENEW_ANNOTATION = f'{GROUP}/renew-at'
@@ -45,7 +45,10 @@ REJOIN = '`kctl federation join` issues new credentials'
 
 
 def access(record: Obj, secret: Obj | None) -> ClientConfig:
-    """Not a kubeconfig, which could name programs and files of the hub. Raises ConfigError."""
+    """The client configuration for a member.
+
+    The Secret is not a kubeconfig, which could name programs and files of the hub. Raises ConfigError.
+    """
     data = {key: base64.b64decode(value) for key, value in (secret or {}).get('data', {}).items()}
     token, spec = data.get('token', b'').decode(errors='replace').strip(), record['spec']
     if not token or not token.isprintable():
@@ -65,7 +68,7 @@ def _failure(server: str, error: Exception) -> str:
 
 class Membership:
     def __init__(self, hub: Hub, connect: Callable[[str, Client], Member], changed: Callable[[], None]) -> None:
-        """changed: `hub.members` has."""
+        """`changed` is called when `hub.members` has changed."""
         self._hub, self._c, self._connect, self._changed = hub, hub.c, connect, changed
         self.secrets = hub.c.informers.get(SECRETS, namespace=NAMESPACE)
         self._running: dict[str, tuple[ClientConfig, asyncio.Task[None]]] = {}
@@ -167,7 +170,7 @@ class Membership:
             self._c.event(record, 'Normal' if verdict[0] else 'Warning', *verdict[1:])
 
     async def _renew(self, member: Member) -> None:
-        """After a tenth of the token's life, so that it outlasts a long outage."""
+        """Renew the hub's token for a member after a tenth of its life, so that it outlasts a long outage."""
         secret, now = self.secrets.store.get(f'{NAMESPACE}/{member.name}'), self._c.now()
         if secret is None or annotations_of(secret).get(RENEW_ANNOTATION, '') > format_time(now):
             return
@@ -180,7 +183,7 @@ class Membership:
         )
 
     async def _release(self, member: Member, record: Obj) -> None:
-        """Once its copies are gone, give up the hub's rights in the member and let the record go."""
+        """Once a leaving member's copies are gone, give up the hub's rights there and release its record."""
         keeps = KEEP_ANNOTATION in annotations_of(record)
         for resource in {*kinds_in(record), *imports.KINDS}:
             for obj in filled(member.labelled(resource)).list():

@@ -43,7 +43,7 @@ def digest(value: object) -> str:
 
 
 def kind_of(obj: Obj) -> str:
-    """With its group: `Job.batch`, `Service`."""
+    """The object's kind with its group, such as `Job.batch` or `Service`."""
     return f'{obj["kind"]}.{obj["apiVersion"].rpartition("/")[0]}'.rstrip('.')
 
 
@@ -53,7 +53,7 @@ def replicas_of(obj: Obj) -> int | None:
 
 
 def pod_spec_of(obj: Obj) -> Obj:
-    """Empty for a kind without a pod template."""
+    """The pod spec in a workload's template; empty for a kind without a pod template."""
     holder = spec_of(obj)['jobTemplate'] if kind_of(obj) == 'CronJob.batch' else obj
     spec = get_path(holder, 'spec.template.spec')
     return spec if isinstance(spec, dict) else {}

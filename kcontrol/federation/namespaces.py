@@ -19,7 +19,7 @@ def portable(namespace: Obj) -> Obj:
 
 
 def _level(namespace: Obj) -> int:
-    """As in Pod Security admission, an unknown level is the strictest."""
+    """The strictness of a namespace's Pod Security level. As in admission, an unknown level is the strictest."""
     level = enforced_level(namespace)
     return LEVELS.index(level if level in LEVELS else LEVELS[-1])
 

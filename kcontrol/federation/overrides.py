@@ -18,7 +18,7 @@ _IDENTITY = ('apiVersion', 'kind', 'metadata.name', 'metadata.namespace')
 
 
 def override(obj: Obj, overriders: Obj) -> Obj:
-    """A changed copy. Raises PatchError."""
+    """A copy of the object with the overriders applied. Raises PatchError."""
     obj = deepcopy(obj)
     spec = pod_spec_of(obj)
     containers = [*spec.get('initContainers', ()), *spec.get('containers', ())]

@@ -14,14 +14,14 @@ from kcore.meta.tolerations import tolerates
 
 NOT_READY = f'{GROUP}/not-ready'
 TOLERATION_S = 20
-"""Of NOT_READY, for a policy that names none."""
+"""How long a member's NOT_READY taint is tolerated by a policy that names no toleration for it."""
 
 Shares = dict[str, int | None]
 """Replicas by member; None for a kind without replicas."""
 
 
 class Unschedulable(Exception):
-    """The text is for the policy's author."""
+    """The policy's placement cannot be satisfied; the text is for the policy's author."""
 
 
 def tolerated_s(placement: Obj, member: Obj, now: datetime, *, placed: bool) -> float:
@@ -73,7 +73,10 @@ def _division(placement: Obj) -> str:
 
 
 def assign(placement: Obj, weights: Mapping[str, int], replicas: int | None, room: Callable[[str], int]) -> Shares:
-    """room: how many replicas a member can run, its present ones included. Raises Unschedulable."""
+    """Distribute replicas over the members.
+
+    `room` says how many each can run, its present ones included. Raises Unschedulable.
+    """
     division = _division(placement)
     measured = bool(replicas) and division in {'capacity', 'packed'}
     if measured:
@@ -92,7 +95,10 @@ def assign(placement: Obj, weights: Mapping[str, int], replicas: int | None, roo
 
 
 def divide(total: int, weights: Sequence[int]) -> list[int]:
-    """By the D'Hondt method, with which no share shrinks when the total grows or another member is lost."""
+    """Divide `total` by weights with the D'Hondt method.
+
+    With it no share shrinks when the total grows or another member is lost.
+    """
     counts = [total * weight // sum(weights) for weight in weights]
     for _ in range(total - sum(counts)):
         counts[max(range(len(weights)), key=lambda i: weights[i] / (counts[i] + 1))] += 1

@@ -19,7 +19,7 @@ CONFINING = frozenset({
     'Role.rbac.authorization.k8s.io', 'RoleBinding.rbac.authorization.k8s.io', 'ResourceQuota', 'LimitRange',
     'Endpoints', 'EndpointSlice.discovery.k8s.io',
 })  # fmt: skip
-"""The users of a namespace may not write these freely. Its policies must not do so with the hub's rights."""
+"""Kinds that a namespace's users may not write freely. Its policies must not write them with the hub's rights."""
 
 
 def is_local(obj: Obj) -> bool:
@@ -37,7 +37,7 @@ def is_local(obj: Obj) -> bool:
 
 
 def precision(policy: Obj, obj: Obj) -> int:
-    """3 for a match by name, 2 by labels, 1 by kind, 0 for none."""
+    """How precisely a policy selects an object: 3 by name, 2 by labels, 1 by kind, 0 not at all."""
     return max((_precision(s, obj) for s in policy['spec'].get('resourceSelectors') or ()), default=0)
 
 
@@ -70,7 +70,7 @@ def faults(spec: object) -> Iterable[str]:
 
 
 def winner(policies: Iterable[Obj], obj: Obj) -> Obj | None:
-    """policies: those of the object's namespace and of the cluster."""
+    """The policy that governs an object, among those of its namespace and of the cluster; None if none selects it."""
     first = kind_of(obj) in CONFINING  # whether the cluster's come first
     return min(
         (policy for policy in policies if precision(policy, obj)),

@@ -63,7 +63,10 @@ class Propagation:
         self._bindings.add_indexer(DEPENDENCY_INDEX, lambda binding: spec_of(binding).get('dependencies', ()))
 
     def is_template(self, obj: Obj) -> bool:
-        """A finished Job is left to the hub's controller again, which applies its time to live."""
+        """Whether the object is propagated to members.
+
+        A finished Job is left to the hub's controller again, which applies its time to live.
+        """
         if policies.is_local(obj) or statuses.is_finished(obj) or _runs_here(obj):
             return False
         return POLICY_ANNOTATION in annotations_of(obj) or self._policy(obj) is not None
@@ -72,7 +75,7 @@ class Propagation:
         return policies.winner(self._hub.policies(POLICIES, CLUSTER_POLICIES, namespace_of(obj)), obj)
 
     def namespace(self, member: str, name: str) -> tuple[Obj | None, bool]:
-        """See `HubNamespace`. Raises Pending."""
+        """The hub's namespace, and whether a policy places it in that member as a template. Raises Pending."""
         binding = self._bindings.get(bindings.binding_of(namespaces.ref_of(name)).key)
         return filled(self._c.informer(NAMESPACES)).get(name), member in bindings.running(spec_of(binding or {}))
 
@@ -111,7 +114,7 @@ class Propagation:
         await self._gather(ref, template, binding, decision.scheduled, errors)
 
     def _decide(self, ref: Ref, template: Obj, policy: Obj | None, before: Obj, records: Records) -> Decision | None:
-        """None: the object is not a template."""
+        """Decide where the object is placed; None if it is not a template."""
         users = self._bindings.by_index(DEPENDENCY_INDEX, str(ref))
         required = dict.fromkeys(name for user in users for name in bindings.running(user['spec']))
         kept = bindings.frozen(before, records)
@@ -158,7 +161,7 @@ class Propagation:
                 await self._c.patch_status(MEMBERS, record, status_of(record) | {'kinds': [*map(kind_entry, kinds)]})
 
     def _dispatch(self, ref: Ref, template: Obj, policy: Obj | None, spec: Obj, records: Records) -> dict[str, str]:
-        """Returns the reason for each member whose copy is not updated."""
+        """Send the wanted copies to the members. Returns the reason for each member whose copy is not updated."""
         shares, errors, options = bindings.running(spec), {}, spec_of(policy or {})
         frozen = policy is None and 'requiredIn' not in spec
         suspension = options.get('suspension', {})
@@ -208,7 +211,7 @@ class Propagation:
         return any(user['spec'].get('preserveResourcesOnDeletion') for user in users)
 
     def _remove(self, ref: Ref, member: Member, record: Obj) -> None:
-        """The template exists, but not for this member."""
+        """Remove the copy from a member in which the template is no longer placed, unless it must stay."""
         stays = ref.resource.qualified in STAY or _keeps(record)
         if stays or not _was_sent(ref, record):
             member.leave_alone(ref)
@@ -216,7 +219,7 @@ class Propagation:
             member.want(ref, None)
 
     async def _withdraw(self, ref: Ref, template: Obj | None, binding: Obj) -> None:
-        """The object is deleted, or is no template."""
+        """Withdraw the copies of an object that is deleted, or is no longer a template."""
         for name, record in self._hub.records().items():
             member = self._hub.members.get(name)
             if member is None or not _was_sent(ref, record):
@@ -235,7 +238,10 @@ class Propagation:
             await self._c.delete(BINDINGS, binding)
 
     async def _is_deleted(self, ref: Ref) -> bool:
-        """The cache is also empty while the hub does not serve the kind. That must not delete copies."""
+        """Whether the server confirms the object's deletion.
+
+        The cache is also empty while the hub does not serve the kind, and that must not delete copies.
+        """
         try:
             await self._c.client.get(ref.resource, ref.name, ref.namespace or None)
         except NotFound as e:
@@ -285,7 +291,7 @@ class Propagation:
 
 
 def _runs_here(obj: Obj) -> bool:
-    """A Job that has started is not moved, since it would run twice."""
+    """Whether the object is a Job that has started on the hub. It is not moved, since it would run twice."""
     return (
         kind_of(obj) == 'Job.batch' and 'startTime' in status_of(obj) and POLICY_ANNOTATION not in annotations_of(obj)
     )

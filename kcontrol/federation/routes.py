@@ -31,7 +31,7 @@ class Source:
 
 
 def agents_of(nodes: Iterable[Obj]) -> tuple[Agent, ...]:
-    """Only one /16 of pod addresses can be mapped."""
+    """The node agents of a member. Only those in one /16 of pod addresses are kept, because only one can be mapped."""
     agents = [agent for node in sorted(nodes, key=name_of) if (agent := _agent(node))]
     return tuple(agent for agent in agents if prefix_of(agent.pods) == prefix_of(agents[0].pods))
 
@@ -44,7 +44,7 @@ def _agent(node: Obj) -> Agent | None:
 
 
 def pieces(source: Source, importer: str, *, has_agents: bool) -> Pieces | None:
-    """None if the importer has no route."""
+    """The ports and endpoints at which `importer` reaches an exported Service; None if it has no route."""
     if importer == source.member:
         return {name_of(s): _piece(s, s.get('endpoints') or ()) for s in source.slices}
     if has_agents and source.roster:
@@ -65,7 +65,7 @@ def _mapped(piece: Obj, roster: Roster) -> Iterator[Obj]:
 
 
 def _external(source: Source) -> Pieces | None:
-    """By the load balancer, else by the node ports."""
+    """The endpoints of an exported Service from outside: its load balancer, or else its node ports."""
     spec = source.service['spec']
     ready = [e for s in source.slices for e in s.get('endpoints') or () if e.get('conditions', {}).get('ready', True)]
     if balancers := [entry for entry in entries_of(source.service) if _is_routed(entry.get('ip', ''))]:
@@ -95,7 +95,10 @@ def _address(node: Obj) -> str | None:
 
 
 def _is_routed(text: str) -> bool:
-    """A loopback or link-local address would lead to the importer's own machine."""
+    """Whether another cluster can use the address.
+
+    A loopback or link-local one would lead to the importer's own machine.
+    """
     try:
         address = IPv4Address(text)
     except ValueError:

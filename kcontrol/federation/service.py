@@ -128,7 +128,7 @@ class Service:
             self._on_template(kind, old, new)
 
     def _review(self) -> None:
-        """The members have changed."""
+        """Queue all keys again, because the members have changed."""
         self._kinds.add('kinds')
         self._imports.review()
         for binding in self._c.list(BINDINGS):
@@ -175,7 +175,7 @@ class Service:
 
 
 def _standing(record: Obj | None) -> object:
-    """What placement and imports depend on."""
+    """The parts of a MemberCluster on which placement and imports depend."""
     if record is None:
         return None
     leaving, mapped = record['metadata'].get('deletionTimestamp'), status_of(record).get('mappedCIDR')

@@ -74,7 +74,10 @@ def _times(copies: Sequence[Obj], key: str) -> list[str]:
 
 
 def _job(template: Obj, copies: Sequence[Obj], *, complete: bool) -> Obj:
-    """The API server lets neither a counter decrease nor the start time change."""
+    """A Job's status, summed over its copies.
+
+    The API server lets neither a counter decrease nor the start time change.
+    """
     before, status = status_of(template), _sums(copies, 'active', 'ready')
     status |= {key: max(count, before.get(key, 0)) for key, count in _sums(copies, 'succeeded', 'failed').items()}
     if starts := _times(copies, 'startTime'):

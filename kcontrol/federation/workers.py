@@ -21,7 +21,7 @@ class Pending(Exception):
 
 
 def filled(informer: Informer) -> Store:
-    """Raises Pending."""
+    """The informer's store. Raises Pending until it has synced."""
     if not informer.has_synced:
         raise Pending(informer.resource.qualified)
     return informer.store

@@ -28,7 +28,7 @@ class Refusal(NamedTuple):
 
 
 class Attempt:
-    """Valid until the cache changes."""
+    """One attempt to find a node for a pod. It is valid until the cache changes."""
 
     def __init__(self, pod: PodInfo, profile: Profile, cache: Cache) -> None:
         self.pod, self.profile, self.cache, self.table = pod, profile, cache, cache.table
@@ -86,7 +86,10 @@ class Attempt:
         return winners
 
     def check(self, node: NodeInfo) -> Refusal | None:
-        """A node must pass as it is, and with the nominated pods of no lower priority that wait for it."""
+        """Why the pod does not fit a node, or None.
+
+        The node must pass as it is, and with the nominated pods of no lower priority that wait for it.
+        """
         refusal = self._check(node)
         if refusal is None and (waiting := self.cache.nominated.get(node.name)):
             pod = self.pod
@@ -117,7 +120,7 @@ class Attempt:
         return found
 
     def reservations(self, nodes: NodeSet) -> list[Refusal]:
-        """Of `nodes`, which pass all filters, those that are needed for nominated pods."""
+        """The refusals for those of `nodes` that pass all filters but are needed for nominated pods."""
         return self._check_each(nodes and nodes & self._reserved())
 
     def message(self, refusals: Iterable[Refusal]) -> str:

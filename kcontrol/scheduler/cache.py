@@ -40,7 +40,7 @@ class Cache:
 
     @property
     def table(self) -> NodeTable:
-        """With all indexes up to date."""
+        """The node table, with all indexes brought up to date."""
         if self._table.marked:
             self._table.refresh()
         return self._table
@@ -53,7 +53,7 @@ class Cache:
         self._table.put(node)
 
     def remove_node(self, node: NodeInfo) -> None:
-        """Its pods are kept until another controller deletes them."""
+        """Remove a node. Its pods are kept until another controller deletes them."""
         self._table.remove(node)
         if node.pods:
             self._homeless[node.name] = dict(node.pods)
@@ -76,7 +76,7 @@ class Cache:
             self._table.marked.add(node.slot)
 
     def remove(self, uid: str) -> PodInfo | None:
-        """The pod, if it was placed or assumed."""
+        """Remove a pod, and return it if it was placed or assumed."""
         if (pod := self.pods.pop(uid, None)) is None:
             return None
         self._end_assumption(uid)
@@ -89,18 +89,21 @@ class Cache:
         return pod
 
     def confirm(self, pod: PodInfo) -> None:
-        """The informer shows a version of a placed or assumed pod that changes no sum and no count."""
+        """Replace a placed or assumed pod by the informer's version of it, which must change no sum and no count."""
         self._end_assumption(pod.uid)
         node = self.nodes.get(pod.node)
         self.pods[pod.uid] = (node.pods if node else self._homeless[pod.node])[pod.uid] = pod
 
     def assume(self, pod: PodInfo) -> None:
-        """Its binding to `pod.node` is being written."""
+        """Count a pod on `pod.node` while its binding is being written."""
         self.add(pod)
         self.assumed.add(pod.uid)
 
     def confirm_soon(self, uid: str, deadline: float) -> None:
-        """The binding is written. The informer should show it before `deadline`, which never decreases."""
+        """Set the deadline by which the informer should show a written binding.
+
+        Deadlines never decrease from call to call.
+        """
         if uid in self.assumed:
             self._deadlines.setdefault(uid, deadline)
 
@@ -109,7 +112,7 @@ class Cache:
         return next(iter(self._deadlines.items()), None)
 
     def nominate(self, uid: str, pod: PodInfo | None) -> PodInfo | None:
-        """Keep room on `pod.nominated`, or nowhere. Returns the version for which room was kept before."""
+        """Reserve room for a pod on `pod.nominated`, or with None release it. Returns the pod's previous nomination."""
         if (old := self._nominees.pop(uid, None)) is not None:
             _discard(self.nominated, old.nominated, uid)
         if pod is not None and pod.nominated:

@@ -45,7 +45,10 @@ NO_NODES = 'no nodes available to schedule pods'
 
 
 def _left_nominated_node(pod: PodInfo, other: PodInfo, cache: Cache) -> bool:
-    """A victim that has only begun to terminate still takes its room."""
+    """Whether `other` has left the pod's nominated node.
+
+    A victim that has only begun to terminate still takes its room.
+    """
     present = cache.pods.get(other.uid)
     return other.node == pod.nominated and not (present and present.deleting and not other.deleting)
 
@@ -57,17 +60,19 @@ _NOMINEE_HINTS: dict[Happening, Hint] = {
         lambda pod, node, _cache: node.name == pod.nominated,
     ),
 }
-"""A nominated pod follows its node: it may have to preempt again, there or elsewhere."""
+"""The changes that wake a nominated pod. It may have to preempt again, on its node or elsewhere."""
 
 
 class Bind(NamedTuple):
-    """Write the binding of `pod` to `pod.node`, then say `bound`, `unbound` or `lost`."""
+    """The decision to bind `pod` to `pod.node`. The caller reports the result with `bound`, `unbound` or `lost`."""
 
     pod: PodInfo
 
 
 class BindVolumes(NamedTuple):
-    """Write `choice` for the claims of `pod`, then say `volumes_written` or `volumes_refused`.
+    """The decision to write `choice` for the claims of `pod`.
+
+    The caller reports the result with `volumes_written` or `volumes_refused`.
 
     `Bind` follows when the claims are bound.
     """
@@ -77,9 +82,10 @@ class BindVolumes(NamedTuple):
 
 
 class Failure(NamedTuple):
-    """Nothing fits: report it; evict `victims` if there are any, which makes room on `nominated`.
+    """The decision that no node fits. The caller reports it, and evicts any `victims` to make room on `nominated`.
 
-    `outranked` are lesser pods that waited for room there: their nomination is over, which their status has to say.
+    `outranked` are pods of lower priority that waited for room there. Their status must say that their nomination is
+    over.
     """
 
     pod: PodInfo
@@ -93,7 +99,10 @@ Decision = Bind | BindVolumes | Failure
 
 
 class Core:
-    """`now` gives monotonic seconds; `wake` is called when there may be work that was not there before."""
+    """The scheduler's state and decisions.
+
+    `now` gives monotonic seconds, and `wake` is called when there may be new work.
+    """
 
     def __init__(
         self, policy: Policy, rng: random.Random, now: Callable[[], float], wake: Callable[[], None] = lambda: None
@@ -212,11 +221,11 @@ class Core:
         return max(0.0, min(due) - self._now()) if due else None
 
     def bound(self, pod: PodInfo) -> None:
-        """The API has accepted the binding."""
+        """Record that the API has accepted the pod's binding."""
         self.cache.confirm_soon(pod.uid, self._now() + ASSUMPTION_S)
 
     def volumes_written(self, pod: PodInfo) -> None:
-        """The API has accepted what was chosen for the claims; their binder has to act on it."""
+        """Record that the API has accepted the choices for the pod's claims, and wait for the binder to act on them."""
         if pod.uid in self._unsettled:
             until = self._now() + self._profiles[pod.scheduler].volumes_s
             self._unsettled[pod.uid] = pod, until
@@ -224,7 +233,7 @@ class Core:
             self._bind_if_settled(pod.uid)
 
     def volumes_refused(self, pod: PodInfo, why: str) -> None:
-        """What was chosen for the claims does not come true."""
+        """Give up the pod's placement, because the choices for its claims have failed."""
         if pod.uid in self._unsettled:
             self.unbound(pod)
             self._settled.append(Failure(pod.at(''), f'binding volumes: {why}'))
@@ -245,7 +254,7 @@ class Core:
             self._wake()
 
     def lost(self, pod: PodInfo) -> None:
-        """The pod does not exist any more."""
+        """Forget a pod that does not exist any more."""
         self._pod_gone(pod.uid)
 
     def pod_changed(self, old: Obj | None, new: Obj | None) -> None:
@@ -310,7 +319,7 @@ class Core:
             self._happened(Happening.NAMESPACE, name)
 
     def workload_changed(self, kind: str, old: Obj | None, new: Obj | None) -> None:
-        """A Service, ReplicationController, ReplicaSet or StatefulSet."""
+        """Take in a change of a Service, ReplicationController, ReplicaSet or StatefulSet."""
         obj, selector = new or old or {}, spec_of(new or {}).get('selector')
         if selector != spec_of(old or {}).get('selector'):
             self.cache.workloads.put(kind, namespace_of(obj), name_of(obj), selector)
@@ -330,7 +339,7 @@ class Core:
                 self.volumes_refused(self._unsettled[uid][0], f'provisioning failed for PVC "{name_of(new)}"')
 
     def storage_changed(self, kind: str, old: Obj | None, new: Obj | None) -> None:
-        """`kind` names a collection of `Volumes` other than the claims."""
+        """Take in a change of a storage object. `kind` names a collection of `Volumes` other than the claims."""
         _store(getattr(self.cache.volumes, kind), old, new)
         self._happened(Happening.STORAGE)
 

@@ -75,7 +75,7 @@ WRITERS = 64
 EVENTS_WAITING_MAX = 20_000
 """In a burst, events fall behind the bindings. Beyond this many they are dropped."""
 INSTANCE_MAX = 128
-"""Characters of an Event's `reportingInstance`."""
+"""The length limit of an Event's `reportingInstance`."""
 WRITES_WAITING_MAX = 256
 """Decisions not yet written; at the limit deciding pauses until the API has caught up."""
 QUIET_S = 1.0
@@ -91,7 +91,7 @@ _UNCERTAIN = (Conflict, Unavailable, Timeout, ServerFailed, TooManyRequests)
 _QUEUES = {
     'active': Place.ACTIVE, 'backoff': Place.BACKOFF, 'unschedulable': Place.UNSCHEDULABLE, 'gated': Place.GATED,
 }  # fmt: skip
-"""As upstream's `scheduler_pending_pods` names them."""
+"""The scheduler's queues, under the names that upstream's `scheduler_pending_pods` gives them."""
 
 
 async def run_scheduler(
@@ -102,7 +102,7 @@ async def run_scheduler(
 
 
 class BindingsFirst(Pace):
-    """An event costs the API server as much as a binding, so events are limited while pods are being bound.
+    """Limits the rate of Events while pods are being bound, because an Event costs the API server as much as a binding.
 
     The limit is that of kube-scheduler's client. Source: pkg/scheduler/apis/config/v1/defaults.go.
     """
@@ -150,7 +150,10 @@ class Scheduler:
         return {name: counts[place] for name, place in _QUEUES.items()}
 
     async def _informers(self) -> list[Informer]:
-        """Pods last: a decision needs everything else. Kinds that the server does not have are left out."""
+        """The scheduler's informers, without kinds that the server lacks.
+
+        Pods come last: a decision needs everything else.
+        """
         core = self.core
         wanted: list[tuple[Resource, Callable[[Obj | None, Obj | None], None]]] = [
             (NAMESPACES, core.namespace_changed),
@@ -180,7 +183,7 @@ class Scheduler:
         return [*informers.values()]
 
     async def _has(self, resource: Resource) -> bool:
-        """Asks until the server answers."""
+        """Whether the server has the resource and lets us list it. This retries until the server answers."""
         pause = Backoff(0.1, READ_BACK_CAP_S, self._env.rng)
         while True:
             try:
@@ -269,7 +272,10 @@ class Scheduler:
         self._recorders[pod.scheduler].event(pod.obj, 'Warning', 'FailedScheduling', message, action='Scheduling')
 
     async def _bind_volumes(self, decision: BindVolumes) -> None:
-        """Bound to the versions that were decided about; the rest is the work of their binder and of provisioners."""
+        """Write the choices for a pod's claims, on the versions that the decision saw.
+
+        The binder and provisioners do the rest.
+        """
         pod, choice = decision
         try:
             for volume, claim in choice.bind:
@@ -290,7 +296,7 @@ class Scheduler:
             await self._client.patch(resource, name_of(obj), body, namespace_of(obj) or None)
 
     async def _read_back(self, pod: PodInfo) -> bool:
-        """Whether the binding did happen; tells the core when it did not."""
+        """Read the pod to learn whether its binding happened, and tell the core if it did not."""
         pause = Backoff(0.1, READ_BACK_CAP_S, self._env.rng)
         while True:
             try:
@@ -312,7 +318,7 @@ class Scheduler:
             return node == pod.node
 
     async def _report(self, failure: Failure) -> None:
-        """Evict victims, tell those who lost their turn, then say in status and event why the pod waits."""
+        """Evict the victims, clear outranked nominations, and say in the pod's status and an Event why it waits."""
         pod = failure.pod
         verdicts = self.core.new_verdicts(pod)
         with caused_by(Cause(controller='scheduler', object=reference(PODS, pod.key))):
@@ -338,7 +344,7 @@ class Scheduler:
             log.warning('pod status not written', object=pod.key, err=str(e))
 
     def _status_patch(self, failure: Failure) -> Obj:
-        """Empty when the status says it all already."""
+        """The patch that reports a failure in the pod's status; empty if the status says it already."""
         pod = failure.pod
         patch: Obj = {}
         known = get_condition(pod.obj, 'PodScheduled') or {}

@@ -49,13 +49,13 @@ class Rejection(NamedTuple):
     """Why a node does not fit."""
 
     reasons: tuple[str, ...]
-    """As people read them in events; counted over nodes."""
+    """The reasons as Events show them, where they are counted over nodes."""
     helpless: bool = False
     """Removing pods from the node would not help."""
 
 
 Rejections = Mapping[Rejection, NodeSet]
-"""For a node in several sets, the first counts."""
+"""The rejected nodes, by rejection. For a node in several sets, the first counts."""
 Scores = Mapping[int, NodeSet]
 """Nodes by score, from 0 to MAX_SCORE. A node that is left out has 0."""
 
@@ -78,11 +78,11 @@ class Plugin:
 
     name: str
     filter: Callable[[PodInfo, Cache], Filter | str | None] | None = None
-    """A text is an obstacle that does not depend on the node."""
+    """Filters the nodes for a pod. If it returns a text, that is an obstacle which does not depend on the node."""
     score: Callable[[PodInfo, Cache, NodeSet], Scores | None] | None = None
-    """None means that all nodes score alike."""
+    """Scores the nodes for a pod. If it returns None, all nodes score alike."""
     score_loads: Callable[[PodInfo, Sequence[Load]], list[int] | None] | None = None
-    """Instead of `score`, for a score that depends only on a node's resources."""
+    """Replaces `score` for a plugin whose score depends only on a node's resources."""
     weight: int = 1
     hints: Mapping[Happening, Hint] = field(default_factory=dict)
 

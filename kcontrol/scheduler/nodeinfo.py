@@ -16,7 +16,10 @@ ZONE, REGION, HOSTNAME = 'topology.kubernetes.io/zone', 'topology.kubernetes.io/
 
 @dataclass(slots=True)
 class NodeInfo:
-    """Equal if the Node objects are equal for scheduling. cpu is in millicores, memory in bytes."""
+    """A node and its pods, with cpu in millicores and memory in bytes.
+
+    Two are equal if their Node objects are equal for scheduling.
+    """
 
     name: str
     labels: Labels
@@ -24,11 +27,11 @@ class NodeInfo:
     taints: tuple[Taint, ...]
     allocatable: Amounts
     images: Mapping[str, int]
-    """Sizes in bytes, by name."""
+    """The size in bytes of each image on the node, by name."""
     slot: int = field(default=0, compare=False)
     """Its place in the `NodeTable`."""
     pods: dict[str, PodInfo] = field(default_factory=dict, compare=False)
-    """By uid; includes assumed pods."""
+    """The node's pods by uid, assumed ones included."""
     used: Amounts = field(default_factory=dict, compare=False)
     ports: list[HostPort] = field(default_factory=list, compare=False)
     scoring_cpu: int = field(default=0, compare=False)

@@ -18,7 +18,7 @@ _DIGITS = bytes.maketrans(b'01', b'\0\1')
 
 
 def without(nodes: NodeSet, others: NodeSet) -> NodeSet:
-    """Faster than `& ~`, which makes a negative number."""
+    """The `nodes` that are not in `others`. This is faster than `& ~`, which makes a negative number."""
     return nodes ^ (nodes & others)
 
 

@@ -39,7 +39,7 @@ class PodInfo(NamedTuple):
     """Everything that scheduling needs to know of a pod. Identity is `uid`; two versions are two objects."""
 
     node: str
-    """Where it is bound or assumed; empty while pending."""
+    """The node on which the pod is bound or assumed; empty while it is pending."""
     obj: Obj
     started: str
     """status.startTime (RFC 3339, hence ordered as text), or NOT_STARTED."""
@@ -51,7 +51,7 @@ class PodInfo(NamedTuple):
     preempts: bool
     """preemptionPolicy is not Never."""
     nominated: str
-    """The node on which room is kept for it. status.nominatedNodeName follows."""
+    """The node on which room is reserved for the pod. status.nominatedNodeName follows this."""
     gated: bool
     deleting: bool
     resizing: bool

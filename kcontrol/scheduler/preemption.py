@@ -59,7 +59,7 @@ class Candidate(NamedTuple):
         return self.violations, max(priorities), sum(p + 2**31 for p in priorities), len(priorities)
 
     def youngest_start(self) -> str:
-        """The earliest start among its most important victims."""
+        """The earliest start time among the candidate's most important victims."""
         top = max(v.priority for v in self.victims)
         return min(v.started for v in self.victims if v.priority == top)
 

@@ -37,13 +37,13 @@ class Entry:
     first_tried_at: float = 0.0
     tried_at: float = 0.0
     hints: Sequence[Mapping[Happening, Hint]] = ()
-    """Of the plugins that rejected the pod."""
+    """The queueing hints of the plugins that rejected the pod."""
     turn: int = 0
     """Increases with each change of place: heap items of an earlier turn are stale."""
 
 
 class SchedulingQueue:
-    """Each pod is in exactly one place. `now` gives monotonic seconds."""
+    """The pods that wait to be scheduled, each in exactly one place. `now` gives monotonic seconds."""
 
     def __init__(self, cache: Cache, now: Callable[[], float], backoff_s: tuple[float, float]) -> None:
         self._cache, self._now, self._backoff_s = cache, now, backoff_s
@@ -55,7 +55,7 @@ class SchedulingQueue:
         self._in_flight: dict[str, tuple[PodInfo, list[tuple[Happening, object]]]] = {}
         """The version of the pod that is being tried, and the changes since."""
         self._parked: OrderedDict[str, Entry] = OrderedDict()
-        """Oldest first."""
+        """The unschedulable pods, oldest first."""
         self._waiting_for: dict[Happening, dict[str, Entry]] = {what: {} for what in Happening}
 
     def __len__(self) -> int:
@@ -72,7 +72,7 @@ class SchedulingQueue:
         return found
 
     def put(self, pod: PodInfo) -> None:
-        """A new pod, or a new version of a waiting one. A change of the spec or labels is worth another try."""
+        """Add a pod, or update a waiting one. A change of its spec or labels gets it another try."""
         entry = self._entries.get(pod.uid)
         if entry is None:
             entry = self._entries[pod.uid] = Entry(pod)
@@ -89,7 +89,7 @@ class SchedulingQueue:
             self._move(entry, Place.ACTIVE)
 
     def remove(self, uid: str) -> None:
-        """Bound, deleted or finished; unknown ones are fine."""
+        """Remove a pod that is bound, deleted or finished. An unknown uid is ignored."""
         if (entry := self._entries.pop(uid, None)) is not None:
             self._leave(entry)
 
@@ -112,7 +112,7 @@ class SchedulingQueue:
         return None
 
     def unfit(self, uid: str, hints: Sequence[Mapping[Happening, Hint]]) -> None:
-        """The pod in flight fits nowhere. It is parked unless a change during the attempt may help."""
+        """Park the pod in flight, which fits nowhere, unless a change during the attempt may help."""
         if uid not in self._in_flight:
             return
         entry, (tried, changes) = self._entries[uid], self._in_flight[uid]
@@ -121,7 +121,7 @@ class SchedulingQueue:
         self._move(entry, Place.BACKOFF if missed else Place.UNSCHEDULABLE)
 
     def retry(self, pod: PodInfo) -> None:
-        """A pod whose attempt failed for a passing reason: again after its back-off."""
+        """Queue a pod again after its back-off, because its attempt failed for a temporary reason."""
         entry = self._entries.setdefault(pod.uid, Entry(pod, tried_at=self._now(), attempts=1))
         entry.pod = pod
         self._move(entry, Place.GATED if pod.gated else Place.BACKOFF)
@@ -189,5 +189,8 @@ class SchedulingQueue:
 
 
 def _wants_changed(old: PodInfo, new: PodInfo) -> bool:
-    """Not a mere change of status, such as the condition that this scheduler writes itself."""
+    """Whether the pod's labels, owner or spec changed.
+
+    Its status does not count, which this scheduler writes itself.
+    """
     return old.labels != new.labels or old.owner != new.owner or old.obj.get('spec') != new.obj.get('spec')

@@ -18,7 +18,7 @@ CPU, MEMORY, EPHEMERAL, PODS = 'cpu', 'memory', 'ephemeral-storage', 'pods'
 DEFAULT_CPU_MILLI = 100
 """Assumed for scoring when a container asks for no cpu, so that many such pods do not pile up on one node."""
 DEFAULT_MEMORY = 200 * 1024 * 1024
-"""The same for memory, in bytes."""
+"""The bytes assumed for scoring when a container asks for no memory."""
 DEMANDS_MAX = 1_024
 """Parsed requests that are kept. A cluster has far fewer sizes of pods than pods."""
 
@@ -27,16 +27,16 @@ class Demand(NamedTuple):
     """The most that a pod uses at any one moment."""
 
     requests: Amounts
-    """Positive amounts only, and 1 of `pods`."""
+    """The pod's requests: only positive amounts, and 1 of `pods`."""
     scoring_cpu: int
     scoring_memory: int
 
 
 def demand(pod: Obj, given: dict[str, Amounts]) -> Demand:
-    """`given` is `held(pod)`.
+    """The resources that a pod takes of its node. `given` is `held(pod)`.
 
-    Of a pod that is being resized the larger of what it wants and what it has; a wish that its node can never grant
-    does not count. Source: component-helpers/resource/helpers.go determineContainerReqs.
+    For a pod that is being resized, that is the larger of what it wants and what it has. A request that its node can
+    never grant does not count. Source: component-helpers/resource/helpers.go determineContainerReqs.
     """
     spec = spec_of(pod)
     relevant = {'resources': spec.get('resources'), 'overhead': spec.get('overhead')}
@@ -70,7 +70,7 @@ def _demand(spec: Obj, infeasible: bool) -> Demand:
 
 
 def held(pod: Obj) -> dict[str, Amounts]:
-    """What the node has given containers, by name, where it is not what they ask for: of most pods nothing."""
+    """The resources allocated to each container that differ from its requests. For most pods this is empty."""
     status = status_of(pod)
     statuses = [*(status.get('containerStatuses') or ()), *(status.get('initContainerStatuses') or ())]
     if not statuses:
@@ -93,7 +93,7 @@ def _is_infeasible(pod: Obj) -> bool:
 
 
 def evenness(used_shares: Iterable[float]) -> int:
-    """100 minus their standard deviation in per cent."""
+    """How evenly the resources are used: 100 minus the standard deviation of their shares, in per cent."""
     shares = [min(1.0, share) for share in used_shares]
     if len(shares) <= 2:
         deviation = abs(shares[0] - shares[-1]) / 2 if shares else 0.0

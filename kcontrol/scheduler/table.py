@@ -22,7 +22,7 @@ _NOTHING: Mapping[Any, Any] = {}
 _VACANT = NodeInfo('', {}, False, (), {}, {})
 _PRIORITY = attrgetter('priority')
 FEW_LOADS = 50
-"""Up to this many, testing each load against a set is faster than listing the set's members."""
+"""Up to this many loads, testing each against a set is faster than listing the set's members."""
 
 
 def _toggle(sets: dict[K, NodeSet], key: K, bit: NodeSet) -> None:
@@ -117,7 +117,7 @@ class Load:
         self.requested = float(used.get(CPU, 0)), cpu, float(used.get(MEMORY, 0)), memory
         """Use and capacity of cpu, then of memory. Floats are faster than large integers, and exact up to 64 TiB."""
         self.scored = float(node.scoring_cpu), cpu, float(node.scoring_memory), memory
-        """The same with default requests for containers that have none."""
+        """Like `requested`, but with default requests for containers that have none."""
         self.evenness = evenness([used.get(name, 0) / total[name] for name in (CPU, MEMORY) if name in total])
 
 

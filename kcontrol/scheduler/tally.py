@@ -47,7 +47,7 @@ class Domains:
     def __init__(self, key: str, eligible: NodeSet) -> None:
         self.key, self.eligible = key, eligible
         self.counts: dict[str, int] = {}
-        """Non-zero counts by value."""
+        """The number of pods for each value of the label, without zeros."""
         self.column = Column()
         """For each node, the count of its domain."""
         self._behind: dict[str, int] = {}
@@ -71,7 +71,7 @@ class Tally:
 
     def __init__(self, table: NodeTable) -> None:
         self.per_node: dict[str, int] = {}
-        """Non-zero counts by name, also of nodes that do not exist."""
+        """The number of pods on each node, without zeros. It includes nodes that do not exist."""
         self._table, self._layout = table, table.layout
         self._views: list[Domains] = []
 
@@ -82,7 +82,7 @@ class Tally:
                 view.add(node, amount)
 
     def by_domain(self, key: str, eligible: NodeSet) -> Domains:
-        """The table must be refreshed."""
+        """The tally summed by the node label `key`. The node table must be refreshed first."""
         table = self._table
         if self._layout != table.layout:
             self._layout, self._views = table.layout, []
@@ -117,7 +117,7 @@ class Tallies:
         self._held = SelectorIndex[PodTerm, Tally]()
 
     def count(self, pod: PodInfo, amount: int) -> None:
-        """`pod` came to (`amount` 1) or left (-1) its node."""
+        """Update the tallies for a pod that came to (`amount` 1) or left (-1) its node."""
         extinct: set[Label] = set()
         for label in pod.labels.items():
             uids = self._labelled.setdefault(label, set())
@@ -139,7 +139,7 @@ class Tallies:
                 self._held.discard(term)
 
     def matching(self, question: Question) -> Tally:
-        """A new question costs one pass over the pods that have its rarest label."""
+        """The tally for a question. A new one costs one pass over the pods that have its rarest label."""
         if (tally := self._recent.get(question)) is not None:
             self._recent.move_to_end(question)
             return tally

@@ -41,7 +41,10 @@ class Toleration(NamedTuple):
     effect: str
 
     def tolerates(self, taint: Taint) -> bool:
-        """An empty key with Exists matches every taint; an empty effect matches every effect."""
+        """Whether this toleration matches the taint.
+
+        An empty key with Exists matches every taint, and an empty effect every effect.
+        """
         if self.effect and self.effect != taint.effect:
             return False
         if self.key and self.key != taint.key:
@@ -98,7 +101,7 @@ class Requirement(NamedTuple):
 
 
 class NodeTerm(NamedTuple):
-    """All requirements must hold; a term without any matches no node."""
+    """A node-selector term. All its requirements must hold, and a term without any matches no node."""
 
     expressions: tuple[Requirement, ...]
     fields: tuple[Requirement, ...]
@@ -125,7 +128,7 @@ class NodeRules(NamedTuple):
 
     selector: Labels
     required: tuple[NodeTerm, ...] | None
-    """One of them must match; None when there is no such rule."""
+    """The required affinity terms, of which one must match; None when there is no such rule."""
     preferred: tuple[tuple[int, NodeTerm], ...]
 
     def admit(self, name: str, labels: Labels) -> bool:
@@ -173,7 +176,10 @@ class PodSelector(NamedTuple):
 
 
 def pod_selector(selector: Obj | None, namespaces: Iterable[str], namespace_selector: Obj | None = None) -> PodSelector:
-    """`selector` None matches no pod, an empty one every pod; the same two rules hold for `namespace_selector`."""
+    """Build a selector of pods.
+
+    None matches nothing and an empty one everything, for `selector` and `namespace_selector`.
+    """
     return _pod_selector(orjson.dumps((selector, namespace_selector)), frozenset(namespaces))
 
 
@@ -188,7 +194,7 @@ def _pod_selector(encoded: bytes, namespaces: frozenset[str]) -> PodSelector:
 
 
 def _parsed(selector: Obj | None) -> selectors.LabelSelector:
-    """A broken selector, which validation should have stopped, selects nothing."""
+    """Parse a label selector. A broken one, which validation should have stopped, selects nothing."""
     try:
         return selectors.from_label_selector(selector)
     except selectors.SelectorError:
@@ -196,7 +202,7 @@ def _parsed(selector: Obj | None) -> selectors.LabelSelector:
 
 
 IN_NAMESPACE = ''
-"""No label has this key. It lets a SelectorIndex treat the namespace as one more label."""
+"""A key that no label has. It lets a SelectorIndex treat the namespace as one more label."""
 
 
 class SelectorIndex(Generic[K, V]):
@@ -210,7 +216,7 @@ class SelectorIndex(Generic[K, V]):
         return self._entries.get(self._filed.get(key), {}).get(key)
 
     def put(self, key: K, needs: Iterable[Label], value: V) -> None:
-        """`key` must be absent."""
+        """Add an entry. `key` must not be in the index yet."""
         label = self._filed[key] = min(needs, key=lambda one: len(self._entries.get(one, ())), default=None)
         self._entries.setdefault(label, {})[key] = value
 
@@ -234,13 +240,13 @@ class PodTerm(NamedTuple):
     selector: PodSelector
     topology_key: str
     repels: bool
-    """Anti-affinity."""
+    """Whether this is an anti-affinity term."""
     weight: int
     """1 to 100 for a preferred term, 0 for a required one."""
 
 
 def parse_pod_terms(affinity: Obj, namespace: str, labels: Labels) -> tuple[PodTerm, ...]:
-    """`namespace` and `labels` are those of the pod that has the `affinity`."""
+    """Parse the pod affinity and anti-affinity terms of a pod that has this `namespace` and these `labels`."""
     terms: list[PodTerm] = []
     for kind, repels in (('podAffinity', False), ('podAntiAffinity', True)):
         if rules := affinity.get(kind):
@@ -278,14 +284,17 @@ class Spread(NamedTuple):
     topology_key: str
     max_skew: int
     hard: bool
-    """DoNotSchedule; otherwise ScheduleAnyway."""
+    """True for DoNotSchedule, False for ScheduleAnyway."""
     min_domains: int = 1
     honor_affinity: bool = True
     honor_taints: bool = False
 
 
 def parse_spread(item: Obj, namespace: str, labels: Labels) -> Spread:
-    """An empty selector counts no pods. Source: podtopologyspread/common.go countPodsMatchSelector."""
+    """Parse a topology spread constraint.
+
+    An empty selector counts no pods. Source: podtopologyspread/common.go countPodsMatchSelector.
+    """
     chosen = _with_label_keys(item.get('labelSelector'), labels, item)
     return Spread(
         topology_key=item.get('topologyKey', ''),

@@ -63,7 +63,7 @@ class Delayed:
 
     claim: Obj
     node: str
-    """Where its volume is being made already; empty: nowhere."""
+    """The node for which the claim's volume is already being provisioned; empty if there is none."""
     candidates: Sequence[Obj]
     """The volumes that would do, best first, wherever they are."""
     storage: Obj
@@ -78,10 +78,10 @@ class Needs:
     bound: tuple[Obj | None, ...]
     """The volumes of its bound claims; None for one that does not exist."""
     delayed: tuple[Delayed, ...]
-    """By size, so that the small ones do not take the large volumes."""
+    """The claims that wait for this pod, smallest first, so that small ones do not take the large volumes."""
 
     def on(self, node: NodeInfo) -> Choice | str:
-        """What the pod needs to run there, or why it cannot."""
+        """The volume choices that the pod needs to run on `node`, or why it cannot run there."""
         if None in self.bound:
             return NO_VOLUME
         if not all(admits(v, node.name, node.labels) for v in self.bound if v is not None):
@@ -126,7 +126,7 @@ class Volumes:
         self.volumes = Store({'claim': by_reservation})
         self.attachments = Store({'node': lambda attachment: (attachment['spec']['nodeName'],)})
         self._chosen: dict[str, dict[str, Choice]] = {}
-        """By the key of each claim of the pod, and by the pod's uid."""
+        """The choices for pods that are not bound yet, by the key of each of their claims and then by the pod's uid."""
         self._taken: Counter[str] = Counter()
         """The names of the volumes in those choices."""
 
@@ -150,7 +150,7 @@ class Volumes:
         return ''
 
     def needs(self, pod: PodInfo) -> Needs:
-        """To be asked only when there is no obstacle."""
+        """What the pod's claims require of its node. Call this only when `obstacle` finds none."""
         claims = list(self.claims_of(pod))
         bound = tuple(self.volumes.get(claim['spec']['volumeName']) for claim in claims if is_bound(claim))
         waiting = sorted((claim for claim in claims if not is_bound(claim)), key=asked_of)
@@ -173,11 +173,11 @@ class Volumes:
                 del self._taken[name]
 
     def choices_with(self, claim: Obj) -> dict[str, Choice]:
-        """Those of the pods that use the claim, by uid."""
+        """The choices of the pods that use the claim, by uid."""
         return dict(self._chosen.get(key_of(claim), {}))
 
     def bound(self, pod: PodInfo) -> bool:
-        """Whether all of its claims are."""
+        """Whether all claims of the pod exist and are bound."""
         claims = list(self.claims_of(pod))
         return len(claims) == len(pod.claims) and all(map(is_bound, claims))
 
@@ -186,11 +186,11 @@ class Volumes:
         return (claim for claim in found if claim is not None)
 
     def volume_of(self, claim: Obj) -> Obj:
-        """Empty if it has none."""
+        """The claim's volume; empty if it has none."""
         return self.volumes.get(claim['spec'].get('volumeName')) or {}
 
     def _is_delayed(self, claim: Obj) -> bool:
-        """One that names its volume is its binder's, whatever its class."""
+        """Whether the claim waits for its first consumer. One that names its volume does not, whatever its class."""
         storage = self.classes.get(class_of(claim)) or {}
         return storage.get('volumeBindingMode') == DELAYED and not get_path(claim, 'spec.volumeName')
 
@@ -225,5 +225,5 @@ def _claim_keys(pod: PodInfo) -> set[str]:
 
 
 def is_bound(claim: Obj) -> bool:
-    """Its binder has finished."""
+    """Whether the binder has completed the claim's binding."""
     return bool(get_path(claim, 'spec.volumeName')) and COMPLETED in annotations_of(claim)

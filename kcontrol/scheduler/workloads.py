@@ -15,10 +15,10 @@ class Workloads:
 
     _services: SelectorIndex[tuple[str, str], Labels] = field(default_factory=SelectorIndex)
     _owners: dict[tuple[str, str, str], PodSelector] = field(default_factory=dict)
-    """By kind, namespace and name."""
+    """The selector of each controller, by kind, namespace and name."""
 
     def put(self, kind: str, namespace: str, name: str, selector: Obj | None) -> None:
-        """None: deleted."""
+        """Set the selector of a Service or workload; None removes it."""
         if kind == 'Service':
             self._services.discard((namespace, name))
             if selector:

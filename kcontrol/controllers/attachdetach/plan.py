@@ -12,11 +12,11 @@ from kcontrol.volumes import claims_of
 from kcore.meta.objects import Obj, deleting, get_path, is_pod_finished, name_of, namespace_of, spec_of
 
 Lookup = Callable[[str], Obj | None]
-"""key → claim, or name → volume."""
+"""A function that finds a claim by its key, or a volume by its name."""
 
 
 def attachment_name(driver: str, handle: str, node: str) -> str:
-    """Follows from what it says, so that creating it twice is harmless."""
+    """The name of a VolumeAttachment. It follows from the content, so that creating it twice is harmless."""
     return f'csi-{hashlib.sha256(f"{handle}{driver}{node}".encode()).hexdigest()}'
 
 
@@ -53,18 +53,19 @@ class Step:
 
     attach: tuple[Obj, ...]
     wait: tuple[Obj, ...]
-    """Wanted, but another node still has what only one may have."""
+    """Attachments that must wait, because another node still has their single-node volume."""
     detach: tuple[Obj, ...]
     mounted: tuple[Obj, ...] = ()
-    """Wanted no more, but the node still has them mounted."""
+    """Attachments that are no longer wanted, but whose volumes the node still has mounted."""
 
 
 def plan(
     node: str, goal: Mapping[str, Obj], everywhere: Sequence[Obj], volume: Lookup, mounted: Collection[str] = ()
 ) -> Step:
-    """goal: as `wanted` tells it of the node's pods. everywhere: the attachments of this node and of those volumes.
+    """Plan the attachments of one node.
 
-    mounted: names of the volumes that the node still uses.
+    goal: the result of `wanted` for the node's pods. everywhere: the attachments of this node and of those volumes.
+    mounted: the names of the volumes that the node still uses.
     """
     there = {name_of(a): a for a in everywhere if get_path(a, 'spec.nodeName') == node}
     missing = [goal[name] for name in sorted(goal.keys() - there.keys())]
@@ -78,7 +79,7 @@ def plan(
 
 
 def mounted(node: Obj | None) -> Collection[str]:
-    """What the node says that it has mounted; a node that is gone or out of service is not listened to."""
+    """The volumes that the node reports as mounted; none for a node that is gone or out of service."""
     if node is None or is_out_of_service(node):
         return ()
     return frozenset(get_path(node, 'status.volumesInUse') or ())
@@ -95,7 +96,7 @@ def exclusive(volume: Obj) -> bool:
 
 
 def held_elsewhere(attachment: Obj, others: Iterable[Obj], volume: Obj | None) -> bool:
-    """Whether another node still has what only one may have."""
+    """Whether the volume may be on only one node, and another node still has it."""
     return volume is not None and exclusive(volume) and any(
         volume_of(o) == volume_of(attachment)
         and get_path(o, 'spec.nodeName') != get_path(attachment, 'spec.nodeName')
@@ -113,7 +114,10 @@ def users_of(volume: Obj, pods: Iterable[Obj]) -> list[Obj]:
 
 
 def attached(node: str, attachments: Iterable[Obj], volume: Lookup) -> list[Obj]:
-    """`node.status.volumesAttached` as the attachments tell it: what is being detached may be mounted no more."""
+    """The node's `status.volumesAttached`.
+
+    A volume that is being detached is left out, so that it is not mounted again.
+    """
     found: list[Obj] = []
     for one in attachments:
         if get_path(one, 'spec.nodeName') != node or not get_path(one, 'status.attached') or deleting(one):

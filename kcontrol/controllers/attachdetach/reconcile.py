@@ -28,7 +28,7 @@ from kcore.meta.objects import Obj, condition_is, get_path, key_of, name_of, spe
 RETRY_S = 15.0
 """A volume attached to another node is retried after this, even without an event."""
 UNMOUNT_S = 360.0
-"""How long a node that is not ready may keep mounted what its pods need no more."""
+"""How long a node that is not ready may keep a volume mounted that its pods no longer need."""
 
 
 def node_of_pod(_: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
@@ -40,7 +40,7 @@ def node_of_pod(_: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
 
 
 def nodes_of_attachment(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
-    """Its own node; once it is gone those, too, that may have waited for its volume."""
+    """The attachment's node. After a deletion, also the nodes that may have waited for its volume."""
     one = new if new is not None else old
     if one is None:
         return ()
@@ -63,7 +63,7 @@ def _by_volume(attachment: Obj) -> Iterable[str]:
 
 
 def nodes_of_volume(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
-    """The cache may show a new volume later than its bound claim."""
+    """The nodes whose pods use a newly bound volume. The cache may show a volume later than its bound claim."""
     if new is None or (old is not None and claim_key(old) == claim_key(new)):
         return ()
     return _nodes_of(c, _users(c, new))
@@ -119,7 +119,7 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
 
 
 def _given_up(c: Ctx, node: Obj | None, still: Iterable[Obj]) -> list[Obj]:
-    """What a node that does not answer is not asked to unmount any longer."""
+    """The attachments to detach by force, because their unready node has not unmounted them within UNMOUNT_S."""
     now, known = c.env.clock.monotonic(), c.state.setdefault('unmounting', {})
     name = name_of(node) if node is not None else ''
     since = known[name] = {name_of(one): known.get(name, {}).get(name_of(one), now) for one in still}
@@ -129,7 +129,10 @@ def _given_up(c: Ctx, node: Obj | None, still: Iterable[Obj]) -> list[Obj]:
 
 
 async def attach(c: Ctx, one: Obj, held: Obj | None) -> bool:
-    """False when the volume is for one node only, and the cache does not show yet which node was given it last."""
+    """Create an attachment.
+
+    Returns False instead if the volume is for one node only, and the cache does not show its last attachment yet.
+    """
     owner = f'volume/{volume_of(one)}' if held is not None and exclusive(held) else None
     if owner is not None and not c.caught_up(owner, VOLUMEATTACHMENTS):
         return False
@@ -139,7 +142,7 @@ async def attach(c: Ctx, one: Obj, held: Obj | None) -> bool:
 
 
 def _volumes(attachments: Iterable[Obj], volume: Lookup) -> list[Obj]:
-    """Those that are attached."""
+    """The volumes of the attachments that have succeeded."""
     names = [volume_of(a) for a in attachments if get_path(a, 'status.attached')]
     return [held for held in map(volume, names) if held is not None]
 
@@ -152,7 +155,7 @@ def _tell_attached(c: Ctx, pods: Iterable[Obj], volumes: Iterable[Obj]) -> None:
 
 
 def _tell_failures(c: Ctx, pods: Iterable[Obj], attachments: Iterable[Obj], volume: Lookup) -> None:
-    """What attachers could not do, each failure once."""
+    """Report each attach error once, as an event on the pods that use the volume."""
     told: dict[str, object] = c.state.setdefault('told', {})
     for one in attachments:
         error, held = get_path(one, 'status.attachError'), volume(volume_of(one))

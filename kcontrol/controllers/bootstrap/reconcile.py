@@ -31,7 +31,7 @@ def is_token(secret: Obj) -> bool:
 
 
 def expires_in_s(secret: Obj, now: datetime) -> float | None:
-    """Seconds; None for a token that does not expire. An unreadable time counts as past, as upstream holds it."""
+    """The seconds until a token expires; None if it never does. As upstream, an unreadable time counts as past."""
     text = field(secret, 'expiration')
     if not text:
         return None

@@ -21,7 +21,7 @@ KUBELET_SERVING = 'kubernetes.io/kubelet-serving'
 LEGACY = 'kubernetes.io/legacy-unknown'
 SIGNERS = frozenset({CLIENT, KUBELET_CLIENT, KUBELET_SERVING, LEGACY})
 APPROVED_S, DENIED_S, PENDING_S = 3600.0, 3600.0, 86400.0
-"""Ages after which a request is cleared away."""
+"""The ages at which an approved, a denied and a pending request are deleted."""
 _CLIENT_USAGES = (
     frozenset({'key encipherment', 'digital signature', 'client auth'}),
     frozenset({'digital signature', 'client auth'}),
@@ -49,7 +49,7 @@ def decided(csr: Obj) -> bool:
 
 
 def names(request: x509.CertificateSigningRequest) -> tuple[str, list[str]]:
-    """(common name, organizations)."""
+    """The common name and the organizations of a request's subject."""
     common = [str(a.value) for a in request.subject.get_attributes_for_oid(NameOID.COMMON_NAME)]
     groups = [str(a.value) for a in request.subject.get_attributes_for_oid(NameOID.ORGANIZATION_NAME)]
     return (common[0] if common else ''), groups
@@ -63,7 +63,7 @@ def alternatives(request: x509.CertificateSigningRequest) -> x509.SubjectAlterna
 
 
 def check(csr: Obj, request: x509.CertificateSigningRequest) -> None:
-    """Raises NotSignable."""
+    """Raise NotSignable if the request breaks a rule of its signer."""
     signer, usages = csr['spec']['signerName'], frozenset(csr['spec'].get('usages') or ())
     common, groups = names(request)
     if signer == CLIENT:
@@ -86,7 +86,10 @@ def check(csr: Obj, request: x509.CertificateSigningRequest) -> None:
 
 
 def _check_alternatives(signer: str, held: x509.SubjectAlternativeName | None) -> None:
-    """A kubelet serves under names and addresses, and as a client has neither."""
+    """Check a kubelet's subject alternative names.
+
+    A serving certificate needs some, and a client certificate has none.
+    """
     serves = signer == KUBELET_SERVING
     kinds = {type(name) for name in held} if held is not None else set()
     if serves and not kinds & {x509.DNSName, x509.IPAddress}:

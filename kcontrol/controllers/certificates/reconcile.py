@@ -22,13 +22,13 @@ APPROVALS = {
     'selfnodeclient': 'Auto approving self kubelet client certificate after SubjectAccessReview.',
     'selfnodeserver': 'Auto approving kubelet serving certificate after SubjectAccessReview.',
 }
-"""By the permission that was asked for."""
+"""The message of an automatic approval, by the permission that was checked."""
 ASK_AGAIN_S = 60.0
-"""The requester may be granted the permission later."""
+"""The interval at which a refused permission is checked again, since the requester may be granted it later."""
 
 
 def parse(csr: Obj) -> x509.CertificateSigningRequest | None:
-    """None when the request is no PEM request, or its signature is not that of its key."""
+    """The request's X.509 CSR; None if it is not valid PEM, or its signature is not that of its key."""
     try:
         request = x509.load_pem_x509_csr(base64.b64decode(csr['spec']['request'], validate=True))
     except ValueError:
@@ -122,7 +122,7 @@ async def sign(c: Ctx, key: str) -> Result | None:
 
 
 def _signer(c: Ctx) -> Authority | None:
-    """As the files are now: authorities rotate. Raises BadAuthority, OSError."""
+    """The signing authority, read from its files each time because it rotates. Raises BadAuthority, OSError."""
     cert, key = c.config.cluster_signing_cert_file, c.config.cluster_signing_key_file
     if cert is None or key is None:
         return None

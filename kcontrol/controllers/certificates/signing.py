@@ -40,7 +40,7 @@ class BadAuthority(ValueError):
 
 @dataclass(frozen=True, slots=True)
 class Authority:
-    """Who signs."""
+    """The certificate authority that signs requests."""
 
     certificate: x509.Certificate
     key: rsa.RSAPrivateKey | ec.EllipticCurvePrivateKey
@@ -71,7 +71,7 @@ class Authority:
         return builder.sign(self.key, hashes.SHA256()).public_bytes(serialization.Encoding.PEM)
 
     def _key_id(self) -> x509.AuthorityKeyIdentifier | None:
-        """As the authority's own certificate names its key, by whatever digest; None when it does not."""
+        """The authority key identifier, copied from the authority's own certificate; None if that has none."""
         try:
             own = self.certificate.extensions.get_extension_for_class(x509.SubjectKeyIdentifier).value
         except x509.ExtensionNotFound:
@@ -80,7 +80,7 @@ class Authority:
 
 
 def _key_usage(usages: set[str]) -> x509.KeyUsage | None:
-    """None if no key usage is requested: an extension without any bit makes a certificate unusable."""
+    """The keyUsage extension; None if no key usage is requested, because an empty one makes a certificate unusable."""
     flags = {field: any(w in usages for w in words) for field, words in _KEY_FIELDS.items()}
     if not any(flags.values()):
         return None
@@ -90,7 +90,7 @@ def _key_usage(usages: set[str]) -> x509.KeyUsage | None:
 
 
 def authority(certificate: bytes, key: bytes) -> Authority:
-    """Raises BadAuthority."""
+    """Load the authority from its PEM certificate and key. Raises BadAuthority."""
     try:
         listed = x509.load_pem_x509_certificates(certificate)
     except ValueError as e:

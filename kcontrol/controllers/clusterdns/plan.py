@@ -24,7 +24,7 @@ def service(address: str) -> Obj:
 
 
 def subsets(nodes: Iterable[Obj]) -> list[Obj]:
-    """One for each port that name servers listen at; those of nodes that are not Ready are not ready."""
+    """One Endpoints subset for each port on which name servers listen. Addresses of unready nodes are not ready."""
     by_port: dict[int, dict[bool, list[Obj]]] = {}
     for node in sorted(nodes, key=name_of):
         host, _, port = annotations_of(node).get(ADDRESS_ANNOTATION, '').rpartition(':')

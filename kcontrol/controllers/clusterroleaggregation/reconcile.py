@@ -11,7 +11,7 @@ from kcore.meta.selectors import from_label_selector
 
 
 def aggregates(c: Ctx, _old: Obj | None, _new: Obj | None) -> Iterable[str]:
-    """Every aggregated role: any change may be one of its parts."""
+    """The names of all aggregated roles, since any changed role may be a part of one."""
     return [name_of(r) for r in c.list(CLUSTERROLES) if r.get('aggregationRule')]
 
 

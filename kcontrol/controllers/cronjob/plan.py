@@ -16,7 +16,7 @@ from kcore.meta.objects import Obj, condition_is, deleting, name_of, namespace_o
 from kcore.meta.times import format_time, parse_time
 
 MISSED_MAX = 100
-"""More missed times than this are worth a warning."""
+"""A CronJob that has missed more start times than this gets a warning."""
 SCHEDULED_AT = 'batch.kubernetes.io/cronjob-scheduled-timestamp'
 SLACK_S = 0.1
 """The next pass comes this long after the next time, so that it does not come a moment too early."""
@@ -37,12 +37,12 @@ class Plan:
 
 
 def outcome(job: Obj) -> str:
-    """Complete, Failed or '' while it runs."""
+    """The Job's outcome: Complete, Failed, or '' while it runs."""
     return next((k for k in ('Complete', 'Failed') if condition_is(job, k)), '')
 
 
 def plan(cron: Obj, jobs: Sequence[Obj], now: datetime) -> Plan:
-    """jobs: all that the CronJob controls."""
+    """Plan one pass over a CronJob. `jobs` are all the Jobs that it controls."""
     status, notes = _status(cron, jobs)
     old = _history(cron, jobs)
     if deleting(cron):
@@ -81,7 +81,7 @@ def _start(cron: Obj, running: Sequence[Obj], due: datetime, base: Plan) -> Plan
 
 
 def _due(cron: Obj, schedule: Schedule, now: datetime) -> tuple[datetime | None, int]:
-    """(the latest time that has come and was not served, how many were missed)."""
+    """The latest scheduled time that is due and has no Job yet, and the number of missed times."""
     last = status_of(cron).get('lastScheduleTime')
     start = parse_time(last or cron['metadata']['creationTimestamp'])
     deadline = cron['spec'].get('startingDeadlineSeconds')
@@ -95,7 +95,10 @@ def _due(cron: Obj, schedule: Schedule, now: datetime) -> tuple[datetime | None,
 
 
 def _scheduled(cron: Obj, job: Obj) -> bool:
-    """A Job that was made by hand, as with `kubectl create job --from`, is not active for the CronJob."""
+    """Whether the CronJob started this Job.
+
+    One made by hand, as with `kubectl create job --from`, is not active for it.
+    """
     return _made_at(job) is not None or any(
         ref.get('uid') == uid_of(job) for ref in status_of(cron).get('active') or ()
     )
@@ -107,13 +110,13 @@ def _made_at(job: Obj) -> datetime | None:
 
 
 def _shown(due: datetime) -> str:
-    """In the schedule's own zone: `2026-01-02T03:04:05+01:00`, or with a Z."""
+    """Format a time in the schedule's own zone, as `2026-01-02T03:04:05+01:00` or with a Z."""
     text = due.isoformat(timespec='seconds')
     return text.removesuffix('+00:00') + 'Z' if text.endswith('+00:00') else text
 
 
 def job_for(cron: Obj, due: datetime) -> Obj:
-    """The Job of one time."""
+    """The Job to create for one scheduled time."""
     template = cron['spec']['jobTemplate']
     meta = template.get('metadata') or {}
     named: Obj = {

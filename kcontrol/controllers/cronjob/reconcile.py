@@ -11,7 +11,7 @@ from kcore.meta.objects import Obj, annotations_of, controller_of, name_of, name
 from kcore.meta.times import format_time, parse_time
 
 CATCH_UP_S = 5.0
-"""Safety net: the event that shows our own write brings us back much earlier."""
+"""A fallback delay until the next pass. The event that shows our own write usually starts it much earlier."""
 
 
 @controller('cronjob', primary=CRONJOBS, owns=[JOBS], workers=5)
@@ -39,7 +39,10 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
 
 
 async def _create(c: Ctx, cron: Obj, job: Obj, key: str) -> Obj | None:
-    """The Job, also when an earlier pass made it. None when its name is taken, or the namespace is terminating."""
+    """Create the Job, or find it if an earlier pass did.
+
+    Returns None if its name is taken or the namespace is terminating.
+    """
     try:
         made = await c.create(JOBS, job, owner=key)
     except AlreadyExists:

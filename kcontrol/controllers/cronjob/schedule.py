@@ -19,10 +19,10 @@ class BadZone(BadSchedule):
 
 
 class Schedule:
-    """All times given out are aware, in UTC."""
+    """A cron schedule in a time zone. All times that it returns are timezone-aware, in UTC."""
 
     def __init__(self, text: str, zone: str | None = None) -> None:
-        """Raises BadSchedule."""
+        """Parse the schedule. Raises BadSchedule."""
         try:
             self.zone = UTC if zone is None else cron.load_zone(zone)
         except ValueError as e:

@@ -22,7 +22,7 @@ _SCHEDULE = ('disk-pressure', 'memory-pressure', 'pid-pressure', 'unschedulable'
 
 
 def tolerations(spec: Obj) -> list[Obj]:
-    """The template's, and those that keep a daemon on a node in trouble."""
+    """The tolerations of a daemon pod: the template's, and those that keep it on a node in trouble."""
     own = [dict(t) for t in spec.get('tolerations') or ()]
     keys = [(k, 'NoExecute') for k in _EXECUTE] + [(k, 'NoSchedule') for k in _SCHEDULE]
     if spec.get('hostNetwork'):
@@ -38,7 +38,7 @@ def _identity(toleration: Obj) -> tuple[str, ...]:
 
 
 def fits(ds: Obj, node: Obj) -> tuple[bool, bool]:
-    """(a pod should run there, a pod that runs there may stay)."""
+    """Whether a pod should run on the node, and whether one that runs there may stay."""
     spec = spec_of(ds['spec']['template'])
     if spec.get('nodeName') and spec['nodeName'] != name_of(node):
         return False, False

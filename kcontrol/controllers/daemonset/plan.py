@@ -24,19 +24,19 @@ BURST_MAX = 250
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """One pass. Failed pods are deleted too, at a pace that the caller keeps by node."""
+    """The writes of one pass over a DaemonSet. Failed pods are deleted too, at a pace that the caller keeps by node."""
 
     create: tuple[str, ...]
-    """Names of nodes."""
+    """The names of the nodes that get a new pod."""
     delete: tuple[Obj, ...]
     failed: tuple[Obj, ...]
-    """Ended with failure: to delete, with back-off."""
+    """Failed pods, which are deleted with back-off."""
     recheck_s: float | None
 
 
 @dataclass(slots=True)
 class _Nodes:
-    """What is where, and what is to be done."""
+    """The creations and deletions that a pass collects while it visits the nodes."""
 
     create: dict[str, None] = field(default_factory=dict)
     delete: list[Obj] = field(default_factory=list)
@@ -44,7 +44,7 @@ class _Nodes:
 
 
 def by_age(pods: Iterable[Obj]) -> list[Obj]:
-    """Those that have a node first, then the oldest."""
+    """Sort pods: scheduled ones first, then ready ones, then the oldest."""
     return sorted(
         pods,
         key=lambda p: (
@@ -73,7 +73,7 @@ def bounds(ds: Obj, desired: int) -> tuple[int, int]:
 
 
 def plan(ds: Obj, nodes: Sequence[Obj], pods: Sequence[Obj], revision_hash: str, now: datetime) -> Plan:
-    """pods: claimed by `ds`. revision_hash: of its present template."""
+    """Plan one pass over a DaemonSet. `pods` are those it has claimed, and `revision_hash` is that of its template."""
     if deleting(ds):
         return Plan((), (), (), None)
     placed, work = group(pods), _Nodes()
@@ -97,7 +97,10 @@ def plan(ds: Obj, nodes: Sequence[Obj], pods: Sequence[Obj], revision_hash: str,
 
 
 def _tend(work: _Nodes, name: str, pods: list[Obj], *, should: bool, may_stay: bool, surging: str) -> None:
-    """One node, apart from the rollout. surging: the present hash, if the strategy allows a surge."""
+    """Plan the pods of one node, apart from the rollout.
+
+    `surging` is the current hash if the strategy allows a surge.
+    """
     living = [p for p in pods if not deleting(p)]
     if not may_stay:
         work.delete += living
@@ -133,7 +136,7 @@ class _Rollout:
         return available_in_s(pod, self._min_ready_s, self._now) == 0
 
     def _pair(self, pods: list[Obj]) -> tuple[Obj | None, Obj | None] | None:
-        """(old, new) of a node; None while something is on its way there."""
+        """The old and the new pod of a node; None while one of its pods is being deleted."""
         old = new = None
         for pod in pods:
             if deleting(pod) or id(pod) in self._going:
@@ -181,7 +184,7 @@ class _Rollout:
 
 
 def plan_status(ds: Obj, nodes: Iterable[Obj], pods: Iterable[Obj], revision_hash: str, now: datetime) -> Obj:
-    """The whole status."""
+    """The DaemonSet's complete new status."""
     placed, min_ready_s = group(pods), int(ds['spec'].get('minReadySeconds') or 0)
     desired = current = misplaced = ready = updated = available = 0
     for node in nodes:

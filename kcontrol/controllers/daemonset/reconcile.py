@@ -18,7 +18,7 @@ from kcore.meta.gvk import NODES, PODS
 from kcore.meta.objects import Obj, key_of, labels_of, name_of, namespace_of, spec_of, status_of, uid_of
 
 CATCH_UP_S = 5.0
-"""Safety net: the event that shows our own write brings us back much earlier."""
+"""A fallback delay until the next pass. The event that shows our own write usually starts it much earlier."""
 FAILED_BASE_S, FAILED_CAP_S = 1.0, 900.0
 """Pause before a failed pod of one node is replaced; doubles, and starts anew after twice the cap."""
 

@@ -25,14 +25,14 @@ _ALPHABET = 'bcdfghjklmnpqrstvwxz2456789'
 
 
 def template_hash(template: Obj, collisions: int) -> str:
-    """Ten characters without vowels, so that no word can appear."""
+    """The hash of a pod template: ten characters without vowels, so that no word can appear."""
     text = json.dumps(template, sort_keys=True, separators=(',', ':')) + (str(collisions) if collisions else '')
     number = int.from_bytes(hashlib.sha256(text.encode()).digest()[:8], 'big')
     return ''.join(_ALPHABET[number // 27**i % 27] for i in range(10))
 
 
 def same_template(rs: Obj, template: Obj) -> bool:
-    """Equal but for the hash label."""
+    """Whether the ReplicaSet's template equals `template`, apart from the hash label."""
     return _unhashed(spec_of(rs).get('template') or {}) == _unhashed(template)
 
 
@@ -61,12 +61,12 @@ def _unhashed(template: Obj) -> Obj:
 
 
 def by_age(sets: Iterable[Obj]) -> list[Obj]:
-    """Oldest first; the name decides between equals."""
+    """Sort ReplicaSets oldest first, and those of equal age by name."""
     return sorted(sets, key=lambda rs: (rs['metadata'].get('creationTimestamp') or '', rs['metadata']['name']))
 
 
 def revision(obj: Obj) -> int:
-    """0 when there is none, or when it is no number."""
+    """The revision in an object's annotation; 0 when there is none, or when it is not a number."""
     try:
         return int(annotations_of(obj).get(REVISION, '0'))
     except ValueError:

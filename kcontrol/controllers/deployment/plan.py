@@ -33,12 +33,12 @@ class Scale:
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """One pass, in the order of writing."""
+    """The writes of one pass over a Deployment, in the order in which they are made."""
 
     revision: str | None = None
     """Annotation to write on the Deployment."""
     update_new: Obj | None = None
-    """(merge patch) annotations and minReadySeconds of the newest set."""
+    """A merge patch for the annotations and minReadySeconds of the newest ReplicaSet."""
     create: Obj | None = None
     scale: tuple[Scale, ...] = ()
     delete: tuple[Obj, ...] = ()
@@ -48,11 +48,11 @@ class Plan:
 
 @dataclass(frozen=True, slots=True)
 class View:
-    """What a pass works from."""
+    """The Deployment and its ReplicaSets, as one pass sees them."""
 
     deployment: Obj
     sets: tuple[Obj, ...]
-    """All ReplicaSets that it controls."""
+    """All ReplicaSets that the Deployment controls."""
     old_pods_left: bool = False
     """A pod of an old set has not finished (for Recreate)."""
 
@@ -104,7 +104,7 @@ def _resized(view: View) -> bool:
 
 
 def _scales(view: View, sizes: rollout.Sizes) -> tuple[Scale, ...]:
-    """Only what differs, in size or in the remembered sizes."""
+    """The scale steps for the ReplicaSets whose size or size annotations differ from the wanted ones."""
     d = view.deployment
     surge, _ = rollout.bounds(d)
     marks = history.scale_annotations(rollout.wanted(d), surge)
@@ -180,7 +180,7 @@ def new_set(d: Obj, old: Sequence[Obj]) -> Obj:
 
 
 def _pause_note(d: Obj) -> Text | None:
-    """Pausing and resuming reset the progress clock."""
+    """The Progressing condition for a pause or a resume, which reset the progress deadline."""
     if deadline_s(d) is None:
         return None
     held = get_condition(d, PROGRESSING)
@@ -195,7 +195,7 @@ def _pause_note(d: Obj) -> Text | None:
 
 
 def cleanup(d: Obj, old: Sequence[Obj]) -> tuple[Obj, ...]:
-    """Old sets beyond revisionHistoryLimit that are empty and have noticed it; the lowest revisions go."""
+    """The old ReplicaSets to delete: empty, up-to-date ones beyond revisionHistoryLimit, lowest revisions first."""
     limit = d['spec'].get('revisionHistoryLimit')
     if limit is None:
         return ()

@@ -17,7 +17,7 @@ from kcore.meta.objects import Obj, controller_of, is_pod_finished, name_of, nam
 
 
 def recreate_waits_for(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
-    """A pod that ended: its Deployment may be a Recreate that waits for it."""
+    """The Deployment of a pod that has ended, since a Recreate rollout may be waiting for that."""
     pod = new if new is not None else old
     if pod is None or (new is not None and not is_pod_finished(new)):
         return ()
@@ -80,7 +80,10 @@ async def _write(c: Ctx, view: View, step: Plan) -> Obj | None:
 
 
 async def _create(c: Ctx, view: View, rs: Obj) -> bool:
-    """False when the name is taken by something else: the collision count grows, the next pass takes another name."""
+    """Create the new ReplicaSet.
+
+    Returns False if another object has the name; the collision count then grows, and the next pass takes another name.
+    """
     d = view.deployment
     try:
         await c.client.create(REPLICASETS, rs)

@@ -49,7 +49,7 @@ def total(sets: Iterable[Obj]) -> int:
 
 
 def new_set_size(deployment: Obj, new: Obj | None, old: Sequence[Obj]) -> int:
-    """As far up as the surge allows; at once to the goal with Recreate."""
+    """The next size of the new ReplicaSet: as large as the surge allows, or the full size with Recreate."""
     goal = wanted(deployment)
     if strategy(deployment) != 'RollingUpdate':
         return goal
@@ -62,7 +62,10 @@ def new_set_size(deployment: Obj, new: Obj | None, old: Sequence[Obj]) -> int:
 
 
 def rolling_step(deployment: Obj, new: Obj, old: Sequence[Obj]) -> Sizes:
-    """One step of a rolling update: first the new set, and when it stands, the old ones. Empty when nothing moves."""
+    """One step of a rolling update: grow the new set, or if it cannot grow, shrink the old ones.
+
+    Empty when nothing moves.
+    """
     goal = wanted(deployment)
     if size(new) > goal:
         return {name_of(new): goal}
@@ -73,7 +76,10 @@ def rolling_step(deployment: Obj, new: Obj, old: Sequence[Obj]) -> Sizes:
 
 
 def _shrink_old(deployment: Obj, new: Obj, old: Sequence[Obj]) -> Sizes:
-    """Unhealthy pods of old sets go first: they serve no traffic; then healthy ones, as far as availability allows."""
+    """Scale down the old sets.
+
+    Unhealthy pods go first, since they serve no traffic; then healthy ones, as far as availability allows.
+    """
     if not old:
         return {}
     _, unavailable = bounds(deployment)
@@ -102,7 +108,11 @@ def _shrink_old(deployment: Obj, new: Obj, old: Sequence[Obj]) -> Sizes:
 
 
 def recreate_step(deployment: Obj, new: Obj | None, old: Sequence[Obj], pods_left: bool) -> Sizes | None:
-    """Old sets to zero, wait for their pods to end (None: not yet time for the new set), then the new set in full."""
+    """One step of a Recreate rollout.
+
+    The old sets go to zero, and once their pods have ended, the new set goes to its full size. Returns None while it is
+    too early for the new set.
+    """
     down = {name_of(rs): 0 for rs in old if size(rs)}
     if down:
         return down

@@ -20,7 +20,7 @@ Text = tuple[str, str, str]
 
 
 def deadline_s(deployment: Obj) -> int | None:
-    """Seconds, or None when progress is not watched."""
+    """The progress deadline in seconds; None when there is none."""
     value = spec_of(deployment).get('progressDeadlineSeconds')
     return None if value is None or int(value) >= NO_DEADLINE else int(value)
 
@@ -57,7 +57,10 @@ def progressed(deployment: Obj, figures: Obj) -> bool:
 def plan_status(
     deployment: Obj, new: Obj | None, sets: Sequence[Obj], now: datetime, *, note: Text | None = None
 ) -> Obj:
-    """The whole status. note: a Progressing condition that this pass brings (set created, paused, resumed)."""
+    """The Deployment's complete new status.
+
+    `note` is a Progressing condition from this pass (set created, paused, resumed).
+    """
     figures = counts(deployment, new, sets)
     old = status_of(deployment)
     conditions = _Conditions(old.get('conditions') or (), now)

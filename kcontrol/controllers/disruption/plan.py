@@ -36,20 +36,23 @@ STALE_S = 120.0
 
 @dataclass(frozen=True, slots=True)
 class Count:
-    """Whole pods."""
+    """How many pods a budget expects in total, and how many of them must be healthy."""
 
     expected: int
     desired: int
 
 
 def needs_scale(budget: Obj) -> bool:
-    """Whether the number of pods must come from their owners: a percentage or `maxUnavailable` needs a whole."""
+    """Whether the total must come from the scale of the pods' owners, as for a percentage or `maxUnavailable`."""
     spec = spec_of(budget)
     return spec.get('maxUnavailable') is not None or isinstance(spec.get('minAvailable'), str)
 
 
 def count(budget: Obj, pods: Sequence[Obj], scales: Mapping[str, int]) -> Count:
-    """scales: uid of each owner of the pods → its replicas. Raises ValueError on an unreadable percentage."""
+    """Count the expected and the required pods.
+
+    `scales` maps each owner's uid to its replicas. Raises ValueError on an unreadable percentage.
+    """
     spec = spec_of(budget)
     if not needs_scale(budget):
         return Count(len(pods), int(spec.get('minAvailable', 1)))
@@ -60,7 +63,7 @@ def count(budget: Obj, pods: Sequence[Obj], scales: Mapping[str, int]) -> Count:
 
 
 def granted(budget: Obj, pods: Sequence[Obj], now: datetime) -> tuple[dict[str, str], float | None]:
-    """(evictions granted that do not show yet, seconds until the first is given up)."""
+    """The granted evictions that the pods do not show yet, and the seconds until the first of them expires."""
     held: dict[str, str] = status_of(budget).get('disruptedPods') or {}
     living = {name_of(p) for p in pods if not deleting(p)}
     left = {n: GRANT_S - (now - parse_time(at)).total_seconds() for n, at in held.items() if n in living}
@@ -91,7 +94,7 @@ def stale_in_s(pod: Obj, now: datetime) -> float | None:
 
 
 def plan_status(budget: Obj, pods: Sequence[Obj], counted: Count, now: datetime) -> Obj:
-    """The whole status. pods: those that the budget covers."""
+    """The budget's complete new status. `pods` are those that it covers."""
     pending, _ = granted(budget, pods, now)
     healthy = sum(
         is_pod_ready(p) and not deleting(p) and not is_pod_finished(p) and name_of(p) not in pending for p in pods
@@ -119,7 +122,7 @@ def _with_condition(budget: Obj, status: Obj, allowed: int, now: datetime) -> Ob
 
 
 def failed_status(budget: Obj, why: str, now: datetime) -> Obj:
-    """When the pods cannot be counted nothing may be evicted."""
+    """The status of a budget whose pods cannot be counted, which allows no eviction."""
     holder: Obj = {'status': {**status_of(budget), 'disruptionsAllowed': 0}}
     holder['status']['conditions'] = [dict(c) for c in holder['status'].get('conditions') or ()]
     set_condition(holder, 'DisruptionAllowed', 'False', now, reason='SyncFailed', message=why)

@@ -33,7 +33,7 @@ from kcore.meta.times import format_time
 
 _KNOWN = (REPLICASETS, REPLICATIONCONTROLLERS, STATEFULSETS, DEPLOYMENTS)
 RETRY_S = 60.0
-"""Pods that cannot be counted are looked at again: their owner may have got a scale."""
+"""The retry interval for a budget whose pods cannot be counted. Their owner may have got a scale meanwhile."""
 
 
 class CannotCount(Exception):
@@ -46,7 +46,7 @@ def budgets_of(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
 
 
 def budgets_of_owner(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
-    """The budgets of its pods, when an owner changed its size."""
+    """The budgets that cover an owner's pods, when the owner's size has changed."""
     obj = new if new is not None else old
     if obj is None or (old is not None and new is not None and _size(old) == _size(new)):
         return ()
@@ -149,13 +149,13 @@ async def _there(c: Ctx, resource: Resource, ref: Obj, namespace: str) -> bool:
 
 
 def disrupted(_: Ctx, _old: Obj | None, new: Obj | None) -> Iterable[str]:
-    """A pod that is marked as disrupted."""
+    """The key of a pod that is marked as disrupted."""
     return (key_of(new),) if new is not None and condition_is(new, 'DisruptionTarget') else ()
 
 
 @controller('stalepoddisruption', primary=PODS, concerns=disrupted)
 async def take_back(c: Ctx, key: str) -> Result | None:
-    """A disruption that did not happen is not announced for ever."""
+    """Reset a pod's DisruptionTarget condition once it is clear that the disruption did not happen."""
     pod = c.get(PODS, key)
     wait = stale_in_s(pod, c.now()) if pod is not None else None
     if pod is None or wait is None:

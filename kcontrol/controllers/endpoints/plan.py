@@ -31,7 +31,7 @@ Port = tuple[str, int, str, str]
 
 
 def eligible(pod: Obj, service: Obj) -> bool:
-    """Has an address and may take traffic, now or later."""
+    """Whether the pod has an address and may take traffic, now or later."""
     status = status_of(pod)
     if not status.get('podIP') or is_pod_finished(pod):
         return False
@@ -43,7 +43,7 @@ def publishes_unready(service: Obj) -> bool:
 
 
 def by_ports(service: Obj, pods: Iterable[Obj]) -> dict[tuple[Port, ...], list[Obj]]:
-    """The pods, by the Service's ports as they have them; a port name that a pod lacks is left out."""
+    """The pods, grouped by what the Service's ports resolve to on them. A port name that a pod lacks is left out."""
     declared = spec_of(service).get('ports') or ()
     names = {port['targetPort'] for port in declared if isinstance(port.get('targetPort'), str)}
     alike: dict[frozenset[tuple[tuple[str, str], int]], list[Obj]] = {}
@@ -99,7 +99,10 @@ def subsets(service: Obj, pods: Iterable[Obj]) -> tuple[list[Obj], bool]:
 
 
 def _groups(service: Obj, pods: list[Obj]) -> list[tuple[list[Port], list[Obj]]]:
-    """Ports that the same pods offer, with these; of a service without ports all pods."""
+    """Each group of ports that the same pods offer, with those pods.
+
+    A Service without ports has one group of all pods.
+    """
     if not spec_of(service).get('ports'):
         return [([], pods)]
     groups = [*by_ports(service, pods).items()]
@@ -123,7 +126,7 @@ def _subset(service: Obj, ports: list[Port], pods: list[Obj]) -> Obj:
 
 
 def _cut(found: list[Obj]) -> bool:
-    """Cut off what exceeds the capacity, of each subset its share; ready addresses only when no others are left."""
+    """Truncate the subsets to the capacity, each by its share. Ready addresses go only when no others are left."""
     ready, waiting = (sum(len(s.get(field, ())) for s in found) for field in _FIELDS)
     if ready + waiting <= CAPACITY:
         return False
@@ -148,7 +151,7 @@ def _port(port: Port) -> Obj:
 
 
 def ours(endpoints: Obj) -> bool:
-    """Whether this controller made them."""
+    """Whether this controller manages the Endpoints object."""
     return labels_of(endpoints).get(MANAGED_LABEL) == MANAGER
 
 

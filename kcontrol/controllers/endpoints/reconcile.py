@@ -14,12 +14,15 @@ from kcore.meta.objects import Obj, annotations_of, key_of, labels_of, spec_of
 
 
 def of_endpoints(_: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
-    """Endpoints that were changed or deleted, and ours: those that a person wrote before the Service stay."""
+    """The key of Endpoints that changed, were deleted or are ours.
+
+    Those that a user creates before the Service are left alone.
+    """
     return (key_of(new or old or {}),) if old is not None or (new is not None and ours(new)) else ()
 
 
 def of_service(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
-    """The Service itself. Its Endpoints are deleted with it, even if another client wrote them."""
+    """The key of a changed Service. A deleted one takes its Endpoints along, even if another client wrote them."""
     key = key_of(new or old or {})
     if new is None:
         _gone(c).add(key)

@@ -36,7 +36,7 @@ MANAGER = 'endpointslice-controller.k8s.io'
 class Plan:
     create: tuple[Obj, ...]
     update: tuple[tuple[Obj, Obj], ...]
-    """(slice as it is, merge patch)."""
+    """The slices to change, each with its merge patch."""
     delete: tuple[Obj, ...]
 
 
@@ -66,7 +66,9 @@ def _prefers_near(service: Obj) -> bool:
 
 
 def plan(service: Obj, pods: Iterable[Obj], slices: Iterable[Obj], zones: dict[str, str]) -> Plan:
-    """zones: node name → zone. slices: those that this controller manages for `service`.
+    """Plan a Service's slices.
+
+    `slices` are those that this controller manages for it, and `zones` maps node names to zones.
 
     A Service that is being deleted gets no new slices, as in k8s.io/endpointslice (`finalize`).
     """

@@ -23,7 +23,7 @@ from kcore.meta.gvk import ENDPOINTSLICES, NODES, PODS, SERVICES
 from kcore.meta.objects import Obj, labels_of, name_of, namespace_of, spec_of
 
 CATCH_UP_S = 5.0
-"""Safety net: the event that shows our own write brings us back much earlier."""
+"""A fallback delay until the next pass. The event that shows our own write usually starts it much earlier."""
 ZONE = 'topology.kubernetes.io/zone'
 
 
@@ -89,7 +89,7 @@ def _dated(piece: Obj, triggered: str | None) -> Obj:
 
 
 def _count(c: Ctx, key: str, there: Iterable[Obj], step: Plan) -> None:
-    """What a pass changed, and what all passes together say there is."""
+    """Update the metrics with what a pass changed, and with the new totals."""
     changes = {name_of(piece): change for piece, change in step.update}
     dropped = {name_of(piece) for piece in step.delete}
     kept = [{**s, **changes.get(name_of(s), {})} for s in there if name_of(s) not in dropped]

@@ -29,7 +29,7 @@ def mirrored(endpoints: Obj, service: Obj | None) -> bool:
 
 
 def skipped(endpoints: Obj) -> int:
-    """Addresses that are too many in their subset."""
+    """The number of addresses that are not mirrored, because their subset exceeds SUBSET_MAX."""
     counts = (
         len(s.get('addresses') or ()) + len(s.get('notReadyAddresses') or ()) for s in endpoints.get('subsets') or ()
     )
@@ -53,7 +53,7 @@ def slices(endpoints: Obj) -> list[Obj]:
 
 
 def plan(endpoints: Obj | None, service: Obj | None, there: Iterable[Obj]) -> Plan:
-    """there: the slices that this controller manages for the name."""
+    """Plan the mirrored slices of an Endpoints object. `there` are the slices that this controller manages for it."""
     spare, changed = sorted(there, key=name_of), []
     for piece in slices(endpoints) if endpoints is not None and mirrored(endpoints, service) else ():
         if held := next((one for one in spare if _same(one, piece)), None):

@@ -22,7 +22,7 @@ from kcore.meta.objects import (
 )
 
 RETRY_S = 60.0
-"""A conflicting claim of another owner may have been deleted."""
+"""The retry interval after a conflict with a claim of another owner, which may be deleted meanwhile."""
 
 
 def pod_of_claim(_: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
@@ -32,7 +32,7 @@ def pod_of_claim(_: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
 
 
 def claims_for(pod: Obj) -> list[Obj]:
-    """Pure. The claims as they are created."""
+    """The claims to create for a pod's ephemeral volumes. Pure."""
     made: list[Obj] = []
     for volume in spec_of(pod).get('volumes') or ():
         template = (volume.get('ephemeral') or {}).get('volumeClaimTemplate')

@@ -1,4 +1,4 @@
-"""Until the first member joins, nothing is imported, watched or polled."""
+"""Starts the hub's controllers when the first member joins. Until then nothing is imported, watched or polled."""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""A GatewayClass must be accepted before its first Gateway exists, and the ingress proxy does not run until then."""
+"""Marks GatewayClasses as accepted.
+
+A GatewayClass must be accepted before its first Gateway exists, and the ingress proxy does not run until then.
+"""
 
 from __future__ import annotations
 

@@ -36,12 +36,12 @@ class Node:
 
     @property
     def foreground(self) -> bool:
-        """Goes away once its blocking dependents are gone."""
+        """Whether the object is being deleted in the foreground, and so waits for its blocking dependents."""
         return self.deleting and FOREGROUND in self.finalizers
 
     @property
     def orphaning(self) -> bool:
-        """Goes away once its dependents have let go of it."""
+        """Whether the object is being deleted with the orphan policy, and waits for its dependents' release."""
         return self.deleting and ORPHAN in self.finalizers
 
 
@@ -62,7 +62,7 @@ class Graph:
     _dependents: dict[str, dict[str, None]] = field(default_factory=dict)
 
     def put(self, node: Node) -> set[str]:
-        """Returns uids worth looking at because of the change."""
+        """Add or update an object. Returns the uids that need another look because of the change."""
         old = self.nodes.get(node.uid)
         self.nodes[node.uid] = node
         if old is not None:
@@ -81,7 +81,7 @@ class Graph:
         return look
 
     def remove(self, uid: str) -> set[str]:
-        """The object is gone. Returns its dependents, and owners that may have waited for it."""
+        """Remove a deleted object. Returns its dependents, and the owners that may have waited for it."""
         old = self.nodes.pop(uid, None)
         look = set(self._dependents.get(uid, ()))
         if old is not None:
@@ -157,7 +157,10 @@ def decide(graph: Graph, node: Node, owners: dict[str, OwnerState]) -> list[Acti
 
 
 def _wait_in_foreground(graph: Graph, node: Node) -> list[Action]:
-    """Gone once nothing blocks it. One of those that wait for each other in a ring lets go of its owners."""
+    """The next step of a foreground deletion, which ends once no dependent blocks it.
+
+    Of objects that wait for each other in a cycle, one stops blocking its owners.
+    """
     if not graph.is_blocked(node.uid):
         return [DropFinalizer(FOREGROUND)]
     unblocked = _unblocked(node)
@@ -177,7 +180,10 @@ def _waits_for_itself(graph: Graph, node: Node) -> bool:
 
 
 def _go_in_foreground(graph: Graph, node: Node) -> list[Action]:
-    """An owner waits for this one. When dependents of it go in foreground too, a cycle is broken by not blocking."""
+    """Delete an object whose owner waits for it.
+
+    If its own dependents are in foreground deletion too, it stops blocking, to break a possible cycle.
+    """
     dependents = graph.dependents(node.uid)
     if not dependents:
         return [Delete(_propagation(node))]

@@ -41,7 +41,7 @@ async def run(c: Ctx) -> NoReturn:
 
 
 class Collector:
-    """One term of the garbage collector."""
+    """The garbage collector's state and workers, for one term of leadership."""
 
     def __init__(self, c: Ctx) -> None:
         self._c = c
@@ -176,7 +176,7 @@ class Collector:
         self._c.event(obj, 'Warning', 'OwnerRefInvalidNamespace', text)
 
     async def _act(self, node: g.Node, action: g.Action) -> g.Node:
-        """Carry out, bound to the version that was looked at. Returns the object as it is afterwards."""
+        """Carry out an action on exactly the version that was examined. Returns the object as it is afterwards."""
         match action:
             case g.Delete(propagation=policy):
                 log.info('object collected', object=f'{node.namespace}/{node.name}', kind=node.resource.qualified)

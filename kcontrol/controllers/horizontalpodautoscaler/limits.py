@@ -32,7 +32,7 @@ class Past:
 
     recommendations: list[tuple[datetime, int]] = field(default_factory=list)
     ups: list[tuple[datetime, int]] = field(default_factory=list)
-    """(when, replicas added)."""
+    """The recent scale-ups, as (time, replicas added)."""
     downs: list[tuple[datetime, int]] = field(default_factory=list)
 
     def begin(self, current: int, now: datetime) -> None:
@@ -41,7 +41,10 @@ class Past:
             self.recommendations.append((now, current))
 
     def renew(self, now: datetime) -> None:
-        """Passes were missed. The last recommendation held meanwhile, so its window begins now."""
+        """Date the last recommendation to now, after passes were missed.
+
+        It held meanwhile, so its window begins now.
+        """
         self.recommendations += [(now, count) for _, count in self.recommendations[-1:]]
 
     def is_steady(self, current: int, least: int, most: int) -> bool:
@@ -73,7 +76,7 @@ def window_s(behavior: Obj, side: str) -> int:
 
 
 def stabilize(past: Past, behavior: Obj | None, current: int, desired: int, now: datetime) -> tuple[int, Verdict]:
-    """Up only as far as the lowest, down only as far as the highest recommendation of the window."""
+    """Stabilise a recommendation: scale up only to the lowest, and down only to the highest one within the window."""
     plain, behavior = behavior is None, behavior or {}
     up_s, down_s = window_s(behavior, 'scaleUp'), window_s(behavior, 'scaleDown')
     ages = [((now - at).total_seconds(), n) for at, n in past.recommendations]
@@ -93,7 +96,7 @@ def stabilize(past: Past, behavior: Obj | None, current: int, desired: int, now:
 
 
 def limit(past: Past, spec: Obj, current: int, desired: int, now: datetime) -> tuple[int, Verdict]:
-    """Within the rates of the policies, and within minReplicas and maxReplicas."""
+    """Limit a recommendation by the rates of the policies, and by minReplicas and maxReplicas."""
     behavior = spec.get('behavior')
     low, high = int(spec.get('minReplicas', 1)), int(spec['maxReplicas'])
     if desired > current:

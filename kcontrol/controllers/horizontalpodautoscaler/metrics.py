@@ -51,7 +51,10 @@ class Target:
 
 
 async def answer(client: Client, metric: Obj, target: Target, tolerances: Tolerances, found: Discovery) -> Answer:
-    """Never raises for a metric that cannot be had: that is an answer too."""
+    """Read one metric and compute its proposal.
+
+    An unavailable metric gives an answer with an error, not an exception.
+    """
     kind = str(metric.get('type'))
     source = metric.get(_FIELDS.get(kind, ''))
     if source is None:
@@ -84,7 +87,7 @@ def _name(kind: str, source: Obj) -> str:
 
 
 def _trouble(kind: str, source: Obj, namespace: str) -> str:
-    """What was tried, in the words before the error."""
+    """The prefix of a metric's error message, which says what was tried."""
     if kind in ('Resource', 'ContainerResource'):
         percent = (source.get('target') or {}).get('averageUtilization') is not None
         return f'failed to get {_metric(source)} {"utilization" if percent else "usage"}: '
@@ -98,7 +101,7 @@ def _trouble(kind: str, source: Obj, namespace: str) -> str:
 
 
 def _context(kind: str, source: Obj) -> str:
-    """What the failure of the whole pass says of one metric, before its error."""
+    """The prefix of a metric's error in the message about the failure of the whole pass."""
     name = _metric(source)
     if kind == 'Resource':
         return f'failed to get {name} resource metric value: '
@@ -232,7 +235,7 @@ async def _get(client: Client, path: str, selector: str, metric: Obj | None = No
 
 
 def _refusal(code: int, path: str, raw: bytes) -> str:
-    """The server's own words; where it has none, those that client-go would have."""
+    """The message of a failed metrics request: the server's own, or else the one that client-go would give."""
     try:
         return str(orjson.loads(raw)['message'])
     except (orjson.JSONDecodeError, KeyError, TypeError):

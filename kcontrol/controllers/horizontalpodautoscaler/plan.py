@@ -22,15 +22,15 @@ class Answer:
     """What became of one metric of the spec."""
 
     name: str
-    """As messages name it, such as `cpu resource utilization (percentage of request)`."""
+    """The metric's name in messages, such as `cpu resource utilization (percentage of request)`."""
     proposal: Proposal | None
     current: Obj | None
-    """Its entry of `status.currentMetrics`."""
+    """The metric's entry of `status.currentMetrics`."""
     error: str = ''
     reason: str = ''
-    """Of the ScalingActive condition and the event, when it failed."""
+    """The reason of the ScalingActive condition and of the event, if the metric failed."""
     context: str = ''
-    """What the failure of the pass as a whole says before the error."""
+    """The prefix of the error in the message about the failure of the whole pass."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,12 +39,12 @@ class Plan:
     rescale: bool
     status: Obj
     why: str = ''
-    """For the event of a change."""
+    """The reason that the event of a rescale gives."""
     error: str = ''
 
 
 def plan(hpa: Obj, current: int, answers: Sequence[Answer], past: Past, now: datetime) -> Plan:
-    """current: replicas of the target's scale. Adds to `past`."""
+    """Plan one pass of an autoscaler, and add to `past`. `current` is the replicas of the target's scale."""
     spec = hpa['spec']
     low, high = int(spec.get('minReplicas', 1)), int(spec['maxReplicas'])
     holder = _holder(hpa)
@@ -98,7 +98,7 @@ def plan(hpa: Obj, current: int, answers: Sequence[Answer], past: Past, now: dat
 
 
 def _holder(hpa: Obj) -> Obj:
-    """Something with conditions to set."""
+    """A stub object with a copy of the autoscaler's conditions, on which conditions can be set."""
     return {'status': {'conditions': [dict(c) for c in status_of(hpa).get('conditions') or ()]}}
 
 

@@ -26,7 +26,7 @@ from kcore.meta.objects import Obj, key_of, namespace_of, spec_of, status_of
 from kcore.meta.selectors import parse_label_selector
 
 SETTLE_S = 90.0
-"""By then the nodes report a changed usage."""
+"""The time after a change within which the nodes report the changed usage."""
 PERIOD_S = 15.0
 DEFAULT_METRIC: Obj = {
     'type': 'Resource', 'resource': {'name': 'cpu', 'target': {'type': 'Utilization', 'averageUtilization': 80}},
@@ -97,7 +97,10 @@ async def _look(c: Ctx, hpa: Obj, past: Past, now: float) -> Result:
 
 
 def _selector_faults(c: Ctx, hpa: Obj, target: Target) -> list[Answer]:
-    """No metric is asked for if the target has no selector, or if another autoscaler has selected one of its pods."""
+    """The errors that prevent reading any metric.
+
+    Either the target has no selector, or another autoscaler selects one of its pods.
+    """
     if not target.selector:
         return [Answer('', None, None, 'selector is required', NO_SELECTOR)]
     _targets(c).put(key_of(hpa), parse_label_selector(target.selector))

@@ -84,7 +84,7 @@ def group(pods: Iterable[Obj], samples: Mapping[str, Sample], *, cpu: bool, now:
 
 
 def _warming_up(pod: Obj, sample: Sample, now: datetime) -> bool:
-    """Start-up burns cpu that says nothing about the load."""
+    """Whether the pod is still starting up, when its cpu use says nothing about the load."""
     condition, started = get_condition(pod, 'Ready'), status_of(pod).get('startTime')
     if condition is None or not started:
         return True
@@ -112,7 +112,7 @@ Measure = Callable[[Mapping[str, int]], tuple[float, Proposal]]
 
 
 def by_utilization(requests: Mapping[str, int], target: int) -> Measure:
-    """target: percent of the requests."""
+    """The measure for a utilization target, which is a percentage of the requests."""
 
     def measure(values: Mapping[str, int]) -> tuple[float, Proposal]:
         total, asked = sum(values.values()), sum(requests[name] for name in values if name in requests)
@@ -136,7 +136,10 @@ def propose(
     current: int, groups: Groups, samples: Mapping[str, Sample], measure: Measure,
     *, assumed: Mapping[str, int], tolerances: Tolerances,
 ) -> Proposal:  # fmt: skip
-    """assumed: what a pod without a metric is taken to use when the others speak for fewer. Raises NoMetric."""
+    """Propose a replica count from the pods' samples.
+
+    `assumed` is the usage taken for a pod without a metric when the others suggest scaling down. Raises NoMetric.
+    """
     values = {n: s.value for n, s in samples.items() if n not in groups.ignored | groups.unready}
     if not values:
         raise NoMetric('did not receive metrics for targeted pods (pods might be unready)')
@@ -161,7 +164,7 @@ def propose(
 
 
 def by_total(current: int, pods: Iterable[Obj], usage: int, target: int, tolerances: Tolerances) -> Proposal:
-    """An object's or external metric against a `value`: the ratio scales the ready pods."""
+    """The proposal of an object or external metric with a `value` target: the ready pods times the ratio."""
     ratio = usage / target
     if current == 0:
         return Proposal(math.ceil(ratio), usage)
@@ -172,7 +175,7 @@ def by_total(current: int, pods: Iterable[Obj], usage: int, target: int, toleran
 
 
 def by_share(current: int, status_replicas: int, usage: int, target: int, tolerances: Tolerances) -> Proposal:
-    """The same against an `averageValue`: each replica takes its share of the total."""
+    """The proposal of an object or external metric with an `averageValue` target: the total divided by the target."""
     ratio = usage / (target * status_replicas) if status_replicas else math.inf
     replicas = current if tolerances.hold(ratio) else math.ceil(usage / target)
     return Proposal(replicas, usage // status_replicas if status_replicas else usage)

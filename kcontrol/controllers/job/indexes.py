@@ -10,12 +10,12 @@ INDEX = 'batch.kubernetes.io/job-completion-index'
 
 
 def parse(text: str | None) -> set[int]:
-    """Only for what has happened: the ranges of a spec may hold billions."""
+    """The indexes in a text as a set. Use it only for a status: the ranges of a spec may hold billions."""
     return {index for span in spans(text) for index in span}
 
 
 def spans(text: str | None) -> Iterator[range]:
-    """Unreadable parts are skipped: a status must never stop a Job."""
+    """The ranges in a text. Unreadable parts are skipped, because a status must never stop a Job."""
     for part in (text or '').split(','):
         first, _, last = part.partition('-')
         if first.isdigit() and (last or first).isdigit():

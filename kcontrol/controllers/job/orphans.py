@@ -1,4 +1,4 @@
-"""Pods that no Job will count any more lose the finalizer that waits for it.
+"""Removes the tracking finalizer from pods that no Job will count any more.
 
 These are pods that were left behind (`--cascade=orphan`), whose Job is gone, or that a Job has released. A deleted pod
 would otherwise stay for ever, and so would its namespace.
@@ -19,7 +19,7 @@ from kcore.meta.objects import Obj, controller_of, key_of, namespace_of, uid_of
 
 
 def without_finalizer(pod: Obj) -> Obj | None:
-    """The patch; None when the finalizer is gone already."""
+    """The patch that removes the tracking finalizer; None when it is gone already."""
     if not tracked(pod):
         return None
     return {'metadata': {'finalizers': [f for f in pod['metadata']['finalizers'] if f != FINALIZER] or None}}
@@ -61,7 +61,7 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
 
 
 async def _has_owner(c: Ctx, pod: Obj) -> bool:
-    """Whether a Job, or a controller of another kind, answers for the pod. The cache of Jobs may be behind."""
+    """Whether a Job, or a controller of another kind, owns the pod. The cache of Jobs may be behind."""
     owner = controller_of(pod)
     if owner is None:
         return False

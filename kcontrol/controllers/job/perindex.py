@@ -18,7 +18,7 @@ from kcore.meta.objects import Obj, annotations_of, spec_of, status_of, uid_of
 FAILURES = 'batch.kubernetes.io/job-index-failure-count'
 IGNORED = 'batch.kubernetes.io/job-index-ignored-failure-count'
 Counts = dict[str, str]
-"""Annotations of a replacement."""
+"""The failure-count annotations of a replacement pod."""
 
 
 def per_index(job: Obj) -> bool:
@@ -39,14 +39,14 @@ def failures_of(job: Obj, pod: Obj) -> tuple[int, int]:
 
 
 def exhausted(job: Obj, pod: Obj) -> bool:
-    """Whether this failed pod is the end of its index."""
+    """Whether this failed pod makes its index fail for good."""
     if action_of(job, pod)[0] == 'FailIndex':
         return True
     return failures_of(job, pod)[0] > int(job['spec']['backoffLimitPerIndex'])
 
 
 def failed_indexes(job: Obj, failed: Iterable[Obj]) -> set[int]:
-    """Those of the status and those that the failed pods add."""
+    """The failed indexes in the Job's status, and those that the `failed` pods add."""
     held = parse(status_of(job).get('failedIndexes'))
     return held | {i for p in failed if (i := index_of(p)) is not None and exhausted(job, p)}
 

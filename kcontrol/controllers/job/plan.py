@@ -48,7 +48,7 @@ Ending = tuple[str, str, Verdict, datetime]
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """One pass, in the order of writing: status, release, delete, create."""
+    """The writes of one pass over a Job, in the order in which they are made: status, release, delete, create."""
 
     status: Obj
     release: tuple[Obj, ...] = ()
@@ -65,7 +65,7 @@ class Plan:
 
 @dataclass(slots=True)
 class Tally:
-    """What has ended."""
+    """The count of a Job's finished pods and indexes."""
 
     succeeded: int
     failed: int
@@ -96,7 +96,10 @@ def finished(job: Obj) -> Obj | None:
 
 
 def failed(job: Obj, pod: Obj) -> bool:
-    """Failed, or going away without having succeeded (unless only failed pods are to be replaced)."""
+    """Whether the pod counts as failed.
+
+    A terminating one that has not succeeded does, unless only failed pods are replaced.
+    """
     phase = status_of(pod).get('phase')
     if phase == 'Failed':
         return True
@@ -148,7 +151,7 @@ def _count(job: Obj, pod: Obj, result: Tally) -> None:
 
 
 def _in_range(job: Obj, indexes: set[int]) -> set[int]:
-    """An Indexed Job may have been scaled down."""
+    """The indexes below the Job's completions. An Indexed Job may have been scaled down."""
     goal = _goal(job)
     return {index for index in indexes if index < goal}
 
@@ -158,7 +161,10 @@ def _goal(job: Obj) -> int:
 
 
 def plan(job: Obj, pods: Sequence[Obj], now: datetime, lost: Collection[datetime] = ()) -> Plan:
-    """pods: all that the Job controls. lost: when deleted pods failed, since the last success."""
+    """Plan one pass over a Job.
+
+    `pods` are all that it controls, and `lost` the failure times of deleted pods since the last success.
+    """
     if finished(job) is not None:
         return Plan(job['status'], tuple(p for p in pods if tracked(p)), recheck_s=ttl_left_s(job, now))
     counted = tally(job, pods)
@@ -202,7 +208,7 @@ def _shown(counted: Tally) -> Obj:
 
 
 def _count_stopped(job: Obj, counted: Tally, active: Sequence[Obj]) -> None:
-    """Pods that run when their Job fails have failed with it."""
+    """Count the running pods of a failed Job as failed."""
     known = counted.uncounted['failed']
     seen = set(known)
     known += [uid_of(p) for p in active if tracked(p) and uid_of(p) not in seen and action_of(job, p)[0] != 'Ignore']
@@ -259,7 +265,10 @@ def _success(job: Obj, counted: Tally, active: Sequence[Obj], ending: Sequence[O
 
 
 def _end(status: Obj, counted: Tally, active: Sequence[Obj], ending: Sequence[Obj], how: Ending) -> Plan:
-    """First announce, stop what runs; the final condition comes when nothing is left to stop or count."""
+    """End a Job: set the interim condition and stop its pods.
+
+    The final condition follows when nothing is left to stop or count.
+    """
     early, final, verdict, now = how
     status = _with_condition(status, early, 'True', verdict, now)
     status.setdefault('startTime', format_time(now))
@@ -322,7 +331,10 @@ def _surplus(job: Obj, active: Sequence[Obj], wanted: int) -> list[Obj]:
 def _by_index(
     job: Obj, counted: Tally, pods: tuple[Sequence[Obj], Sequence[Obj]], missing: int, now: datetime
 ) -> dict[str, Any]:
-    """What changes of a pass: each index waits for itself, and counts are handed over before a finalizer goes."""
+    """Adjust a pass to backoffLimitPerIndex.
+
+    Each index has its own back-off, and a failure count is handed over before its finalizer goes.
+    """
     active, everything = pods
     over = counted.completed | counted.failed_indexes
     ended = waiting(job, [p for p in everything if tracked(p) and failed(job, p)], over, active)

@@ -29,7 +29,7 @@ from kcore.meta.objects import Obj, deleting, name_of, namespace_of, owner_ref, 
 from kcore.meta.times import parse_time
 
 CATCH_UP_S = 5.0
-"""Safety net: the event that shows our own write brings us back much earlier."""
+"""A fallback delay until the next pass. The event that shows our own write usually starts it much earlier."""
 OURS = 'kubernetes.io/job-controller'
 GENERATED_PREFIX_MAX = 58
 """The server cuts a longer `generateName`, which would lose the index."""
@@ -111,7 +111,7 @@ async def _expire(c: Ctx, job: Obj) -> Result | None:
 
 
 async def _create(c: Ctx, job: Obj, step: Plan) -> None:
-    """Raises Failed."""
+    """Create the pods of a pass, and count them in the metrics. Raises Failed."""
     reason, made = _why_now(job, step.status), 0
     try:
         made = len(await create_pods(c, job, [new_pod(job, index, step.annotations) for index in step.create]))
@@ -124,14 +124,14 @@ async def _create(c: Ctx, job: Obj, step: Plan) -> None:
 
 
 def _why_now(job: Obj, status: Obj) -> str:
-    """Whether pods are the Job's first, or stand for others that failed."""
+    """The metric label that says whether new pods are the Job's first or replace failed ones."""
     if job['spec'].get('podReplacementPolicy') == 'Failed':
         return 'recreate_failed' if status.get('failed') else 'new'
     return 'recreate_terminating_or_failed' if status.get('failed') or status.get('terminating') else 'new'
 
 
 def _count(c: Ctx, job: Obj, status: Obj) -> None:
-    """What the status says now and did not say before."""
+    """Update the metrics with what is new in the Job's status."""
     mode, before = str(job['spec'].get('completionMode') or 'NonIndexed'), status_of(job)
     for result in ('succeeded', 'failed'):
         more = int(status.get(result) or 0) - int(before.get(result) or 0)

@@ -25,7 +25,10 @@ def tracked_long_enough(tracking: Obj | None, now: datetime, period: timedelta) 
 
 
 def plan(secret: Obj, account: Obj | None, mounted: Collection[str], now: datetime, period: timedelta) -> Step:
-    """account: the one that the Secret names. mounted: names of the Secrets that pods use."""
+    """Decide about one token Secret.
+
+    `account` is the one that it names, and `mounted` the names of the Secrets that pods use.
+    """
     first_day, labels = day(now - period), labels_of(secret)
     if secret.get('type') != TYPE or deleting(secret):
         return 'leave'

@@ -28,19 +28,22 @@ class Settings:
     lowest_port: int = 0
     """The agents may not bind the ports below it."""
     reserved: frozenset[str] = frozenset()
-    """IP:PORT of components."""
+    """The IP:PORT pairs on which the cluster's own components listen."""
 
 
 @dataclass(frozen=True, slots=True)
 class Assignment:
     entries: Sequence[Obj]
-    """For `status.loadBalancer.ingress`; empty: the Service stays pending."""
+    """The entries of `status.loadBalancer.ingress`; if there are none, the Service stays pending."""
     message: str
     succeeded: bool = False
 
 
 def assign(services: Iterable[Obj], settings: Settings) -> dict[str, Assignment]:
-    """By key. Of two Services that have or want the same port of an address, the older one wins."""
+    """The assignment of each Service, by key.
+
+    Of two that have or want the same port of an address, the older one wins.
+    """
     ordered = sorted(services, key=lambda s: (s['metadata'].get('creationTimestamp', ''), key_of(s)))
     book = _Book(settings)
     kept = {key_of(s): found for s in ordered if (found := book.keep(s))}
@@ -56,7 +59,7 @@ class _Book:
         self._unused = (a for a in settings.pool if a not in self._owners and a != self._reserved)
 
     def requested(self, service: Obj) -> list[str]:
-        """The addresses that it must have; empty: any one."""
+        """The addresses that the Service must have; empty if any will do."""
         if address := service['spec'].get('loadBalancerIP'):
             return [address]
         return [*self._settings.pool] if self._settings.whole else []

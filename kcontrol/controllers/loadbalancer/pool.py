@@ -11,7 +11,7 @@ _LOWEST, _HIGHEST = IPv4Address('1.0.0.0'), IPv4Address('223.255.255.255')
 
 class Pool:
     def __init__(self, text: str) -> None:
-        """Raises ValueError."""
+        """Parse the pool's text. Raises ValueError."""
         parts = re.sub(r'\s?-\s?', '-', text).replace(',', ' ').split()
         self._ranges, self._text = [_range(part) for part in parts], ', '.join(parts)
 

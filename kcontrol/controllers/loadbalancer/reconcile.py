@@ -38,14 +38,14 @@ _UNICAST = Pool('1.0.0.0-223.255.255.255')
 
 
 def _is_ours(service: Obj) -> bool:
-    """An address that another controller has written stays."""
+    """Whether this controller serves the Service. It leaves one alone whose address another controller has written."""
     spec = spec_of(service)
     foreign = spec.get('loadBalancerClass') or (entries_of(service) and not get_condition(service, CONDITION))
     return spec.get('type') == 'LoadBalancer' and not foreign
 
 
 def _address(node: Obj) -> str:
-    """Empty if the node is not to get traffic."""
+    """The node's address for load balancers; empty if the node is not to get traffic."""
     if not condition_is(node, 'Ready') or EXCLUDE_LABEL in labels_of(node):
         return ''
     found = (a['address'] for a in status_of(node).get('addresses') or () if a.get('type') == 'InternalIP')
@@ -98,7 +98,7 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
 
 
 def _settings(c: Ctx) -> Settings:
-    """Raises ValueError."""
+    """The address pool and its restrictions, from the flags and the nodes. Raises ValueError."""
     nodes, loopback = [n for n in c.list(NODES) if not is_simulated(n)], Pool(c.config.load_balancer_cidr)
     c.pace(KEY, len(nodes))
     data = get_path(c.get(CONFIGMAPS, SETTINGS) or {}, 'data') or {}
@@ -113,7 +113,7 @@ def _settings(c: Ctx) -> Settings:
 
 
 async def _write(c: Ctx, service: Obj, assignment: Assignment | None) -> bool:
-    """Whether the status has changed."""
+    """Write a Service's assignment to its status. Returns whether the status changed."""
     if assignment is None:
         if not get_condition(service, CONDITION):
             return False

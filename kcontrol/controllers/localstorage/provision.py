@@ -90,7 +90,7 @@ def _waiting_claims(c: Ctx, _old: Obj | None, _new: Obj | None) -> Iterable[str]
     ],
 )
 async def reconcile(c: Ctx, name: str) -> Result | None:
-    """One worker: two claims must not count on the same room."""
+    """Reconcile one provisioned volume. There is one worker, so that two claims cannot count on the same free space."""
     volume, local = c.get(PERSISTENTVOLUMES, name), c.get(LOCALVOLUMES, name)
     if local is not None and placement.promised(c).get(name, ('', 0))[1] <= local['spec']['size']:
         placement.promised(c).pop(name, None)
@@ -128,7 +128,10 @@ async def _provision(c: Ctx, name: str, claim: Obj, local: Obj | None) -> Result
 
 
 async def _order(c: Ctx, name: str, claim: Obj, storage: Obj) -> None:
-    """The checks also run before a pod is scheduled: the scheduler's events do not say what is wrong with a claim."""
+    """Check a claim, choose its node, and order its LocalVolume.
+
+    The checks also run before a pod is scheduled, because the scheduler's events do not say what is wrong with a claim.
+    """
     placement.check_claim(claim)
     source = placement.source_of(c, claim) or {}
     store, size = get_path(source, 'spec.store') or '', math.ceil(asked_of(claim))

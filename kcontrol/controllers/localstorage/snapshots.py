@@ -81,7 +81,7 @@ def _is_for(content: Obj, snapshot: Obj) -> bool:
 
 
 def _handle(content: Obj) -> str:
-    """The name of its LocalVolume."""
+    """The name of the LocalVolume behind a VolumeSnapshotContent."""
     return get_path(content, 'spec.source.snapshotHandle') or f'snapshot-{uid_of(content)}'
 
 

@@ -55,7 +55,7 @@ def capacity(c: Ctx, store: str) -> int:
 
 
 def taken(c: Ctx, store: str) -> dict[str, int]:
-    """Bytes by LocalVolume. A snapshot cannot grow, so it counts with what it uses."""
+    """The bytes that each LocalVolume takes of a store. A snapshot cannot grow, so it counts with what it uses."""
     return {
         name_of(v): status_of(v).get('used', 0) if v['spec'].get('snapshot') else v['spec']['size']
         for v in volumes_in(c, store)
@@ -73,7 +73,7 @@ async def order(c: Ctx, name: str, store: str, node: str = '', **spec: object) -
 
 
 async def hand_over(c: Ctx, local: Obj) -> Obj:
-    """Its data are in use from now on: they are never created again, nor removed as a leftover."""
+    """Mark a LocalVolume as in use. From now on its data are never created again, nor removed as a leftover."""
     if not local['spec'].get('new'):
         return local
     return await c.patch(LOCALVOLUMES, local, {'spec': {'new': None}}, conditional=False)

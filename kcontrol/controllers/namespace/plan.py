@@ -32,7 +32,7 @@ _FINE = {
 
 
 def stages(resources: Iterable[Resource]) -> tuple[list[Resource], list[Resource]]:
-    """(first, then): the second stage begins when nothing of the first is left."""
+    """Split the resources into two stages of deletion. The second begins when nothing of the first is left."""
     namespaced = sorted((r for r in resources if r.namespaced), key=lambda r: r.qualified)
     pods = [r for r in namespaced if r.qualified == 'pods']
     return pods, [r for r in namespaced if r.qualified != 'pods']
@@ -74,12 +74,12 @@ def _by(item: tuple[Resource, Sequence[Obj]]) -> str:
 
 
 def _name(r: Resource) -> str:
-    """`pods.` for the core group, as upstream prints it."""
+    """A resource's name as upstream prints it, such as `pods.` for the core group."""
     return f'{r.plural}.{r.group}'
 
 
 def plan_conditions(namespace: Obj, wrong: Mapping[str, tuple[str, str]], now: datetime) -> list[Obj]:
-    """All conditions. A type that was never true stays unmentioned until something is wrong anywhere."""
+    """The namespace's deletion conditions. A type that was never true is left out until something is wrong anywhere."""
     held = {c.get('type'): c for c in status_of(namespace).get('conditions') or ()}
     result = [dict(c) for c in held.values() if c.get('type') not in _FINE]
     for kind, fine in _FINE.items():

@@ -16,11 +16,11 @@ FINALIZER = 'kubernetes'
 PAGE = 500
 """Objects deleted by one request."""
 RECHECK_S = 2.0
-"""While something holds the content. Pods bring us back by their own events, earlier."""
+"""The interval of passes while content remains. The events of pods start a pass earlier."""
 
 
 def namespace_of_gone(_: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
-    """A pod vanished: its namespace may have waited for it."""
+    """The namespace of a deleted pod, which may have waited for it."""
     return (namespace_of(old),) if new is None and old is not None else ()
 
 
@@ -63,7 +63,7 @@ async def _empty(c: Ctx, resource: Resource, namespace: str) -> list[Obj]:
 
 
 async def _delete_all(c: Ctx, resource: Resource, namespace: str) -> None:
-    """In pages, so that no request is long; one by one where an aggregated server knows no collections."""
+    """Delete a resource's objects in pages, so that no request is long; one by one if it has no deletecollection."""
     try:
         page = await c.client.delete_collection(resource, namespace, propagation='Background', limit=PAGE)
         while more := (page.get('metadata') or {}).get('continue'):

@@ -27,7 +27,7 @@ def built_in(cluster_dns: str) -> Iterator[Obj]:
 
 
 def address_of(pod: Obj) -> str:
-    """Empty unless the address is the pod's alone."""
+    """The pod's IP address; empty unless it belongs to this pod alone."""
     address = str(status_of(pod).get('podIP') or '')
     return '' if is_pod_finished(pod) or spec_of(pod).get('hostNetwork') or ':' in address else address
 

@@ -16,7 +16,10 @@ from kcore.meta.names import NAME_LABEL
 from kcore.meta.objects import Obj, annotations_of, condition_is, labels_of, name_of, namespace_of
 
 ANNOTATION = 'kubeling.dev/not-enforced'
-"""`kubectl describe` prints a policy's annotations, but not its events."""
+"""The annotation of a policy that is not enforced.
+
+`kubectl describe` prints a policy's annotations, but not its events.
+"""
 PODS_NAMED = 5
 
 
@@ -78,7 +81,7 @@ def _on_slice(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
     ],
 )  # fmt: skip
 async def publish(c: Ctx, key: str) -> Result | None:
-    """key: the name of a group."""
+    """Keep the EndpointSlices of one peer group up to date. `key` is the group's name."""
     if not c.informer(NETWORKPOLICIES).store.by_index(LABEL, key):
         _groups(c).discard(key)
     group = _groups(c).by_pod.get(key)

@@ -32,7 +32,7 @@ _WATCHED = ('Ready', 'MemoryPressure', 'DiskPressure', 'PIDPressure')
 EVICTIONS_PER_S = 0.1
 """Nodes a second and zone that get their NoExecute taint in normal times."""
 SLOW_EVICTIONS_PER_S = 0.01
-"""The same in a large zone that is partially disrupted; 0 in a small one."""
+"""The rate in a large zone that is partially disrupted. In a small one it is 0."""
 UNHEALTHY_SHARE = 0.55
 LARGE_ZONE_NODES = 50
 
@@ -47,7 +47,7 @@ class Heart:
     """(Lease renewTime, Ready heartbeat) as last seen."""
     since: float = 0.0
     lease_s: float = 0.0
-    """A simulated node may be silent for as long as its lease lasts."""
+    """The duration of a simulated node's lease, for which it may be silent."""
 
     def observe(self, node: Obj, lease: Obj | None, now: float) -> None:
         renewed = str(spec_of(lease or {}).get('renewTime') or '')
@@ -91,12 +91,12 @@ def unknown_conditions(node: Obj, now: datetime) -> list[Obj]:
 
 
 def readiness(node: Obj) -> str:
-    """True, False or Unknown; a node without the condition is Unknown."""
+    """The status of the node's Ready condition: True, False or Unknown. A node without it is Unknown."""
     return str((get_condition(node, 'Ready') or {}).get('status') or 'Unknown')
 
 
 Eviction = Literal['now', 'later', 'never']
-"""What a node that is not ready gets: the NoExecute taint, no new one yet, or not even the one that it has."""
+"""Whether an unready node gets the NoExecute taint now, gets no new one yet, or loses the one that it has."""
 
 
 def wanted_taints(node: Obj, eviction: Eviction, now: datetime) -> list[Obj] | None:
@@ -141,7 +141,7 @@ def _as_set(taints: Iterable[Obj]) -> set[tuple[str, str, str]]:
 
 
 def lacks_eviction(node: Obj) -> bool:
-    """Not ready, and not yet tainted NoExecute for that."""
+    """Whether the node is not ready, and does not yet have the NoExecute taint for that."""
     return readiness(node) != 'True' and not _evicts(node)
 
 
@@ -151,7 +151,7 @@ def _evicts(node: Obj) -> bool:
 
 
 def missing_beta_labels(node: Obj) -> dict[str, str]:
-    """The deprecated labels for the system and the architecture repeat the present ones."""
+    """The deprecated OS and architecture labels that the node lacks. They repeat the current ones."""
     labels = labels_of(node)
     keys = (key for key in ('kubernetes.io/os', 'kubernetes.io/arch') if key in labels and not is_simulated(node))
     return {f'beta.{key}': labels[key] for key in keys if labels.get(f'beta.{key}') != labels[key]}
@@ -179,7 +179,10 @@ def zone_state(nodes: Iterable[Obj]) -> Zone:
 
 
 def all_down(nodes: Sequence[Obj]) -> bool:
-    """No node of any zone is ready: more likely this manager is cut off than that everything died at once."""
+    """Whether no node of any zone is ready.
+
+    This manager is then more likely cut off than that all nodes died at once.
+    """
     return bool(nodes) and all(readiness(node) != 'True' for node in nodes)
 
 
@@ -201,7 +204,7 @@ def _rate(state: Zone, size: int) -> float:
 
 @dataclass(slots=True)
 class Limiter:
-    """Per zone: one token at most, refilled by the zone's rate."""
+    """A rate limiter of evictions. Each zone holds at most one token, refilled at the zone's rate."""
 
     _free_at: dict[str, float] = field(default_factory=dict)
 
@@ -214,7 +217,10 @@ class Limiter:
 
 
 def eviction_of(node: Obj, down: bool, limiter: Limiter, rates: Mapping[str, float], now: float) -> Eviction:
-    """Whether it is this node's turn. down: no node of any zone is ready. rates: as `eviction_rates` gives them."""
+    """Whether to evict the node's pods now, later or never.
+
+    `down` means that no node of any zone is ready, and `rates` come from `eviction_rates`.
+    """
     if lacks_eviction(node) and limiter.take(zone_of(node), rates, now):
         return 'now'
     return 'never' if down else 'later'

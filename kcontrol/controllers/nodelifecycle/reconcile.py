@@ -43,7 +43,7 @@ LEASE_NAMESPACE = 'kube-node-lease'
 TOGETHER_S = 0.25
 """Nodes that fall silent within this time are found in one pass, and count together for their zone."""
 REST_PER_NODE_S = 0.0002
-"""Between two passes in a large cluster: after any change, a pass counts the nodes of all zones."""
+"""The pause between two passes, per node. After any change, a pass counts the nodes of all zones."""
 
 
 def by_node(pod: Obj) -> tuple[str, ...]:
@@ -105,14 +105,17 @@ async def run(c: Ctx) -> NoReturn:
 
 
 def _pause_s(c: Ctx, monitor: Monitor) -> float:
-    """One period, or until just after the next grace period ends."""
+    """The pause until the next pass: one period, or until just after the next grace period ends."""
     now, grace_s = c.env.clock.monotonic(), c.config.node_monitor_grace_period_s
     left = (heart.since + max(grace_s, heart.lease_s) - now for heart in monitor.hearts.values())
     return min([c.config.node_monitor_period_s, *(seconds + TOGETHER_S for seconds in left if seconds >= 0)])
 
 
 async def look(c: Ctx, monitor: Monitor) -> None:
-    """One pass: first who is alive, since that decides how fast the silent ones may be evicted, if at all."""
+    """One pass over the nodes.
+
+    It first finds which are alive, since that decides how fast silent ones may be evicted.
+    """
     nodes, now = c.list(NODES), c.env.clock.monotonic()
     await _look(c, monitor, nodes, now)
     c.figures.observe(NODES_HEALTH_S, c.env.clock.monotonic() - now)
@@ -159,7 +162,7 @@ def _count_zones(c: Ctx, nodes: list[Obj]) -> None:
 
 
 async def _tried(monitor: Monitor, node: Obj, step: Coroutine[None, None, Obj | None]) -> Obj | None:
-    """One node's trouble is not another's."""
+    """Await one node's update, and log its failure, so that it does not stop the other nodes."""
     try:
         return await step
     except (NotFound, Conflict):

@@ -11,11 +11,11 @@ from kcore.meta.objects import Obj, annotations_of, deleting, name_of
 
 ANNOTATION = 'node.alpha.kubernetes.io/ttl'
 STEPS = ((0, 100, 0), (90, 500, 15), (450, 1000, 30), (900, 2000, 60), (1800, 2**31, 300))
-"""(at least, at most so many nodes, seconds); the ranges overlap, so that the value does not flap."""
+"""The TTL steps as (fewest nodes, most nodes, seconds). The ranges overlap, so that the value does not flap."""
 
 
 def step_for(nodes: int, held: int) -> int:
-    """Pure. Index of the step, starting from the one that holds."""
+    """The index of the step for this number of nodes, searching from the current step `held`. Pure."""
     while held < len(STEPS) - 1 and nodes > STEPS[held][1]:
         held += 1
     while held > 0 and nodes < STEPS[held][0]:
@@ -33,7 +33,7 @@ def all_nodes(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
 
 
 def real_node(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
-    """A simulated node caches nothing."""
+    """The key of a changed node, unless it is simulated and so caches nothing."""
     return () if is_simulated(new or old or {}) else own_key(c, old, new)
 
 

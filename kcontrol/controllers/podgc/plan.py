@@ -17,16 +17,16 @@ class Doomed:
     pod: Obj
     why: str
     fail_first: bool
-    """Mark it Failed before, so that its owner counts it right."""
+    """Whether to mark the pod as Failed first, so that its owner counts it correctly."""
 
     @property
     def disrupted(self) -> bool:
-        """Whether its status says that this was not its own doing."""
+        """Whether the pod is marked as disrupted, which is so when its node is gone."""
         return self.why == _ORPHANED
 
     @property
     def label(self) -> str:
-        """Upstream's name for `why` in its figures."""
+        """The label for `why` in upstream's metrics."""
         return _LABELS[self.why]
 
 
@@ -42,7 +42,10 @@ def node_of(pod: Obj) -> str:
 
 
 def plan(pods: Sequence[Obj], gone_nodes: Iterable[str], out_of_service: Iterable[str], threshold: int) -> list[Doomed]:
-    """gone_nodes: nodes that certainly do not exist. threshold: finished pods to keep; 0 keeps all."""
+    """The pods to delete by force.
+
+    `gone_nodes` certainly do not exist. `threshold` is the number of finished pods to keep; 0 keeps all.
+    """
     gone, out = frozenset(gone_nodes), frozenset(out_of_service)
     doomed: dict[str, Doomed] = {}
     for pod in pods:
@@ -61,14 +64,20 @@ def plan(pods: Sequence[Obj], gone_nodes: Iterable[str], out_of_service: Iterabl
 
 
 def _turn(pod: Obj) -> tuple[bool, str, str]:
-    """Evicted pods go first: a controller that is evicted over and over must not push out what its pods achieved."""
+    """The sort key for deleting finished pods.
+
+    Evicted pods go first, so that a workload that is evicted over and over does not push out its completed pods.
+    """
     status, meta = status_of(pod), pod['metadata']
     evicted = status.get('phase') == 'Failed' and status.get('reason') == 'Evicted'
     return not evicted, str(meta.get('creationTimestamp') or ''), str(meta['name'])
 
 
 def is_out_of_service(node: Obj) -> bool:
-    """Tainted so, and not ready: an agent that lives ends its pods itself, whatever the taint says."""
+    """Whether the node has the out-of-service taint and is not ready.
+
+    A live agent ends its pods itself, whatever the taint says.
+    """
     return not condition_is(node, 'Ready') and any(
         t.get('key') == OUT_OF_SERVICE for t in spec_of(node).get('taints') or ()
     )

@@ -34,7 +34,10 @@ async def run(c: Ctx) -> NoReturn:
 
 
 async def sweep(c: Ctx, missing: dict[str, float]) -> int:
-    """One pass. missing: node name → when it was first missed (monotonic seconds). Returns pods removed."""
+    """Run one pass, and return the number of pods removed.
+
+    `missing` holds when each node was first missed, in monotonic seconds.
+    """
     now, pods = c.env.clock.monotonic(), c.list(PODS)
     nodes = {name_of(n): n for n in c.list(NODES)}
     absent = {node_of(p) for p in pods} - nodes.keys() - {''}
@@ -60,7 +63,7 @@ async def sweep(c: Ctx, missing: dict[str, float]) -> int:
 
 
 async def _gone(c: Ctx, node: str) -> bool:
-    """Ask the server: the cache may be behind."""
+    """Whether the node is gone. This asks the server, because the cache may be behind."""
     try:
         await c.client.get(NODES, node)
     except NotFound:
@@ -77,7 +80,7 @@ async def _remove(c: Ctx, doomed: Doomed) -> None:
 
 
 def _failed(c: Ctx, doomed: Doomed) -> Obj:
-    """The pod's status as its owner shall see it last."""
+    """The Failed status that the pod gets before its deletion, for its owner to see."""
     status = {**status_of(doomed.pod), 'phase': 'Failed'}
     if not doomed.disrupted:
         return status

@@ -38,7 +38,7 @@ _PHASES = {'Pending': 0, 'Unknown': 1, 'Running': 2}
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """One pass."""
+    """The creations and deletions of one pass over a ReplicaSet."""
 
     create: int
     delete: tuple[Obj, ...]
@@ -47,12 +47,16 @@ class Plan:
 
 
 def is_active(pod: Obj) -> bool:
-    """Counts as a replica: neither finished nor going away."""
+    """Whether the pod counts as a replica: it is neither finished nor terminating."""
     return not is_pod_finished(pod) and not deleting(pod)
 
 
 def plan_replicas(owner: Obj, pods: Iterable[Obj], siblings: Iterable[Obj], now: datetime) -> Plan:
-    """pods: claimed by `owner`. siblings: pods of all owners that share its controller (for spreading deletions)."""
+    """Plan the creations and deletions.
+
+    `pods` are those that `owner` has claimed. `siblings` are the pods of all owners with its controller, for spreading
+    deletions.
+    """
     pods = list(pods)
     active = [p for p in pods if is_active(p)]
     wanted = int(spec_of(owner).get('replicas', 1))
@@ -86,7 +90,7 @@ def rank_victims(pods: Sequence[Obj], siblings: Iterable[Obj], now: datetime) ->
 
 
 def _compare(a: _Victim, b: _Victim, now: datetime) -> int:
-    """Negative when `a` should go first."""
+    """Compare two pods for deletion; negative when `a` should go first."""
     if a.rank != b.rank:
         return -1 if a.rank < b.rank else 1
     if order := _younger(a.ready_since, b.ready_since, a.pod, b.pod, now):
@@ -108,7 +112,10 @@ def _rank(pod: Obj, on_node: Counter[str]) -> tuple[float, ...]:
 
 
 def _younger(a_at: datetime | None, b_at: datetime | None, a: Obj, b: Obj, now: datetime) -> int:
-    """Unknown times first, then the younger by order of magnitude, then by uid; 0 when the times are equal."""
+    """Compare two pods by a time: unknown first, then the younger by order of magnitude, then by uid.
+
+    Equal times give 0.
+    """
     if a_at == b_at:
         return 0
     if a_at is None or b_at is None:
@@ -120,7 +127,7 @@ def _younger(a_at: datetime | None, b_at: datetime | None, a: Obj, b: Obj, now: 
 
 
 def _by_uid(a: Obj, b: Obj) -> int:
-    """A total order, so that the choice does not depend on how the cache lists its pods."""
+    """Compare two pods by uid, so that the choice does not depend on how the cache lists them."""
     return -1 if str(a['metadata'].get('uid')) < str(b['metadata'].get('uid')) else 1
 
 
@@ -186,7 +193,7 @@ def next_available_s(owner: Obj, pods: Iterable[Obj], now: datetime) -> float | 
 
 
 def plan_status(owner: Obj, pods: Iterable[Obj], failure: tuple[str, str] | None, now: datetime) -> Obj:
-    """The whole status. `failure`: (reason, message) of the pass that went wrong, if one did."""
+    """The owner's complete new status. `failure` is the reason and message if the pass went wrong."""
     spec, active = spec_of(owner), [p for p in pods if is_active(p)]
     template_labels = ((spec.get('template') or {}).get('metadata') or {}).get('labels') or {}
     min_ready_s = int(spec.get('minReadySeconds') or 0)

@@ -13,7 +13,7 @@ from kcore.meta.gvk import PODS, REPLICASETS, Resource
 from kcore.meta.objects import Obj, controller_of, namespace_of, owner_ref
 
 CATCH_UP_S = 5.0
-"""Safety net: the event that shows our own write brings us back much earlier."""
+"""A fallback delay until the next pass. The event that shows our own write usually starts it much earlier."""
 
 
 @controller('replicaset', primary=REPLICASETS, owns=[PODS], workers=16)
@@ -22,7 +22,7 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
 
 
 async def reconcile_replicas(c: Ctx, key: str, resource: Resource) -> Result | None:
-    """The same for every owner of identical pods."""
+    """Reconcile a ReplicaSet or a ReplicationController."""
     rs = c.get(resource, key)
     if rs is None:
         return None

@@ -47,7 +47,7 @@ def used(quota: Obj, counted: Counted) -> dict[str, str]:
 
 
 def _format_in(obj: Obj, name: str) -> quantity.Format:
-    """A sum is written like its first part: `1Gi` or `1G`."""
+    """The notation in which an object states an amount, `1Gi` or `1G`. A sum is written like its first part."""
     side, _, asked = name.rpartition(STORAGE_CLASS)[2].partition('.')
     if side not in ('requests', 'limits'):
         side, asked = 'requests', name
@@ -58,7 +58,7 @@ def _format_in(obj: Obj, name: str) -> quantity.Format:
 
 
 def all_stored(quota: Obj, counted: Counted) -> bool:
-    """Whether each of admission's reservations has become one of these objects."""
+    """Whether every quota reservation that admission made has become one of the `counted` objects."""
     versions = {
         (resource.partition('.')[0], name_of(obj)): int(obj['metadata']['resourceVersion'])
         for resource, objects in counted.items()

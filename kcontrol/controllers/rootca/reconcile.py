@@ -13,7 +13,7 @@ from kcore.meta.objects import Obj, annotations_of, deleting, namespace_of
 NAME = 'kube-root-ca.crt'
 DESCRIPTION = 'kubernetes.io/description'
 LOOK_AGAIN_S = 30.0
-"""The authority may be exchanged under us, and no object tells."""
+"""The interval at which the CA is read again. It may be replaced without any change of an object."""
 TEXT = (
     'Contains a CA bundle that can be used to verify the kube-apiserver when using internal endpoints such as the '
     'internal service IP or kubernetes.default.svc. No other usage is guaranteed across distributions of Kubernetes '

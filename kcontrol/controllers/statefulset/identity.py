@@ -24,7 +24,7 @@ def wanted(owner: Obj) -> range:
 
 
 def ordinal_of(owner: Obj, pod: Obj) -> int | None:
-    """None when the pod's name is not one that this set gives."""
+    """The pod's ordinal; None when its name is not one that this StatefulSet gives."""
     prefix, _, number = name_of(pod).rpartition('-')
     return int(number) if prefix == name_of(owner) and number.isdigit() and str(int(number)) == number else None
 
@@ -83,7 +83,7 @@ def claims_for(owner: Obj, ordinal: int) -> list[Obj]:
 
 
 def retention(owner: Obj) -> tuple[bool, bool]:
-    """(claims go with the set, claims go with a pod that is scaled away)."""
+    """Whether claims are deleted with the StatefulSet, and whether with a pod that is scaled away."""
     policy = owner['spec'].get('persistentVolumeClaimRetentionPolicy') or {}
     return policy.get('whenDeleted') == 'Delete', policy.get('whenScaled') == 'Delete'
 
@@ -105,7 +105,10 @@ def claim_owners(owner: Obj, claim: Obj, pod: Obj | None, *, condemned: bool) ->
 
 
 def has_other_controller(owner: Obj, claim: Obj) -> bool:
-    """A claim has one controller at most, so the retention policy does not apply to such a claim."""
+    """Whether another object controls the claim.
+
+    A claim has one controller at most, so the retention policy skips it.
+    """
     ref = controller_of(claim)
     return ref is not None and not _ours(owner, ref, claim)
 

@@ -24,7 +24,7 @@ CREATE_MAX = 500
 class Create:
     ordinal: int
     current: bool
-    """From the revision that the set comes from, not from its newest."""
+    """Whether the pod is made from the set's current revision rather than from its update revision."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,13 +60,13 @@ class View:
         return self.serves(pod) and not deleting(pod)
 
     def serves(self, pod: Obj) -> bool:
-        """Ready for long enough, even if it is terminating."""
+        """Whether the pod has been ready for minReadySeconds, even if it is terminating."""
         min_ready_s = int(self.owner['spec'].get('minReadySeconds') or 0)
         return not is_pod_finished(pod) and available_in_s(pod, min_ready_s, self.now) == 0
 
 
 def view_of(owner: Obj, current: str, update: str, pods: Sequence[Obj], now: datetime) -> View:
-    """Pods whose name is none of the set's are left alone."""
+    """Build the view of a StatefulSet. Pods whose names are not the set's are left out."""
     by_ordinal = {o: pod for pod in pods if (o := ordinal_of(owner, pod)) is not None}
     return View(owner, current, update, by_ordinal, now)
 
@@ -130,7 +130,7 @@ def _scale_down(view: View) -> list[Obj] | None:
 
 
 def _update(view: View) -> list[Obj]:
-    """At most one old pod, once all above it are new and available."""
+    """The old pod to delete for a rolling update: at most one, once all above it are new and available."""
     strategy = view.owner['spec'].get('updateStrategy') or {}
     if strategy.get('type', 'RollingUpdate') != 'RollingUpdate':
         return []

@@ -31,11 +31,11 @@ from kcore.meta.gvk import PERSISTENTVOLUMECLAIMS, PODS
 from kcore.meta.objects import Obj, deleting, key_of, labels_of, name_of, namespace_of, status_of
 
 CATCH_UP_S = 5.0
-"""Safety net: the event that shows our own write brings us back much earlier."""
+"""A fallback delay until the next pass. The event that shows our own write usually starts it much earlier."""
 
 
 def sets_of_deleted_claim(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
-    """A set may be waiting to create it anew."""
+    """The StatefulSets that may be waiting to create a deleted claim anew."""
     if old is None or new is not None:
         return ()
     stem = name_of(old).rpartition('-')[0]
@@ -106,7 +106,7 @@ def _words(owner: Obj) -> Words:
 
 
 async def _create_claims(c: Ctx, owner: Obj, ordinal: int) -> bool:
-    """False while an old claim of the ordinal is on its way out. Raises Failed."""
+    """Create an ordinal's claims. Returns False while an old claim of it is being deleted. Raises Failed."""
     pod = f'Pod {name_of(owner)}-{ordinal} in StatefulSet {name_of(owner)}'
     for claim in claims_for(owner, ordinal):
         if (held := c.get(PERSISTENTVOLUMECLAIMS, key_of(claim))) is not None:
@@ -154,7 +154,7 @@ async def _tend(c: Ctx, view: View) -> None:
 
 
 async def _keep_claims(c: Ctx, owner: Obj, ordinal: int, pod: Obj) -> bool:
-    """Whether the retention policy asked for a change."""
+    """Set the owners of an ordinal's claims as the retention policy says. Returns whether any changed."""
     changed = False
     for template in claim_templates(owner):
         claim = c.get(PERSISTENTVOLUMECLAIMS, f'{namespace_of(owner)}/{claim_name(template, owner, ordinal)}')

@@ -22,7 +22,7 @@ def no_execute(node: Obj) -> list[Obj]:
 
 
 def first_seen(taints: Iterable[Obj], seen: Seen, now: datetime) -> Seen:
-    """Of the taints that are there now; those that went are forgotten."""
+    """When each of the current taints was first seen. Taints that are gone are forgotten."""
     found = [(str(t.get('key')), str(t.get('value') or '')) for t in taints]
     return {which: seen.get(which) or format_micro(now) for which in found}
 

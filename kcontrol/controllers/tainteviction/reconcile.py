@@ -56,7 +56,7 @@ def _fate(pod: Obj) -> tuple[object, ...]:
 
 
 def _report(c: Ctx, pod: Obj, what: str) -> None:
-    """As upstream's, these Events name the pod without its uid."""
+    """Emit an eviction Event. As upstream's, it names the pod without its uid."""
     named = {**pod, 'metadata': {'namespace': namespace_of(pod), 'name': name_of(pod)}}
     c.event(named, 'Normal', 'TaintManagerEviction', f'{what} Pod {key_of(pod)}')
 

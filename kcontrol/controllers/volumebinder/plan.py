@@ -34,7 +34,7 @@ PROVISIONER = 'volume.kubernetes.io/storage-provisioner'
 OLD_PROVISIONER = 'volume.beta.kubernetes.io/storage-provisioner'
 DEFAULT_MARKS = ('storageclass.kubernetes.io/is-default-class', 'storageclass.beta.kubernetes.io/is-default-class')
 BUILT_IN = 'kubernetes.io/'
-"""Provisioners of that name would be part of the controller manager: there is none."""
+"""The prefix of in-tree provisioners. They would be part of the controller manager, which has none here."""
 Phase = Literal['Available', 'Bound', 'Released', 'Failed', 'Pending', 'Lost']
 Note = tuple[str, str, str]
 """(type, reason, message) of an event."""
@@ -42,10 +42,10 @@ Note = tuple[str, str, str]
 
 @dataclass(frozen=True, slots=True)
 class ClaimPlan:
-    """At most one of bind and provisioner."""
+    """What one pass does with a claim. At most one of `bind` and `provisioner` is set."""
 
     phase: Phase | None = None
-    """None: leave it."""
+    """The claim's new phase; None leaves it as it is."""
     bind: Obj | None = None
     """The volume to bind."""
     provisioner: str = ''
@@ -72,9 +72,10 @@ def plan_claim(
     waiting: Sequence[str] = (),
     node: Obj | None = None,
 ) -> ClaimPlan:
-    """volumes: those that it could get, by name. storage: the claim's StorageClass, if it exists.
+    """Plan one claim.
 
-    waiting: unplaced pods that use it. node: where one that uses it was placed.
+    volumes: those that it could get, by name. storage: its StorageClass, if that exists. waiting: the unscheduled pods
+    that use it. node: where a pod that uses it was placed.
     """
     if deleting(claim) and not get_path(claim, 'spec.volumeName'):
         return ClaimPlan()
@@ -115,7 +116,7 @@ def _bound(claim: Obj, volume: Obj | None) -> ClaimPlan:
 def _awaiting(
     claim: Obj, volumes: Mapping[str, Obj], storage: Obj, waiting: Sequence[str], node: Obj | None
 ) -> ClaimPlan:
-    """A claim that is bound only when it is known where it is needed."""
+    """Plan a claim that waits for its first consumer, and so is bound only once its node is known."""
     found = reserved_for(claim, volumes.values())
     chosen = annotations_of(claim).get(SELECTED_NODE)
     if found is None and node is not None and not chosen:
@@ -162,14 +163,14 @@ def _awaited(waiting: Sequence[str]) -> Note:
 class VolumePlan:
     phase: Phase
     claim_ref: Obj | None = None
-    """What `spec.claimRef` is to be; None: what it is."""
+    """The new `spec.claimRef`; None leaves it as it is."""
     unbind: bool = False
     """The claim chose another volume: drop the reference that we wrote."""
     note: Note | None = None
 
 
 def plan_volume(volume: Obj, claim: Obj | None) -> VolumePlan:
-    """claim: the one that `spec.claimRef` names, if it exists."""
+    """Plan one volume. `claim` is the one that `spec.claimRef` names, if it exists."""
     ref = get_path(volume, 'spec.claimRef')
     if ref is None or not ref.get('uid'):
         return VolumePlan('Available')
@@ -190,7 +191,7 @@ def _policy(volume: Obj) -> str:
 
 
 def _released(volume: Obj) -> VolumePlan:
-    """The volume has lost its claim. Its provisioner deletes it if the reclaim policy is Delete."""
+    """Plan a volume that has lost its claim. Its provisioner deletes it if the reclaim policy is Delete."""
     # Failed is final, so that an upgrade empties no volume that an earlier release had given up on.
     if _policy(volume) == 'Recycle' and (not directory_of(volume) or get_path(volume, 'status.phase') == 'Failed'):
         return VolumePlan('Failed', note=('Warning', 'VolumeFailedRecycle', 'No recycler plugin found for the volume!'))
@@ -202,7 +203,7 @@ def _released(volume: Obj) -> VolumePlan:
 
 
 def claim_status(claim: Obj, volume: Obj | None, phase: Phase) -> Obj:
-    """The whole status. A claim that was bound keeps its capacity: growing it is the expander's."""
+    """The claim's complete new status. A claim that was bound keeps its capacity, which only an expansion changes."""
     old = status_of(claim)
     if phase != 'Bound' or volume is None:
         return {k: v for k, v in old.items() if k not in ('accessModes', 'capacity')} | {'phase': phase}
@@ -211,7 +212,7 @@ def claim_status(claim: Obj, volume: Obj | None, phase: Phase) -> Obj:
 
 
 def needs_growth(claim: Obj) -> bool:
-    """A bound claim that asks for more than it has."""
+    """Whether a bound claim requests more than its capacity."""
     wanted, given = get_path(claim, 'spec.resources.requests.storage'), get_path(claim, 'status.capacity.storage')
     bound = get_path(claim, 'status.phase') == 'Bound'
     return bool(bound and wanted and given and quantity.parse(wanted) > quantity.parse(given))

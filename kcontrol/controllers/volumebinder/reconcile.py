@@ -41,7 +41,7 @@ def _unbound(claim: Obj) -> Iterable[str]:
 
 
 def claims_of_class(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
-    """The claims that name a class, and those that name none: it may be the default."""
+    """The claims that name a changed class, and those that name none, since it may be the default."""
     found = new if new is not None else old
     names = (name_of(found) if found is not None else '', '')
     return (key_of(x) for x in c.list(PERSISTENTVOLUMECLAIMS) if class_of(x) in names)
@@ -73,7 +73,7 @@ def volume_of_claim(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
     ],
 )
 async def bind_claims(c: Ctx, key: str) -> Result | None:
-    """One worker: two claims must not choose one volume."""
+    """Reconcile one claim. There is one worker, so that two claims cannot choose the same volume."""
     claim = c.get(PERSISTENTVOLUMECLAIMS, key)
     if claim is None:
         return None
@@ -131,13 +131,16 @@ def _users(c: Ctx, claim: Obj) -> list[Obj]:
 
 
 def _node(c: Ctx, users: Iterable[Obj]) -> Obj | None:
-    """Where the first of them that was placed is."""
+    """The node of the first scheduled pod among `users`."""
     names = (str(get_path(pod, 'spec.nodeName') or '') for pod in users)
     return next((node for name in names if name and (node := c.get(NODES, name)) is not None), None)
 
 
 async def _bind(c: Ctx, claim: Obj, volume: Obj) -> Obj:
-    """First the volume, which decides, then the claim. Raises Conflict when either changed meanwhile."""
+    """Bind a claim: write the volume first, which decides, and then the claim.
+
+    Raises Conflict if either has changed.
+    """
     if (change := reservation(volume, claim)) is not None:
         volume = await c.patch(PERSISTENTVOLUMES, volume, change)
     await c.patch_status(PERSISTENTVOLUMES, volume, {**status_of(volume), 'phase': 'Bound'})
@@ -191,7 +194,7 @@ async def _claim(c: Ctx, volume: Obj, ref: Obj) -> Obj | None:
 
 @controller('persistentvolumeexpander', primary=PERSISTENTVOLUMECLAIMS)
 async def expand(c: Ctx, key: str) -> Result | None:
-    """Only its driver can expand a volume. Emit an event that explains why the claim does not grow."""
+    """Emit an event that explains why a claim does not grow: only its driver can expand the volume."""
     claim = c.get(PERSISTENTVOLUMECLAIMS, key)
     if claim is not None and p.needs_growth(claim):
         c.event(claim, 'Normal', 'ExternalExpanding', 'waiting for an external controller to expand this PVC')

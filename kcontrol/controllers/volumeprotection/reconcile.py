@@ -30,7 +30,7 @@ CLAIM_FINALIZER, VOLUME_FINALIZER = 'kubernetes.io/pvc-protection', 'kubernetes.
 
 
 def claims_of_pod(_: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
-    """A pod that goes may have been the last user."""
+    """The claims of a pod that has been deleted or shut down, which may have been their last user."""
     pod = new if new is not None else old
     if pod is None or (new is not None and not _shut_down(new)):
         return ()
@@ -48,7 +48,10 @@ def _shut_down(pod: Obj) -> bool:
 
 
 def _foreign(claim: Obj, pod: Obj) -> bool:
-    """An ephemeral volume never gets a claim of another owner, and lets go of its own when the pod is shut down."""
+    """Whether the claim has the name of the pod's ephemeral volume, but the pod does not use it.
+
+    That is so if it has another owner, or if the pod is shut down.
+    """
     named = {f'{name_of(pod)}-{v.get("name")}' for v in pod['spec'].get('volumes') or () if v.get('ephemeral')}
     owner = controller_of(claim)
     return name_of(claim) in named and (owner is None or owner.get('uid') != uid_of(pod) or _shut_down(pod))
@@ -66,13 +69,15 @@ async def protect_claims(c: Ctx, key: str) -> Result | None:
 
 
 def _by_release(claim: Obj) -> tuple[str, ...]:
-    """The namespace of a deleted claim that still has our finalizer."""
+    """Index function: the namespace of a deleted claim that still has our finalizer."""
     waits = deleting(claim) and CLAIM_FINALIZER in (claim['metadata'].get('finalizers') or ())
     return (namespace_of(claim),) if waits else ()
 
 
 async def _in_use_now(c: Ctx, claim: Obj) -> bool:
-    """The cache may be behind a pod that was just bound, so ask the server before data are let go.
+    """Whether a pod uses the claim, as the server sees it.
+
+    The cache may lack a pod that was just bound, and data would be lost.
 
     As upstream, one list of the pods answers for all claims of the namespace that were deleted before it.
     """
@@ -103,7 +108,7 @@ async def protect_volumes(c: Ctx, key: str) -> Result | None:
 
 
 async def _keep(c: Ctx, resource: Resource, obj: Obj, finalizer: str, *, used: bool) -> None:
-    """The finalizer on what exists, and off what is deleted and not `used` any more."""
+    """Add the finalizer to a live object, and remove it from a deleted one that is no longer `used`."""
 
     def make(now: Obj) -> Obj | None:
         held = now['metadata'].get('finalizers') or []

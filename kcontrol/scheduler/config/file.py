@@ -25,7 +25,7 @@ PROCESS_FIELDS = (
     'clientConnection', 'leaderElection', 'parallelism', 'delayCacheUntilActive', 'enableProfiling',
     'enableContentionProfiling',
 )  # fmt: skip
-"""They configure upstream's process and affect no placement. The manager's flags apply instead."""
+"""Fields that configure upstream's process and affect no placement. The manager's flags apply instead."""
 
 
 class ProfileSection(Section):
@@ -83,7 +83,7 @@ class Configuration(Section):
 
 
 def parse_policy(document: object) -> Policy:
-    """Raises ValueError, which names each wrong field."""
+    """Turn a configuration document into a `Policy`. Raises ValueError, which names each wrong field."""
     if isinstance(document, dict) and (ignored := [name for name in PROCESS_FIELDS if name in document]):
         log.warning('scheduler configuration fields ignored', fields=ignored)
         document = {name: value for name, value in document.items() if name not in ignored}
@@ -97,7 +97,7 @@ def parse_policy(document: object) -> Policy:
 
 
 def read_policy(path: Path, env: Env) -> Policy:
-    """Raises BadSetting."""
+    """Read a `Policy` from a configuration file. Raises BadSetting."""
     try:
         policy = parse_policy(goyaml.load(env.disk.read(path)))
     except OSError as e:

@@ -31,7 +31,7 @@ POINTS: dict[str, tuple[str, ...]] = {
 """The plugins that may be named at each point. Some, such as NodeName, need no code of their own here."""
 DEFAULTS = {name: 1 for names in POINTS.values() for name in names} | {p.name: p.weight for p in PLUGINS}
 ABSENT = ('DynamicResources', 'NodeDeclaredFeatures', 'GangScheduling', 'EBSLimits', 'GCEPDLimits', 'AzureDiskLimits')
-"""Upstream has or had these. A file may disable them."""
+"""Plugins that upstream has or had, but this scheduler lacks. A file may disable them."""
 
 
 class Named(Section):
@@ -59,7 +59,7 @@ def enabled_at(point: str, sets: Mapping[str, PluginSet]) -> dict[str, int]:
 
 
 def check_points(sets: dict[str, PluginSet]) -> dict[str, PluginSet]:
-    """Raises ValueError."""
+    """Validate the plugin sets of a profile's extension points. Raises ValueError."""
     for point, given in sets.items():
         if point != 'multiPoint' and point not in POINTS:
             raise ValueError(f'there is no extension point "{point}"; known: multiPoint, {", ".join(POINTS)}')

@@ -21,7 +21,7 @@ CPU_AND_MEMORY: Weights = {CPU: 1, MEMORY: 1}
 
 
 def least_allocated(weights: Weights = CPU_AND_MEMORY) -> LoadScorer:
-    """The weighted mean of the free shares, in per cent."""
+    """A scorer that gives the weighted mean of a node's free shares, in per cent."""
 
     def general(pod: PodInfo, load: Load) -> int:
         return int(_mean([((total - used) * MAX_SCORE // total, w) for used, total, w in _usage(pod, load, weights)]))
@@ -41,7 +41,7 @@ def least_allocated(weights: Weights = CPU_AND_MEMORY) -> LoadScorer:
 
 
 def most_allocated(weights: Weights) -> LoadScorer:
-    """The weighted mean of the used shares, in per cent."""
+    """A scorer that gives the weighted mean of a node's used shares, in per cent."""
 
     def score(pod: PodInfo, load: Load) -> int:
         return int(_mean([(used * MAX_SCORE // total, w) for used, total, w in _usage(pod, load, weights)]))
@@ -50,7 +50,10 @@ def most_allocated(weights: Weights) -> LoadScorer:
 
 
 def capacity_ratio(weights: Weights, shape: Sequence[tuple[int, int]]) -> LoadScorer:
-    """`shape` maps a utilization in per cent to a score from 0 to 10. Resources that score 0 do not count."""
+    """The RequestedToCapacityRatio scorer.
+
+    `shape` maps a utilization in per cent to a score from 0 to 10. Resources that score 0 do not count.
+    """
     points = [(utilization, score * MAX_SCORE // 10) for utilization, score in shape]
     curve = [points[0][1]] * (points[0][0] + 1)
     for (x0, y0), (x1, y1) in pairwise([*points, (101, points[-1][1])]):
@@ -64,7 +67,11 @@ def capacity_ratio(weights: Weights, shape: Sequence[tuple[int, int]]) -> LoadSc
 
 
 def balanced(resources: Sequence[str] = (CPU, MEMORY)) -> Plugin:
-    """75 if the pod leaves the balance of the used shares as it is, up to 100 if it improves it, down to 50 if not."""
+    """The NodeResourcesBalancedAllocation plugin.
+
+    It scores 75 if the pod leaves the balance of the used shares as it is, up to 100 if it improves it, and down to 50
+    if it worsens it.
+    """
 
     def general(pod: PodInfo, load: Load) -> int:
         names = [name for name in resources if _counts(name, pod, load)]
@@ -96,7 +103,10 @@ def _each(score: Callable[[PodInfo, Load], int]) -> LoadScorer:
 
 
 def _counts(resource: str, pod: PodInfo, load: Load) -> bool:
-    """The node must have the resource. An extended resource counts only for pods that request it."""
+    """Whether a resource counts for the score.
+
+    The node must have it, and an extended one counts only for pods that request it.
+    """
     wanted = resource in (CPU, MEMORY, EPHEMERAL) or (resource in pod.requests and resource != PODS)
     return wanted and resource in load.allocatable
 

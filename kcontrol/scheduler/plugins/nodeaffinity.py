@@ -23,7 +23,7 @@ ENFORCED = Rejection(("node(s) didn't match scheduler-enforced node affinity",),
 
 
 def plugin(added: NodeRules = ANY_NODE) -> Plugin:
-    """`added` applies to every pod, beside the pod's own rules."""
+    """The NodeAffinity plugin. The `added` rules apply to every pod, beside the pod's own."""
 
     def check(pod: PodInfo, cache: Cache) -> Filter | None:
         rules = pod.node_rules

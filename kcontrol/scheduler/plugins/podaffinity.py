@@ -35,7 +35,7 @@ class _Presence:
         self.nodes = self._domains.column.positive()
 
     def near(self, node: NodeInfo) -> bool:
-        """`node` may have other pods than the cache knows."""
+        """Whether a counted pod is in the node's domain. `node` may have other pods than the cache knows."""
         if (value := node.labels.get(self.key)) is None:
             return False
         next_door = self._domains.counts.get(value, 0) > self._tally.per_node.get(node.name, 0)
@@ -102,7 +102,10 @@ def _is_company(pod: PodInfo, other: PodInfo, cache: Cache) -> bool:
 
 
 def _was_in_the_way(pod: PodInfo, other: PodInfo, cache: Cache) -> bool:
-    """When the last pod of a self-affine group leaves, the next one may go anywhere."""
+    """Whether the departure of `other` may let the pod fit.
+
+    When the last pod of a self-affine group leaves, the next one may go anywhere.
+    """
     return bool(_repelling(pod, other, cache) or _repelling(other, pod, cache)) or _is_company(pod, other, cache)
 
 
@@ -119,7 +122,10 @@ _HINTS: dict[Happening, Hint] = {
 
 
 def plugin(hard_weight: int = 1, *, needs_own_preference: bool = False) -> Plugin:
-    """With `needs_own_preference`, the rules of placed pods score only for a pod that has preferred rules itself."""
+    """The InterPodAffinity plugin.
+
+    With `needs_own_preference`, the rules of placed pods score only for a pod that has preferred rules itself.
+    """
 
     def prefer(pod: PodInfo, cache: Cache, nodes: NodeSet) -> Scores | None:
         wishes = [(term, cache.tallies.matching(Question((term.selector,)))) for term in pod.terms if term.weight]

@@ -10,7 +10,7 @@ from kcontrol.scheduler.podinfo import HostPort, PodInfo
 
 REJECTED = Rejection(("node(s) didn't have free ports for the requested pod ports",))
 Addresses = dict[tuple[str, int], set[str]]
-"""By protocol and port."""
+"""The host addresses in use, by protocol and port."""
 
 
 def check_ports(pod: PodInfo, cache: Cache) -> Filter | None:

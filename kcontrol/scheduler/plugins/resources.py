@@ -16,7 +16,10 @@ _FITS = Rejection(())
 
 
 def plugin(score: LoadScorer | None = None, ignored: frozenset[str] = frozenset()) -> Plugin:
-    """`ignored` has extended resources, or their domains, that the filter leaves out."""
+    """The NodeResourcesFit plugin.
+
+    `ignored` has the extended resources, or their domains, that the filter leaves out.
+    """
 
     def wanted(pod: PodInfo) -> Amounts:
         if not ignored:
@@ -33,7 +36,7 @@ def plugin(score: LoadScorer | None = None, ignored: frozenset[str] = frozenset(
         return Filter(groups, partial(_shortage, requests))
 
     def has_room(pod: PodInfo, node: NodeInfo, cache: Cache) -> bool:
-        """Now, or after a preemption. A nominated pod has had its preemption."""
+        """Whether the node has room for the pod now or after a preemption. A nominated pod has had its preemption."""
         requests = wanted(pod)
         if _shortage(requests, node) is None:
             return True

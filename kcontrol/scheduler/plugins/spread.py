@@ -34,7 +34,10 @@ NO_LABEL = Rejection(("node(s) didn't match pod topology spread constraints (mis
 
 
 def plugin(defaults: Sequence[Spread] = SYSTEM_DEFAULTS) -> Plugin:
-    """`defaults` apply to a pod without constraints, with the selector of its services and its controller."""
+    """The PodTopologySpread plugin.
+
+    `defaults` apply to a pod without constraints, with the selector of its Services and its controller.
+    """
 
     def rules(pod: PodInfo, cache: Cache, *, hard: bool) -> list[Spread]:
         found = [rule for rule in pod.spread or defaults if rule.hard == hard]
@@ -107,7 +110,7 @@ class _Limit:
         return self._domains.column.below(self._ceiling(self._domains.eligible) + 1, nodes)
 
     def admits(self, node: NodeInfo) -> bool:
-        """`node` may have other pods than the cache knows."""
+        """Whether the constraint allows the pod on `node`, which may have other pods than the cache knows."""
         domains, value = self._domains, node.labels[self.key]
         if not domains.eligible >> node.slot & 1:
             return bool(self.admitted(1 << node.slot))

@@ -38,7 +38,7 @@ def check_taints(pod: PodInfo, cache: Cache) -> Filter | None:
 
 
 def prefer_untainted(pod: PodInfo, cache: Cache, nodes: NodeSet) -> Scores | None:
-    """Fewest intolerable soft taints wins."""
+    """Score highest the nodes with the fewest PreferNoSchedule taints that the pod does not tolerate."""
     if not (tainted := cache.table.taints):
         return None
     bad = regroup(tainted, lambda taints: sum(t.effect == SOFT and not tolerated(t, pod.tolerations) for t in taints))

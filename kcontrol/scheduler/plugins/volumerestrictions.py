@@ -51,7 +51,7 @@ def check_restrictions(pod: PodInfo, cache: Cache) -> Filter | None:
 
 
 def _disks(pod: PodInfo) -> Iterator[tuple[tuple[str, ...], bool]]:
-    """Its inline disks, and whether other readers may share each."""
+    """The pod's inline disks, and whether other readers may share each."""
     for volume in spec_of(pod.obj).get('volumes') or ():
         for kind in DISKS.keys() & volume:
             source = volume[kind]
