@@ -105,7 +105,7 @@ def write_hours(paths: list[Path], size: int) -> Iterator[int]:
 
 def measure(root: Path, pods: int, size: int) -> dict[str, dict[str, float]]:
     before = rss_mb(os.getpid())
-    from knode.logstore import search, settings, source, writer  # noqa: PLC0415 — their memory counts
+    from knode.logs.store import search, settings, source, writer  # noqa: PLC0415 — their memory counts
 
     (root / 'pods').mkdir()
     sources = []

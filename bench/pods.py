@@ -27,7 +27,7 @@ from kcore.env import Env
 from kcore.meta.gvk import PODS
 from kcore.meta.objects import Obj
 from kcore.tasks import start
-from knode.runtime.shim import host
+from knode.node.linux import host
 from scripts.localcluster import cluster
 
 

@@ -22,13 +22,13 @@ from prometheus_client import CollectorRegistry
 
 from bench.common import Figures, Settings, emit, latencies, now
 from kcore.env import Env
-from knode.dns import messages
-from knode.dns.forward import Forwarder
-from knode.dns.server import DnsServer
-from knode.dns.zone import Sources, Zone
-from knode.proxy.model import Backend, Frontend, Plan, Target
-from knode.proxy.ports import Ports
-from knode.proxy.work import Work
+from knode.network.dns import messages
+from knode.network.dns.forward import Forwarder
+from knode.network.dns.server import DnsServer
+from knode.network.dns.zone import Sources, Zone
+from knode.network.proxy.model import Backend, Frontend, Plan, Target
+from knode.network.proxy.ports import Ports
+from knode.network.proxy.work import Work
 
 BACKEND, FRONT, NAMES = '127.20.0.1', '127.20.0.2', '127.20.0.3'
 PORT = 18080

@@ -30,7 +30,7 @@ from kctl.local.layout import TEST_PORT_BASE, ClusterError, Layout
 from kctl.local.pods import kill_pods
 from kctl.local.processes import survivors
 from kctl.local.progress import Progress
-from knode.removal import remove_tree
+from knode.images.layers.removal import remove_tree
 
 MARK = 'KUBELING_RUN_DIR'
 """This variable identifies the command's processes, also those whose parent has exited."""

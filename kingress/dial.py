@@ -12,13 +12,13 @@ import structlog
 
 from kcore.contracts.balancer import INGRESS_CLIENT
 from kcore.env import Env
-from knode import userns
-from knode.errors import NetworkError
-from knode.machine import short_hash
-from knode.netns.networks import PodNetworks
-from knode.proxy.gate import may_reach
-from knode.proxy.sockets import lowest_port, toward
-from knode.proxy.work import descriptors
+from knode.network.netns.networks import PodNetworks
+from knode.network.proxy.gate import may_reach
+from knode.network.proxy.sockets import lowest_port, toward
+from knode.network.proxy.work import descriptors
+from knode.node.errors import NetworkError
+from knode.node.linux import userns
+from knode.node.machine import short_hash
 
 __all__ = ['Dialer', 'descriptors', 'from_host']
 log = structlog.get_logger('kingress.dial')

@@ -7,8 +7,8 @@ from collections.abc import Sequence
 from kclient.informer import Informer
 from kcore.meta.objects import Obj
 from kingress.routing.table import Address
-from knode.proxy.plan import usable_addresses
-from knode.proxy.proxier import SERVICE_INDEX, service_of
+from knode.network.proxy.plan import usable_addresses
+from knode.network.proxy.proxier import SERVICE_INDEX, service_of
 
 
 class Endpoints:

@@ -8,8 +8,8 @@ from kcore import imports
 
 with imports.quickly():
     from kcore import process
-    from knode.agent import run
-    from knode.config import NodeConfig
+    from knode.agent.main import run
+    from knode.node.config import NodeConfig
 
 if __name__ == '__main__':
     sys.exit(process.main('knode', run, NodeConfig.load(prog='knode')))

@@ -47,6 +47,8 @@ AMBIENT_FILES = {'read_text', 'write_text', 'read_bytes', 'write_bytes'}
 MAY_BE_AMBIENT = ('kcore.env', 'kcore.sim')
 AMBIENT_EXCEPTIONS: Mapping[str, str] = {
     'knode.runtime.shim': 'the pause process outlives the agent and starts in milliseconds: it has no Env',
+    'knode.node.linux.host': 'it is the Env of the shim',
+    'knode.standins': 'what runs inside containers is a program like any other',
     'knode.images': 'what runs inside containers is a program like any other',
     'kctl.machines.sealing': 'keys must be secret, so they cannot come from a seed',
     'kapi.ui.files': 'reads its own package data, and a nonce must be unpredictable',

@@ -16,7 +16,7 @@ from pathlib import Path
 from bench.common import Settings
 from bench.images import peers, pods, pull, start, traffic
 from bench.images.lab import Lab
-from knode import userns
+from knode.node.linux import userns
 from scripts.localcluster import cluster
 from tests.registry.server import RegistryServer
 

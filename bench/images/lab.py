@@ -16,8 +16,8 @@ from kcore.env import Env
 from knode.images.layers.unpacker import remove_trees
 from knode.images.registry.hosts import Hosts
 from knode.images.registry.images import Place, RegistryImages
-from knode.machine import architecture
-from knode.userns import Ids
+from knode.node.linux.userns import Ids
+from knode.node.machine import architecture
 from tests.registry.recipes import Recipe, agnhost, busybox
 from tests.registry.server import RegistryServer
 

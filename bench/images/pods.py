@@ -20,8 +20,8 @@ from kclient.kubeconfig import load
 from kcore.env import Env
 from kcore.meta.gvk import PODS
 from kcore.tasks import start
-from knode.eviction.disk import usage
-from knode.machine import short_hash
+from knode.node.machine import short_hash
+from knode.runtime.disk import usage
 from tests.registry.recipes import busybox
 
 COUNT = 100

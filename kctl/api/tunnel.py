@@ -13,7 +13,7 @@ from kclient.kubeconfig import ClientConfig
 from kcore.env import Env
 from kcore.network.upgrade import Address, Duplex, UpgradeError, dial
 from kctl.errors import CliError, Unreachable, refusal
-from knode.streams.spdy import DATA, RST_STREAM, SYN_STREAM, Spdy, SpdyError, control, data_frame
+from knode.server.streams.spdy import DATA, RST_STREAM, SYN_STREAM, Spdy, SpdyError, control, data_frame
 
 PROTOCOL = 'portforward.k8s.io'
 WAITING_FRAMES_MAX = 4

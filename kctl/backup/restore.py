@@ -27,9 +27,9 @@ from kctl.machines.roster import FILE as ROSTER_FILE
 from kctl.machines.roster import Roster
 from kctl.machines.sealing import Unreadable
 from kctl.machines.settings import Options
-from knode.removal import remove_tree
-from knode.storage import operations
-from knode.storage.store import Store, converse
+from knode.images.layers.removal import remove_tree
+from knode.localvolumes import operations
+from knode.localvolumes.store import Store, converse
 from kstore.ops import backup
 
 SCHEDULE = [f.name for f in fields(Layout) if f.name.startswith('backup_')]

@@ -1,4 +1,4 @@
-"""Transfers volumes between a backup and the nodes. The server is `knode.storage.handlers`."""
+"""Transfers volumes between a backup and the nodes. The server is `knode.localvolumes.handlers`."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from kctl.api.http import Http
 from kctl.backup.file import Part, Writer
 from kctl.errors import Refused, Unreachable
 from kctl.local.layout import ClusterError
-from knode.storage.handlers import BEAT_S, FRAME, NAME, RESULT
+from knode.localvolumes.handlers import BEAT_S, FRAME, NAME, RESULT
 
 SILENCE_S = 12 * BEAT_S
 FRAME_BYTES_MAX = 1 << 20

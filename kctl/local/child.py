@@ -12,7 +12,7 @@ from kctl.local.components import Component
 from kctl.local.layout import Layout
 from kctl.local.logs import LogFile
 from kctl.local.warm import Warm
-from knode.runtime.shim.host import close_all_but
+from knode.node.linux.host import close_all_but
 
 STOP_SIGNALS = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP)
 """The signals at which the supervisor stops all components in order."""

@@ -60,7 +60,7 @@ ENTRIES: dict[Role, Entry] = {
     'store': Entry('kstore', 'kstore.server', 'kstore.config:StoreConfig'),
     'api': Entry('kapi', 'kapi.app', 'kapi.config:ApiConfig'),
     'manager': Entry('kcontrol', 'kcontrol.manager', 'kcontrol.config:ControlConfig'),
-    'node': Entry('knode', 'knode.agent', 'knode.config:NodeConfig'),
+    'node': Entry('knode', 'knode.agent.main', 'knode.node.config:NodeConfig'),
     'simulator': Entry('knode.fleet', 'knode.fleet.simulator', 'knode.fleet.config:FleetConfig'),
     'coordinator': Entry('kctl.machines', 'kctl.machines.coordinator', 'kctl.machines.coordinator:CoordinatorConfig'),
 }

@@ -24,7 +24,7 @@ from kctl.local.lock import exclusive
 from kctl.local.processes import call_oneself, redirect
 from kctl.local.supervisor import Report, Supervisor
 from kctl.local.upkeep import Upkeep
-from knode.runtime.shim.host import close_all_but
+from knode.node.linux.host import close_all_but
 
 KEPT = b'.'
 """The message with which the launcher lets the cluster go on without it."""

@@ -15,15 +15,15 @@ import psutil
 from kcore.env import Env
 from kctl.local.processes import survivors
 from kctl.local.termination import Termination, needs_order
+from knode.node.linux import host
 from knode.pods.checkpoint import FILE, Checkpoint, Checkpoints
 from knode.pods.model import SIGNAL_GRACE_S
+from knode.pods.volumes import memory
 from knode.runtime import cgroups
 from knode.runtime.remains import end_all
-from knode.runtime.shim import host
 from knode.runtime.shim.contract import SOCKET_FILE, TERM_GRACE_S
 from knode.runtime.shim.state import STATE_FILE, latest
 from knode.runtime.shim_client import connect_socket
-from knode.volumes import memory
 
 MARGIN_S = 3.0
 """Time in addition to a pod's grace period, before its shim is killed."""

@@ -16,7 +16,7 @@ import psutil
 
 from kcore.env import Env
 from kctl.local.layout import Layout
-from knode.runtime.shim.host import read_file, start_ticks
+from knode.node.linux.host import read_file, start_ticks
 
 PR_SET_PDEATHSIG, PR_SET_NAME = 1, 15
 POLL_S = 0.01

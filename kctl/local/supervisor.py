@@ -29,7 +29,7 @@ from kctl.local.logs import last_error
 from kctl.local.processes import call_oneself, die_with_parent, identity
 from kctl.local.stopping import STOP_GRACE_S
 from kctl.local.warm import Warm, shared
-from knode.runtime.shim.host import watch_removals
+from knode.node.linux.host import watch_removals
 
 RESTART_FIRST_S, RESTART_CAP_S = 0.2, 10.0
 STABLE_AFTER_S = 30.0

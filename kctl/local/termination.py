@@ -16,7 +16,7 @@ import structlog
 from kcore.env import Env
 from kcore.meta.objects import Obj
 from kcore.tasks import start
-from knode.errors import ShimError
+from knode.node.errors import ShimError
 from knode.pods.checkpoint import Checkpoint
 from knode.pods.hooks import HookFailed, run_hook
 from knode.pods.model import SIGNAL_GRACE_S, containers_of

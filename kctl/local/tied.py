@@ -19,8 +19,8 @@ with imports.quickly():
     from kcore import process
     from kcore.env import Env
     from kctl.local.pods import kill_pods
-    from knode.agent import run
-    from knode.config import NodeConfig
+    from knode.agent.main import run
+    from knode.node.config import NodeConfig
 
 CHECK_S = 1.0
 

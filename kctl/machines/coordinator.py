@@ -34,7 +34,7 @@ from kctl.machines.balancer import Balancer
 from kctl.machines.duties import AgentDuties, ServerDuties
 from kctl.machines.plan import api_client, load_machine
 from kctl.machines.roster import KEYS_ANNOTATION, NAME, NAMESPACE, Roster, Survey, newest, verified
-from knode.discovery import JoinError
+from knode.agent.discovery import JoinError
 from kstore.errors import StoreError
 
 log = structlog.get_logger('kctl.coordinator')

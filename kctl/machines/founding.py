@@ -31,7 +31,7 @@ from kctl.machines.plan import ServerPlan, entry
 from kctl.machines.roster import FILE as ROSTER_FILE
 from kctl.machines.roster import Roster
 from kctl.machines.settings import Options, how_to_move
-from knode.removal import remove_tree
+from knode.images.layers.removal import remove_tree
 from kstore import server as store_server
 from kstore.client import StoreClient
 from kstore.config import StoreConfig

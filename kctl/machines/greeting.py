@@ -21,8 +21,8 @@ from kctl.local.processes import die_with_parent
 from kctl.machines import overview, tokens
 from kctl.machines.plan import api_client
 from kctl.machines.roster import KEYS_ANNOTATION, Roster
-from knode.node import LEASE_NAMESPACE
-from knode.runtime.shim.host import close_all_but
+from knode.node.keeper import LEASE_NAMESPACE
+from knode.node.linux.host import close_all_but
 
 POLL_S = 0.25
 PATIENCE_S = 20.0

@@ -19,7 +19,7 @@ from kctl.machines.roster import Roster, verified
 from kctl.machines.sealing import Unreadable
 from kctl.machines.settings import Options
 from kctl.machines.versions import Release, obstacle
-from knode.discovery import Discovery
+from knode.agent.discovery import Discovery
 
 NEW_TOKEN = '`kctl token create --role server` on a server prints a new one'  # noqa: S105 — a hint
 

@@ -28,7 +28,7 @@ from kctl.machines.roster import FILE as ROSTER_FILE
 from kctl.machines.roster import Roster, survey
 from kctl.machines.settings import Options, check_addresses, how_to_move, own_addresses, source_address
 from kctl.machines.supervisor import LISTENER_VARIABLE, MachineSupervisor
-from knode.discovery import Invitation, JoinError, authority_of, cluster_info, discover, fingerprints
+from knode.agent.discovery import Invitation, JoinError, authority_of, cluster_info, discover, fingerprints
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -13,7 +13,7 @@ from kctl.local.components import Plan
 from kctl.local.layout import ClusterError, Layout, MachineLayout, join
 from kctl.local.repair import ASK_TIMEOUT_S, POLL_S, agreed
 from kctl.machines.roster import Roster
-from knode.discovery import unreachable
+from knode.agent.discovery import unreachable
 from kstore.client import StoreClient
 from kstore.errors import StoreError
 

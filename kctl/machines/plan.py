@@ -17,8 +17,8 @@ from kctl.local.layout import HEALTHZ_PORT, LOCALHOST, ClusterError, Layout, Mac
 from kctl.local.pki import Authority, Leaf
 from kctl.machines import keys
 from kctl.machines.roster import UID_LABEL, Roster, Server
-from knode import userns
-from knode.join import Credentials
+from knode.agent.join import Credentials
+from knode.node.linux import userns
 
 
 def entry(layout: MachineLayout) -> Server:

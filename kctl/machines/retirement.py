@@ -5,7 +5,7 @@ from __future__ import annotations
 from kcore.env import Env
 from kctl.local.layout import ClusterError, Layout, MachineLayout
 from kctl.machines.roster import Roster
-from knode.removal import remove_tree
+from knode.images.layers.removal import remove_tree
 
 FILE = 'retired'
 REMOVED = 'this machine was removed from its cluster'

@@ -16,7 +16,7 @@ from kctl.api.jointokens import new_token
 from kctl.local.layout import ClusterError, Layout, MachineLayout
 from kctl.local.waiting import START_TIMEOUT_S, seen
 from kctl.machines import keys, roster, sealing
-from knode.discovery import fingerprints
+from knode.agent.discovery import fingerprints
 
 
 async def create(client: Client, lasts_s: float, description: str, server: MachineLayout | None) -> JoinToken:

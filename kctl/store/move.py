@@ -30,7 +30,7 @@ from kctl.machines.launch import require_stopped
 from kctl.machines.members import new_id
 from kctl.machines.roster import Roster
 from kctl.store import builtin, copying
-from knode.removal import remove_tree
+from knode.images.layers.removal import remove_tree
 
 
 def destination(old: Layout, url: str, env: Env) -> Layout:

@@ -40,7 +40,7 @@ from kctl.testing.shape import Shape
 from kctl.testing.site import ADMIN, TESTER, Site
 from kctl.testing.stores import Store
 from kctl.testing.world import World
-from knode.removal import remove_tree
+from knode.images.layers.removal import remove_tree
 from knode.runtime import scripts
 
 TOKEN_S = 10 * 365 * 86_400

@@ -17,8 +17,8 @@ from kcore.meta.objects import Obj, key_of, status_of, uid_of
 from kctl.testing.errors import ClusterFailed
 from kctl.testing.machine import Machine
 from kctl.testing.world import World
-from knode import simulation
-from knode.agent import Agent
+from knode.agent import simulated_machine
+from knode.agent.main import Agent
 from knode.pods.metrics import KubeletMetrics
 
 LOG_TAIL_CHARS = 2_000
@@ -26,7 +26,7 @@ LOG_TAIL_CHARS = 2_000
 
 @dataclass(frozen=True, slots=True)
 class SavedNode:
-    machine: simulation.Saved = field(default_factory=simulation.Saved)
+    machine: simulated_machine.Saved = field(default_factory=simulated_machine.Saved)
     files: bytes = b''
     """An archive of the node's directory. Only functions that run as containers write what the agent cannot rebuild."""
 
@@ -43,7 +43,7 @@ class Node(Machine):
 class SimulatedNode(Node):
     def __init__(self, world: World, name: str, saved: SavedNode) -> None:
         super().__init__(world, name, saved)
-        self._machine = simulation.SimulatedMachine(self._config, self.env, world.programs, saved.machine)
+        self._machine = simulated_machine.SimulatedMachine(self._config, self.env, world.programs, saved.machine)
         self.env.disk.mkdir(self._config.data_dir / 'pods')
         if saved.files:
             with tarfile.open(fileobj=io.BytesIO(saved.files)) as archive:

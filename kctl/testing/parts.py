@@ -21,7 +21,7 @@ from kctl.testing.nodes import Node, ProcessNode, SavedNode, SimulatedNode
 from kctl.testing.shape import Shape
 from kctl.testing.stores import MemoryStore, Store
 from kctl.testing.world import World
-from knode.node import NOT_READY_TAINT
+from knode.node.keeper import NOT_READY_TAINT
 from knode.runtime.scripts import Program
 
 M = TypeVar('M', bound=Machine)

@@ -17,8 +17,8 @@ from kcore.meta.objects import key_of
 from kcore.sim import World
 from kcore.tasks import start_detached, stop
 from kctl.testing.world import InlineDisk
-from knode.addresses import AddressPool
 from knode.images.store import ImageStore
+from knode.node.addresses import AddressPool
 from knode.pods.checkpoint import Checkpoints
 from knode.pods.host import Host
 from knode.pods.manager import PodManager

@@ -29,9 +29,9 @@ from kctl.local.pki import Authority, Leaf
 from kctl.testing import deadlock
 from kctl.testing.errors import UsageError
 from kctl.testing.shape import Shape
-from knode import simulation
-from knode.config import NodeConfig
-from knode.removal import remove_tree
+from knode.agent import simulated_machine
+from knode.images.layers.removal import remove_tree
+from knode.node.config import NodeConfig
 
 C = TypeVar('C', bound=Config)
 
@@ -131,7 +131,7 @@ class Site:
         }  # fmt: skip
         for n, name in enumerate(self._shape.node_names, 1):
             own = {'name': name, 'kubeconfig': unused, 'data_dir': self.folder / name, 'listen': f'127.128.0.{n}:10250'}
-            found[name] = {**simulation.SETTINGS, **own}
+            found[name] = {**simulated_machine.SETTINGS, **own}
         return found
 
     def _of_processes(self, cleanup: ExitStack) -> dict[str, dict[str, Any]]:

@@ -25,7 +25,7 @@ from kctl.verbs.lib.clusters import AGENT_DATA, DIRECTORY, NOT_EMPTY, configurab
 from kctl.verbs.lib.machines import NODE_TAINT, install, options_follow_subcommand, secret_from
 
 if TYPE_CHECKING:
-    from knode.discovery import Discovery
+    from knode.agent.discovery import Discovery
 
 TOKEN_VARIABLE = 'KUBELING_JOIN_TOKEN'  # noqa: S105 — a name
 KUBELET_PORT = 10250
@@ -72,8 +72,8 @@ def command(
     if ctx.invoked_subcommand:
         return options_follow_subcommand(ctx)
     with imports.quickly():
-        from knode.discovery import Invitation, discover  # noqa: PLC0415
-        from knode.join import Credentials  # noqa: PLC0415
+        from knode.agent.discovery import Invitation, discover  # noqa: PLC0415
+        from knode.agent.join import Credentials  # noqa: PLC0415
 
     env, urls = Env.real(), tuple(url(s) for s in servers.split(',') if s)
     secret = cache(lambda: join_token(token, token_file, env))
@@ -113,9 +113,9 @@ def _run_node(
     """Run a node agent alone, in any other cluster. found: None if the node has its credentials."""
     with imports.quickly():
         from kcore import process  # noqa: PLC0415
-        from knode import agent  # noqa: PLC0415
-        from knode.config import NodeConfig  # noqa: PLC0415
-        from knode.join import Credentials  # noqa: PLC0415
+        from knode.agent import main as agent  # noqa: PLC0415
+        from knode.agent.join import Credentials  # noqa: PLC0415
+        from knode.node.config import NodeConfig  # noqa: PLC0415
 
     name = name or socket.gethostname().lower().partition('.')[0]
     where = listen if ':' in listen else f'{listen or own_address(urls[0], name)}:{KUBELET_PORT}'

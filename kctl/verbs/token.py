@@ -57,7 +57,7 @@ def create(session: Session, role: str, ttl: str | None, description: str, *, jo
     if ROSTER_ENTRY in (data := infos[0].get('data') or {}):
         with imports.quickly():
             from kctl.machines import tokens  # noqa: PLC0415
-            from knode.discovery import servers_of  # noqa: PLC0415
+            from knode.agent.discovery import servers_of  # noqa: PLC0415
 
         made = asyncio.run(tokens.create_as(session.config, lasts_s, description, server=role == 'server'))
         urls = ','.join(servers_of(data['kubeconfig']))

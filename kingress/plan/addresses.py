@@ -1,6 +1,6 @@
 """The ingress and each Gateway get their address from a Service of type LoadBalancer without endpoints.
 
-The proxy binds its addresses itself, which saves a hop. For the part of the node agents see `knode.proxy.ingress`.
+The proxy binds its addresses itself, which saves a hop. The agents' part is `knode.network.proxy.ingress`.
 """
 
 from __future__ import annotations

@@ -10,8 +10,8 @@ from typing import Any
 from kcore.env import Env
 from kcore.meta.objects import Obj, annotations_of, is_pod_finished, status_of, uid_of
 from kcore.meta.times import format_time, parse_time
-from knode.addresses import AddressPool
 from knode.fleet.container import SANDBOX, Container
+from knode.node.addresses import AddressPool
 from knode.pods.deadline import EXCEEDED
 from knode.pods.model import (
     Action,

@@ -8,7 +8,7 @@ from kcore.contracts import localvolumes
 from kcore.contracts.simulation import PREFIX, SIMULATED, SIMULATOR, address, node_number
 from kcore.meta.objects import Obj, annotations_of, labels_of, name_of, spec_of, status_of
 from knode.fleet.config import FleetConfig
-from knode.node_status import PRESSURES, Machine, conditions, extended, labels, node_status, simulated_machine
+from knode.node.status import PRESSURES, Machine, conditions, extended, labels, node_status, simulated_machine
 
 STATE = f'{PREFIX}state'
 UNREACHABLE = 'Unreachable'

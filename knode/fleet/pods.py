@@ -9,9 +9,9 @@ from kclient.informer import Informer
 from kcore.contracts.simulation import address, is_simulated, node_number
 from kcore.env import Env
 from kcore.meta.objects import Obj, deleting, is_pod_finished, name_of, status_of, uid_of
-from knode.addresses import AddressPool
 from knode.fleet.life import Life, Site
 from knode.fleet.objects import UNREACHABLE, state_of
+from knode.node.addresses import AddressPool
 from knode.pods.admission import judge
 from knode.pods.statuses import Statuses
 

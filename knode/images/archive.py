@@ -21,12 +21,12 @@ from typing import IO
 import orjson
 
 from kcore.meta.objects import Obj
-from knode.errors import ImageError
 from knode.images.layers import limits, tar
 from knode.images.layers.errors import LayerError
 from knode.images.layers.stream import CHUNK_BYTES, LayerStream
 from knode.images.registry import manifests
 from knode.images.registry.manifests import Descriptor, ImageConfig
+from knode.node.errors import ImageError
 
 ENTRIES_MAX = 20_000
 DOCUMENTS_MAX, DOCUMENTS_BYTES_MAX = 2_000, 32 << 20

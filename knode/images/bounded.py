@@ -8,7 +8,7 @@ from __future__ import annotations
 import os
 import sys
 
-from knode.runtime.shim.host import bound_capabilities
+from knode.node.linux.host import bound_capabilities
 
 
 def main() -> None:

@@ -13,8 +13,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from knode.errors import ImageError, InvalidImageName
 from knode.images.registry.reference import parse
+from knode.node.errors import ImageError, InvalidImageName
 
 DEFAULT_PATH = '/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin'
 RUN_PY = str(Path(__file__).with_name('run.py'))
@@ -65,13 +65,13 @@ NAMED: Mapping[str, tuple[tuple[str, ...], tuple[str, ...]]] = {
     'perl': ((), ('perl',)),
     'curl': (('curl',), ()),
     'python': ((), (sys.executable,)),
-    'hello': (_python('knode.images.hello:main'), ()),
-    **dict.fromkeys(('nginx', 'httpd'), (_python('knode.images.static:main'), ())),
-    'nginx-unprivileged': (_python('knode.images.static:unprivileged'), ()),
-    'hello-app': (_python('knode.images.echo:hello_app'), ()),
-    'http-echo': (_python('knode.images.echo:http_echo'), ()),
-    **dict.fromkeys(('pause', 'pause-amd64'), (_python('knode.images.pause:main'), ())),
-    'agnhost': (_python('knode.images.agnhost:main'), ('pause',)),
+    'hello': (_python('knode.standins.hello:main'), ()),
+    **dict.fromkeys(('nginx', 'httpd'), (_python('knode.standins.static:main'), ())),
+    'nginx-unprivileged': (_python('knode.standins.static:unprivileged'), ()),
+    'hello-app': (_python('knode.standins.echo:hello_app'), ()),
+    'http-echo': (_python('knode.standins.echo:http_echo'), ()),
+    **dict.fromkeys(('pause', 'pause-amd64'), (_python('knode.standins.pause:main'), ())),
+    'agnhost': (_python('knode.standins.agnhost:main'), ('pause',)),
 }
 """Short name → (entrypoint, default arguments); tags are ignored."""
 

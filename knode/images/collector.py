@@ -10,16 +10,15 @@ import os
 from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
-from typing import NoReturn
+from typing import NoReturn, Protocol
 
 import structlog
 
 from kcore import routine
 from kcore.env import Env
-from knode.config import NodeConfig
-from knode.errors import ImageError, ImageGcFailed, os_text
 from knode.images.store import ImageStore, InUse, Kept
-from knode.pods.metrics import KubeletMetrics
+from knode.node.config import NodeConfig
+from knode.node.errors import ImageError, ImageGcFailed, os_text
 
 log = structlog.get_logger('knode.images')
 
@@ -54,6 +53,10 @@ def excess(available: int, capacity: int, policy: GcPolicy) -> int:
     return max(0, capacity * (100 - policy.low_percent) // 100 - available)
 
 
+class Counters(Protocol):
+    def image_collected(self, reason: str) -> None: ...
+
+
 class ImageCollector:
     """warn: emits a Warning event for the node, given a reason and a message."""
 
@@ -64,7 +67,7 @@ class ImageCollector:
         policy: GcPolicy,
         *,
         in_use: InUse,
-        metrics: KubeletMetrics,
+        metrics: Counters,
         warn: Callable[[str, str], None],
     ) -> None:
         self._env, self._store, self._policy = env, store, policy

@@ -18,11 +18,11 @@ from pathlib import Path
 import structlog
 
 from kcore.env import Env
-from knode.errors import ImageError, InvalidImageName, os_text
-from knode.eviction.disk import usage
 from knode.images.catalogue import RUN_PY, Image, existing_path, host_environment
 from knode.images.children import run
 from knode.images.layers.lock import held
+from knode.node.errors import ImageError, InvalidImageName, os_text
+from knode.runtime.disk import usage
 
 log = structlog.get_logger('knode.images')
 

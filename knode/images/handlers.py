@@ -23,7 +23,6 @@ from aiohttp import web
 from pydantic import BaseModel, Field, NonNegativeInt
 
 from kcore.tasks import start_detached, stop
-from knode.errors import BadRequestError, ImageError, NotFoundError
 from knode.images.catalogue import Image
 from knode.images.environments import ID_PREFIX, SCHEME
 from knode.images.layers.stream import CHUNK_BYTES
@@ -33,6 +32,7 @@ from knode.images.registry.installer import Incoming, Progress
 from knode.images.registry.records import StoredImage
 from knode.images.registry.reference import parse
 from knode.images.store import ImageStore, InUse, Kept
+from knode.node.errors import BadRequestError, ImageError, NotFoundError
 
 log = structlog.get_logger('knode.images')
 

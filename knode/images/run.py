@@ -9,6 +9,9 @@ import importlib
 import os
 import sys
 
+MOVED = {f'knode.images.{name}': f'knode.standins.{name}' for name in ('agnhost', 'echo', 'hello', 'pause', 'static')}
+"""Manifests name `hello` by its old path. An agent of release 0.2.0 that still runs names them all so."""
+
 
 def main() -> int:
     sys.path[0] = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
@@ -16,7 +19,7 @@ def main() -> int:
     sys.argv = [target, *sys.argv[2:]]
     module, _, function = target.partition(':')
     try:
-        call = getattr(importlib.import_module(module), function)
+        call = getattr(importlib.import_module(MOVED.get(module, module)), function)
     except (ImportError, AttributeError) as e:
         print(f'py://{target}: {e}', file=sys.stderr)
         return 127

@@ -6,11 +6,11 @@ import os
 from pathlib import Path
 
 from kcore.env import Env
-from knode.config import NodeConfig
 from knode.images.registry.hosts import Hosts
 from knode.images.registry.images import Place, RegistryImages
 from knode.images.store import ImageStore
-from knode.machine import architecture
+from knode.node.config import NodeConfig
+from knode.node.machine import architecture
 
 
 def open_images(config: NodeConfig, env: Env) -> ImageStore:

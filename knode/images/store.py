@@ -17,7 +17,6 @@ import structlog
 
 from kcore.env import Env
 from kcore.tasks import start_detached
-from knode.errors import ImageError, InvalidImageName
 from knode.images import catalogue
 from knode.images.catalogue import NAMED, Image
 from knode.images.environments import ID_PREFIX, SCHEME, Capabilities, Environments
@@ -25,6 +24,7 @@ from knode.images.registry.images import RegistryImages
 from knode.images.registry.installer import Progress
 from knode.images.registry.keyring import Keyring
 from knode.images.registry.reference import parse
+from knode.node.errors import ImageError, InvalidImageName
 
 log = structlog.get_logger('knode.images')
 

@@ -1,1 +1,1 @@
-"""Logs as the kubelet API serves them: those of containers and those of the node."""
+"""The output of containers: `live` reads the files that a shim writes, and `store` keeps their lines for queries."""

@@ -14,11 +14,11 @@ from dataclasses import dataclass
 from kcore.meta.objects import Obj, spec_of, status_of
 from kcore.meta.selectors import LabelOp, Requirement
 from kcore.meta.tolerations import tolerated
-from knode.node_status import is_extended
+from knode.node.status import is_extended
 from knode.pods.isolation import forbidden_sysctl
 from knode.pods.model import Verdict, containers_of
 from knode.pods.resources import amount, is_critical, qos_class, requests
-from knode.static.manifest import is_static
+from knode.pods.static.manifest import is_static
 
 OPERATORS: Mapping[str, LabelOp] = {
     'In': 'in', 'NotIn': 'notin', 'Exists': 'exists', 'DoesNotExist': '!', 'Gt': 'gt', 'Lt': 'lt',

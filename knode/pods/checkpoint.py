@@ -16,8 +16,8 @@ import structlog
 from kcore.env import Env
 from kcore.meta.objects import Obj
 from kcore.statefile import Damaged, seal, unseal
+from knode.images.layers.removal import remove_tree
 from knode.pods.model import Verdict
-from knode.removal import remove_tree
 from knode.runtime.driver import Handle
 
 log = structlog.get_logger('knode.checkpoint')

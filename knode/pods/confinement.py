@@ -20,16 +20,16 @@ from kclient.errors import ClientError
 from kcore.contracts.programs import ENFORCE, enforced_level, is_machine_program, needs_machine
 from kcore.meta.gvk import NAMESPACES
 from kcore.meta.objects import Obj
-from knode.errors import ContainerConfigError, ImageError, RunError, os_text
 from knode.images.catalogue import Image
 from knode.images.confined import confined, installed
 from knode.images.environments import SCHEME
 from knode.images.registry.hosts import is_local
 from knode.images.registry.reference import parse
+from knode.node.errors import ContainerConfigError, ImageError, RunError, os_text
 from knode.pods import security
 from knode.pods.host import Host
 from knode.pods.state import PodState
-from knode.static.manifest import is_static
+from knode.pods.static.manifest import is_static
 
 log = structlog.get_logger('knode.pods')
 

@@ -15,7 +15,7 @@ from decimal import Decimal
 
 from kcore.meta import quantity
 from kcore.meta.objects import Obj
-from knode.errors import ContainerConfigError
+from knode.node.errors import ContainerConfigError
 from knode.pods.expand import expand, within
 
 _POINTER_BYTES = 8

@@ -10,7 +10,7 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 
-from knode.errors import ContainerConfigError
+from knode.node.errors import ContainerConfigError
 
 CHARS_MAX = 4 * 1024 * 1024
 """Of a container's variables, and of its command. By default Linux starts a program with 2 MiB of both (execve(2))."""

@@ -11,11 +11,11 @@ from typing import Literal
 
 from kcore.env import Env
 from kcore.meta.objects import Obj
-from knode.errors import NodeError, ShimError
+from knode.node.errors import NodeError, ShimError
 from knode.pods.execute import capture
+from knode.pods.probes.checks import http_get, port_number
+from knode.pods.probes.network import toward
 from knode.pods.state import PodState
-from knode.probes.checks import http_get, port_number
-from knode.probes.network import toward
 from knode.runtime.driver import Record
 
 HTTP_HOOK_TIMEOUT_S = 30.0

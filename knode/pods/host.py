@@ -13,20 +13,20 @@ from kcore.env import Env
 from kcore.meta.gvk import CONFIGMAPS, RUNTIMECLASSES, SECRETS, Resource
 from kcore.meta.objects import Obj
 from kcore.turns import Turns
-from knode.addresses import AddressPool
-from knode.errors import ShimError
 from knode.images.store import ImageStore
-from knode.logstore.collector import LogCollector
+from knode.localvolumes.store import Store
+from knode.logs.store.collector import LogCollector
+from knode.node.addresses import AddressPool
+from knode.node.errors import ShimError
 from knode.pods.checkpoint import Checkpoints
 from knode.pods.environment import Downward, Sources
 from knode.pods.isolation import Network
 from knode.pods.metrics import KubeletMetrics
-from knode.probes.metrics import ProbeMetrics
+from knode.pods.probes.metrics import ProbeMetrics
+from knode.pods.volumes.memory import Memory
+from knode.pods.watches import OnChange, Ref
 from knode.runtime.driver import RuntimeDriver
 from knode.runtime.registry import DEFAULT
-from knode.storage.store import Store
-from knode.volumes.memory import Memory
-from knode.watches import OnChange, Ref
 
 STARTS_AT_ONCE, START_PATIENCE_S = 8, 0.5
 """In a burst of pods the first ones then start soon. A pod that waits for an image or the API blocks no other."""

@@ -9,7 +9,7 @@ from typing import Literal
 
 from kcore.contracts.programs import NETWORK, is_machine_program
 from kcore.meta.objects import Obj
-from knode.errors import ShimError
+from knode.node.errors import ShimError
 from knode.pods.model import Verdict, containers_of
 
 Network = Literal['auto', 'own', 'host']

@@ -16,7 +16,7 @@ import structlog
 
 from kcore.meta.objects import Obj
 from kcore.tasks import start
-from knode.errors import ShimError
+from knode.node.errors import ShimError
 from knode.pods.hooks import HookFailed, run_hook
 from knode.pods.host import Host
 from knode.pods.model import MINIMUM_GRACE_S, SIGNAL_GRACE_S, WHERE, Checks, Kind, Start, Stop, View, containers_of

@@ -27,12 +27,12 @@ from knode.pods.resize import objection
 from knode.pods.resources import priority
 from knode.pods.salvage import Salvage
 from knode.pods.state import PodState
-from knode.pods.static import StaticPods
+from knode.pods.static.manifest import is_mirror, is_static
+from knode.pods.static.mirrors import Mirrors
+from knode.pods.static.reconciler import StaticPods
 from knode.pods.statuses import Statuses
 from knode.pods.worker import PodWorker
 from knode.pods.workers import Workers
-from knode.static.manifest import is_mirror, is_static
-from knode.static.mirrors import Mirrors
 
 log = structlog.get_logger('knode.pods')
 

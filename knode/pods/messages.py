@@ -8,8 +8,8 @@ from __future__ import annotations
 from pathlib import Path
 
 from kcore.meta.objects import Obj
-from knode.logs.ends import end_of
-from knode.logs.records import Formatter, LogOptions
+from knode.logs.live.ends import end_of
+from knode.logs.live.records import Formatter, LogOptions
 from knode.pods.paths import Paths
 from knode.runtime.driver import Record
 

@@ -17,10 +17,10 @@ from kclient.errors import ClientError
 from kcore.backoff import Backoff
 from kcore.meta.gvk import SECRETS
 from kcore.meta.objects import Obj
-from knode.errors import ImageError, InvalidImageName, RegistryRefused
 from knode.images.catalogue import Image
 from knode.images.registry.keyring import Keyring, of_secrets
 from knode.images.store import Pull, Secrets
+from knode.node.errors import ImageError, InvalidImageName, RegistryRefused
 from knode.pods.confinement import Confinement
 from knode.pods.host import Host
 from knode.pods.model import CREATING, WHERE, Start, Wait

@@ -12,8 +12,8 @@ from knode.pods.host import Host
 from knode.pods.messages import termination_message
 from knode.pods.model import View, containers_of
 from knode.pods.state import PodState
+from knode.pods.static.manifest import is_static
 from knode.pods.status import TERMINAL, Place, status
-from knode.static.manifest import is_static
 
 
 class Reporter:

@@ -12,12 +12,12 @@ from collections.abc import Callable, Iterable, Mapping
 import structlog
 
 from kcore.meta.objects import Obj
-from knode.errors import ShimError
+from knode.node.errors import ShimError
 from knode.pods.admission import PREFIX, judge
 from knode.pods.model import Pending, Resize, containers_of
 from knode.pods.resources import amount, limits_of, requests
 from knode.pods.state import PodState
-from knode.static.manifest import is_mirror, is_static
+from knode.pods.static.manifest import is_mirror, is_static
 
 log = structlog.get_logger('knode.resize')
 

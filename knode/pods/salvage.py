@@ -13,13 +13,13 @@ from pathlib import Path
 import structlog
 
 from kcore.meta.objects import Obj, status_of, uid_of
-from knode.errors import ShimError
+from knode.node.errors import ShimError
+from knode.node.linux import host as machine
 from knode.pods.checkpoint import FILE, Checkpoint
 from knode.pods.host import Host
 from knode.pods.model import Verdict
 from knode.runtime.driver import Handle
 from knode.runtime.remains import end_all
-from knode.runtime.shim import host as machine
 from knode.runtime.shim.contract import SOCKET_FILE
 from knode.runtime.shim.state import STATE_FILE, State, latest
 from knode.runtime.shim_client import ShimConnection

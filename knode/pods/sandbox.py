@@ -6,15 +6,15 @@ from collections.abc import Callable, Mapping
 from dataclasses import replace
 
 from kcore.meta.times import format_time
-from knode.errors import NoAddress, ShimError, VolumeError
+from knode.node.errors import NoAddress, ShimError, VolumeError
 from knode.pods import isolation
 from knode.pods.host import Host
 from knode.pods.pulls import Pulls
 from knode.pods.state import PodState
+from knode.pods.volumes import etc, held
+from knode.pods.volumes.manager import Volumes
+from knode.pods.volumes.types.empty_dir import in_memory
 from knode.runtime.driver import Sandbox
-from knode.volumes import etc, held
-from knode.volumes.manager import Volumes
-from knode.volumes.types.empty_dir import in_memory
 
 
 class Sandboxes:

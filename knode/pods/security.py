@@ -14,7 +14,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from kcore.meta.objects import Obj
-from knode.errors import ContainerConfigError, RunError
+from knode.node.errors import ContainerConfigError, RunError
 from knode.runtime.driver import Capabilities
 
 NAMES = (

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 from kclient.errors import ClientError
-from knode.errors import ContainerConfigError, NodeError, RunError
+from knode.node.errors import ContainerConfigError, NodeError, RunError
 from knode.pods.confinement import Confinement
 from knode.pods.host import Host
 from knode.pods.logs import collect_log, finish_logs

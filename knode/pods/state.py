@@ -9,7 +9,7 @@ from dataclasses import dataclass, field, replace
 from typing import Any
 
 from kcore.meta.objects import Obj, is_pod_ready, status_of
-from knode.errors import NetworkError
+from knode.node.errors import NetworkError
 from knode.pods.checkpoint import Checkpoint
 from knode.pods.model import MINIMUM_GRACE_S, Verdict, Wait, deletion_grace_s
 from knode.pods.paths import Paths
@@ -69,6 +69,11 @@ class PodState:
     @property
     def own_network(self) -> bool:
         return self.handle is not None and self.handle.own_network
+
+    @property
+    def shares_network(self) -> bool:
+        """Its sandbox is open, on the machine's network."""
+        return self.handle is not None and not self.handle.own_network
 
     @property
     def confined(self) -> bool:

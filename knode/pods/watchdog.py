@@ -16,7 +16,7 @@ import structlog
 from kcore import routine
 from kcore.env import Env
 from kcore.meta.objects import Obj, key_of
-from knode.errors import ShimError
+from knode.node.errors import ShimError
 from knode.pods.model import containers_of
 from knode.pods.resources import limit
 from knode.pods.state import PodState

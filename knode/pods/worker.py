@@ -18,7 +18,7 @@ from kclient.errors import ClientError
 from kcore.backoff import Backoff
 from kcore.meta.objects import Obj, deleting, is_pod_finished
 from kcore.tasks import start
-from knode.errors import NodeError
+from knode.node.errors import NodeError
 from knode.pods.checkpoint import Checkpoint
 from knode.pods.confinement import Confinement
 from knode.pods.deadline import EXCEEDED, deadline, is_overdue
@@ -28,16 +28,16 @@ from knode.pods.logs import collect_log, finish_logs
 from knode.pods.model import Action, CloseSandbox, Decision, OpenSandbox, Resize, Start, Stop, Verdict, View
 from knode.pods.paths import Paths
 from knode.pods.plan import decide
+from knode.pods.probes.manager import Prober
 from knode.pods.pulls import Pulls
 from knode.pods.reporter import Reporter
 from knode.pods.resize import Resizer
 from knode.pods.sandbox import Sandboxes
 from knode.pods.start import Starter
 from knode.pods.state import PodState
-from knode.probes.manager import Prober
+from knode.pods.static.manifest import is_static, retired
+from knode.pods.volumes.manager import Volumes
 from knode.runtime.simulated import SimulatedDriver
-from knode.static.manifest import is_static, retired
-from knode.volumes.manager import Volumes
 
 log = structlog.get_logger('knode.worker')
 

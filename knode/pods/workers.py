@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 
 from knode.pods.state import PodState
+from knode.pods.static.manifest import is_static
 from knode.pods.worker import PodWorker
 
 
@@ -16,6 +17,9 @@ class Workers(dict[str, PodWorker]):
 
     def states(self) -> list[PodState]:
         return [worker.state for worker in self.values()]
+
+    def is_static(self, uid: str) -> bool:
+        return is_static(self[uid].state.pod)
 
     def find(self, namespace: str, name: str) -> PodWorker | None:
         """By name; of two pods with the same name the one that is not on its way out."""

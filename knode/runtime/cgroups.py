@@ -19,7 +19,7 @@ from pathlib import Path
 import structlog
 
 from kcore.env import Env
-from knode.machine import short_hash
+from knode.node.machine import short_hash
 from knode.runtime.driver import Limits, Stats
 
 log = structlog.get_logger('knode.cgroups')

@@ -12,8 +12,8 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import asdict, dataclass, field, fields
 from typing import Any, Protocol
 
+from knode.node.linux.userns import Ids
 from knode.runtime.facts import Facts
-from knode.userns import Ids
 
 NS = 1_000_000_000
 LOCALHOST = '127.0.0.1'

@@ -7,8 +7,8 @@ import os
 import socket
 
 from kcore.env import Env
-from knode.errors import NetworkError, ShimError, ShimGone
-from knode.netns.networks import BACKLOG, PodNetworks
+from knode.network.netns.networks import BACKLOG, PodNetworks
+from knode.node.errors import NetworkError, ShimError, ShimGone
 from knode.runtime.driver import LOCALHOST, Handle, Sandbox
 from knode.runtime.shim.state import State
 from knode.runtime.shim_client import ShimConnection

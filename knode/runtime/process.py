@@ -20,9 +20,10 @@ import orjson
 import structlog
 
 from kcore.env import Env
-from knode import userns
-from knode.errors import ShimError, ShimGone
-from knode.netns.networks import PodNetworks
+from knode.network.netns.networks import PodNetworks
+from knode.node.errors import ShimError, ShimGone
+from knode.node.linux import host, userns
+from knode.node.linux.userns import Ids
 from knode.runtime import reach, remains, shim_v1, usage
 from knode.runtime.cgroups import Cgroups
 from knode.runtime.driver import (
@@ -37,12 +38,10 @@ from knode.runtime.driver import (
     Streams,
 )
 from knode.runtime.networked import Networked
-from knode.runtime.shim import host
 from knode.runtime.shim.contract import SOCKET_FILE
 from knode.runtime.shim.state import STATE_FILE, State, latest
 from knode.runtime.shim_client import FdChannel, ShimConnection
 from knode.runtime.zygote import Zygote
-from knode.userns import Ids
 
 log = structlog.get_logger('knode.process')
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import socket
 
-from knode.proxy import sockets
+from knode.network.proxy import sockets
 
 
 async def connect(address: str, port: int, client: str) -> socket.socket:

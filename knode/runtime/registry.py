@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from kcore.env import Env
-from knode.netns.networks import PodNetworks
+from knode.network.netns.networks import PodNetworks
 from knode.runtime.cgroups import Cgroups
 from knode.runtime.driver import RuntimeDriver
 from knode.runtime.process import ProcessDriver

@@ -9,7 +9,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
 from kcore import linux
-from knode.runtime.shim import host
+from knode.node.linux import host
 from knode.runtime.shim.contract import MARK
 
 State = Mapping[str, Any]

@@ -12,7 +12,7 @@ from typing import Any
 
 import orjson
 
-from knode.errors import ShimError, ShimGone
+from knode.node.errors import ShimError, ShimGone
 
 ANSWER_TIMEOUT_S = 30.0
 """A shim answers in microseconds; one that is silent this long is stuck and counts as gone."""

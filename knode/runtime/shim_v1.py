@@ -11,9 +11,9 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import Any
 
-from knode.errors import RunError
+from knode.node.errors import RunError
+from knode.node.linux import host
 from knode.runtime.driver import ContainerSpec, Record
-from knode.runtime.shim import host
 from knode.runtime.shim.contract import MARK
 
 

@@ -19,7 +19,7 @@ import structlog
 from kcore import tasks
 from kcore.contracts.simulation import PREFIX
 from kcore.env import Env
-from knode.errors import ShimError, ShimGone
+from knode.node.errors import ShimError, ShimGone
 from knode.runtime import reach, scripts
 from knode.runtime.driver import (
     NS,

@@ -10,8 +10,8 @@ from __future__ import annotations
 import os
 from collections.abc import Iterator, Mapping
 
+from knode.node.linux import host
 from knode.runtime.driver import NS, Record, Stats
-from knode.runtime.shim import host
 from knode.runtime.shim.contract import MARK
 
 _TICK_NS = NS // os.sysconf('SC_CLK_TCK')

@@ -18,13 +18,13 @@ import structlog
 
 from kcore.env import Env, Process
 from kcore.tasks import start_detached
-from knode.errors import ShimError, ShimGone
+from knode.node.errors import ShimError, ShimGone
 from knode.runtime.shim.state import State
 from knode.runtime.shim_client import ShimConnection
 
 if TYPE_CHECKING:
+    from knode.node.linux.userns import Ids
     from knode.runtime.driver import Sandbox
-    from knode.userns import Ids
 
 log = structlog.get_logger('knode.zygote')
 

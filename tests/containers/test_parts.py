@@ -9,16 +9,16 @@ from pathlib import Path
 
 import pytest
 
-from knode.errors import RunError, ShimError
+from knode.images.layers.removal import remove_tree
+from knode.node.errors import RunError, ShimError
 from knode.pods import isolation, security
 from knode.pods.steps.image import signal_number
-from knode.removal import remove_tree
+from knode.pods.volumes.etc import without_local_servers
 from knode.runtime import shim_v1
 from knode.runtime.cgroups import Hierarchies, delegated
 from knode.runtime.driver import ContainerSpec, Root
 from knode.runtime.shim import accounts, seccomp
 from knode.runtime.shim.syscalls import TABLE
-from knode.volumes.etc import without_local_servers
 
 HEADERS = ('/usr/include/x86_64-linux-gnu/asm/unistd_64.h', '/usr/include/asm-generic/unistd.h')
 

@@ -22,7 +22,7 @@ from kclient.errors import ClientError, Forbidden, Unauthorized
 from kclient.kubeconfig import ClientConfig, load
 from kcore.env import Clock, Env
 from kcore.meta.gvk import NODES, PODS, SERVICEACCOUNTS
-from knode.join import Credentials, Invitation
+from knode.agent.join import Credentials, Invitation
 from tests.e2e.conftest import LocalCluster
 
 pytestmark = [pytest.mark.e2e, pytest.mark.needs('minutes')]

@@ -18,7 +18,7 @@ from scripts.labcluster import LabCluster, until
 from tests.containers import prober
 from tests.containers.test_network import settled
 from tests.federation.objects import export, policy, service, weighted
-from tests.knode.mesh.test_mixed import PROTOCOLS, ask
+from tests.knode.network.mesh.test_mixed import PROTOCOLS, ask
 from tests.testing.objects import deployment, obj, pod_spec
 
 pytestmark = [pytest.mark.e2e, pytest.mark.timeout(500), pytest.mark.needs('lab')]

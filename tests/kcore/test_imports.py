@@ -81,7 +81,7 @@ def test_a_failed_import_restores_everything():
 UNUSED = {
     'kctl.main, kctl.verbs.get, kctl.verbs.cluster, kctl.local.down': 'aiohttp pydantic cryptography rich kapi',
     'kctl.verbs.cluster, kctl.local.launch, kctl.local.up': 'kapi kcontrol kstore knode.pods rich',
-    'knode.__main__': 'cryptography dns sqlite3 knode.mesh.mesh knode.streams knode.runtime.shim.core',
+    'knode.__main__': 'cryptography dns sqlite3 knode.network.mesh.mesh knode.server.streams knode.runtime.shim.core',
     'kctl.testing': 'rich kstore h2 jsonschema_rs',
 }
 REPORT = """

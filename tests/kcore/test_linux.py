@@ -15,8 +15,8 @@ import pytest
 
 from kcore import linux
 from kingress.routing import certificates
+from knode.node.linux import host
 from knode.runtime import remains
-from knode.runtime.shim import host
 from scripts.imports import PACKAGES, ROOT
 
 LACKING = {

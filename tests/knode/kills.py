@@ -30,13 +30,13 @@ from kclient.api import Client
 from kclient.errors import NotFound
 from kcore.env import Env
 from kcore.meta.gvk import PODS
-from knode.machine import short_hash
-from knode.netns.client import PROGRAM as HOLDER
+from knode.network.netns.client import PROGRAM as HOLDER
+from knode.node.machine import short_hash
+from knode.pods.volumes.memory import LINK, discard
 from knode.runtime import cgroups
 from knode.runtime.remains import end_all
 from knode.runtime.shim.contract import MARK
 from knode.runtime.shim.state import latest
-from knode.volumes.memory import LINK, discard
 from tests.knode.agent_world import CIDR, World, connected, pod
 from tests.registry.fixture import LocalRegistry
 from tests.registry.recipes import PYTHON

@@ -17,7 +17,7 @@ from knode.images.registry.keyring import Keyring
 from knode.images.registry.puller import Puller
 from knode.images.registry.records import Records
 from knode.images.registry.reference import parse
-from knode.userns import Ids
+from knode.node.linux.userns import Ids
 from tests.registry.content import Content
 from tests.registry.server import RegistryServer
 

@@ -236,15 +236,14 @@ require_once ABSPATH . 'wp-settings.php';
 
 
 def agnhost() -> Recipe:
-    """The programs of `knode.images.agnhost`, and the running Python with its whole library."""
+    """The programs of `knode.standins.agnhost`, and the running Python with its whole library."""
     python = without(_interpreter(sysconfig.get_path('stdlib')), _base())
     ours = [
         Entry(f'opt/{path.relative_to(ROOT)}', path.read_bytes(), mode=0o644)
-        for path in sorted((ROOT / 'knode' / 'images').rglob('*.py'))
-        if path.parent.name in {'images', 'agnhost'}
+        for path in (ROOT / 'knode/images/run.py', *sorted((ROOT / 'knode/standins').rglob('*.py')))
     ]
     ours.append(_text('opt/knode/__init__.py', ''))
-    entry = ['python3', '/opt/knode/images/run.py', 'knode.images.agnhost:main']
+    entry = ['python3', '/opt/knode/images/run.py', 'knode.standins.agnhost:main']
     return [_base(), python, ours], {'Entrypoint': entry, 'Cmd': ['pause'], 'Env': [PATH]}
 
 

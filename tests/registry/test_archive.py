@@ -11,11 +11,11 @@ from collections import Counter
 
 import pytest
 
-from knode.errors import ImageError
 from knode.images.archive import open_archive
 from knode.images.layers.errors import LayerError
 from knode.images.layers.stream import LayerStream
 from knode.images.layers.tar import TarReader
+from knode.node.errors import ImageError
 from tests.registry.archives import docker_save, document, oci_layout
 from tests.registry.content import INDEX, PACKERS, Content, Entry, directory, header, link, tar, zstd
 

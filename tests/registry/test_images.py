@@ -16,7 +16,6 @@ import psutil
 import pytest
 
 from kcore.env import Env
-from knode.errors import ImageError
 from knode.images.collector import GcPolicy, ImageCollector
 from knode.images.layers.unpacker import PROGRAM
 from knode.images.registry.hosts import Hosts
@@ -25,6 +24,7 @@ from knode.images.registry.installer import Progress
 from knode.images.registry.keyring import Keyring
 from knode.images.registry.reference import parse
 from knode.images.store import ImageStore
+from knode.node.errors import ImageError
 from knode.pods.metrics import KubeletMetrics
 from tests.registry.conftest import Node
 from tests.registry.content import Entry, digest_of, tar
@@ -119,7 +119,7 @@ async def test_a_stand_in_may_run_only_where_the_real_image_never_was(open_image
 
 
 async def test_a_kernel_without_user_namespaces_is_told(open_images, served, monkeypatch):
-    monkeypatch.setattr('knode.userns.available', lambda: None)
+    monkeypatch.setattr('knode.node.linux.userns.available', lambda: None)
     images = await open_images()
     with pytest.raises(ImageError, match=r'the kernel gives user \d+ no user namespace'):
         await pull(images, served, 'app:1')

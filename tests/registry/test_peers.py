@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from knode.errors import RegistryRefused
 from knode.images.archive import open_archive
+from knode.node.errors import RegistryRefused
 from tests.registry.archives import docker_save
 from tests.registry.content import Entry, tar
 

@@ -15,12 +15,12 @@ from multidict import CIMultiDict
 from yarl import URL
 
 from kcore.env import Env
-from knode.errors import ImageError, RegistryRefused, RegistryUnreachable
 from knode.images.registry.client import Repository, Web
 from knode.images.registry.hosts import Endpoint, Hosts
 from knode.images.registry.installer import Progress
 from knode.images.registry.keyring import Keyring, Login
 from knode.images.registry.tokens import basic
+from knode.node.errors import ImageError, RegistryRefused, RegistryUnreachable
 from tests.registry.conftest import Node
 from tests.registry.content import DOCKER_MANIFEST, Entry, digest_of
 from tests.registry.server import RegistryServer

@@ -11,10 +11,10 @@ from pathlib import Path
 
 import pytest
 
-from knode.errors import ImageError
 from knode.images.layers.store import Layer
 from knode.images.layers.tree import remove
-from knode.userns import Ids
+from knode.node.errors import ImageError
+from knode.node.linux.userns import Ids
 from tests.registry.content import Entry, digest_of, directory, header, link, tar, zstd
 
 pytestmark = pytest.mark.needs('userns')

@@ -6,7 +6,7 @@ import os
 import shutil
 import sys
 
-from knode.storage import operations, trees
+from knode.localvolumes import operations, trees
 
 MIB = 1 << 20
 

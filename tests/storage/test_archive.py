@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from knode.storage import archive, operations, trees
+from knode.localvolumes import archive, operations, trees
 from tests.storage.test_operations import data, listing  # noqa: F401 — fixture
 
 FILE, LINK, DIRECTORY = stat.S_IFREG | 0o666, stat.S_IFLNK | 0o777, stat.S_IFDIR | 0o777

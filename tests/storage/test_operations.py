@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from knode.storage import operations, trees
+from knode.localvolumes import operations, trees
 
 
 @pytest.fixture

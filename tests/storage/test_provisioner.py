@@ -20,9 +20,9 @@ from kcore.contracts.localvolumes import DRIVER, LOCALVOLUMES, SIMULATED, SNAPSH
 from kcore.meta.gvk import EVENTS, NODES, PODS, SERVICEACCOUNTS
 from kcore.meta.gvk import PERSISTENTVOLUMECLAIMS as CLAIMS
 from kcore.meta.gvk import PERSISTENTVOLUMES as VOLUMES
-from knode.config import NodeConfig
-from knode.storage import keeper, operations, trees
-from knode.storage.__main__ import call
+from knode.localvolumes import keeper, operations, trees
+from knode.localvolumes.__main__ import call
+from knode.node.config import NodeConfig
 from tests.kcontrol.conftest import pki  # noqa: F401 — fixture
 from tests.support.plane import run_virtually
 

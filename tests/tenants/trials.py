@@ -26,13 +26,13 @@ NO_NAMESPACES = 'a node without namespaces'
 """The name of the row that is tried on a cluster of its own."""
 ELSEWHERE = {
     "`externalIPs`, a node port or a load balancer at a component's port": (
-        'tests/knode/proxy/test_plan.py::test_no_service_takes_the_port_of_a_component'
+        'tests/knode/network/proxy/test_plan.py::test_no_service_takes_the_port_of_a_component'
     ),
     "`externalIPs` at another Service's node port or load balancer": (
-        'tests/knode/proxy/test_proxier.py::test_an_external_ip_does_not_take_the_node_port_of_a_service_without_endpoints'
+        'tests/knode/network/proxy/test_proxier.py::test_an_external_ip_does_not_take_the_node_port_of_a_service_without_endpoints'
     ),
     'a connection through the carrier of another machine': (
-        'tests/knode/proxy/test_ports.py::test_a_client_of_another_machine_does_not_arrive_as_localhost'
+        'tests/knode/network/proxy/test_ports.py::test_a_client_of_another_machine_does_not_arrive_as_localhost'
     ),
     'an Ingress with a snippet, on a shared host': (
         'tests/kingress/test_guards.py::test_a_protection_of_a_whole_host_closes_the_host_for_its_namespace'

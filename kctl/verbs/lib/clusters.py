@@ -111,7 +111,7 @@ def _sentence(e: BaseException) -> str:
     with imports.quickly():
         from kapi.storage.base import StorageError  # noqa: PLC0415
         from kclient.errors import ClientError  # noqa: PLC0415
-        from knode.discovery import JoinError  # noqa: PLC0415
+        from knode.agent.discovery import JoinError  # noqa: PLC0415
         from kstore.errors import StoreError  # noqa: PLC0415
         from kstore.raft.errors import LogCorrupt  # noqa: PLC0415
 

@@ -16,7 +16,6 @@ from typing import Any
 
 sys.path.insert(0, os.path.abspath(f'{__file__}/../../../..'))
 
-from knode import userns
 from knode.images.layers import overlay
 from knode.images.layers.apply import Applier
 from knode.images.layers.checksum import checksum
@@ -24,6 +23,7 @@ from knode.images.layers.errors import LayerError
 from knode.images.layers.stream import LayerStream
 from knode.images.layers.tar import TarReader
 from knode.images.layers.tree import remove
+from knode.node.linux import userns
 
 MEMORY_BYTES_MAX = 512 << 20
 """Limit of the address space. Python itself takes about 50 MiB."""

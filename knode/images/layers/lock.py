@@ -12,7 +12,7 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 
-from knode.inotify import IN_CLOSE_WRITE, DirectoryWatch
+from knode.node.linux.inotify import IN_CLOSE_WRITE, DirectoryWatch
 
 F_OFD_SETLK = 37
 """A lock of the open file, not of the process: it also holds between two tasks."""

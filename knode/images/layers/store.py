@@ -29,7 +29,7 @@ from kcore.statefile import Damaged, read_state, write_state
 from knode.images.layers import limits, unpacker
 from knode.images.layers.lock import held
 from knode.images.layers.overlay import FILES
-from knode.userns import Ids
+from knode.node.linux.userns import Ids
 
 log = structlog.get_logger('knode.layers')
 

@@ -10,9 +10,9 @@ from typing import Any
 import orjson
 
 from kcore.env import Env
-from knode.errors import ImageError
 from knode.images.children import run
-from knode.userns import Ids
+from knode.node.errors import ImageError
+from knode.node.linux.userns import Ids
 
 PROGRAM = str(Path(__file__).with_name('__main__.py'))
 

@@ -18,10 +18,10 @@ from yarl import URL
 
 from kcore.env import Env
 from kcore.network.http import read_prefix
-from knode.errors import RegistryRefused, RegistryUnreachable
 from knode.images.registry.hosts import Endpoint, Hosts, is_local, proxy_of
 from knode.images.registry.keyring import TOKEN_USER, Keyring, Login
 from knode.images.registry.tokens import Challenge, basic, challenges
+from knode.node.errors import RegistryRefused, RegistryUnreachable
 
 log = structlog.get_logger('knode.images')
 

@@ -14,11 +14,11 @@ import orjson
 import structlog
 
 from kcore.env import Env
-from knode.errors import ImageError
 from knode.images.children import run
 from knode.images.registry.keyring import Keyring, Login, of_config
 from knode.images.registry.manifests import decode, section
 from knode.images.registry.reference import DOCKER_HUB
+from knode.node.errors import ImageError
 
 log = structlog.get_logger('knode.images')
 

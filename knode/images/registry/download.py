@@ -12,9 +12,9 @@ import aiohttp
 import structlog
 
 from kcore.env import Env
-from knode.errors import ImageError, RegistryRefused, RegistryUnreachable
 from knode.images.registry.client import BUSY, Repository
 from knode.images.registry.manifests import Descriptor
+from knode.node.errors import ImageError, RegistryRefused, RegistryUnreachable
 
 log = structlog.get_logger('knode.images')
 

@@ -11,8 +11,6 @@ import aiohttp
 
 from kcore.env import Env, is_full
 from kcore.network.http import session
-from knode import userns
-from knode.errors import ImageError
 from knode.images.catalogue import Image
 from knode.images.layers.store import LayerStore
 from knode.images.registry.client import Web
@@ -24,6 +22,8 @@ from knode.images.registry.puller import Puller
 from knode.images.registry.reach import Reach
 from knode.images.registry.records import Records, StoredImage
 from knode.images.registry.reference import Reference
+from knode.node.errors import ImageError
+from knode.node.linux import userns
 
 READ_BYTES = 1 << 20
 

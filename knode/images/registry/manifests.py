@@ -11,7 +11,7 @@ from typing import Any
 import orjson
 
 from kcore.meta.objects import Obj
-from knode.errors import ImageError
+from knode.node.errors import ImageError
 
 INDEXES = ('application/vnd.oci.image.index.v1+json', 'application/vnd.docker.distribution.manifest.list.v2+json')
 MANIFESTS = ('application/vnd.oci.image.manifest.v1+json', 'application/vnd.docker.distribution.manifest.v2+json')

@@ -7,7 +7,6 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from knode.errors import ImageError, RegistryRefused, RegistryUnreachable
 from knode.images.registry import manifests
 from knode.images.registry.client import Repository, Web
 from knode.images.registry.download import download
@@ -16,6 +15,7 @@ from knode.images.registry.keyring import Keyring, Login
 from knode.images.registry.records import StoredImage
 from knode.images.registry.reference import Reference
 from knode.images.registry.resolver import Resolved, current_digest, resolve
+from knode.node.errors import ImageError, RegistryRefused, RegistryUnreachable
 
 DOWNLOADS_MAX = 3
 """Concurrent layer downloads per image, as in Docker."""

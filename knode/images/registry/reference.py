@@ -8,7 +8,7 @@ from __future__ import annotations
 import re
 from dataclasses import dataclass
 
-from knode.errors import InvalidImageName
+from knode.node.errors import InvalidImageName
 
 DOCKER_HUB = 'docker.io'
 NAME_CHARS_MAX = 255

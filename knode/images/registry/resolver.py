@@ -8,11 +8,11 @@ import aiohttp
 
 from kcore.meta.objects import Obj
 from kcore.network.http import TooLarge, read_all
-from knode.errors import ImageError, RegistryRefused, RegistryUnreachable
 from knode.images.registry import manifests
 from knode.images.registry.client import BUSY, Repository
 from knode.images.registry.manifests import Descriptor, ImageConfig, Manifest
 from knode.images.registry.reference import Reference
+from knode.node.errors import ImageError, RegistryRefused, RegistryUnreachable
 
 
 @dataclass(frozen=True, slots=True)

@@ -6,8 +6,8 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
 
 from kcore.meta.objects import Obj
-from knode.errors import RunError
 from knode.images.catalogue import Image
+from knode.node.errors import RunError
 from knode.pods.environment import environment, references
 from knode.pods.expand import expand, within
 from knode.pods.host import Host

@@ -5,12 +5,12 @@ from __future__ import annotations
 import signal
 from dataclasses import replace
 
-from knode.errors import RunError
 from knode.images.catalogue import DEFAULT_PATH, host_environment
+from knode.images.layers.removal import remove_tree
+from knode.node.errors import RunError
 from knode.pods.host import Host
 from knode.pods.state import PodState
 from knode.pods.steps.step import Container, Described
-from knode.removal import remove_tree
 from knode.runtime.driver import ContainerSpec, Mount, Root
 
 

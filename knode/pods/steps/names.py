@@ -7,12 +7,12 @@ from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
 
+from knode.node.linux.host import replace_file
 from knode.pods.host import Host
 from knode.pods.state import PodState
 from knode.pods.steps.step import Container, Described, Note
+from knode.pods.volumes import etc, held
 from knode.runtime.driver import ContainerSpec, Mount
-from knode.runtime.shim.host import replace_file
-from knode.volumes import etc, held
 
 NAME_SERVER = 'KUBELING_NAMESERVER'
 NO_CLUSTER_DNS = Note(

@@ -5,11 +5,11 @@ from __future__ import annotations
 from dataclasses import replace
 
 from kcore.meta.objects import Obj
+from knode.node.linux.userns import Ids
 from knode.pods import security
 from knode.pods.state import PodState
 from knode.pods.steps.step import Container, Described, Note
 from knode.runtime.driver import ContainerSpec, Root
-from knode.userns import Ids
 
 SINGLE_USER = Note(
     'SingleUser',

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from knode.errors import ContainerConfigError
+from knode.node.errors import ContainerConfigError
 from knode.pods.model import containers_of
 from knode.pods.state import PodState
 from knode.pods.steps.step import Container, Described, Note

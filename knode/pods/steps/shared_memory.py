@@ -7,8 +7,8 @@ from dataclasses import replace
 from knode.pods.host import Host
 from knode.pods.state import PodState
 from knode.pods.steps.step import Container, Described
+from knode.pods.volumes import held
 from knode.runtime.driver import ContainerSpec, Mount
-from knode.volumes import held
 
 SHM = '/dev/shm'  # noqa: S108 — a mount path
 

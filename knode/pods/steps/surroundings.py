@@ -7,8 +7,8 @@ from dataclasses import replace
 
 from knode.pods.state import PodState
 from knode.pods.steps.step import Container, Described
+from knode.pods.volumes import etc
 from knode.runtime.driver import ContainerSpec
-from knode.volumes import etc
 
 
 async def surroundings(state: PodState, container: Container, spec: ContainerSpec) -> Described:

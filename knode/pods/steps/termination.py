@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+from knode.node.linux.host import make_file
 from knode.pods.state import PodState
 from knode.pods.steps.step import Container, Described
 from knode.runtime.driver import ContainerSpec, Mount
-from knode.runtime.shim.host import make_file
 
 
 async def termination(state: PodState, container: Container, spec: ContainerSpec) -> Described:

@@ -10,14 +10,14 @@ from dataclasses import replace
 import structlog
 
 from kcore.meta.objects import Obj
-from knode.errors import ContainerConfigError
+from knode.node.errors import ContainerConfigError
 from knode.pods.expand import expand, names
 from knode.pods.state import PodState
 from knode.pods.steps.step import Container, Described, Note
+from knode.pods.volumes.types.content import CONTENT_KINDS
+from knode.pods.volumes.types.empty_dir import in_memory
 from knode.runtime.driver import ContainerSpec, Mount
 from knode.runtime.shim.mounts import MountError, open_beneath
-from knode.volumes.types.content import CONTENT_KINDS
-from knode.volumes.types.empty_dir import in_memory
 
 log = structlog.get_logger('knode.volumes')
 

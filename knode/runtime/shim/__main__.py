@@ -1,7 +1,7 @@
 """The zygote: a warm, tiny interpreter that forks one shim a pod, so that none of them pays for a start of its own.
 
 Run by path with `python -I -S` (no site packages). The argument names the user ids that containers get
-(`knode.userns.Ids`): the zygote enters that user namespace once, and each of its forks has the privileges in it.
+(`userns.Ids`): the zygote enters that user namespace once, and each of its forks has the privileges in it.
 Without one containers get no namespaces.
 With further arguments it enters the user namespace of the pods' networks instead, and its shims keep them alive.
 Requests arrive on descriptor 0, a packet each, one JSON object: `{"directory": "…", "memory": {}, "own_pids": true,
@@ -24,8 +24,8 @@ from typing import Any
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))))
 
-from knode import userns
-from knode.runtime.shim import host, kernel, mounts
+from knode.node.linux import host, userns
+from knode.runtime.shim import kernel, mounts
 from knode.runtime.shim.client import Client, receive
 from knode.runtime.shim.contract import SOCKET_FILE
 from knode.runtime.shim.core import Shim
@@ -74,7 +74,7 @@ def main() -> None:
 
 
 def _join(kept: dict[str, str]) -> None:
-    """Enter the user namespace of the pods' networks, and keep their router (`knode.netns.spaces`)."""
+    """Enter the user namespace of the pods' networks, and keep their router (`knode.network.netns.spaces`)."""
     user, router = int(kept['user']), int(kept['router'])
     if user >= 0:
         kernel.join(user, kernel.CLONE_NEWUSER)

@@ -18,7 +18,8 @@ import termios
 from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple
 
-from knode.runtime.shim import host, identity, kernel, mounts, rootfs
+from knode.node.linux import host
+from knode.runtime.shim import identity, kernel, mounts, rootfs
 from knode.runtime.shim.client import RECEIVE_BYTES, receive, send
 
 NOT_STARTED = 128

@@ -6,7 +6,7 @@ import os
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
-from knode.runtime.shim import host
+from knode.node.linux import host
 from knode.runtime.shim.child import Started, StartError, spawn
 from knode.runtime.shim.client import Client
 from knode.runtime.shim.container import Container

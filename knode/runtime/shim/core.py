@@ -16,7 +16,7 @@ import signal
 import socket
 from typing import Any
 
-from knode.runtime.shim import host
+from knode.node.linux import host
 from knode.runtime.shim.child import NOT_STARTED, StartError
 from knode.runtime.shim.children import Children, Session
 from knode.runtime.shim.client import Client

@@ -12,7 +12,8 @@ import stat
 from collections.abc import Mapping
 from typing import Any
 
-from knode.runtime.shim import accounts, host, kernel, seccomp, single_user
+from knode.node.linux import host
+from knode.runtime.shim import accounts, kernel, seccomp, single_user
 
 
 def of_image(spec: Mapping[str, Any]) -> dict[str, Any]:

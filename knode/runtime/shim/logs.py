@@ -15,7 +15,7 @@ import fcntl
 import os
 from collections.abc import Iterator
 
-from knode.runtime.shim import host
+from knode.node.linux import host
 
 LINE_BYTES_MAX = 16 * 1024
 FILE_BYTES_MAX = 10 * 1024 * 1024

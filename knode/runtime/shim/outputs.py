@@ -6,7 +6,7 @@ import os
 import select
 from collections.abc import Callable
 
-from knode.runtime.shim import host
+from knode.node.linux import host
 from knode.runtime.shim.container import Container, Record
 from knode.runtime.shim.loop import Loop
 

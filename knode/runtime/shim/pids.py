@@ -13,7 +13,8 @@ import os
 import signal
 from collections.abc import Iterator
 
-from knode.runtime.shim import host, kernel
+from knode.node.linux import host
+from knode.runtime.shim import kernel
 
 KILL = int(signal.SIGKILL)
 EVERYBODY = -1

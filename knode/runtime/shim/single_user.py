@@ -15,7 +15,8 @@ import struct
 from collections.abc import Sequence
 from typing import Any
 
-from knode.runtime.shim import host, kernel, seccomp
+from knode.node.linux import host
+from knode.runtime.shim import kernel, seccomp
 
 _DONE = seccomp.ERRNO | 0
 _OWNERS = seccomp.answer(

@@ -12,7 +12,7 @@ import os
 from typing import Any
 
 from kcore.statefile import Damaged, seal, unseal
-from knode.runtime.shim import host
+from knode.node.linux import host
 
 STATE_FILE = 'shim.json'
 STATE_BYTES_MAX = 64 * 1024

@@ -2,7 +2,7 @@
 
 from kapi.kinds.networking.networkpolicy import KIND
 from kcore.contracts.peers import groups_of
-from knode.policy.plan import Policy
+from knode.network.policy.plan import Policy
 
 
 def policy(peers: int, *numbers: int, values: int = 1) -> dict:

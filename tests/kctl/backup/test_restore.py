@@ -20,7 +20,7 @@ from kctl.machines import founding, settings
 from kctl.machines.keys import SharedKeys
 from kctl.machines.settings import Options
 from kctl.main import main
-from knode.storage import archive
+from knode.localvolumes import archive
 from kstore.client import StoreClient
 from kstore.engine.disk import LmdbBackend
 from kstore.engine.layers import Engine

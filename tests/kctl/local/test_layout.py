@@ -20,7 +20,7 @@ from kctl.local.images import node_flags
 from kctl.local.layout import ADDRESSES, PORTS, ClusterError, Layout
 from kctl.local.places import choose
 from kctl.verbs.agent import image_flags
-from knode.proxy.gate import may_reach
+from knode.network.proxy.gate import may_reach
 
 ENV = Env.real()
 

@@ -27,8 +27,8 @@ from kctl.local.simulated import delete_surplus
 from knode.fleet.config import FleetConfig
 from knode.fleet.life import Life
 from knode.fleet.simulator import simulate
+from knode.network.proxy.plan import usable_addresses
 from knode.pods.statuses import _Reported
-from knode.proxy.plan import usable_addresses
 from scripts.localcluster import workload
 from tests.support.plane import Plane, run_virtually
 

@@ -1,0 +1,293 @@
+"""The node agent: registers the node, keeps it alive, and runs the pods that are bound to it.
+
+Parts, each a task of one group: node status and lease (`node`), pod workers (`pods.manager`), statuses on their way
+to the API (`pods.statuses`), events, informers, the kubelet API (`server`). Ending the agent ends none of its pods.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+from collections.abc import Awaitable, Callable, Mapping
+from contextlib import closing, suppress
+from typing import TYPE_CHECKING
+
+import structlog
+
+from kclient import kubeconfig
+from kclient.api import Client
+from kclient.events import EventRecorder, EventType, Pace
+from kclient.informer import Informer
+from kclient.metrics import RequestMetrics
+from kcore.contracts.capabilities import ANNOTATION as CAPABILITIES
+from kcore.contracts.localvolumes import SIMULATED, STORE
+from kcore.env import Env
+from kcore.meta.gvk import PODS
+from kcore.process import Ready, Run
+from kcore.tasks import first, start, start_detached, start_essential, start_restarting, stop
+from knode.agent.handover import Handover
+from knode.agent.network import ServiceNetwork
+from knode.agent.platform import Platform
+from knode.agent.shutdown import phases_of, shut_down
+from knode.images.collector import GcPolicy, ImageCollector
+from knode.images.handlers import ImageHandlers
+from knode.images.settings import open_images
+from knode.localvolumes.keeper import VolumeKeeper
+from knode.logs.store.service import LogService
+from knode.network.netns.networks import PodNetworks
+from knode.network.proxy.listeners import Listeners
+from knode.node.addresses import AddressPool
+from knode.node.config import NodeConfig
+from knode.node.keeper import NodeKeeper, reference
+from knode.node.linux import userns
+from knode.node.machine import describe, short_hash
+from knode.pods.checkpoint import Checkpoints
+from knode.pods.eviction.manager import EvictionManager
+from knode.pods.host import Host
+from knode.pods.manager import PodManager
+from knode.pods.metrics import KubeletMetrics
+from knode.pods.objects import ApiObjects
+from knode.pods.static.mirrors import Mirrors
+from knode.pods.static.source import StaticSource
+from knode.pods.stats.collector import Collector
+from knode.pods.statuses import Statuses
+from knode.pods.volumes.memory import Memory
+from knode.pods.watchdog import Watchdog
+from knode.pods.workers import Workers
+from knode.runtime.capabilities import encoded, table
+from knode.runtime.cgroups import Cgroups
+from knode.runtime.registry import DEFAULT, features, make_drivers
+from knode.server.access import Access
+from knode.server.api import NodeServer
+from knode.server.stats import StatsHandlers
+
+if TYPE_CHECKING:
+    from knode.agent.join import Credentials  # takes `cryptography` in, which an agent with credentials has no use for
+
+log = structlog.get_logger('knode.agent')
+
+
+async def run(config: NodeConfig, env: Env, ready: Ready) -> None:
+    """Serve until cancelled or replaced by a new agent."""
+    os.umask(0o022)  # the modes of what containers see must not depend on the shell that started the agent
+    metrics = KubeletMetrics()
+    access, observe = kubeconfig.load(config.kubeconfig, env), RequestMetrics(metrics.registry).observe
+    with closing(Handover(config.data_dir)) as handover:
+        if config.take_over:
+            handover.take()
+        async with Client(access, env, user_agent=f'knode/{config.name}', observe=observe) as client:
+            await serve(config, env, client, ready, metrics=metrics, handover=handover)
+
+
+def joined(credentials: Credentials) -> Run[NodeConfig]:
+    """`run`, with credentials that are kept fresh beside it."""
+
+    async def both(config: NodeConfig, env: Env, ready: Ready) -> None:
+        async with asyncio.TaskGroup() as group:
+            keeping = start_restarting(group, 'credentials', credentials.keep, env)
+            await run(config, env, ready)
+            keeping.cancel()
+
+    return both
+
+
+async def serve(
+    config: NodeConfig, env: Env, client: Client, ready: Callable[[], None], *, metrics: KubeletMetrics | None = None,
+    handover: Handover | None = None,
+) -> None:  # fmt: skip
+    """`run` with a client of the caller's.
+
+    ready:  called once the API has the node's status and lease, and the truth about pods that were running before.
+    """
+    data_dir = config.data_dir.absolute()
+    env.disk.mkdir(data_dir, 0o700)
+    env.disk.mkdir(data_dir / 'pods', 0o700)
+    config = config.model_copy(update={'data_dir': data_dir})
+    await Agent(config, env, client, metrics or KubeletMetrics(), handover).serve(ready)
+
+
+def _pod_networks(config: NodeConfig, env: Env, client: Client) -> PodNetworks | None:
+    """Agents of one machine that use the same API servers share a router. Without a proxy no pod could leave it."""
+    if config.proxy_mode == 'none':
+        return None
+    return PodNetworks(env, short_hash(min(client.config.servers)), userns.available())
+
+
+def _control_groups(config: NodeConfig, env: Env) -> Cgroups | None:
+    if config.cgroup_root:
+        return Cgroups.of_machine(env, config.cgroup_root)
+    if 'registry' in config.image_sources:
+        return Cgroups.of_agent(env, config.data_dir)
+    return None
+
+
+def _this_machine(config: NodeConfig, env: Env, networks: PodNetworks | None) -> Platform:
+    drivers = make_drivers(env, _control_groups(config, env), networks)
+    return Platform(describe(config, env), drivers, open_images(config, env), Checkpoints(env, config.data_dir))
+
+
+class Agent:
+    """The parts of one node agent, joined."""
+
+    def __init__(
+        self, config: NodeConfig, env: Env, client: Client, metrics: KubeletMetrics, handover: Handover | None = None,
+        *, platform: Platform | None = None,
+    ) -> None:  # fmt: skip
+        self._config, self._env, self._handover = config, env, handover
+        self._metrics = metrics
+        self._events = events = EventRecorder(
+            client, env, 'kubelet', config.name, pace=Pace(config.event_qps, config.event_burst)
+        )
+
+        def emit(level: EventType, reason: str, text: str) -> None:
+            events.event(reference(config.name), level, reason, text)
+
+        def warn(reason: str, text: str) -> None:
+            emit('Warning', reason, text)
+
+        self._warn = warn
+        networks = _pod_networks(config, env, client)
+        platform = platform or _this_machine(config, env, networks)
+        self._drivers, self._images = drivers, images = platform.drivers, platform.images
+        pool = AddressPool()
+        self._keeper = keeper = NodeKeeper(
+            config, client, env, pool, emit=emit, details=lambda: {'images': images.listed(), **features(drivers)},
+            machine=platform.machine,
+        )  # fmt: skip
+        self._volumes = VolumeKeeper(config, client, keeper.add_metadata)
+        self._objects = ApiObjects(client)
+        self._statuses = Statuses(client, env, metrics, events)
+        self._pods = Informer(client, PODS, field_selector=f'spec.nodeName={config.name}')
+        self._pods.on_change(self._statuses.observe)
+        self._mirrors = Mirrors(client, env, self._pods, self._statuses, keeper.known_node)
+        self._workers = workers = Workers()
+        self._network = None
+        if config.proxy_mode != 'none':
+            self._network = ServiceNetwork(
+                config, env, client, keeper=keeper, pool=pool, services=self._objects.service_informer,
+                pods=self._pods, registry=metrics.registry, networks=networks, workers=workers,
+                listeners=handover.listeners if handover else Listeners(),
+            )  # fmt: skip
+
+        self._collector = collector = Collector(config, env, workers.states, platform.read_host)
+        self._garbage = ImageCollector(
+            env, images, GcPolicy.of(config), in_use=self._images_in_use, metrics=metrics, warn=warn
+        )
+        self._eviction = EvictionManager(
+            config, env, workers.values, collector, metrics=metrics, set_conditions=keeper.set_pressure,
+            emit=warn, free_images=self._garbage.free, disk_level=platform.disk_level,
+        )  # fmt: skip
+        cluster_dns, name_server = self._network.name_server() if self._network else ('', '')
+        self._logs = LogService(config, env, metrics.registry, warn)
+        host = Host(
+            env, config.name, keeper.address, drivers, pool, platform.checkpoints, self._objects,
+            self._mirrors, events, images, keeper.allocatable(), keeper.known_node,
+            metrics=metrics, sync_frequency_s=config.sync_frequency_s, pod_pids=config.pod_pids_limit,
+            memory=Memory.open(config.memory_dir, config.data_dir), cluster_dns=cluster_dns, name_server=name_server,
+            pod_dns=config.cluster_dns, pod_network=config.pod_network, store=self._volumes.store,
+            logs=self._logs.collector, root=platform.root, machine_programs=config.machine_programs,
+        )  # fmt: skip
+        self._manager = PodManager(
+            host, self._pods, self._statuses, self._mirrors, workers=workers, refusal=self._eviction.verdict
+        )
+        stats = StatsHandlers(config, env, workers, collector, host)
+        self._server = NodeServer(config, env, workers, stats, Access(config, env, client))
+
+    async def serve(self, ready: Callable[[], None]) -> None:
+        try:
+            await self._run_pods(ready)
+            if self._handover is not None:
+                await self._handover.give()
+            if self._network is not None:
+                await self._network.drain()
+        finally:
+            if self._network is not None:
+                await self._network.close()
+
+    async def _run_pods(self, ready: Callable[[], None]) -> None:
+        """Return when a new agent asks to take over."""
+        config, keeper, server = self._config, self._keeper, self._server
+        try:
+            await self._images.prepare()
+            for driver in self._drivers.values():
+                await driver.prepare()
+            rows = table(self._drivers[DEFAULT].capabilities, self._images.refusal, self._env.disk)
+            keeper.annotations[CAPABILITIES] = encoded(rows)
+            images = ImageHandlers(self._images, self._images_in_use).routes() if self._images.registry else ()
+            await server.start(*images, *self._logs.routes, *self._volumes.routes)
+            keeper.port = server.port
+            log.info('agent serves', node=config.name, address=keeper.address, port=server.port)
+            if self._network is not None:
+                self._network.start()
+            working = start_detached('agent', self._work(ready))
+            try:
+                await first(asyncio.wait({working}), *([self._handover.requested()] if self._handover else []))
+            except asyncio.CancelledError:
+                if phases := phases_of(config):
+                    await self._shut_down(phases)
+                raise
+            finally:
+                await stop(working)
+        finally:
+            await self._images.close()
+            await server.close()
+            await self._logs.collector.close()
+            for driver in self._drivers.values():
+                await driver.close()
+
+    def _images_in_use(self) -> set[str] | None:
+        return self._manager.images_in_use()
+
+    async def _shut_down(self, phases: Mapping[int, float]) -> None:
+        self._metrics.shutdown_began(self._env.clock.wall().timestamp())
+        await shut_down(self._keeper, self._manager, phases)
+        self._metrics.shutdown_ended(self._env.clock.wall().timestamp())
+
+    async def _work(self, ready: Callable[[], None]) -> None:
+        async with asyncio.TaskGroup() as group:
+            for name, task in self._tasks().items():
+                start_restarting(group, name, task, self._env)
+            start_essential(group, 'pods', self._manager.run())
+            start(group, 'ready', self._known(ready))
+
+    def _tasks(self) -> dict[str, Callable[[], Awaitable[object]]]:
+        """What runs for ever, and again when it fails."""
+        tasks: dict[str, Callable[[], Awaitable[object]]] = {
+            'watch node': self._keeper.informer.run,
+            'node status': self._keeper.run_status,
+            'node lease': self._keeper.run_lease,
+            'watch services': self._objects.service_informer.run,
+            'watch pods': self._pods.run,
+            'watch mounted objects': self._objects.watches.run,
+            'statuses': self._statuses.run,
+            'events': self._events.run,
+            'stats': self._collector.run,
+            'eviction': self._eviction.run,
+            'image garbage': self._garbage.run,
+            'memory limits': Watchdog(self._env, self._workers.states).run,
+            'mirror pods': self._mirrors.run,
+            **self._logs.tasks,
+        }
+        if self._config.labels.get(STORE) != SIMULATED:
+            with suppress(OSError):  # the task tries again and reports the error
+                self._volumes.open()  # now, so that the node registers with the label of its store
+            tasks['volumes'] = self._volumes.run
+        if self._network is not None:
+            tasks |= self._network.tasks()
+        if (path := self._config.pod_manifest_path) is None:
+            self._manager.static.set(())
+        else:
+            source = StaticSource(self._env, path.absolute(), self._config.name, self._manager.static.set, self._warn)
+            tasks['static pods'] = source.run
+        return tasks
+
+    async def _known(self, ready: Callable[[], None]) -> None:
+        await self._keeper.registered.wait()
+        await self._keeper.leased.wait()
+        await self._manager.adopted()
+        if self._handover is not None and self._config.take_over:
+            if self._network is not None:
+                await self._network.serving()
+            self._handover.release()
+        log.info('node is known to the API', node=self._config.name)
+        ready()

@@ -1,0 +1,272 @@
+"""How pods reach Services from this node, by address (the proxy) and by name (the name server), on the same watches."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import socket
+from collections.abc import Awaitable, Callable, Sequence
+from functools import partial
+from ipaddress import IPv4Address
+from pathlib import Path
+from typing import TYPE_CHECKING, NoReturn
+from urllib.parse import urlsplit
+
+import structlog
+from prometheus_client import CollectorRegistry
+
+from kclient.api import Client
+from kclient.events import EventRecorder
+from kclient.informer import Informer, strip_managed_fields
+from kcore.config import split_address
+from kcore.contracts.balancer import LOWEST_PORT_ANNOTATION, RESERVED_ANNOTATION
+from kcore.contracts.clusterdns import ADDRESS_ANNOTATION, DOMAIN, PORT
+from kcore.contracts.clusterset import CARRIER_ANNOTATION
+from kcore.contracts.simulation import REAL_NODES
+from kcore.env import Env
+from kcore.meta.gvk import ENDPOINTSLICES, NAMESPACES, NETWORKPOLICIES, NODES
+from kcore.meta.objects import labels_of
+from kcore.tasks import start_detached, start_restarting, stop
+from knode.network.dns.clusterset import ClusterSetZone
+from knode.network.dns.forward import Forwarder
+from knode.network.dns.server import DnsServer
+from knode.network.dns.zone import Sources, Zone, cluster_ip, named_addresses
+from knode.network.known import Known
+from knode.network.mesh.clusterset import PORT_OFFSET, ClusterSet
+from knode.network.mesh.peers import CARRIER_OFFSET
+from knode.network.netns.networks import PodNetworks
+from knode.network.netns.uplink import VXLAN_PORT
+from knode.network.policy.enforcer import Enforcer
+from knode.network.policy.saved import SavedEgress
+from knode.network.policy.unenforced import Unenforced
+from knode.network.proxy.listeners import Listeners
+from knode.network.proxy.model import POD, Address
+from knode.network.proxy.plan import EVERYWHERE, ZONE_LABEL, Facts
+from knode.network.proxy.podside import PodSide
+from knode.network.proxy.ports import reason
+from knode.network.proxy.proxier import SERVICE_INDEX, Proxier, service_of
+from knode.network.proxy.sockets import lowest_port, may_listen
+from knode.node.addresses import AddressPool
+from knode.node.config import NodeConfig
+from knode.node.keeper import NodeKeeper, reference
+from knode.pods.volumes import etc
+from knode.pods.workers import Workers
+from knode.runtime.driver import LOCALHOST
+
+if TYPE_CHECKING:
+    from knode.network.mesh.mesh import Mesh
+
+log = structlog.get_logger('knode.network')
+
+Tasks = dict[str, Callable[[], Awaitable[object]]]
+POD_PREFIX = 24
+"""Length of a node's podCIDR while it has none yet."""
+ADDRESS_INDEX, NAMED_INDEX = 'cluster-ip', 'named-address'
+RESOLVER = Path('/etc/resolv.conf')
+PROXY = 'service proxy'
+DRAIN_S = 60.0
+"""How long an agent that has handed over keeps its connections."""
+
+
+def _faces_other_machines(config: NodeConfig) -> bool:
+    host, port = split_address(config.listen)
+    try:
+        address = IPv4Address(host)
+    except ValueError:
+        return False
+    return bool(port and config.tls_cert) and not (address.is_loopback or address.is_unspecified)
+
+
+def reserved_addresses(config: NodeConfig, servers: Sequence[str]) -> frozenset[Address]:
+    """Where the components of the machine listen, also while one restarts. servers: the URLs of the API."""
+    node, port = split_address(config.listen)
+    own = (config.dns_listen, config.healthz_listen, config.read_only_listen, config.api_balancer)
+    found = {split_address(text) for text in (*own, *config.reserved_addresses) if text}
+    found |= {(node, port + offset) for offset in (0, CARRIER_OFFSET, PORT_OFFSET) if port}
+    found |= {(url.hostname or '', url.port or 443) for url in map(urlsplit, servers)}
+    if _faces_other_machines(config):
+        found.add((node, VXLAN_PORT))
+    return frozenset(
+        (ip, port) for host, port in found for ip in ((node, LOCALHOST) if host == EVERYWHERE else (host,))
+    )
+
+
+class ServiceNetwork:
+    def __init__(
+        self, config: NodeConfig, env: Env, client: Client, *, keeper: NodeKeeper, pool: AddressPool,
+        services: Informer, pods: Informer, registry: CollectorRegistry, networks: PodNetworks | None = None,
+        listeners: Listeners, workers: Workers,
+    ) -> None:  # fmt: skip
+        """networks: of pods that have their own; None: there are none."""
+        self._networks, self._listeners = networks, listeners
+        self._config, self._env, self._keeper = config, env, keeper
+        self._known = known = Known(client, config.data_dir, restores=not listeners.shared)
+        indexers = {SERVICE_INDEX: service_of, NAMED_INDEX: named_addresses}
+        slices = Informer(client, ENDPOINTSLICES, transform=strip_managed_fields)
+        self._slices, self._services = known.mirror(slices, indexers), known.mirror(services)
+        services, known_pods = self._services, known.mirror(pods)
+        self._events = EventRecorder(client, env, 'kube-proxy', config.name)
+        self._tasks: Tasks = {'watch endpoint slices': slices.run, 'saved services': known.run}
+        self._links: list[Mesh | ClusterSet] = []
+        self._mesh: Mesh | None = None
+        side = self._side(client, pool, workers, pods=pods, slices=slices)
+        warn = partial(self._events.event, reference(config.name), 'Warning')
+        if networks is not None and side is not None and _faces_other_machines(config):
+            from knode.network.mesh import mesh as meshes  # noqa: PLC0415 — a local cluster has no other machines
+
+            nodes = Informer(client, NODES, label_selector=REAL_NODES, transform=strip_managed_fields)
+            self._mesh = mesh = meshes.Mesh(
+                config, env, client, keeper=keeper, pool=pool, pods=known_pods, slices=self._slices, networks=networks,
+                services=services, nodes=known.mirror(nodes), warn=warn,
+            )  # fmt: skip
+            side.found = mesh.offers.set
+            self._links.append(mesh)
+            self._tasks['watch nodes'] = nodes.run
+        if config.tls_cert and client.config.client_cert and (port := split_address(config.listen)[1]):
+            address = keeper.address, port + PORT_OFFSET
+            keeper.annotations[CARRIER_ANNOTATION] = '{}:{}'.format(*address)
+            self._links.append(
+                ClusterSet(config, client, address, slices=self._slices, is_pod=pool.__contains__, warn=warn)
+            )
+        self._proxier = Proxier(
+            env, self._facts, lambda: pool.prefix or POD_PREFIX, services=services, slices=self._slices,
+            pods=known_pods, events=self._events, registry=registry, side=side, machines=self._links,
+            listeners=listeners,
+        )  # fmt: skip
+        keeper.informer.on_change(lambda old, new: self._proxier.look())
+        if self._mesh is not None:
+            self._mesh.on_servers = self._proxier.look
+        self._tasks['service events'] = self._events.run
+        self._servers: Tasks = {PROXY: self._proxier.run}
+        self._running: dict[str, asyncio.Task[NoReturn]] = {}
+        self._sources = [services, self._slices]
+        self._serving: asyncio.Task[None] | None = None
+        self._reserved = reserved_addresses(config, client.config.servers)
+        keeper.annotations[RESERVED_ANNOTATION] = ','.join(f'{ip}:{port}' for ip, port in sorted(self._reserved))
+        keeper.annotations[ADDRESS_ANNOTATION] = config.dns_listen
+        keeper.annotations[LOWEST_PORT_ANNOTATION] = str(lowest_port(keeper.address) or '') or None
+        if config.dns_listen:
+            self._servers |= self._name_server(client, registry, *split_address(config.dns_listen))
+
+    def _side(
+        self, client: Client, pool: AddressPool, workers: Workers, *, pods: Informer, slices: Informer
+    ) -> PodSide | None:
+        """pods, slices: as the API has them, since the kernel's rules are newer than anything saved."""
+        if self._networks is None:
+            return None
+
+        def named(uid: str) -> str:
+            return f'{POD}{workers[uid].state.key if uid in workers else uid}'
+
+        policies = Informer(client, NETWORKPOLICIES, transform=strip_managed_fields)
+        enforcer = Enforcer(
+            self._env.clock, self._networks, pool, workers, self._config.cluster_dns, policies=policies, slices=slices,
+            pods=pods, saved=SavedEgress(self._env.disk, self._config.data_dir),
+        )  # fmt: skip
+        self._tasks |= {
+            'watch network policies': policies.run,
+            'network policies': enforcer.run,
+            'unenforced policies': Unenforced(client, self._events, workers, policies=policies, pods=pods).run,
+        }
+        return PodSide(self._env, self._networks, enforcer.covered, named, enforcer.allows)
+
+    def tasks(self) -> Tasks:
+        """What talks to the API. It ends with a hand-over, while the servers go on with what they know."""
+        return self._tasks
+
+    def start(self) -> None:
+        self._serving = start_detached('service network', self._serve())
+
+    async def _serve(self) -> None:
+        async with asyncio.TaskGroup() as group:
+            for name, server in self._servers.items():
+                self._running[name] = start_restarting(group, name, server, self._env)
+
+    async def serving(self) -> None:
+        """Return when the previous agent may stop serving: at once if there is none."""
+        if self._listeners.shared:
+            await self._synced()
+            await self._proxier.serving()
+
+    async def _synced(self) -> None:
+        for informer in self._sources:
+            await informer.synced()
+
+    async def drain(self) -> None:
+        """Leave new clients to the successor, and wait for the end of the open connections."""
+        await stop(*(task for name, task in self._running.items() if name != PROXY))
+        self._proxier.stop_listening()
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(DRAIN_S):
+                await asyncio.gather(*(links.leave() for links in self._links))
+                await self._proxier.idle()
+                await asyncio.gather(*(links.flush() for links in self._links))
+
+    async def close(self) -> None:
+        await stop(self._serving)
+        if self._networks is not None:
+            self._networks.close()
+
+    def name_server(self) -> tuple[str, str]:
+        """(address for pods' resolv.conf, which has no room for a port; HOST:PORT), empty where there is none."""
+        address = self._config.cluster_dns
+        if not address:
+            return '', ''
+        try:
+            may_listen((address, PORT))
+        except OSError as e:
+            log.warning('pods ask the name servers of the machine', err=f'{address}:{PORT}: {reason(e)}')
+            return '', self._config.dns_listen or ''
+        return address, f'{address}:{PORT}'
+
+    def _name_server(self, client: Client, registry: CollectorRegistry, host: str, port: int) -> Tasks:
+        watch = Informer(client, NAMESPACES, metadata_only=True, transform=strip_managed_fields)
+        namespaces = self._known.mirror(watch)
+        services, slices = self._services.store, self._slices.store
+        services.add_indexer(ADDRESS_INDEX, cluster_ip)
+        sources = Sources(
+            service=services.get,
+            service_at=lambda ip: services.by_index(ADDRESS_INDEX, ip),
+            slices=lambda key: slices.by_index(SERVICE_INDEX, key),
+            slices_at=lambda ip: slices.by_index(NAMED_INDEX, ip),
+            namespace=lambda name: namespaces.store.get(name) is not None,
+        )
+        address = self._config.cluster_dns or host
+        zone = Zone(sources, DOMAIN, address, ClusterSetZone(services, slices, sources, address))
+        server = DnsServer(self._env, zone, Forwarder(self._servers_of_machine), registry)
+
+        async def serve() -> None:
+            """Nothing is denied before it could be known."""
+            await self._synced()
+            await server.run(host, port, self._listeners)
+
+        self._sources.append(namespaces)
+        self._tasks['watch namespaces'] = watch.run
+        tasks: Tasks = {'name server': serve}
+        if self._networks is not None and self._config.cluster_dns:
+            tasks['name server of pods'] = partial(self._serve_names, self._networks, server)
+        return tasks
+
+    async def _serve_names(self, networks: PodNetworks, server: DnsServer) -> NoReturn:
+        """To pods with networks of their own, where port 53 takes no privilege. What comes by TCP is the proxy's."""
+        await self._synced()
+        router = 0
+        while True:
+            router = await networks.router(router)
+            sock = await networks.listen(self._config.cluster_dns, PORT, kind=socket.SOCK_DGRAM)
+            transport, _ = await asyncio.get_running_loop().create_datagram_endpoint(server.datagrams, sock=sock)
+            try:
+                await networks.router(router)
+            finally:
+                transport.close()
+
+    def _servers_of_machine(self) -> list[str]:
+        disk = self._env.disk
+        text = disk.read(RESOLVER).decode(errors='replace') if disk.exists(RESOLVER) else ''
+        return [s for s in etc.parse(text)[0] if s != self._config.cluster_dns]
+
+    def _facts(self) -> Facts:
+        zone = labels_of(self._keeper.known_node() or {}).get(ZONE_LABEL, '')
+        balancer = split_address(self._config.api_balancer) if self._config.api_balancer else None
+        servers = self._mesh.servers if self._mesh else ()
+        return Facts(self._config.name, self._keeper.address, zone, balancer, servers, self._reserved)

@@ -1,0 +1,27 @@
+"""The parts of an agent that depend on its machine. `knode.agent.simulated_machine` replaces them."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+from pathlib import Path
+
+from knode.images.store import ImageStore
+from knode.node.status import Machine
+from knode.node.thresholds import Level
+from knode.pods.checkpoint import Checkpoints
+from knode.pods.stats.collector import ReadHost, read_host
+from knode.runtime.driver import RuntimeDriver
+
+
+@dataclass(frozen=True, slots=True)
+class Platform:
+    machine: Machine
+    drivers: Mapping[str, RuntimeDriver]
+    images: ImageStore
+    checkpoints: Checkpoints
+    read_host: ReadHost = read_host
+    disk_level: Callable[[], Level] | None = None
+    """Replaces the figures of the real file system and process table."""
+    root: Path | None = None
+    """The directory that stands for `/` in host paths."""

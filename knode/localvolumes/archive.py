@@ -1,0 +1,124 @@
+"""A directory tree as a stream of bytes, for backups. It keeps what `trees.copy` keeps.
+
+An entry is a 4-byte length and a JSON object. A file's entry is followed by its extents, each an offset, a length and
+the bytes, and by an empty one. A directory comes after its content, so the root's entry ends the stream.
+Owners are the ids that containers see. Tar would need a file's size and holes before its first byte is read.
+"""
+
+from __future__ import annotations
+
+import base64
+import contextlib
+import errno
+import json
+import os
+import stat
+import struct
+from collections.abc import Iterator
+from typing import Any, BinaryIO
+
+from knode.localvolumes import trees
+
+LENGTH, EXTENT = struct.Struct('>I'), struct.Struct('>QI')
+EXTENT_BYTES_MAX, ENTRY_BYTES_MAX = 1 << 20, 16 << 20
+DIRECTORY = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW
+
+
+def pack(root: str, out: BinaryIO) -> None:
+    """A file that changes meanwhile keeps the size that it had when it was found. Raises OSError."""
+    linked: dict[tuple[int, int], str] = {}
+    for entry in trees.walk(root):
+        s, path = entry.stat, entry.path
+        head: dict[str, Any] = {'path': path}
+        if stat.S_ISREG(s.st_mode):
+            if s.st_nlink > 1 and (first := linked.setdefault((s.st_dev, s.st_ino), path)) != path:
+                head['same'] = first
+            else:
+                head['size'] = s.st_size
+        elif stat.S_ISLNK(s.st_mode):
+            head['target'] = os.readlink('', dir_fd=entry.fd)
+        elif not (entry.is_directory or stat.S_ISFIFO(s.st_mode)):
+            continue
+        *numbers, extended = trees.attributes_of(entry)
+        head['attributes'] = [*numbers, {name: base64.b64encode(value).decode() for name, value in extended.items()}]
+        text = json.dumps(head).encode()
+        out.write(LENGTH.pack(len(text)) + text)
+        if 'size' in head:
+            with trees.opened(entry.pinned) as fd:
+                for at, count in trees.extents(fd, s.st_size, EXTENT_BYTES_MAX):
+                    if data := os.pread(fd, count, at):
+                        out.write(EXTENT.pack(at, len(data)) + data)
+            out.write(EXTENT.pack(0, 0))
+
+
+def unpack(source: BinaryIO, root: str) -> int:
+    """Create the tree `root`. Returns how many files could not get their owner. Raises OSError.
+
+    Nothing outside is touched, whatever the stream says: no link is followed, and no name is used twice.
+    """
+    os.mkdir(root, 0o700)
+    disowned, path = 0, ''
+    try:
+        while path != '.':
+            (length,) = LENGTH.unpack(_read(source, LENGTH.size))
+            head = json.loads(_read(source, length, ENTRY_BYTES_MAX))
+            *numbers, extended = head['attributes']
+            attributes = trees.Attributes._make([*numbers, {k: base64.b64decode(v) for k, v in extended.items()}])
+            with _place(root, path := head['path'], directory=stat.S_ISDIR(attributes.mode)) as new:
+                if 'same' in head:
+                    with _place(root, head['same'], directory=False) as first:
+                        os.link(first, new, follow_symlinks=False)
+                else:
+                    _create(new, attributes.mode, head, source)
+                    disowned += not trees.set_attributes(new, attributes)
+        if source.read(1):
+            raise ValueError('something follows its end')
+    except (ValueError, TypeError, LookupError, AttributeError, OverflowError, RecursionError) as e:
+        raise OSError(errno.EBADMSG, f'the archive of the volume is damaged: {e}') from e
+    except OSError as e:
+        raise OSError(e.errno, e.strerror, path) from e
+    return disowned
+
+
+def _create(new: str, mode: int, head: dict[str, Any], source: BinaryIO) -> None:
+    if stat.S_ISREG(mode):
+        with trees.opened(new, os.O_WRONLY | os.O_CREAT | os.O_EXCL) as fd:
+            while (extent := EXTENT.unpack(_read(source, EXTENT.size)))[1]:
+                at, data = extent[0], memoryview(_read(source, extent[1]))
+                while data:  # a short write is followed by the error that explains it
+                    written = os.pwrite(fd, data, at)
+                    at, data = at + written, data[written:]
+            os.ftruncate(fd, head['size'])
+    elif stat.S_ISLNK(mode):
+        os.symlink(head['target'], new)
+    elif stat.S_ISFIFO(mode):
+        os.mkfifo(new)
+    elif not stat.S_ISDIR(mode):
+        raise ValueError(f'a file has the mode {mode:o}')
+
+
+@contextlib.contextmanager
+def _place(root: str, path: str, *, directory: bool) -> Iterator[str]:
+    """A short name for a path of the archive. Creates its directories, and passes through nothing else."""
+    top, *names = path.split('/')
+    if top != '.' or {'', '.', '..'} & {*names} or len(names) > trees.DEPTH_MAX or not (names or directory):
+        raise ValueError(f'{path[:100]!r} is not a path inside the volume')
+    last = '.' if directory else names.pop()
+    fd = os.open(root, DIRECTORY)
+    try:
+        for name in names:
+            with contextlib.suppress(FileExistsError):
+                os.mkdir(name, 0o700, dir_fd=fd)
+            above, fd = fd, os.open(name, DIRECTORY, dir_fd=fd)
+            os.close(above)
+        yield f'/proc/self/fd/{fd}/{last}'
+    finally:
+        os.close(fd)
+
+
+def _read(source: BinaryIO, size: int, limit: int = EXTENT_BYTES_MAX) -> bytes:
+    if size > limit:
+        raise ValueError(f'a piece has {size} bytes')
+    if len(data := source.read(size)) < size:
+        raise ValueError('it is truncated')
+    return data

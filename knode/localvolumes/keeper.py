@@ -1,0 +1,137 @@
+"""Carries out the LocalVolumes that are assigned to this node, and reports their status."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+from collections.abc import Callable
+from typing import NoReturn
+
+import structlog
+
+from kclient.api import Client
+from kclient.errors import ClientError, Conflict, NotFound
+from kclient.informer import Informer, strip_managed_fields
+from kclient.queue import WorkQueue
+from kcore import routine
+from kcore.contracts.localvolumes import CAPACITY, LOCALVOLUMES, STORE, shown
+from kcore.meta import quantity
+from kcore.meta.objects import Obj, name_of, status_of
+from kcore.tasks import start_restarting
+from knode.localvolumes.handlers import VolumeHandlers
+from knode.localvolumes.operations import SCRATCH
+from knode.localvolumes.store import Call, Store, perform
+from knode.node.config import NodeConfig
+
+log = structlog.get_logger('knode.storage')
+
+WORKERS = 4
+RETRY_BASE_S, RETRY_CAP_S = 0.25, 30.0
+PAUSE_FACTOR = 50
+"""The pause after measuring is at least this many times as long as the measuring."""
+
+
+class VolumeKeeper:
+    def __init__(self, config: NodeConfig, client: Client, announce: Callable[[Obj, Obj], None]) -> None:
+        """announce: takes labels and annotations for the Node."""
+        self._announce = announce
+        self._config, self._client, self._env = config, client, client.env
+        self.store = Store((config.volume_dir or config.data_dir / 'persistent-volumes').absolute())
+        self.routes = VolumeHandlers(self.store, self._env).routes()
+        self._id = ''
+        self._queue: WorkQueue[str] = WorkQueue(self._env, base_s=RETRY_BASE_S, cap_s=RETRY_CAP_S)
+        self._informer = Informer(
+            client, LOCALVOLUMES, field_selector=f'spec.nodeName={config.name}', transform=strip_managed_fields
+        )
+        self._informer.on_change(self._changed)
+
+    def open(self) -> None:
+        """Open the store and announce it. Raises OSError."""
+        self._id, size = self.store.open(self._env.new_uid()[-12:])
+        self._announce({STORE: self._id}, {CAPACITY: str(quantity.value(self._config.volume_capacity or size))})
+
+    async def run(self) -> None:
+        """Raises OSError while the store cannot be opened."""
+        if not self._id:
+            self.open()
+        async with asyncio.TaskGroup() as group:
+            start_restarting(group, 'watch volumes', self._informer.run, self._env)
+            start_restarting(group, 'measure volumes', self._measure, self._env)
+            for number in range(WORKERS):
+                start_restarting(group, f'volume worker {number}', self._work, self._env)
+
+    def _changed(self, old: Obj | None, new: Obj | None) -> None:
+        if new is not None and (old is None or old['spec'] != new['spec']) and self._next_call(new):
+            self._queue.add(name_of(new))
+
+    def _next_call(self, volume: Obj) -> Call | None:
+        name, spec, status = name_of(volume), volume['spec'], status_of(volume)
+        home, phase = self.store.home(name), status.get('phase')
+        if spec['store'] != self._id or phase == 'Deleted':
+            return None
+        if spec.get('deleted'):
+            return 'delete', home
+        if spec.get('recycle'):
+            keep = [str(self.store.root), str(self._config.data_dir), os.path.expanduser('~')]
+            return None if phase else ('recycle', spec['recycle'], keep)
+        if spec.get('new') and not phase:
+            return 'create', home, spec['size'], self.store.home(spec['source']) if spec.get('source') else ''
+        current = (status.get('path'), status.get('size')) == (self.store.data(name), spec['size'])
+        return None if current and not status.get('error') else ('resize', home, spec['size'])
+
+    async def _work(self) -> NoReturn:
+        while True:
+            name = await self._queue.get()
+            try:
+                error = await self._sync(name)
+            except (ClientError, OSError) as e:
+                error = str(e)
+            finally:
+                self._queue.done(name)
+            if error:
+                log.warning('a volume operation failed', volume=name, err=error)
+                self._queue.add_rate_limited(name)
+            else:
+                self._queue.forget(name)
+
+    async def _sync(self, name: str) -> str:
+        """Returns the error, if any."""
+        if self._informer.store.get(name) is None:
+            return ''
+        volume = await self._client.get(LOCALVOLUMES, name)  # not the cache's: a recycling must not run twice
+        if (call := self._next_call(volume)) is None:
+            return ''
+        (result,) = await perform(call)
+        done = {} if 'error' in result else {'phase': 'Deleted' if volume['spec'].get('deleted') else 'Ready'}
+        await self._report(volume, result | done, 'uid')
+        return str(result.get('error', ''))
+
+    async def _measure(self) -> NoReturn:
+        took_s = 0.0
+        while True:
+            await routine.sleep(max(self._config.volume_stats_period_s, took_s * PAUSE_FACTOR))
+            if self._env.disk.listdir(self.store.root / SCRATCH):
+                await perform(('sweep', str(self.store.root)))
+            volumes = [v for v in self._informer.store.list() if self._is_measured(v)]
+            calls = [('measure', self.store.home(name_of(v))) for v in volumes]
+            began = self._env.clock.monotonic()
+            results = await perform(*calls) if calls else []
+            took_s = self._env.clock.monotonic() - began
+            for volume, result in zip(volumes, results, strict=True):
+                if _summary(result) != _summary(volume['status']):
+                    with contextlib.suppress(Conflict, NotFound):  # the next round measures it again
+                        await self._report(volume, result, 'resourceVersion')
+
+    def _is_measured(self, volume: Obj) -> bool:
+        spec = volume['spec']
+        return 'path' in status_of(volume) and spec['store'] == self._id and not {'snapshot', 'deleted'} & spec.keys()
+
+    async def _report(self, volume: Obj, status: Obj, precondition: str) -> None:
+        change = {'metadata': {precondition: volume['metadata'][precondition]}, 'status': {'error': None} | status}
+        await self._client.patch(LOCALVOLUMES, name_of(volume), change, subresource='status')
+
+
+def _summary(status: Obj) -> object:
+    """What is worth a write when it changes."""
+    return status.get('error') or (shown(status['used']), status['enforced'])

@@ -1,0 +1,193 @@
+"""What is done to the volumes of a store. Each operation blocks, raises OSError, and can be repeated after a crash.
+
+A volume's home is `<store>/<name>`. Containers see only `data` in it, which appears and disappears by a rename. The
+home carries the quota, and a lock against other agents of the store.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import errno
+import fcntl
+import os
+import tempfile
+from collections.abc import Iterator
+from typing import Any
+
+from knode.images.layers.overlay import sync
+from knode.images.layers.tree import remove
+from knode.localvolumes import archive, quota, trees
+
+DATA, DRAFT = 'data', 'draft'
+COPY_ATTEMPTS = 3
+"""A copy is repeated if its source changed meanwhile. The last one is kept, and reported as torn."""
+SCRATCH = '.scratch'
+"""The directory of a store for copies that are being sent or received."""
+FREE_SHARE_MIN = 0.2
+"""Of the disk, after a copy for a backup. With less, the node would soon remove images and evict pods."""
+Status = dict[str, Any]
+
+
+def create(home: str, size: int, source: str) -> Status:
+    """source: the home of a volume to copy, or empty."""
+    with contextlib.suppress(FileExistsError):
+        os.mkdir(home, 0o700)
+    data, draft, torn = f'{home}/{DATA}', f'{home}/{DRAFT}', False
+    with _locked(home, fcntl.LOCK_EX) as fd:
+        if not os.path.exists(data):
+            remove(draft)
+            quota.start_project(fd)
+            if source:
+                torn = _copy(source, draft)
+                sync(fd)
+            else:
+                os.mkdir(draft)
+                os.chmod(draft, 0o777)  # noqa: S103 — for containers of any user; the home keeps other users out
+            os.rename(draft, data)
+        os.fsync(fd)
+    with trees.opened(os.path.dirname(home)) as store:
+        os.fsync(store)
+    return resize(home, size) | ({'torn': True} if torn else {})
+
+
+def _copy(source: str, draft: str) -> bool:
+    """Returns whether the copy is torn."""
+    data = f'{source}/{DATA}'
+    with _locked(source, fcntl.LOCK_SH):
+        # A copy that cannot fit would fill the disk of running pods at each retry.
+        disk = os.statvfs(store := os.path.dirname(source))
+        if not trees.has_reflinks(store) and trees.used_bytes(data) > disk.f_bavail * disk.f_frsize:
+            raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC), store)
+        for _ in range(COPY_ATTEMPTS):
+            remove(draft)
+            before = trees.fingerprint(data)
+            try:
+                trees.copy(data, draft)
+            except OSError:
+                remove(draft)
+                raise
+            if trees.fingerprint(data) == before:
+                return False
+    return True
+
+
+def export(home: str, snapshot: bool, fd: int) -> Status:
+    """Write a volume's archive. A copy is quicker than the network and can be repeated, so one is made if it fits."""
+    data, disk = f'{home}/{DATA}', os.statvfs(store := os.path.dirname(home))
+    with _locked(home, fcntl.LOCK_SH), os.fdopen(fd, 'wb') as out:
+        room = (disk.f_bavail - disk.f_blocks * FREE_SHARE_MIN) * disk.f_frsize
+        if not snapshot and (trees.used_bytes(data) < room or trees.has_reflinks(store)):
+            with contextlib.ExitStack() as stack:
+                try:
+                    torn = _copy(home, draft := f'{stack.enter_context(_scratch(store))}/{DRAFT}')
+                except OSError as e:
+                    if e.errno not in (errno.ENOSPC, errno.EDQUOT, errno.ENAMETOOLONG):  # these concern only a copy
+                        raise
+                else:
+                    archive.pack(draft, out)
+                    return {'torn': torn}
+        before = trees.fingerprint(data)
+        archive.pack(data, out)
+        return {'torn': trees.fingerprint(data) != before}
+
+
+def unpack(home: str, size: int, fd: int) -> Status:
+    """Make a new home from an archive."""
+    os.mkdir(home, 0o700)
+    with trees.opened(home) as directory, os.fdopen(fd, 'rb') as source:
+        quota.start_project(directory)
+        disowned = archive.unpack(source, f'{home}/{DATA}')
+        quota.limit(directory, size)
+        sync(directory)
+    return {'disowned': disowned}
+
+
+def replace(home: str, size: int, aside: str, fd: int) -> Status:
+    """Give a volume the data of an archive, once that has arrived whole."""
+    with _scratch(os.path.dirname(home)) as scratch:
+        return unpack(new := f'{scratch}/{DRAFT}', size, fd) | put_in_place(new, home, aside)
+
+
+def put_in_place(new: str, home: str, aside: str) -> Status:
+    """Make `new` the volume's home. An existing one becomes `aside`."""
+    if kept := os.path.lexists(home):
+        os.makedirs(os.path.dirname(aside), 0o700, exist_ok=True)
+        with _locked(home, fcntl.LOCK_EX):
+            os.rename(home, aside)
+    os.rename(new, home)
+    with trees.opened(home) as fd:
+        sync(fd)
+    return {'kept': aside if kept else ''}
+
+
+def sweep(store: str) -> Status:
+    """Remove the copies of transfers that were killed, unless a transfer runs."""
+    with contextlib.suppress(BlockingIOError), _locked(f'{store}/{SCRATCH}', fcntl.LOCK_EX | fcntl.LOCK_NB) as fd:
+        for name in os.listdir(fd):
+            remove(f'{store}/{SCRATCH}/{name}')
+    return {}
+
+
+@contextlib.contextmanager
+def _scratch(store: str) -> Iterator[str]:
+    os.makedirs(f'{store}/{SCRATCH}', 0o700, exist_ok=True)
+    sweep(store)
+    with _locked(f'{store}/{SCRATCH}', fcntl.LOCK_SH):
+        own = tempfile.mkdtemp(dir=f'{store}/{SCRATCH}')
+        try:
+            yield own
+        finally:
+            remove(own)
+
+
+def resize(home: str, size: int) -> Status:
+    with trees.opened(home) as fd:
+        quota.limit(fd, size)
+    return {'path': f'{home}/{DATA}', 'size': size} | measure(home)
+
+
+def measure(home: str) -> Status:
+    with trees.opened(home) as fd:
+        counted = quota.used_bytes(fd)
+    return {'used': trees.used_bytes(f'{home}/{DATA}') if counted is None else counted, 'enforced': counted is not None}
+
+
+def delete(home: str) -> Status:
+    if os.path.exists(home):
+        with _locked(home, fcntl.LOCK_EX) as fd:
+            quota.limit(fd, 0)
+            with contextlib.suppress(OSError):  # repeated, or the disk is too full even for this
+                os.rename(f'{home}/{DATA}', f'{home}/{DRAFT}')
+            remove(home)
+    return {}
+
+
+def recycle(path: str, keep: list[str]) -> Status:
+    """Empty a directory, unless it contains one of `keep`."""
+    path = os.path.realpath(path)
+    for kept in map(os.path.realpath, keep):
+        if os.path.commonpath([path, kept]) == path:
+            raise OSError(errno.EPERM, f'it contains {kept}, which is never recycled', path)
+    for entry in trees.walk(path) if os.path.exists(path) else ():
+        for name in os.listdir(entry.pinned) if entry.is_directory else ():
+            try:
+                os.unlink(name, dir_fd=entry.fd)
+            except IsADirectoryError:
+                os.rmdir(name, dir_fd=entry.fd)
+    return {}
+
+
+def give_to_group(path: str, gid: int, always: bool) -> Status:
+    """A group outside of the user namespace is replaced by the agent's, which such a pod also gets."""
+    with trees.opened('/proc/self/gid_map') as fd:
+        ranges = [map(int, line.split()) for line in os.read(fd, 1 << 16).splitlines()]
+    mapped = os.geteuid() == 0 and any(first <= gid < first + count for first, _, count in ranges)
+    trees.give_to_group(os.path.realpath(path), gid if mapped else os.getegid(), always=always)
+    return {}
+
+
+@contextlib.contextmanager
+def _locked(home: str, how: int) -> Iterator[int]:
+    with trees.opened(home) as fd:
+        fcntl.flock(fd, how)
+        yield fd

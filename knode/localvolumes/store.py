@@ -1,0 +1,107 @@
+"""The agent's handle on a volume store: a directory with an id, which stays the same when the directory is moved."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import json
+import os
+import shutil
+import socket
+import sys
+from collections.abc import AsyncIterable, Awaitable, Callable, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from subprocess import PIPE
+
+from kcore.env import Env
+from kcore.meta.objects import Obj
+from kcore.tasks import start_detached, stop
+from knode.node.linux import userns
+
+PROGRAM = str(Path(__file__).parent / '__main__.py')
+READ_BYTES = 1 << 18
+Call = Sequence[object]
+"""The name of a function in `operations`, then its arguments."""
+
+
+@dataclass(frozen=True, slots=True)
+class Store:
+    root: Path
+
+    def open(self, new_id: str) -> tuple[str, int]:
+        """Create the store if it is missing. Returns its id and the size of its file system. Raises OSError."""
+        self.root.mkdir(0o700, parents=True, exist_ok=True)
+        with contextlib.suppress(FileExistsError):
+            (self.root / '.id').symlink_to(new_id)  # atomic among agents, and needs no free block
+        return self.id(), shutil.disk_usage(self.root).total
+
+    def id(self) -> str:
+        """Empty for a store that was never opened."""
+        return os.readlink(self.root / '.id') if (self.root / '.id').is_symlink() else ''
+
+    def home(self, name: str) -> str:
+        return str(self.root / name)
+
+    def data(self, name: str) -> str:
+        return str(self.root / name / 'data')
+
+    def aside(self, name: str, env: Env) -> str:
+        """Where a restore keeps the data that it replaces."""
+        return str(self.root / '.replaced' / f'{env.clock.wall():%Y%m%d-%H%M%S.%f}-{name}')
+
+
+async def perform(*calls: Call, fds: Sequence[int] = ()) -> list[Obj]:
+    """Make the calls in one child process. The result of one that failed has the key `error`. Raises OSError."""
+    request = json.dumps({'ids': userns.available() or userns.Ids.ROOT, 'calls': calls}).encode()
+    child = await asyncio.create_subprocess_exec(
+        sys.executable, '-I', '-S', PROGRAM, stdin=PIPE, stdout=PIPE, stderr=PIPE, pass_fds=fds
+    )
+    try:
+        out, err = await child.communicate(request)
+    finally:
+        if child.returncode is None:
+            child.kill()
+            await child.wait()
+    if child.returncode:
+        last = err.decode(errors='replace').strip().rpartition('\n')[2]
+        return [{'error': f'the volume helper ended with status {child.returncode}: {last}'} for _ in calls]
+    return list(json.loads(out))
+
+
+async def converse(
+    call: Call, given: AsyncIterable[bytes], *, sent: Callable[[], Awaitable[None]] | None = None,
+    receive: Callable[[bytes], Awaitable[None]] | None = None,
+) -> Obj:  # fmt: skip
+    """Make a call whose last argument is a socket. It first reads all of `given`; then `receive` gets what it writes.
+
+    If `given` raises, the call is killed before it sees the end of its input. Raises OSError.
+    """
+    loop, (ours, theirs) = asyncio.get_running_loop(), socket.socketpair()
+
+    async def called() -> Obj:
+        with theirs:
+            return (await perform((*call, theirs.fileno()), fds=[theirs.fileno()]))[0]
+
+    with ours, theirs:
+        ours.setblocking(False)
+        task = start_detached('volume helper', called())
+        try:
+            async for data in given:
+                with contextlib.suppress(ConnectionError):  # the result says why it has stopped reading
+                    await loop.sock_sendall(ours, data)
+            ours.shutdown(socket.SHUT_WR)
+            if sent is not None:
+                await sent()
+            while receive is not None and (data := await _next(ours)):
+                await receive(data)
+            return await task
+        finally:
+            await stop(task)
+
+
+async def _next(source: socket.socket) -> bytes:
+    try:
+        return await asyncio.get_running_loop().sock_recv(source, READ_BYTES)
+    except ConnectionResetError:  # it has ended without reading all
+        return b''

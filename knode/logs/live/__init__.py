@@ -1,0 +1,1 @@
+"""The log files of existing containers, which `kubectl logs` reads and follows."""

@@ -1,0 +1,96 @@
+"""Forwards stored lines to another system. The store is the buffer, and it records what a target has accepted."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import NoReturn
+
+import aiohttp
+
+from kcore.backoff import Backoff
+from kcore.env import Env
+from kcore.network import http, trust
+from kcore.tasks import BadSetting
+from knode.logs.store.collector import BATCH_S, LogCollector
+from knode.logs.store.store import DamagedBlock, Store
+from knode.logs.store.targets import TARGETS, Retry, Run
+from knode.node.config import NodeConfig
+
+BATCH_BYTES = 512 << 10
+"""Of lines and their labels in one request. A proxy in front of a target often allows 1 MiB."""
+LINE_OVERHEAD_BYTES = 200
+BATCH_STREAMS = 500
+REQUEST_S = 30.0
+ANSWER_BYTES_MAX = 8 << 20
+
+
+class Forwarder:
+    def __init__(self, config: NodeConfig, env: Env, collector: LogCollector, name: str) -> None:
+        self._config, self._env, self._collector, self._name = config, env, collector, name
+        self._target, self._url = TARGETS[name], config.log_targets[name]
+        try:
+            self._tls = trust.foreign_client(cafile=str(config.log_forward_ca) if config.log_forward_ca else None)
+        except OSError as e:
+            raise BadSetting(f'--log-forward-ca {config.log_forward_ca}: {e}') from e
+
+    async def run(self) -> NoReturn:
+        collector, backoff = self._collector, Backoff(0.5, 30.0, self._env.rng)
+        async with http.session(self._env, connections=1) as session:
+            while True:
+                written = collector.written
+                try:
+                    store = await collector.current()
+                    while store is not None and await self._send(session, store):
+                        backoff.reset()
+                except (Retry, aiohttp.ClientError, OSError, ValueError) as e:
+                    collector.warn('LogForwardingFailed', f'Logs wait for {self._name}: {http.failure_text(e)}')
+                    await asyncio.sleep(backoff.next())
+                    continue
+                if not collector.pending:
+                    await written.wait()
+                await asyncio.sleep(BATCH_S)
+
+    async def _send(self, session: aiohttp.ClientSession, store: Store) -> bool:
+        """One request. False: nothing was left to send."""
+        offload = self._env.disk.offload
+        runs, positions = await offload(self._batch, store)
+        if lines := sum(len(run.lines) for run in runs):
+            body = await offload(self._target.encode, runs)
+            request = session.post(self._url, data=body, headers=self._headers(), ssl=self._tls, allow_redirects=False)
+            async with asyncio.timeout(REQUEST_S), request as answer:
+                rejected = self._target.rejections(answer.status, await http.read_all(answer, ANSWER_BYTES_MAX), lines)
+            self._collector.metrics.forwarded.labels(self._name, 'accepted').inc(lines - len(rejected))
+            self._collector.metrics.forwarded.labels(self._name, 'rejected').inc(len(rejected))
+            if rejected:
+                self._collector.warn('LogsRejected', f'{self._name} rejected log lines: {rejected[0][:300]}')
+        await offload(store.mark_sent, self._name, positions)
+        return bool(positions)
+
+    def _headers(self) -> dict[str, str]:
+        """The file is read for each request, so that a token can be replaced."""
+        path = self._config.log_forward_headers_file
+        pairs = [line.partition(':') for line in self._env.disk.read(path).decode().splitlines()] if path else []
+        if any(name.strip() and not colon for name, colon, _ in pairs):
+            raise ValueError(f'each line of {path} must be NAME: VALUE')
+        given = {name.strip(): value.strip() for name, colon, value in pairs if colon}
+        return {'Content-Type': self._target.content_type, **given}
+
+    def _batch(self, store: Store) -> tuple[list[Run], dict[int, int]]:
+        """The next lines, and the position of each stream behind them. Blocking."""
+        runs: list[Run] = []
+        positions, room = {}, BATCH_BYTES
+        for stream, sent in store.unsent(self._name, BATCH_STREAMS):
+            for span in store.spans(stream, line=sent):
+                try:
+                    block = store.read(span)
+                    lines = list(zip(block[1](), block[0].split(b'\n'), strict=True)) if block else []
+                except DamagedBlock:  # searches report it
+                    continue
+                for taken, (_, text) in enumerate(lines, 1):
+                    room -= len(text) + len(stream.encoded_labels) + LINE_OVERHEAD_BYTES
+                    if room <= 0:
+                        positions[stream.id] = span.line + taken
+                        return [*runs, Run(stream, span.line, lines[:taken])], positions
+                runs.append(Run(stream, span.line, lines))
+            positions[stream.id] = stream.lines
+        return runs, positions

@@ -1,0 +1,217 @@
+"""The name server of one agent: UDP and TCP at an address of the node, behind the Service `kube-system/kube-dns`.
+
+Cluster names are answered in the event-loop iteration that received the datagram. A task forwards other queries to
+the machine's name servers.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from functools import cached_property
+from types import ModuleType
+from typing import TYPE_CHECKING, Any, NoReturn
+
+import structlog
+from prometheus_client import CollectorRegistry, Counter, Histogram
+
+from kcore.env import Env
+from kcore.tasks import start
+from knode.network.dns.forward import FORWARDS_MAX, Forwarder, Unanswered
+from knode.network.dns.zone import Answer, Zone
+from knode.network.proxy.backlog import Backlog, Slicer
+from knode.network.proxy.listeners import Listeners
+from knode.network.proxy.shares import Shares
+
+if TYPE_CHECKING:
+    from knode.network.dns.messages import Query
+
+log = structlog.get_logger('knode.dns')
+
+CONNECTIONS_MAX = 128
+"""TCP connections at once. Clients share them fairly."""
+IDLE_S = 10.0
+"""A TCP connection without a question is closed after this."""
+WAITING_BYTES_MAX = 256 * 1024
+"""Answers that a TCP client has not taken; its connection is closed."""
+COUNTED_TYPES = frozenset({'A', 'AAAA', 'ANY', 'CNAME', 'HTTPS', 'MX', 'NS', 'PTR', 'SOA', 'SRV', 'TXT'})
+"""All others share one series of the metrics."""
+DURATION_S = tuple(0.00025 * 2**n for n in range(16))
+
+Reply = Callable[[bytes], None]
+
+
+class DnsServer:
+    def __init__(self, env: Env, zone: Zone, forwarder: Forwarder, registry: CollectorRegistry) -> None:
+        self._env, self._zone, self._forwarder = env, zone, forwarder
+        self._group: asyncio.TaskGroup | None = None
+        self._asking, self.streams = Shares[asyncio.Task[None]](), Shares['_Stream']()
+        self.waiting = Backlog['_Stream']()
+        """TCP connections that may hold a whole question."""
+        labels = ('server', 'zone', 'view')
+        self._requests = Counter(
+            'coredns_dns_requests', 'Counter of DNS requests made per zone, protocol and family.',
+            (*labels, 'proto', 'family', 'type'), registry=registry,
+        )  # fmt: skip
+        self._responses = Counter(
+            'coredns_dns_responses', 'Counter of response status codes.', (*labels, 'rcode', 'plugin'),
+            registry=registry,
+        )  # fmt: skip
+        self._duration = Histogram(
+            'coredns_dns_request_duration_seconds', 'Histogram of the time (in seconds) each request took per zone.',
+            labels, buckets=DURATION_S, registry=registry,
+        )  # fmt: skip
+
+    @cached_property
+    def _messages(self) -> ModuleType:
+        """Imported at the first query, so an agent without DNS traffic never loads it."""
+        from knode.network.dns import messages  # noqa: PLC0415
+
+        return messages
+
+    async def run(self, host: str, port: int, listeners: Listeners | None = None) -> NoReturn:
+        """Serve until cancelled. Raises OSError when the address is taken."""
+        loop = asyncio.get_running_loop()
+        listeners = listeners or Listeners()
+        transport, _ = await loop.create_datagram_endpoint(self.datagrams, sock=listeners.udp((host, port)))
+        try:
+            server = await loop.create_server(lambda: _Stream(self), sock=listeners.tcp((host, port)))
+            try:
+                log.info('name server serves', address=f'{host}:{port}')
+                async with asyncio.TaskGroup() as group:
+                    self._group = group
+                    slicer = Slicer(self._env.clock)
+                    while True:
+                        await self.waiting.wait()
+                        self.waiting.take().answer_one()
+                        await slicer.pause()
+            finally:
+                self._group = None
+                server.close()
+        finally:
+            transport.close()
+        raise AssertionError('nothing ends the wait')
+
+    def datagrams(self) -> asyncio.DatagramProtocol:
+        """What serves a further UDP socket while `run` does."""
+        return _Datagrams(self)
+
+    def handle_query(self, data: bytes, reply: Reply, client: str, *, stream: bool) -> None:
+        began = self._env.clock.monotonic()
+        query = self._messages.parse(data)
+        if query is None:
+            return
+        if isinstance(query, bytes):
+            reply(query)
+            return
+        zone = self._zone.zone_for(query.name)
+        answer = zone.answer(query.name, query.type)
+        where = ('dns://:53', f'{zone.domain}.' if answer is not None else '.', '')
+        counted = query.type if query.type in COUNTED_TYPES else 'other'
+        self._requests.labels(*where, 'tcp' if stream else 'udp', '1', counted).inc()
+
+        def done(answer: bytes, plugin: str) -> None:
+            self._responses.labels(*where, self._code(answer), plugin).inc()
+            self._duration.labels(*where).observe(self._env.clock.monotonic() - began)
+            reply(answer)
+
+        if answer is not None and not answer.alias:
+            done(self._built(query, answer, stream=stream), 'kubernetes')
+        elif self._group is None or not self._may_forward(client):
+            done(self._messages.failure(query.message), 'forward')
+        else:
+            task = start(self._group, 'dns question', self._ask(data, query, answer, done, stream=stream))
+            self._asking.add(task, client)
+            task.add_done_callback(self._asking.discard)
+
+    def _may_forward(self, client: str) -> bool:
+        if len(self._asking) >= FORWARDS_MAX and (evicted := self._asking.giving_way(client)):
+            self._asking.discard(evicted)
+            evicted.cancel()
+        return len(self._asking) < FORWARDS_MAX
+
+    def _code(self, answer: bytes) -> str:
+        return str(self._messages.code(answer))
+
+    def _built(self, query: Query, answer: Answer, *, stream: bool) -> bytes:
+        room = self._messages.TCP_BYTES_MAX if stream else query.room
+        built: bytes = self._messages.build(query, answer, self._zone.zone_for(query.name).authority(), room)
+        return built
+
+    async def _ask(
+        self, data: bytes, query: Query, answer: Answer | None, done: Callable[[bytes, str], None], *, stream: bool
+    ) -> None:
+        """Of others: all of the question, or only where an alias of the cluster leads."""
+        asked = data if answer is None else self._messages.question(answer.alias, query.type)
+        try:
+            found = await self._forwarder.ask(asked, stream=stream)
+        except Unanswered as e:
+            log.info('question was not answered', name=query.name, type=query.type, err=str(e))
+            found = None
+        if answer is not None:
+            records = answer.records + (self._messages.records(found) if found else ())
+            done(self._built(query, Answer(records=records), stream=stream), 'kubernetes')
+        else:
+            done(found or self._messages.failure(query.message), 'forward')
+
+
+class _Datagrams(asyncio.DatagramProtocol):
+    def __init__(self, server: DnsServer) -> None:
+        self._server = server
+
+    def connection_made(self, transport: Any) -> None:
+        self._transport: asyncio.DatagramTransport = transport
+
+    def datagram_received(self, data: bytes, addr: Any) -> None:
+        def reply(answer: bytes) -> None:
+            if not self._transport.is_closing():
+                self._transport.sendto(answer, addr)
+
+        self._server.handle_query(data, reply, addr[0], stream=False)
+
+
+class _Stream(asyncio.Protocol):
+    """Questions with their length before them, answered as answers come."""
+
+    def __init__(self, server: DnsServer) -> None:
+        self._server, self._held = server, b''
+
+    def connection_made(self, transport: Any) -> None:
+        self._transport: asyncio.Transport = transport
+        self._loop = asyncio.get_running_loop()
+        self._timer = self._loop.call_later(IDLE_S, transport.abort)
+        self._client, streams = (transport.get_extra_info('peername') or ('',))[0], self._server.streams
+        if len(streams) >= CONNECTIONS_MAX:
+            evicted = streams.giving_way(self._client) or self
+            streams.discard(evicted)
+            evicted._transport.abort()
+        if not transport.is_closing():
+            streams.add(self, self._client)
+
+    def data_received(self, data: bytes) -> None:
+        self._timer.cancel()
+        self._timer = self._loop.call_later(IDLE_S, self._transport.abort)
+        self._held += data
+        self._transport.pause_reading()
+        self._server.waiting.put(self._client, self)
+
+    def answer_one(self) -> None:
+        """Clients take turns, because one segment may hold thousands of questions."""
+        end = 2 + int.from_bytes(self._held[:2])
+        if len(self._held) < end or self._transport.is_closing():
+            self._transport.resume_reading()
+            return
+        query, self._held = self._held[2:end], self._held[end:]
+        self._server.waiting.put(self._client, self)
+        self._server.handle_query(query, self._reply, self._client, stream=True)
+
+    def _reply(self, answer: bytes) -> None:
+        if self._transport.is_closing():
+            return
+        self._transport.write(len(answer).to_bytes(2) + answer)
+        if self._transport.get_write_buffer_size() > WAITING_BYTES_MAX:
+            self._transport.abort()
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        self._timer.cancel()
+        self._server.streams.discard(self)

@@ -1,0 +1,94 @@
+"""What other members of a federation may reach: who they are, and which endpoints are exported to them."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Sequence
+from typing import TYPE_CHECKING
+
+from kclient.informer import Informer
+from kcore.contracts.clusterset import Roster, moved, prefix_of
+from kcore.meta.objects import Obj
+from knode.network.mesh import offers
+from knode.network.mesh.frames import Open
+from knode.network.mesh.inbound import node_of
+from knode.network.proxy.imported import EXPORT_INDEX, export_of
+from knode.network.proxy.model import Frontend
+from knode.network.proxy.proxier import SERVICE_INDEX, service_of
+
+if TYPE_CHECKING:
+    from cryptography.x509 import Certificate
+
+
+def authorities(roster: Roster) -> Sequence[Certificate]:
+    """Raises ValueError."""
+    from cryptography import x509  # noqa: PLC0415 — only in a federation
+
+    return x509.load_pem_x509_certificates(roster.authority.encode('ascii'))
+
+
+class Exports:
+    """The checks of a `Listener`. The name of a foreign node is MEMBER/NODE."""
+
+    def __init__(self, node: str, slices: Informer) -> None:
+        self._node, self._slices = node, slices.store
+        self.offers = offers.Offers()
+        self.others: dict[str, Roster] = {}
+        self._own: Roster | None = None
+        self._exported: dict[str, set[Frontend]] = {}
+        """This node's endpoints, by Service."""
+        slices.store.add_indexer(EXPORT_INDEX, export_of)
+        slices.on_change(self._on_slice)
+
+    def follow(self, rosters: Sequence[Roster]) -> None:
+        self._own = next((roster for roster in rosters if roster.own), None)
+        self.others = {roster.member: roster for roster in rosters if not roster.own}
+        for key in [*self._exported]:
+            self._update(key)
+
+    def _on_slice(self, old: Obj | None, new: Obj | None) -> None:
+        for piece in filter(None, (old, new)):
+            for key in (*export_of(piece), *service_of(piece)):
+                self._update(key)
+
+    def _update(self, key: str) -> None:
+        """The hub's list can be outdated, and its addresses reused. So the Service has to list the endpoint too."""
+        listed = self._endpoints(EXPORT_INDEX, key)
+        if listed or self._exported.pop(key, set()):
+            found = listed & self._endpoints(SERVICE_INDEX, key)
+            if listed:
+                self._exported[key] = found
+            own = self._own
+            self.offers.set(key, [Frontend(f.protocol, moved(f.ip, own.mapped), f.port) for f in found] if own else ())
+
+    def _endpoints(self, index: str, key: str) -> set[Frontend]:
+        return {found for piece in self._slices.by_index(index, key) for found in offers.of_slice(self._node, piece)}
+
+    def identify(self, transport: asyncio.BaseTransport) -> str:
+        """The handshake accepts the authorities of all members, so the issuer decides which member it is."""
+        from cryptography import exceptions, x509  # noqa: PLC0415 — only in a federation
+
+        leaf = x509.load_der_x509_certificate(transport.get_extra_info('ssl_object').getpeercert(binary_form=True))
+        for member, roster in self.others.items():
+            if self.is_node(name := f'{member}/{node_of(transport)}'):
+                for authority in authorities(roster):
+                    with contextlib.suppress(ValueError, TypeError, exceptions.InvalidSignature):
+                        leaf.verify_directly_issued_by(authority)
+                        return name
+        return ''
+
+    def is_node(self, name: str) -> bool:
+        member, _, node = name.partition('/')
+        return member in self.others and any(agent.node == node for agent in self.others[member].agents)
+
+    def admit(self, name: str, request: Open) -> Open | None:
+        """The client gets an address of its member's mapped range, whichever address the other agent reports."""
+        own, other, (address, port) = self._own, self.others.get(name.partition('/')[0]), request.server
+        if own is None or other is None or prefix_of(address) != own.mapped:
+            return None
+        endpoint = Frontend('UDP' if request.udp else 'TCP', moved(address, own.pods), port)
+        if not any(endpoint in found for found in self._exported.values()):
+            return None
+        client = moved(request.client, other.mapped) if request.client.startswith(other.pods) else f'{other.mapped}0.1'
+        return Open(request.udp, (endpoint.ip, port), client)

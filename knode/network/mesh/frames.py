@@ -1,0 +1,83 @@
+"""The wire format of a link between two agents. Pure.
+
+A frame is a kind (1 byte), a stream number (4), a length (4) and the payload, in network byte order. Only the agent
+that dialled opens streams. A receiver skips kinds that it does not know, so that versions can mix.
+"""
+
+from __future__ import annotations
+
+import socket
+import struct
+from dataclasses import dataclass
+from enum import IntEnum
+
+from knode.network.proxy.model import Address
+
+HEAD = struct.Struct('>BII')
+PAYLOAD_BYTES_MAX = 4 << 20
+WINDOW_BYTES = 512 * 1024
+"""Bytes of one stream that may be on their way. So a slow reader stalls only its own stream."""
+_OPEN = struct.Struct('>?4sH4s')
+
+
+class Kind(IntEnum):
+    OPEN = 1
+    """Payload: an `Open`."""
+    OPENED = 2
+    DATA = 3
+    """Bytes of a connection, or one datagram."""
+    END = 4
+    """The sender's half of a connection is closed."""
+    RESET = 5
+    """The stream was refused or aborted."""
+    CREDIT = 6
+    """Payload: the number of bytes that were delivered, and may be sent again."""
+    OFFER = 7
+    """Payload: see `knode.network.mesh.offers`."""
+    READY = 8
+    """The dialling agent is admitted and has received all offers."""
+    LEAVING = 9
+    """The agent has a successor: dial again. In the other direction: the new link is in use."""
+
+
+class BadFrame(ValueError):
+    """The other agent broke the protocol."""
+
+
+@dataclass(frozen=True, slots=True)
+class Open:
+    udp: bool
+    server: Address
+    client: str
+
+    def encode(self) -> bytes:
+        return _OPEN.pack(self.udp, socket.inet_aton(self.server[0]), self.server[1], socket.inet_aton(self.client))
+
+    @staticmethod
+    def decode(payload: bytes) -> Open:
+        if len(payload) < _OPEN.size:
+            raise BadFrame(f'a request of {len(payload)} bytes is too short')
+        udp, server, port, client = _OPEN.unpack_from(payload)
+        return Open(udp, (socket.inet_ntoa(server), port), socket.inet_ntoa(client))
+
+
+class Reader:
+    def __init__(self) -> None:
+        self._held = bytearray()
+
+    def feed(self, data: bytes) -> list[tuple[int, int, bytes]]:
+        """Kind, stream and payload of each frame that is complete now. Raises BadFrame."""
+        self._held += data
+        frames, at = [], 0
+        with memoryview(self._held) as held:
+            while len(held) - at >= HEAD.size:
+                kind, stream, length = HEAD.unpack_from(held, at)
+                if length > PAYLOAD_BYTES_MAX:
+                    raise BadFrame(f'a frame of {length} bytes exceeds the limit of {PAYLOAD_BYTES_MAX}')
+                end = at + HEAD.size + length
+                if end > len(held):
+                    break
+                frames.append((kind, stream, bytes(held[at + HEAD.size : end])))
+                at = end
+        del self._held[:at]
+        return frames

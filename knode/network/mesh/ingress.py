@@ -1,0 +1,41 @@
+"""Decides which addresses of a server's ingress proxy the agents of other machines may connect to.
+
+Any user can label a Service or choose a Gateway's port, and a program that listens on 0.0.0.0 answers at every
+ClusterIP. So the API objects are not enough: a socket must be bound to exactly that ClusterIP, as the proxy's are.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+import structlog
+
+from kclient.informer import Store
+from kcore.meta.objects import Obj
+from knode.network.netns.listening import has_listener
+from knode.network.proxy.ingress import addresses
+from knode.network.proxy.model import Address, Frontend
+from knode.network.proxy.ports import Ports
+
+log = structlog.get_logger('knode.mesh')
+
+INDEX = 'ingress-address'
+
+
+def proxy_addresses(service: Obj) -> Iterator[str]:
+    """Index function of Services."""
+    for ip, _, served in addresses(service):
+        if ip == service['spec']['clusterIP']:
+            yield str(Frontend('TCP', ip, served))
+
+
+def is_ingress(services: Store, ports: Ports, address: Address) -> bool:
+    """services: indexed by INDEX. ports: this agent's, which listens at the ClusterIPs of Services with endpoints."""
+    frontend = Frontend('TCP', *address)
+    if not services.by_index(INDEX, str(frontend)) or ports.lead(frontend) is not None:
+        return False
+    try:
+        return has_listener(*address)
+    except OSError as e:
+        log.warning('connection to the ingress refused: listening sockets cannot be listed', err=str(e))
+        return False

@@ -1,0 +1,124 @@
+"""One agent's part in the mesh: keeps links, offers and routes in line with the Nodes."""
+
+from __future__ import annotations
+
+import asyncio
+import ssl
+from collections.abc import Callable, Iterable
+from dataclasses import replace
+from functools import partial
+from ipaddress import IPv4Address, IPv4Network
+
+from kclient.api import Client
+from kclient.informer import Informer
+from kcore.config import split_address
+from kcore.contracts.machines import CARRIER_ANNOTATION, NETWORK_ANNOTATION
+from kcore.env import Env
+from kcore.meta.objects import Obj, namespace_of, uid_of
+from kcore.network.tls import Identity
+from knode.network.mesh import ingress, offers
+from knode.network.mesh.carrier import Carrier
+from knode.network.mesh.frames import Open
+from knode.network.mesh.inbound import Listener
+from knode.network.mesh.links import Links
+from knode.network.mesh.offers import Offers
+from knode.network.mesh.outbound import Dialler
+from knode.network.mesh.peers import CARRIER_OFFSET, Peer, Table, cluster_mode, peer_of
+from knode.network.mesh.routes import Routes, interfaces
+from knode.network.netns.networks import PodNetworks
+from knode.network.proxy.model import Frontend
+from knode.network.proxy.ports import Ports
+from knode.network.proxy.work import Work
+from knode.node.addresses import AddressPool
+from knode.node.config import NodeConfig
+from knode.node.keeper import NodeKeeper
+
+
+class Mesh(Links):
+    def __init__(
+        self, config: NodeConfig, env: Env, client: Client, *, keeper: NodeKeeper, pool: AddressPool, pods: Informer,
+        services: Informer, slices: Informer, nodes: Informer, networks: PodNetworks,
+        warn: Callable[[str, str], None],
+    ) -> None:  # fmt: skip
+        """pods: this node's. warn: emits an event about this node."""
+        assert config.tls_cert is not None
+        assert config.tls_key is not None
+        assert config.client_ca is not None
+        super().__init__(warn)
+        self._config, self._env, self._client, self._keeper = config, env, client, keeper
+        self._pool, self._networks = pool, networks
+        self._identity = Identity(env, (config.tls_cert, config.tls_key), (config.client_ca,))
+        self._address = keeper.address, split_address(config.listen)[1] + CARRIER_OFFSET
+        networks.meshed = True
+        self._routes = Routes(keeper.address, networks, warn)
+        self.offers = Offers()
+        self.servers: tuple[str, ...] = ()
+        """See `Table.servers`."""
+        self.on_servers: Callable[[], None] = lambda: None
+        self._services = services.store
+        services.store.add_indexer(ingress.INDEX, ingress.proxy_addresses)
+        self._nodes = nodes
+        self._nodes.on_change(self._on_node)
+        pods.on_change(partial(self._offer_declared, offers.of_pod))
+        slices.on_change(partial(self._offer_declared, partial(offers.of_slice, config.name)))
+        keeper.annotations[CARRIER_ANNOTATION] = '{}:{}'.format(*self._address)
+
+    def _on_node(self, old: Obj | None, new: Obj | None) -> None:
+        if old is None or new is None or peer_of(old) != peer_of(new):
+            self._changed.set()
+
+    def _offer_declared(self, ports: Callable[[Obj], Iterable[Frontend]], old: Obj | None, new: Obj | None) -> None:
+        declared = [f for f in (ports(new) if new else ()) if not self._networks.has(f.ip)]
+        source = new or old or {}
+        self.offers.set(f'{namespace_of(source)}/{uid_of(source)}', declared)
+
+    async def run(self, ports: Ports, work: Work) -> None:
+        """Serve until cancelled. Raises OSError when the carrier's port is taken."""
+        if not IPv4Network(await self._pool.assigned()).is_loopback:  # the administrator routes such addresses
+            self.dialled.set()
+            await asyncio.Event().wait()
+        dialler = partial(Dialler, env=self._env, ports=ports, tls=self._client_tls, warn=self.warn)
+        work.remote = carrier = Carrier(self._address[0], self._table(), work, dialler)
+        listener = Listener(
+            work, self.offers, is_node=lambda name: self._nodes.store.get(name) is not None,
+            is_pod=lambda address: address in self._pool, admit=self._admit,
+            is_ingress=partial(ingress.is_ingress, self._services, ports),
+        )  # fmt: skip
+        async with self._using(carrier, listener):
+            await self._nodes.synced()
+            await carrier.follow(self._table())
+            await listener.start(work.listeners.tcp(self._address), self._identity.server())
+            await self._reroute()
+            await carrier.tried()
+            self.dialled.set()
+            while True:
+                await self._changed.wait()
+                self._changed.clear()
+                await carrier.follow(self._table())
+                listener.review()
+                await self._reroute()
+
+    def _admit(self, node: str, request: Open) -> Open | None:
+        """The ingress sees another machine's programs at the first address of its podCIDR, never as localhost."""
+        if request.server[0] in self._pool:
+            return request
+        found = self._nodes.store.get(node)
+        if found is None or (peer := peer_of(found)) is None:
+            return None
+        return request if IPv4Address(request.client) in peer.pods else replace(request, client=str(peer.pods[1]))
+
+    async def _reroute(self) -> None:
+        wanted, table = self._config.machine_network, self._table()
+        self.servers = table.servers
+        self.on_servers()
+        mode = await self._routes.follow(cluster_mode(self._peers()) if wanted == 'auto' else wanted, table)
+        self._keeper.add_metadata({}, {NETWORK_ANNOTATION: mode})
+
+    def _table(self) -> Table:
+        return Table(IPv4Network(self._pool.cidr), self._peers(), {self._address[0], *interfaces()})
+
+    def _peers(self) -> Iterable[Peer]:
+        return filter(None, map(peer_of, self._nodes.store.list()))
+
+    def _client_tls(self) -> ssl.SSLContext | None:
+        return self._client.config.ssl_context()

@@ -1,0 +1,65 @@
+"""The ports of a node's pods. Agents of other machines listen there, so that programs of those machines reach the pods.
+
+An offer is the JSON array `[source, [[protocol, ip, port], ...]]`. It replaces the earlier offer of its source.
+A source is NAMESPACE/ID; release 0.2.0 sends only an id.
+A pod with a network of its own offers the ports at which it listens. Other pods offer those that they or their
+Services declare.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator
+from ipaddress import IPv4Address, IPv4Network
+
+import orjson
+
+from kcore.meta.objects import Obj, is_pod_finished, status_of
+from knode.network.mesh.frames import BadFrame
+from knode.network.proxy.model import Frontend
+
+PORTS_MAX = 1_024
+"""Of one offer. Further ports are reached only from pods and through Services."""
+
+
+class Offers:
+    def __init__(self) -> None:
+        self._by_source: dict[str, bytes] = {}
+        self.on_change: Callable[[bytes], None] = lambda offer: None
+
+    def __iter__(self) -> Iterator[bytes]:
+        return iter(self._by_source.values())
+
+    def set(self, source: str, frontends: Iterable[Frontend]) -> None:
+        ports = [(f.protocol, f.ip, f.port) for f in sorted(frontends)[:PORTS_MAX]]
+        offer, before = orjson.dumps([source, ports]), self._by_source.pop(source, None)
+        if ports:
+            self._by_source[source] = offer
+        if self._by_source.get(source) != before:
+            self.on_change(offer)
+
+
+def decode(offer: bytes, pods: IPv4Network) -> tuple[str, list[Frontend]]:
+    """Source and ports. Addresses outside of the sender's podCIDR are left out. Raises BadFrame."""
+    try:
+        source, ports = orjson.loads(offer)
+        frontends = [Frontend(str(protocol), str(ip), int(port)) for protocol, ip, port in ports[:PORTS_MAX]]
+        return str(source), [f for f in frontends if IPv4Address(f.ip) in pods and 0 < f.port < 65536]
+    except (ValueError, TypeError, KeyError) as e:
+        raise BadFrame(f'an offer cannot be read: {e}') from e
+
+
+def of_pod(pod: Obj) -> Iterator[Frontend]:
+    address = status_of(pod).get('podIP')
+    if address and not is_pod_finished(pod):
+        for container in pod['spec']['containers']:
+            for port in container.get('ports') or ():
+                yield Frontend(port.get('protocol') or 'TCP', address, port['containerPort'])
+
+
+def of_slice(node: str, piece: Obj) -> Iterator[Frontend]:
+    endpoints = piece.get('endpoints') if piece.get('addressType') == 'IPv4' else ()
+    for endpoint in endpoints or ():
+        if endpoint.get('nodeName') == node:
+            for port in piece.get('ports') or ():
+                if port.get('port'):
+                    yield Frontend(port.get('protocol') or 'TCP', endpoint['addresses'][0], port['port'])

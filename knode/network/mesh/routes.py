@@ -1,0 +1,69 @@
+"""Kernel routes to the nodes that use the same mode as this one. All other nodes are reached by the carrier."""
+
+from __future__ import annotations
+
+import socket
+from collections.abc import Callable
+from ipaddress import IPv4Address, IPv4Interface, IPv4Network
+
+import psutil
+import structlog
+
+from knode.network.mesh.peers import Table
+from knode.network.netns.networks import PodNetworks
+from knode.network.netns.uplink import Uplink
+from knode.node.errors import NetworkError
+
+log = structlog.get_logger('knode.mesh')
+
+
+def interfaces() -> dict[str, tuple[str, IPv4Network]]:
+    """Address of this machine → name and network of its interface."""
+    return {
+        each.address: (name.partition(':')[0], IPv4Interface(f'{each.address}/{each.netmask}').network)
+        for name, addresses in psutil.net_if_addrs().items()
+        for each in addresses
+        if each.family == socket.AF_INET
+    }
+
+
+class Routes:
+    def __init__(self, address: str, networks: PodNetworks, warn: Callable[[str, str], None]) -> None:
+        """address: the node's. warn: emits an event about the node."""
+        self._address, self._networks, self._warn = address, networks, warn
+        self._refusal = ''
+
+    async def follow(self, mode: str, table: Table) -> str:
+        """Returns the mode in effect."""
+        routed: dict[IPv4Network, str] = {}
+        try:
+            await self._networks.prepare()
+            async with self._networks.uplink() as uplink:
+                try:
+                    routed = self._route(uplink, mode, table)
+                except (NetworkError, OSError):
+                    uplink.remove()
+                    raise
+        except (NetworkError, OSError) as e:
+            if mode != 'carrier' and self._refusal != str(e):
+                self._refusal = str(e)
+                log.warning('pod traffic to other machines takes the carrier', wanted=mode, err=str(e))
+                self._warn('MachineNetworkUnavailable', f'this node uses the carrier instead of {mode}: {e}')
+            mode = 'carrier'
+        self._networks.set_routed(routed.keys())
+        return mode
+
+    def _route(self, uplink: Uplink, mode: str, table: Table) -> dict[IPv4Network, str]:
+        if mode == 'carrier':
+            uplink.remove()
+            return {}
+        if table.shares_machine:
+            raise NetworkError('another node runs on this machine')
+        if (found := interfaces().get(self._address)) is None:
+            raise NetworkError(f'no interface has the address {self._address}')
+        interface, link = found
+        uplink.open(interface, self._address, table.own, vxlan=mode == 'vxlan')
+        peers = [peer for peer in table.remote.values() if peer.mode == mode]
+        routed = {peer.pods: peer.address for peer in peers if mode == 'vxlan' or IPv4Address(peer.address) in link}
+        uplink.route(routed)
+        return routed

@@ -1,0 +1,82 @@
+"""The holder's program, run by path with `python -I -S`.
+
+Arguments are `network=NAME ids=IDS`, or `Spaces.arguments` with the namespaces that its agent still has.
+Descriptor 0 is the agent's connection. The holder listens at an abstract Unix socket, which only one process can have:
+where there is another holder, this one says so and ends.
+"""
+
+from __future__ import annotations
+
+import os
+import signal
+import socket
+import sys
+
+sys.path.insert(0, os.path.abspath(f'{__file__}/../../../..'))
+sys.dont_write_bytecode = True
+
+from knode.network.netns import wire  # noqa: E402
+from knode.network.netns.holder import Holder  # noqa: E402
+from knode.network.netns.router import Router  # noqa: E402
+from knode.network.netns.spaces import (  # noqa: E402
+    CLONE_NEWNET,
+    CLONE_NEWUSER,
+    NO_USER,
+    Spaces,
+    enter,
+    find,
+    new_network,
+    this_machine,
+)
+from knode.node.linux import userns  # noqa: E402 — the path above has to come first
+from knode.node.linux.host import close_all_but  # noqa: E402
+
+BACKLOG = 64
+
+
+def main() -> None:
+    if os.fork():
+        os._exit(0)  # the agent waits for its child, and for nothing else
+    given = dict(argument.split('=', 1) for argument in sys.argv[1:])
+    close_all_but(int(given.get('user', 0)), int(given.get('router', 0)))
+    agent = socket.socket(fileno=os.dup(0))
+    null = os.open(os.devnull, os.O_RDWR)
+    for number in (0, 1):
+        os.dup2(null, number)
+    for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
+        signal.signal(number, signal.SIG_IGN)  # pods need it as long as they live
+    listener = socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET)
+    try:
+        listener.bind(wire.address(given['network'], os.getuid()))
+        listener.listen(BACKLOG)
+    except OSError:
+        wire.send(agent, {'taken': True})
+        return
+    machine = this_machine()  # before this process moves into the router
+    try:
+        holder = Holder(given['network'], machine, listener, *_namespaces(given))
+    except OSError as e:
+        wire.send(agent, {'error': str(e)})
+        return
+    holder.welcome(agent)
+    holder.run()
+
+
+def _namespaces(given: dict[str, str]) -> tuple[Spaces, Router]:
+    """The namespaces that a process still holds, else new ones. Raises OSError."""
+    spaces = Spaces(int(given['user']), int(given['router'])) if 'router' in given else find(given['network'])
+    if spaces is None:
+        userns.enter(userns.Ids(given['ids']))
+        user = NO_USER if given['ids'] == userns.Ids.ROOT else os.open('/proc/self/ns/user', os.O_RDONLY)
+        spaces = Spaces(user, new_network())
+        router = Router(spaces.router)
+        router.begin()
+        return spaces, router
+    if spaces.user != NO_USER:
+        enter(spaces.user, CLONE_NEWUSER)
+    enter(spaces.router, CLONE_NEWNET)
+    return spaces, Router(spaces.router)
+
+
+if __name__ == '__main__':
+    main()

@@ -1,0 +1,201 @@
+"""The agent's connection to the holder of its cluster's pod networks: found, or started where there is none."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import socket
+import sys
+from collections import deque
+from collections.abc import Callable, Sequence
+from pathlib import Path
+from typing import Any
+
+import structlog
+
+from kcore.env import Env
+from knode.network.netns import wire
+from knode.network.netns.spaces import NO_USER, Spaces
+from knode.node.errors import NetworkError
+from knode.node.linux.userns import Ids
+
+log = structlog.get_logger('knode.netns')
+
+PROGRAM = Path(__file__).parent / '__main__.py'
+ATTEMPTS = 5
+"""Another agent's holder may come first, or end, while this one looks."""
+ANSWER_S = 10.0
+"""A holder that is silent this long counts as gone."""
+Answer = tuple[dict[str, Any], list[int]]
+
+
+class HolderGone(NetworkError):
+    """The connection ended; the next question finds or starts another holder."""
+
+
+class Connection:
+    """Questions and answers, in the same order."""
+
+    def __init__(self, sock: socket.socket, lost: Callable[[], None]) -> None:
+        sock.setblocking(False)
+        self._sock, self._lost, self._loop = sock, lost, asyncio.get_running_loop()
+        self._waiting: deque[asyncio.Future[Answer]] = deque()
+        self._loop.add_reader(sock, self._readable)
+
+    @property
+    def alive(self) -> bool:
+        return self._sock.fileno() >= 0
+
+    async def ask(self, question: dict[str, Any] | None, descriptors: Sequence[int] = ()) -> Answer:
+        """None: only hear what the holder says first. Raises HolderGone, NetworkError: it could not be done."""
+        if not self.alive:
+            raise HolderGone('the holder of pod networks has ended')
+        future: asyncio.Future[Answer] = self._loop.create_future()
+        try:
+            if question is not None:
+                wire.send(self._sock, question, descriptors)
+            self._waiting.append(future)
+            async with asyncio.timeout(ANSWER_S):
+                answer, found = await asyncio.shield(future)
+        except (OSError, TimeoutError) as e:
+            self.close()
+            raise HolderGone(f'the holder of pod networks does not answer: {e or "timeout"}') from e
+        except asyncio.CancelledError:
+            future.add_done_callback(_close_all)
+            raise
+        if 'error' in answer:
+            raise NetworkError(answer['error'])
+        return answer, found
+
+    def _readable(self) -> None:
+        try:
+            answer = wire.receive(self._sock)
+        except (OSError, EOFError):
+            self.close()
+            return
+        self._waiting.popleft().set_result(answer)
+
+    def close(self) -> None:
+        if self.alive:
+            self._loop.remove_reader(self._sock)
+            self._sock.close()
+            self._lost()
+        while self._waiting:
+            self._waiting.popleft().set_exception(HolderGone('the holder of pod networks has ended'))
+
+
+def _close_all(future: asyncio.Future[Answer]) -> None:
+    """Close descriptors whose caller has stopped waiting."""
+    if future.exception() is None:
+        for fd in future.result()[1]:
+            os.close(fd)
+
+
+class HolderClient:
+    """Keeps a connection to the holder of this name, whichever agent started it."""
+
+    def __init__(self, env: Env, name: str, ids: Ids, lost: Callable[[], None]) -> None:
+        """lost: called when a holder has ended; the next one may have other namespaces."""
+        self._env, self._name, self._ids, self._lost = env, name, ids, lost
+        self._changing = asyncio.Lock()
+        self._connection: Connection | None = None
+        self._closed = False
+        self.spaces: Spaces | None = None
+        """The cluster's namespaces. They stay the same as long as one process keeps them."""
+
+    async def ask(self, order: str, descriptors: Sequence[int] = (), **fields: Any) -> list[int]:
+        """Descriptors that the holder gives. Raises NetworkError."""
+        for _ in range(ATTEMPTS):
+            connection = await self.connected()
+            try:
+                return (await connection.ask({'order': order, **fields}, descriptors))[1]
+            except HolderGone as e:
+                log.warning('holder of pod networks did not answer', err=str(e))
+        raise NetworkError('the holder of pod networks ends again and again')
+
+    async def connected(self) -> Connection:
+        """Raises NetworkError."""
+        async with self._changing:
+            if self._connection is None or not self._connection.alive:
+                self._connection = await self._connect()
+            if self._closed:  # meanwhile
+                self.close()
+                raise NetworkError('this agent ends')
+            return self._connection
+
+    async def _connect(self) -> Connection:
+        for _ in range(ATTEMPTS):
+            sock = self._dial()
+            connection = Connection(sock or await self._start(), self._lost)
+            try:
+                answer, found = await (connection.ask(None) if sock is None else _introduce(connection))
+            except HolderGone:  # it ended just now
+                continue
+            except BaseException:
+                connection.close()
+                raise
+            if 'taken' not in answer:
+                self._take(found)
+                return connection
+            connection.close()  # another agent was faster
+        raise NetworkError('no holder of pod networks can be reached')
+
+    def _dial(self) -> socket.socket | None:
+        """None: there is no holder. Raises NetworkError: another user has taken its address."""
+        sock = socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET | socket.SOCK_NONBLOCK)
+        try:
+            sock.connect(wire.address(self._name, os.getuid()))
+            if wire.user_of(sock) != os.geteuid():
+                raise NetworkError(f'another user has the address of the holder of pod networks {self._name}')
+        except OSError:
+            sock.close()
+            return None
+        except NetworkError:
+            sock.close()
+            raise
+        return sock
+
+    async def _start(self) -> socket.socket:
+        """The first connection of a new holder, which is no child of ours: it outlives agents."""
+        ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
+        kept = self.spaces
+        arguments = kept.arguments(self._name) if kept else [f'network={self._name}']
+        try:
+            with theirs:
+                process = await self._env.processes.spawn(
+                    [sys.executable, '-I', '-S', str(PROGRAM), *arguments, f'ids={self._ids}'],
+                    stdin=theirs.fileno(), env={}, new_session=True, pass_fds=kept.descriptors if kept else (),
+                )  # fmt: skip
+            await process.wait()
+        except BaseException:
+            ours.close()
+            raise
+        return ours
+
+    def _take(self, descriptors: Sequence[int]) -> None:
+        """A new holder usually has the namespaces that we know; others use our descriptors of them."""
+        found = Spaces(NO_USER if len(descriptors) == 1 else descriptors[0], descriptors[-1])
+        if self.spaces is not None and found.router_id == self.spaces.router_id:
+            found.close()
+            return
+        if self.spaces is not None:
+            self.spaces.close()
+        self.spaces = found
+
+    def close(self) -> None:
+        """For good."""
+        self._closed = True
+        if self._connection is not None:
+            self._connection.close()
+        if self.spaces is not None:
+            self.spaces.close()
+            self.spaces = None
+
+
+async def _introduce(connection: Connection) -> Answer:
+    """Show that we see the machine's own root directory, as no container does."""
+    root = os.open('/', os.O_PATH | os.O_CLOEXEC)
+    try:
+        return await connection.ask({}, [root])
+    finally:
+        os.close(root)

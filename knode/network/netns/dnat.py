@@ -1,0 +1,89 @@
+"""Kernel rules that lead a node's pods from a Service's address straight to other pods.
+
+Such a connection does not pass the agent, so it is faster and outlives it. One map finds the chain of an address, which
+takes the backends in turn. Whatever these rules leave alone comes out at the node's `Outlet`.
+"""
+
+from __future__ import annotations
+
+import socket
+from collections import Counter
+from collections.abc import Iterator, Mapping, Sequence
+from ipaddress import IPv4Network
+from typing import NamedTuple
+
+from knode.network.netns import nft
+from knode.network.netns.netlink import Message, Netlink
+
+Address = tuple[str, int]
+PRIORITY = -100
+MAP = 'frontends'
+BACKENDS_MAX = 64
+"""Of one address; its rules are tried one after the other."""
+NAMESPACE_MAX = 4_096
+"""Backends of all addresses of a namespace. Each rule makes every later change slower."""
+
+
+class Route(NamedTuple):
+    """Where new TCP connections to an address go. With no backends or too many, they go to the outlet."""
+
+    namespace: str
+    backends: Sequence[Address]
+
+
+NOWHERE = Route('', ())
+
+
+class Dnat:
+    def __init__(self, sock: socket.socket, pods: IPv4Network) -> None:
+        """Replaces the rules of the node's previous agent; established connections stay. Raises OSError.
+
+        sock:  of the router's namespace, for NETLINK_NETFILTER.
+        """
+        self._netlink = Netlink(sock)
+        self._table = table = f'services-{pods.network_address}'
+        self._led: dict[Address, Route] = {}
+        self._counts = Counter[str]()
+        dispatch = nft.source_in(pods), nft.protocol(socket.IPPROTO_TCP), nft.tracked(), nft.by_destination(MAP)
+        nft.commit(
+            self._netlink, nft.table(table), nft.no_table(table), nft.table(table), nft.destination_map(table, MAP),
+            nft.base_chain(table, 'services', nft.Hook.PREROUTING, PRIORITY, 'nat'),
+            nft.rule(table, 'services', *dispatch),
+        )  # fmt: skip
+
+    def update(self, routes: Mapping[Address, Route]) -> None:
+        """In one transaction, because the kernel checks the whole table at each. Raises OSError."""
+        counts, changed = self._counts.copy(), {}
+        messages: list[Message] = []
+        for frontend, route in routes.items():
+            before = self._led.get(frontend, NOWHERE)
+            counts[before.namespace] -= len(before.backends)
+            if not 0 < len(route.backends) <= min(BACKENDS_MAX, NAMESPACE_MAX - counts[route.namespace]):
+                route = NOWHERE  # noqa: PLW2901
+            counts[route.namespace] += len(route.backends)
+            if route != before:
+                changed[frontend] = route
+                messages += self._change(frontend, before.backends, route.backends)
+        if messages:
+            nft.commit(self._netlink, *messages)
+        self._counts = +counts
+        for frontend, route in changed.items():
+            self._led[frontend] = route
+            if route is NOWHERE:
+                del self._led[frontend]
+
+    def _change(self, frontend: Address, before: Sequence[Address], wanted: Sequence[Address]) -> Iterator[Message]:
+        table, chain = self._table, f'{frontend[0]}:{frontend[1]}'
+        if not wanted:
+            yield from (nft.no_destination(table, MAP, frontend), nft.no_chain(table, chain))
+        elif before:
+            yield nft.no_rules(table, chain)
+        else:
+            yield from (nft.chain(table, chain), nft.destination(table, MAP, frontend, chain))
+        yield from self._rules(chain, wanted)
+
+    def _rules(self, chain: str, backends: Sequence[Address]) -> Iterator[Message]:
+        for ip, _ in backends:  # a pod drops packets that come from its own address: the agent relays for backends
+            yield nft.rule(self._table, chain, nft.source_in(IPv4Network(ip)), nft.accept())
+        for n, backend in enumerate(backends):
+            yield nft.rule(self._table, chain, nft.one_in(len(backends) - n), nft.dnat(*backend))

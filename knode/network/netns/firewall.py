@@ -1,0 +1,132 @@
+"""NetworkPolicies of one node's pods as kernel rules in the router. They stay in force when the agent dies.
+
+Ingress is checked in postrouting, which forwarded and relayed packets both pass. Egress is checked in prerouting, after
+Service addresses are translated. Traffic for the outlet is left to the agent, which picks a Service's backend. Without
+an agent that traffic goes nowhere. Only the first packets of a connection are checked.
+
+Chains and lists of ranges never change. An update adds those that it lacks, in as many transactions as that takes, then
+switches all pods in one, then deletes the unused ones.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+from collections.abc import Iterator
+from ipaddress import IPv4Network
+from itertools import count
+
+from knode.network.netns import aliases, nft
+from knode.network.netns.links import LOOPBACK
+from knode.network.netns.netlink import Message, Netlink
+from knode.network.netns.permits import PROTOCOLS, Isolated, Permits, Ranges
+
+EGRESS_PRIORITY, INGRESS_PRIORITY = -95, 0
+"""Between `dnat` and `outlet`; before `aliases`."""
+SET = 'ranges'
+INGRESS, EGRESS = 'ingress', 'egress'
+_POD = {INGRESS: nft.DESTINATION, EGRESS: nft.SOURCE}
+_PEER = {
+    INGRESS: nft.meta(nft.Meta.MARK, nft.SECOND_WORD),
+    EGRESS: nft.payload(nft.Header.NETWORK, 16, 4, nft.SECOND_WORD),
+}
+_PORT = nft.payload(nft.Header.TRANSPORT, 2, 2, nft.SECOND_WORD)
+
+
+class Firewall:
+    def __init__(self, sock: socket.socket, pods: IPv4Network, cluster_dns: str) -> None:
+        """sock: of the router's namespace, for NETLINK_NETFILTER. Raises OSError."""
+        self._netlink, self._pods, self._dns = Netlink(sock), pods, cluster_dns
+        prefix = f'policy-{pods.network_address}-'
+        self.inherited = [name for name in nft.tables(self._netlink) if name.startswith(prefix)]
+        """Tables of the node's previous agents. The first update replaces them."""
+        self._table = next(name for n in count() if (name := f'{prefix}{n}') not in self.inherited)
+        self._applied: dict[str, Isolated] = {}
+        self._chains: dict[tuple[str, Permits], str] = {}
+        self._lists: dict[Ranges, int] = {}
+        self._numbers = count()
+
+    async def update(self, ingress: Isolated, egress: Isolated) -> None:
+        """Raises OSError. Complete rules then stay in force, and a new Firewall has to take over."""
+        wanted = {INGRESS: ingress, EGRESS: egress} if ingress or egress else {}
+        if wanted == self._applied and not self.inherited:
+            return
+        if wanted:
+            used = {(direction, permits) for direction, pods in wanted.items() for permits in pods.values()}
+            await self._commit_in_parts(self._additions(used))
+            nft.commit(self._netlink, *self._switch(wanted), *map(nft.no_table, self.inherited))
+            await self._commit_in_parts(self._removals(used))
+        else:
+            nft.commit(self._netlink, *map(nft.no_table, self.inherited or [self._table]))
+            self._chains, self._lists = {}, {}
+        self._applied, self.inherited = wanted, []
+
+    async def _commit_in_parts(self, messages: Iterator[Message]) -> None:
+        """The agent goes on serving between the parts: ten thousand rules take seconds."""
+        for part in nft.parts(messages):
+            nft.commit(self._netlink, *part)
+            await asyncio.sleep(0)
+
+    def _frame(self) -> Iterator[Message]:
+        table, accept = self._table, nft.accept()
+        yield from (nft.table(table), nft.range_set(table, SET), nft.chain(table, INGRESS), nft.chain(table, EGRESS))
+        yield nft.base_chain(table, 'to-pods', nft.Hook.POSTROUTING, INGRESS_PRIORITY)
+        yield nft.base_chain(table, 'from-pods', nft.Hook.PREROUTING, EGRESS_PRIORITY)
+        to_pods = [nft.established() + accept, nft.source_in(IPv4Network(self._pods[1])) + accept, nft.goto(INGRESS)]
+        from_pods = [
+            nft.established() + accept,
+            # Servers with a socket in the router get their packets without the outlet.
+            *([nft.DESTINATION + nft.equal(socket.inet_aton(self._dns)) + nft.goto(EGRESS)] if self._dns else []),
+            nft.protocol(socket.IPPROTO_TCP) + nft.to_socket() + nft.by_link(LOOPBACK, no=True) + nft.goto(EGRESS),
+            nft.to_local() + accept,
+            nft.goto(EGRESS),
+        ]
+        yield from (nft.rule(table, 'to-pods', rule) for rule in to_pods)
+        yield from (nft.rule(table, 'from-pods', rule) for rule in from_pods)
+
+    def _additions(self, used: set[tuple[str, Permits]]) -> Iterator[Message]:
+        table = self._table
+        if not self._applied:
+            yield from self._frame()
+        for direction, permits in used - self._chains.keys():
+            for ranges in _lists_of(permits).difference(self._lists):
+                self._lists[ranges] = next(self._numbers)
+                yield from nft.range_list(table, SET, self._lists[ranges], ranges)
+            chain = self._chains[direction, permits] = f'{direction}-{next(self._numbers)}'
+            yield nft.chain(table, chain)
+            yield from (nft.rule(table, chain, rule) for rule in self._rules(direction, permits))
+
+    def _rules(self, direction: str, permits: Permits) -> Iterator[bytes]:
+        if direction == INGRESS:  # the mark holds the client's true address
+            yield nft.SOURCE + nft.set_mark()
+            yield nft.source_in(aliases.ALIASES) + aliases.TRUE_SOURCE + nft.set_mark()
+        for peers, protocol, ports in permits:
+            rule = nft.in_list(SET, self._lists[peers], _PEER[direction])
+            if protocol:
+                rule += nft.protocol(PROTOCOLS[protocol]) + nft.in_list(SET, self._lists[_padded(ports)], _PORT)
+            yield rule + nft.accept()
+        yield nft.drop()
+
+    def _switch(self, wanted: dict[str, Isolated]) -> Iterator[Message]:
+        for direction, pods in wanted.items():
+            yield nft.no_rules(self._table, direction)
+            for address, permits in pods.items():
+                is_pod = _POD[direction] + nft.equal(socket.inet_aton(address))
+                yield nft.rule(self._table, direction, is_pod, nft.goto(self._chains[direction, permits]))
+
+    def _removals(self, used: set[tuple[str, Permits]]) -> Iterator[Message]:
+        if not (unused := self._chains.keys() - used):
+            return
+        for chain in unused:
+            yield nft.no_chain(self._table, self._chains.pop(chain))
+        for ranges in self._lists.keys() - {ranges for _, permits in used for ranges in _lists_of(permits)}:
+            yield from nft.range_list(self._table, SET, self._lists.pop(ranges), ranges, delete=True)
+
+
+def _lists_of(permits: Permits) -> set[Ranges]:
+    return {ranges for permit in permits for ranges in (permit.peers, _padded(permit.ports))}
+
+
+def _padded(ports: Ranges) -> Ranges:
+    """In a register, a port is followed by two zero bytes."""
+    return tuple((first << 16, last << 16) for first, last in ports)

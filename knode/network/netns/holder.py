@@ -1,0 +1,147 @@
+"""The holder: a small process that owns the namespaces of one cluster's pods on this machine, for all agents together.
+
+It keeps no state per pod. It ends when no agent is connected and no process of a pod
+keeps the namespaces.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import selectors
+import socket
+from collections.abc import Callable
+from typing import Any
+
+from kcore import linux
+from knode.network.netns import wire
+from knode.network.netns.netlink import NETLINK_SOCK_DIAG
+from knode.network.netns.router import PROBE_ADDRESS, Router
+from knode.network.netns.spaces import CLONE_NEWNET, NO_USER, Spaces, enter, keepers
+
+
+class Holder:
+    def __init__(self, name: str, machine: str, listener: socket.socket, spaces: Spaces, router: Router) -> None:
+        self._name, self._machine = name, machine
+        self._listener, self._spaces, self._router = listener, spaces, router
+        self._probed = False
+        self._agents: set[socket.socket] = set()
+        self._keepers: set[int] = set()
+        """Descriptors of processes that were found when no agent was there."""
+        self._selector = selectors.DefaultSelector()
+        self._selector.register(listener, selectors.EVENT_READ, self._accept)
+        self._orders: dict[str, Callable[..., list[int]]] = {
+            'add': self._add, 'join': self._join, 'leave': self._leave, 'sockets': self._sockets,
+            'probe': self._probe,
+        }  # fmt: skip
+
+    def welcome(self, agent: socket.socket) -> None:
+        """Its first packet brings the namespaces."""
+        try:
+            wire.send(agent, {'ok': {'user': self._spaces.user != NO_USER}}, self._spaces.descriptors)
+        except OSError:  # it has gone already
+            agent.close()
+            return
+        self._agents.add(agent)
+        self._selector.register(agent, selectors.EVENT_READ, self._serve)
+
+    def run(self) -> None:
+        """Serve until the namespaces are unused."""
+        while self._agents or self._keepers or self._look():
+            for key, _ in self._selector.select():
+                key.data(key.fileobj)
+
+    def _look(self) -> bool:
+        """Whether processes of pods are there without an agent; their ends wake us."""
+        for pid in keepers(self._name, self._machine):
+            with contextlib.suppress(ProcessLookupError):
+                process = linux.open_process(pid)
+                self._keepers.add(process)
+                self._selector.register(process, selectors.EVENT_READ, self._ended)
+        return bool(self._keepers)
+
+    def _ended(self, process: int) -> None:
+        self._keepers.discard(process)
+        self._selector.unregister(process)
+        os.close(process)
+
+    def _accept(self, listener: socket.socket) -> None:
+        agent, _ = listener.accept()
+        self._selector.register(agent, selectors.EVENT_READ, self._meet)
+
+    def _meet(self, agent: socket.socket) -> None:
+        """It has to be a process of this user, and to see the machine's own root directory: no container does."""
+        self._selector.unregister(agent)
+        try:
+            _, descriptors = wire.receive(agent)
+        except (OSError, EOFError, ValueError):
+            descriptors = []
+        trusted = any(os.path.samestat(os.fstat(fd), os.stat('/')) for fd in descriptors)
+        trusted = trusted and wire.user_of(agent) == os.geteuid()
+        for fd in descriptors:
+            os.close(fd)
+        if trusted:
+            self.welcome(agent)
+        else:
+            agent.close()
+
+    def _serve(self, agent: socket.socket) -> None:
+        try:
+            order, descriptors = wire.receive(agent)
+        except (OSError, EOFError):
+            self._selector.unregister(agent)
+            self._agents.discard(agent)
+            agent.close()
+            return
+        found: list[int] = []
+        try:
+            found = self._orders[order.pop('order')](*descriptors, **order)
+            answer: dict[str, Any] = {'ok': {}}
+        except OSError as e:
+            answer = {'error': str(e)}
+        except (KeyError, TypeError) as e:
+            answer = {'error': f'no such order: {e}'}
+        with contextlib.suppress(OSError):  # the next turn finds it gone
+            wire.send(agent, answer, found)
+        for fd in (*found, *descriptors):
+            os.close(fd)
+
+    def _add(self, *, address: str) -> list[int]:
+        pod = self._router.add(address)
+        return [pod, *self._inside(pod, _port_monitors)]
+
+    def _probe(self) -> list[int]:
+        if not self._probed:
+            os.close(self._router.add(PROBE_ADDRESS))
+            self._probed = True
+        return []
+
+    def _join(self, pod: int, *, address: str) -> list[int]:
+        self._router.join(address, pod)
+        return self._inside(pod, _port_monitors)
+
+    def _leave(self, *, address: str) -> list[int]:
+        self._router.leave(address)
+        return []
+
+    def _sockets(self, inside: int = NO_USER, *, family: int, kind: int, protocol: int, count: int) -> list[int]:
+        """Of the router, or of the pod whose network namespace comes with the order."""
+
+        def make() -> list[int]:
+            return [socket.socket(family, kind, protocol).detach() for _ in range(min(count, wire.DESCRIPTORS_MAX))]
+
+        return make() if inside == NO_USER else self._inside(inside, make)
+
+    def _inside(self, pod: int, make: Callable[[], list[int]]) -> list[int]:
+        enter(pod, CLONE_NEWNET)
+        try:
+            return make()
+        finally:
+            enter(self._spaces.router, CLONE_NEWNET)
+
+
+def _port_monitors() -> list[int]:
+    """What `knode.network.netns.listening` needs to know of the present namespace."""
+    files = filter(os.path.exists, (f'/proc/thread-self/net/{name}' for name in ('sockstat', 'sockstat6', 'dev')))
+    counts = [os.open(file, os.O_RDONLY | os.O_CLOEXEC) for file in files]
+    return [*counts, socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, NETLINK_SOCK_DIAG).detach()]

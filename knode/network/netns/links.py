@@ -1,0 +1,144 @@
+"""Links, addresses, neighbours and routes of a network namespace as netlink messages.
+
+Source: linux/rtnetlink.h, if_link.h, if_addr.h, neighbour.h.
+"""
+
+from __future__ import annotations
+
+import socket
+import struct
+
+from knode.network.netns.netlink import CREATE, DUMP, EXCL, REPLACE, Message, attribute, attributes, nest, text, u32
+
+NEWLINK, DELLINK, NEWADDR, DELADDR, NEWROUTE, DELROUTE, GETROUTE, NEWNEIGH = 16, 17, 20, 21, 24, 25, 26, 28
+GETLINK = 18
+IFF_UP = 1
+IFLA_ADDRESS, IFLA_IFNAME, IFLA_MTU, IFLA_LINKINFO, IFLA_AF_SPEC, IFLA_NET_NS_FD = 1, 3, 4, 18, 26, 28
+IFLA_INFO_KIND, IFLA_INFO_DATA, VETH_INFO_PEER = 1, 2, 1
+IFLA_INET_CONF, IFLA_INET6_ADDR_GEN_MODE, NO_ADDRESS = 1, 8, 1
+SETTINGS = {'forwarding': 1, 'send_redirects': 5, 'rp_filter': 8, 'arp_ignore': 19, 'route_localnet': 26}
+"""IPV4_DEVCONF_*."""
+IFA_ADDRESS, IFA_LOCAL = 1, 2
+RTA_DST, RTA_OIF, RTA_GATEWAY, RTA_PREFSRC = 1, 4, 5, 7
+NDA_DST, NDA_LLADDR, NUD_PERMANENT, NTF_SELF, AF_BRIDGE = 1, 2, 0x80, 2, 7
+TABLE_MAIN, TABLE_LOCAL = 254, 255
+SCOPE_EVERYWHERE, SCOPE_LINK, SCOPE_HOST, SCOPE_ANY = 0, 253, 254, 255
+UNICAST, LOCAL = 1, 2
+PROTOCOL_STATIC = 4
+LOOPBACK = 1
+"""Index of `lo` in every namespace."""
+
+_LINK, _ADDRESS = struct.Struct('=BxHiII'), struct.Struct('=BBBBI')
+_ROUTE, _NEIGHBOUR = struct.Struct('=BBBBBBBBI'), struct.Struct('=BxxxiHBB')
+
+
+def ip(address: str) -> bytes:
+    return socket.inet_aton(address)
+
+
+def pair(index: int, name: str, mac: bytes, peer: bytes) -> Message:
+    """A new link and its other end: `peer` is made by `peer_end`."""
+    head = _LINK.pack(0, 0, index, 0, 0) + text(IFLA_IFNAME, name) + attribute(IFLA_ADDRESS, mac)
+    return device(head, 'veth', attribute(VETH_INFO_PEER, peer))
+
+
+def device(head: bytes, kind: str, settings: bytes) -> Message:
+    info = nest(IFLA_LINKINFO, text(IFLA_INFO_KIND, kind), nest(IFLA_INFO_DATA, settings))
+    return Message(NEWLINK, head + info, CREATE | EXCL)
+
+
+def peer_end(index: int, name: str, mac: bytes, namespace: int) -> bytes:
+    """namespace: descriptor of the one it shall be in."""
+    head = _LINK.pack(0, 0, index, 0, 0)
+    return head + text(IFLA_IFNAME, name) + attribute(IFLA_ADDRESS, mac) + u32(IFLA_NET_NS_FD, namespace)
+
+
+def up(index: int) -> Message:
+    return Message(NEWLINK, _LINK.pack(0, 0, index, IFF_UP, IFF_UP))
+
+
+def configured(index: int, **wanted: int) -> Message:
+    """Settings of a link by their names in /proc/sys/net/ipv4/conf, before it is up. It makes no IPv6 address up."""
+    ipv4 = nest(socket.AF_INET, nest(IFLA_INET_CONF, *(u32(SETTINGS[k], v) for k, v in wanted.items())))
+    ipv6 = nest(socket.AF_INET6, attribute(IFLA_INET6_ADDR_GEN_MODE, bytes([NO_ADDRESS])))
+    return Message(NEWLINK, _LINK.pack(0, 0, index, 0, 0) + nest(IFLA_AF_SPEC, ipv4, ipv6))
+
+
+def gone(index: int) -> Message:
+    return Message(DELLINK, _LINK.pack(0, 0, index, 0, 0))
+
+
+def address(index: int, own: str, prefix: int = 32, *, scope: int = SCOPE_EVERYWHERE) -> Message:
+    return Message(NEWADDR, _address(index, own, prefix, scope), CREATE | REPLACE)
+
+
+def no_address(index: int, own: str, prefix: int) -> Message:
+    return Message(DELADDR, _address(index, own, prefix, 0))
+
+
+def _address(index: int, own: str, prefix: int, scope: int) -> bytes:
+    head = _ADDRESS.pack(socket.AF_INET, prefix, 0, scope, index)
+    return head + attribute(IFA_LOCAL, ip(own)) + attribute(IFA_ADDRESS, ip(own))
+
+
+def neighbour(index: int, other: str, mac: bytes) -> Message:
+    """A permanent neighbour entry: it needs no ARP and does not count against the kernel's table limit."""
+    head = _NEIGHBOUR.pack(socket.AF_INET, index, NUD_PERMANENT, 0, 0)
+    return Message(NEWNEIGH, head + attribute(NDA_DST, ip(other)) + attribute(NDA_LLADDR, mac), CREATE | REPLACE)
+
+
+def tunnel_end(index: int, other: str, mac: bytes) -> Message:
+    """Where a VXLAN device sends the frames for a MAC address."""
+    head = _NEIGHBOUR.pack(AF_BRIDGE, index, NUD_PERMANENT, NTF_SELF, 0)
+    return Message(NEWNEIGH, head + attribute(NDA_DST, ip(other)) + attribute(NDA_LLADDR, mac), CREATE | REPLACE)
+
+
+def no_route(target: str, prefix: int = 32) -> Message:
+    """To a pod, or to the pods of another machine."""
+    head = _ROUTE.pack(socket.AF_INET, prefix, 0, 0, TABLE_LOCAL, 0, SCOPE_ANY, UNICAST, 0)
+    return Message(DELROUTE, head + attribute(RTA_DST, ip(target)))
+
+
+def all_routes() -> Message:
+    return Message(GETROUTE, _ROUTE.pack(socket.AF_INET, 0, 0, 0, 0, 0, 0, 0, 0), DUMP)
+
+
+def all_links() -> Message:
+    return Message(GETLINK, _LINK.pack(0, 0, 0, 0, 0), DUMP)
+
+
+def name_of_link(body: bytes) -> str:
+    return attributes(body[_LINK.size :])[IFLA_IFNAME].rstrip(b'\0').decode()
+
+
+def target_by_gateway(body: bytes) -> tuple[str, int] | None:
+    """Address and prefix length of a route of the router; None: it has no gateway."""
+    found = attributes(body[_ROUTE.size :])
+    return (socket.inet_ntoa(found[RTA_DST]), _ROUTE.unpack_from(body)[1]) if RTA_GATEWAY in found else None
+
+
+def pod_of_link(body: bytes) -> str:
+    """The address behind a link of the router, whose index is the address's last three bytes."""
+    return socket.inet_ntoa(b'\x7f' + _LINK.unpack_from(body)[2].to_bytes(4)[1:])
+
+
+def pod_of_route(body: bytes) -> str:
+    """The address that a route of the router leads to; empty: it is none of a pod."""
+    _, prefix, _, _, table, _, _, kind, _ = _ROUTE.unpack_from(body)
+    if (prefix, table, kind) != (32, TABLE_LOCAL, UNICAST):
+        return ''
+    return socket.inet_ntoa(attributes(body[_ROUTE.size :])[RTA_DST])
+
+
+def route(
+    target: str, prefix: int, index: int, *, gateway: str = '', source: str = '', kind: int = UNICAST,
+    table: int = TABLE_MAIN,
+) -> Message:  # fmt: skip
+    scope = SCOPE_HOST if kind == LOCAL else SCOPE_EVERYWHERE if gateway else SCOPE_LINK
+    head = _ROUTE.pack(socket.AF_INET, prefix, 0, 0, table, PROTOCOL_STATIC, scope, kind, 0)
+    body = head + attribute(RTA_DST, ip(target)) + u32(RTA_OIF, index)
+    if gateway:
+        body += attribute(RTA_GATEWAY, ip(gateway))
+    if source:
+        body += attribute(RTA_PREFSRC, ip(source))
+    return Message(NEWROUTE, body, CREATE | REPLACE)

@@ -1,0 +1,79 @@
+"""Finds a pod's listening ports. They are read when its counters change, which is cheap to check.
+
+Source: linux/inet_diag.h, sock_diag.h.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import re
+import socket
+import struct
+from collections.abc import Sequence
+
+from knode.network.netns.netlink import NETLINK_SOCK_DIAG, Message, Netlink, attributes
+
+SOCK_DIAG_BY_FAMILY = 20
+LISTEN, UNCONNECTED = 10, 7
+"""States of TCP and UDP sockets that accept any peer."""
+KINDS = (('TCP', socket.IPPROTO_TCP, LISTEN), ('UDP', socket.IPPROTO_UDP, UNCONNECTED))
+SKV6ONLY = 11
+CLIENT_PORTS = 32768
+"""From here on the kernel picks ports for clients: a UDP socket there waits for answers."""
+STAT_BYTES_MAX = 4096
+_REQUEST, _SOCKET = struct.Struct('=BBBxIH46x'), struct.Struct('>4xH2x16s48x')
+_COUNTERS = re.compile(rb'(?:used?|:) +(\d+)')
+"""Sockets in use and bytes received: a new connection can hide a closed listener from the count of sockets alone.
+Other counters of sockstat are the machine's, and change all the time."""
+Port = tuple[str, int]
+
+
+def _request(family: int, protocol: int, state: int, port: int = 0) -> Message:
+    """port: the local one; 0: any."""
+    return Message(SOCK_DIAG_BY_FAMILY, _REQUEST.pack(family, protocol, 0, 1 << state, socket.htons(port)))
+
+
+def has_listener(ip: str, port: int, kind: socket.SocketKind = socket.SOCK_STREAM) -> bool:
+    """Whether a socket of this process's network listens at exactly this address. Raises OSError."""
+    _, protocol, state = KINDS[kind == socket.SOCK_DGRAM]
+    with contextlib.closing(Netlink.open(NETLINK_SOCK_DIAG)) as netlink:
+        found = netlink.dump(_request(socket.AF_INET, protocol, state, port))
+    return (port, socket.inet_aton(ip) + bytes(12)) in map(_SOCKET.unpack_from, found)
+
+
+class Listening:
+    """Of one pod."""
+
+    def __init__(self, address: str, counts: Sequence[int], sock: socket.socket) -> None:
+        """counts: descriptors of its sockstat, sockstat6 and dev. sock: of the namespace, for NETLINK_SOCK_DIAG."""
+        self._counts, self._netlink = counts, Netlink(sock)
+        self._before: list[list[bytes]] = []
+        own = socket.inet_aton(address)
+        self._reached = {bytes(16), own + bytes(12), bytes(10) + b'\xff\xff' + own}
+        """Local addresses, as the kernel writes them, of sockets that answer at the pod's address."""
+
+    def changed(self, *, anyway: bool = False) -> frozenset[Port] | None:
+        """All ports, if a counter has changed since the last call, or `anyway`. Raises OSError."""
+        counts = [_COUNTERS.findall(os.pread(fd, STAT_BYTES_MAX, 0)) for fd in self._counts]
+        if counts == self._before and not anyway:
+            return None
+        self._before = counts
+        return frozenset(
+            (name, port)
+            for name, protocol, state in KINDS
+            for family in (socket.AF_INET, socket.AF_INET6)
+            for body in self._netlink.dump(_request(family, protocol, state))
+            if (port := self._port(body)) and (name == 'TCP' or port < CLIENT_PORTS)
+        )
+
+    def _port(self, body: bytes) -> int:
+        """0: others do not reach it."""
+        port, address = _SOCKET.unpack_from(body)
+        only_ipv6 = attributes(body[_SOCKET.size :]).get(SKV6ONLY, b'\0') != b'\0'
+        return 0 if only_ipv6 or address not in self._reached else int(port)
+
+    def close(self) -> None:
+        for fd in self._counts:
+            os.close(fd)
+        self._netlink.close()

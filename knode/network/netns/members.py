@@ -1,0 +1,46 @@
+"""Tracks the addresses of all pods with network namespaces, across the agents of this machine.
+
+The router's namespace has a route for each pod, and the kernel reports route changes.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+
+from knode.network.netns.links import DELLINK, DELROUTE, NEWROUTE, all_routes, pod_of_link, pod_of_route
+from knode.network.netns.netlink import Netlink
+
+GROUP_LINK, GROUP_IPV4_ROUTE = 0x1, 0x40
+
+
+class Members:
+    def __init__(self, sock: socket.socket) -> None:
+        """sock: of the router's namespace, for NETLINK_ROUTE; non-blocking."""
+        self._sock, self._netlink = sock, Netlink(sock)
+        self._known: set[str] = set()
+        sock.bind((0, GROUP_LINK | GROUP_IPV4_ROUTE))
+        self._netlink.send(all_routes())
+        self._on_readable()
+        self._loop = asyncio.get_running_loop()
+        self._loop.add_reader(sock, self._on_readable)
+
+    def __contains__(self, address: str) -> bool:
+        return address in self._known
+
+    def _on_readable(self) -> None:
+        try:
+            for kind, body in self._netlink.received():
+                if kind == NEWROUTE and (address := pod_of_route(body)):
+                    self._known.add(address)
+                elif kind == DELROUTE:
+                    self._known.discard(pod_of_route(body))
+                elif kind == DELLINK:  # its route goes without a message
+                    self._known.discard(pod_of_link(body))
+        except OSError:  # more news than the socket holds
+            self._known.clear()
+            self._netlink.send(all_routes())
+
+    def close(self) -> None:
+        self._loop.remove_reader(self._sock)
+        self._sock.close()

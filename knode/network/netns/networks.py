@@ -1,0 +1,303 @@
+"""The agent's side of its pods' own networks. See `knode.network.netns` for how they are made.
+
+A pod is reached by sockets of the router's namespace: the holder makes them, the agent binds and connects them itself.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import socket
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
+from contextlib import asynccontextmanager
+from dataclasses import dataclass
+from functools import partial
+from ipaddress import IPv4Address, IPv4Network
+
+import structlog
+
+from kcore.env import Env
+from kcore.tasks import start_detached
+from knode.network.netns import aliases, nft
+from knode.network.netns.client import HolderClient
+from knode.network.netns.listening import Listening
+from knode.network.netns.members import Members
+from knode.network.netns.netlink import NETLINK_NETFILTER, NETLINK_ROUTE, Netlink
+from knode.network.netns.outlet import Outlet
+from knode.network.netns.pool import Pool, Then, awaited
+from knode.network.netns.router import PROBE_ADDRESS
+from knode.network.netns.spaces import NO_USER, Spaces
+from knode.network.netns.uplink import Uplink
+from knode.node.errors import NetworkError
+from knode.node.linux.userns import Ids
+
+log = structlog.get_logger('knode.netns')
+
+BACKLOG = 1024
+IP_BIND_ADDRESS_NO_PORT = 24
+NO_CLIENT = '127.0.'
+"""Addresses of a pod's own loopback: no other can have them."""
+
+
+@dataclass(frozen=True, slots=True)
+class Pod:
+    address: str
+    namespace: int
+    """Descriptor. The pod's shim keeps the namespace alive."""
+    listening: Listening
+
+    def close(self) -> None:
+        os.close(self.namespace)
+        self.listening.close()
+
+
+class PodNetworks:
+    def __init__(self, env: Env, name: str, ids: Ids | None) -> None:
+        """name: agents that share it share the network. ids: what `userns.available` has found."""
+        self._name, self.ids = name, ids
+        self._holder = HolderClient(env, name, ids or Ids.SINGLE, self._lost)
+        self.pods: dict[str, Pod] = {}
+        """This agent's, by uid."""
+        self._own: dict[str, str] = {}
+        """Address → uid. What the host's network has there is no such pod, not even when it has just ended."""
+        self.changed: Callable[[str], None] = lambda uid: None
+        """Called when a pod has come to `pods` or has just gone."""
+        self.reached: Callable[[str], None] = lambda uid: None
+        """Called when `connect` has found a pod listening."""
+        self.meshed = False
+        """The cluster may have other machines."""
+        self.rerouted: Callable[[], None] = lambda: None
+        """Called when the answers of `routes` have changed."""
+        self._routed: frozenset[IPv4Network] = frozenset()
+        self.admit: Callable[[str], Awaitable[None]] | None = None
+        """Awaited with a pod's uid before it gets a network. May raise NetworkError."""
+        self._pools: dict[int, Pool] = {
+            kind: Pool(partial(self._fetch, kind)) for kind in (socket.SOCK_STREAM, socket.SOCK_DGRAM)
+        }
+        self._members: Members | None = None
+        self._router = 0
+        self._preparing = asyncio.Lock()
+        self._moved = asyncio.Event()
+
+    async def prepare(self) -> None:
+        """Start or find the holder. Raises NetworkError with a sentence for people."""
+        if self.ids is None:
+            raise NetworkError('the kernel gives this user no user namespace')
+        async with self._preparing:
+            await self._holder.connected()
+            if self._router != (router := self._spaces().router_id):
+                await self._follow(router)
+
+    async def probe(self) -> None:
+        """Make a link and packet rules once: the kernel may lack their modules. Raises NetworkError, OSError."""
+        await self._holder.ask('probe')
+        (await self.outlet(IPv4Network(PROBE_ADDRESS))).close()
+
+    async def _follow(self, router: int) -> None:
+        try:
+            with await self.netfilter() as rules:
+                nft.commit(Netlink(rules), *aliases.rules())
+        except OSError as e:
+            log.warning('the kernel translates no addresses: pods see relayed clients in 241.0.0.0/8', err=str(e))
+        members = Members(await self._control(NETLINK_ROUTE))
+        if self._members is not None:
+            self._members.close()
+        self._members, self._router = members, router
+        self._moved.set()
+        self._moved = asyncio.Event()
+
+    async def router(self, other_than: int = 0) -> int:
+        """Names the router's namespace, once there is one, or another than this one."""
+        while self._router in {0, other_than}:
+            await self._moved.wait()
+        return self._router
+
+    def keeping(self) -> tuple[list[str], list[int]]:
+        """Arguments and inherited descriptors of a zygote whose shims keep the networks; see `spaces`.
+
+        Raises NetworkError before `prepare`.
+        """
+        spaces = self._spaces()
+        return spaces.arguments(self._name), spaces.descriptors
+
+    def user_namespace(self) -> int | None:
+        """Descriptor of the one that a container's process has to join first; None as root."""
+        user = self._spaces().user
+        return None if user == NO_USER else user
+
+    def _spaces(self) -> Spaces:
+        if self._holder.spaces is None:
+            raise NetworkError('the pod networks are not prepared')
+        return self._holder.spaces
+
+    async def add(self, uid: str, address: str) -> int:
+        """The descriptor of the pod's new network namespace; the caller closes it. Raises NetworkError."""
+        if self.admit is not None:
+            await self.admit(uid)
+        namespace, *monitors = await self._holder.ask('add', address=address)
+        self._keep(uid, address, namespace, monitors)
+        return os.dup(namespace)
+
+    async def adopt(self, uid: str, address: str, shim_pid: int) -> None:
+        """Know a pod of an earlier life of the agent again. Raises NetworkError."""
+        try:
+            namespace = os.open(f'/proc/{shim_pid}/ns/net', os.O_RDONLY | os.O_CLOEXEC)
+        except OSError as e:
+            raise NetworkError(f'the network of the pod is gone: {e.strerror}') from e
+        try:
+            monitors = await self._holder.ask('join', [namespace], address=address)
+        except BaseException:
+            os.close(namespace)
+            raise
+        self._keep(uid, address, namespace, monitors)
+
+    def _keep(self, uid: str, address: str, namespace: int, monitors: Sequence[int]) -> None:
+        self.release(uid)
+        *counts, sock = monitors
+        self.pods[uid] = Pod(address, namespace, Listening(address, counts, socket.socket(fileno=sock)))
+        self._own[address] = uid
+        self.changed(uid)
+
+    def release(self, uid: str) -> None:
+        """Close our descriptors of a pod's namespace, which then ends with the pod's last process."""
+        if (pod := self.pods.pop(uid, None)) is not None:
+            self.changed(uid)
+            self._own.pop(pod.address, None)
+            pod.close()
+
+    async def remove(self, uid: str) -> None:
+        """Make the pod unreachable. The kernel removes its network with its last process."""
+        if uid in self.pods:
+            address = self.pods[uid].address
+            self.release(uid)
+            await self._holder.ask('leave', address=address)
+
+    def has(self, address: str) -> bool:
+        """Whether it is the address of a pod with a network of its own, of any agent of this machine."""
+        return address in self._own or (self._members is not None and address in self._members)
+
+    def toward(self, kind: socket.SocketKind, client: str, pod: str, then: Then) -> None:
+        """Call `then` with a socket that can be connected to a pod, soon or at once; with None if there is none.
+
+        client:  whose connection it is for NetworkPolicies; empty: the node's. See `aliases` for what the pod sees.
+        """
+        source = aliases.source_for(client, pod, client_is_pod=self.has(client))
+
+        def bind(sock: socket.socket | None) -> None:
+            if sock is not None:
+                if kind == socket.SOCK_STREAM:
+                    sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+                sock.setsockopt(socket.IPPROTO_IP, IP_BIND_ADDRESS_NO_PORT, 1)
+                sock.bind((source, 0))
+            then(sock)
+
+        self._pools[kind].take(bind)
+
+    def between(self, server: tuple[str, int], client: tuple[str, int], then: Then) -> None:
+        """Call `then` with a UDP socket through which a server that is no pod speaks to a pod; None: there is none."""
+
+        def join(sock: socket.socket | None) -> None:
+            if sock is not None:
+                sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+                sock.bind(server)
+                sock.connect(client)
+            then(sock)
+
+        self._pools[socket.SOCK_DGRAM].take(join)
+
+    async def connect(
+        self, address: str, port: int, *, client: str = '', kind: socket.SocketKind = socket.SOCK_STREAM
+    ) -> socket.socket:
+        """A socket that is connected to a pod; of `client` see `toward`. Raises OSError, NetworkError."""
+        sock = await awaited(partial(self.toward, kind, client, address))
+        try:
+            await asyncio.get_running_loop().sock_connect(sock, (address, port))
+        except BaseException:
+            sock.close()
+            raise
+        if uid := self._own.get(address):
+            self.reached(uid)
+        return sock
+
+    async def inside(self, uid: str) -> socket.socket:
+        """A TCP socket as the pod's own programs have. Raises NetworkError."""
+        if uid not in self.pods:
+            raise NetworkError('the network of the pod is gone')
+        kind = socket.SOCK_STREAM | socket.SOCK_NONBLOCK
+        namespace = [self.pods[uid].namespace]
+        [fd] = await self._holder.ask('sockets', namespace, family=socket.AF_INET, kind=kind, protocol=0, count=1)
+        return socket.socket(fileno=fd)
+
+    async def listen(self, address: str, port: int, *, kind: socket.SocketKind = socket.SOCK_STREAM) -> socket.socket:
+        """A socket that pods reach at an address that is no pod's. Raises OSError, NetworkError."""
+        sock = await awaited(self._pools[kind].take)
+        try:
+            sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, 1)
+            if kind == socket.SOCK_STREAM:
+                sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+            sock.bind((address, port))
+            if kind == socket.SOCK_STREAM:
+                sock.listen(BACKLOG)
+        except OSError:
+            sock.close()
+            raise
+        return sock
+
+    async def outlet(self, pods: IPv4Network) -> Outlet:
+        """Where TCP connections of these pods to others than pods come out. Raises OSError, NetworkError."""
+        listener, datagrams = [await awaited(self._pools[k].take) for k in (socket.SOCK_STREAM, socket.SOCK_DGRAM)]
+        queue, rules = [await self.netfilter() for _ in range(2)]
+        return Outlet(listener, datagrams, queue, rules, pods, meshed=self.meshed)
+
+    @asynccontextmanager
+    async def uplink(self) -> AsyncIterator[Uplink]:
+        """Raises NetworkError."""
+        with await self._control(NETLINK_ROUTE) as sock:
+            yield Uplink(sock, self._spaces().router)
+
+    def set_routed(self, pods: Iterable[IPv4Network]) -> None:
+        """pods: the ranges of other machines to which the uplink has routes."""
+        before, self._routed = self._routed, frozenset(pods)
+        if before != self._routed:
+            self.rerouted()
+
+    def routes(self, address: str) -> bool:
+        """Whether packets of pods reach this address without this agent."""
+        return self.has(address) or any(IPv4Address(address) in pods for pods in self._routed)
+
+    async def netfilter(self) -> socket.socket:
+        """A socket for the packet rules of the router. Raises NetworkError."""
+        return await self._control(NETLINK_NETFILTER)
+
+    async def _fetch(self, kind: int, count: int) -> list[int]:
+        kind |= socket.SOCK_NONBLOCK
+        return await self._holder.ask('sockets', family=socket.AF_INET, kind=kind, protocol=0, count=count)
+
+    async def _control(self, protocol: int) -> socket.socket:
+        """A socket for orders to the kernel about the router's namespace."""
+        kind = socket.SOCK_RAW | socket.SOCK_NONBLOCK
+        [fd] = await self._holder.ask('sockets', family=socket.AF_NETLINK, kind=kind, protocol=protocol, count=1)
+        return socket.socket(fileno=fd)
+
+    def _lost(self) -> None:
+        """The next holder may have another router; others may start it before we do."""
+        for pool in self._pools.values():
+            pool.drain()
+        if self._router:
+            start_detached('pod networks', self._again())
+
+    async def _again(self) -> None:
+        try:
+            await self.prepare()
+        except NetworkError as e:
+            log.info('pod networks are lost', err=str(e))
+
+    def close(self) -> None:
+        """Let go of all pods; none of them loses its network."""
+        self._router = 0
+        for uid in [*self.pods]:
+            self.release(uid)
+        if self._members is not None:
+            self._members.close()
+            self._members = None
+        self._holder.close()

@@ -1,0 +1,305 @@
+"""Packet rules (nf_tables) as netlink messages: tables, chains, and the expressions that a rule is made of.
+
+What a rule looks at goes into a register, and a later expression compares or uses it. Each function here gives one
+expression, or the two or three that a condition of `nft` is.
+Source: linux/netfilter/nf_tables.h, nfnetlink.h.
+"""
+
+from __future__ import annotations
+
+import socket
+import struct
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import replace
+from enum import IntEnum
+from ipaddress import IPv4Network
+
+from knode.network.netns.netlink import APPEND, CREATE, Message, Netlink, attribute, attributes, nest, text
+
+SUBSYSTEM = 10
+BATCH_BEGIN, BATCH_END = 16, 17
+NEWTABLE, DELTABLE, NEWCHAIN, DELCHAIN, NEWRULE, DELRULE = 0, 2, 3, 5, 6, 8
+GETTABLE, NEWSET, NEWSETELEM, DELSETELEM = 1, 9, 12, 14
+IPV4 = 2
+REGISTER = 1
+"""Each condition is compared at once, so one is enough."""
+SECOND_WORD = 9
+"""Bytes 4 to 7 of REGISTER, for a port after an address."""
+DROP, ACCEPT, GOTO = 0, 1, 0xFFFFFFFC
+SET_MAP, DATA_VERDICT, NAT_DNAT = 8, 0xFFFFFF00, 1
+FIB_ADDRESS_TYPE, FIB_DESTINATION = 3, 2
+SET_INTERVAL, INTERVAL_END, NAT_SNAT = 4, 1, 0
+ESTABLISHED_OR_RELATED = 6
+PART_BYTES, RANGES_PER_MESSAGE = 100_000, 500
+"""A transaction has to fit into the socket's buffer, and an attribute into 64 KiB."""
+QUEUE_BYPASS = 1
+SOCKET_WILDCARD = 2
+
+
+class Hook(IntEnum):
+    PREROUTING = 0
+    INPUT = 1
+    FORWARD = 2
+    OUTPUT = 3
+    POSTROUTING = 4
+
+
+class Meta(IntEnum):
+    """What is known of a packet beside its bytes."""
+
+    MARK = 3
+    IIF = 4
+    L4PROTO = 16
+    IIFGROUP = 21
+
+
+class Header(IntEnum):
+    NETWORK = 1
+    TRANSPORT = 2
+
+
+def _number(kind: int, value: int) -> bytes:
+    return attribute(kind, struct.pack('>I', value))
+
+
+def _message(kind: int, flags: int, *attributes: bytes) -> Message:
+    return Message(SUBSYSTEM << 8 | kind, struct.pack('>BBH', IPV4, 0, 0) + b''.join(attributes), flags)
+
+
+def commit(netlink: Netlink, *messages: Message) -> None:
+    """All of them or none. Raises OSError."""
+    begin, end = (
+        Message(kind, struct.pack('>BBH', 0, 0, SUBSYSTEM), answered=False) for kind in (BATCH_BEGIN, BATCH_END)
+    )
+    # Errors are always reported. An acknowledgement of each message would overflow the socket's buffer.
+    netlink.ask(begin, *(replace(m, answered=False) for m in messages[:-1]), messages[-1], end)
+
+
+def parts(messages: Iterable[Message]) -> Iterator[list[Message]]:
+    """Any number of them, in order, as lists that each fit into one `commit`."""
+    part: list[Message] = []
+    size = 0
+    for message in messages:
+        part.append(message)
+        size += len(message.body)
+        if size > PART_BYTES:
+            yield part
+            part, size = [], 0
+    if part:
+        yield part
+
+
+def tables(netlink: Netlink) -> list[str]:
+    """Their names. Raises OSError."""
+    return [attributes(body[4:])[1].rstrip(b'\0').decode() for body in netlink.dump(_message(GETTABLE, 0))]
+
+
+def table(name: str) -> Message:
+    return _message(NEWTABLE, CREATE, text(1, name))
+
+
+def no_table(name: str) -> Message:
+    return _message(DELTABLE, 0, text(1, name))
+
+
+def base_chain(table: str, name: str, hook: Hook, priority: int, kind: str = 'filter') -> Message:
+    """One that packets come to by themselves."""
+    where = nest(4, _number(1, hook), attribute(2, struct.pack('>i', priority)))
+    return _message(NEWCHAIN, CREATE, text(1, table), text(3, name), where, text(7, kind))
+
+
+def rule(table: str, chain: str, *expressions: bytes) -> Message:
+    """At the end of the chain."""
+    return _message(NEWRULE, CREATE | APPEND, text(1, table), text(2, chain), nest(4, *expressions))
+
+
+def chain(table: str, name: str) -> Message:
+    return _message(NEWCHAIN, CREATE, text(1, table), text(3, name))
+
+
+def no_chain(table: str, name: str) -> Message:
+    return _message(DELCHAIN, 0, text(1, table), text(3, name))
+
+
+def no_rules(table: str, chain: str) -> Message:
+    return _message(DELRULE, 0, text(1, table), text(2, chain))
+
+
+def destination_map(table: str, name: str) -> Message:
+    """From (address, port) to a chain; see `by_destination`."""
+    shape = _number(3, SET_MAP), _number(5, 8), _number(6, DATA_VERDICT), _number(10, 1)
+    return _message(NEWSET, CREATE, text(1, table), text(2, name), *shape)
+
+
+def destination(table: str, name: str, address: tuple[str, int], chain: str) -> Message:
+    element = nest(1, _address(1, *address), nest(2, nest(2, _number(1, GOTO), text(2, chain))))
+    return _message(NEWSETELEM, CREATE, text(1, table), text(2, name), nest(3, element))
+
+
+def no_destination(table: str, name: str, address: tuple[str, int]) -> Message:
+    return _message(DELSETELEM, 0, text(1, table), text(2, name), nest(3, nest(1, _address(1, *address))))
+
+
+def range_set(table: str, name: str) -> Message:
+    """Holds many numbered lists of ranges of 32-bit values. The kernel takes quadratic time for many separate sets."""
+    shape = _number(3, SET_INTERVAL), _number(5, 8), _number(10, 1)
+    return _message(NEWSET, CREATE, text(1, table), text(2, name), *shape)
+
+
+def range_list(
+    table: str, name: str, number: int, ranges: Sequence[tuple[int, int]], *, delete: bool = False
+) -> Iterator[Message]:
+    """Adds a list to a `range_set`. ranges: first and last of each, with gaps between them."""
+    kind, flags = (DELSETELEM, 0) if delete else (NEWSETELEM, CREATE)
+    base = 2 * number << 32  # the end of a range may carry into the odd number
+    for at in range(0, len(ranges), RANGES_PER_MESSAGE):
+        elements = (
+            nest(1, _value(1, 8, base + first)) + nest(1, _value(1, 8, base + last + 1), _number(3, INTERVAL_END))
+            for first, last in ranges[at : at + RANGES_PER_MESSAGE]
+        )
+        yield _message(kind, flags, text(1, table), text(2, name), nest(3, *elements))
+
+
+def _value(kind: int, size: int, number: int) -> bytes:
+    return nest(kind, attribute(1, number.to_bytes(size)))
+
+
+def _address(kind: int, ip: str, port: int) -> bytes:
+    return nest(kind, attribute(1, socket.inet_aton(ip) + struct.pack('>Hxx', port)))
+
+
+def _expression(name: str, *attributes: bytes) -> bytes:
+    return nest(1, text(1, name), nest(2, *attributes))
+
+
+def equal(value: bytes, *, no: bool = False) -> bytes:
+    """Go on with the rule if the register has this value (`no`: has not)."""
+    return _expression('cmp', _number(1, REGISTER), _number(2, int(no)), nest(3, attribute(1, value)))
+
+
+def in_list(name: str, number: int, load: bytes) -> bytes:
+    """Whether a list of a `range_set` has the value that `load` puts into SECOND_WORD."""
+    prefix = _expression('immediate', _number(1, REGISTER), _value(2, 4, 2 * number))
+    return prefix + load + _expression('lookup', text(1, name), _number(2, REGISTER))
+
+
+def set_mark() -> bytes:
+    """From the register."""
+    return _expression('meta', _number(2, Meta.MARK), _number(3, REGISTER))
+
+
+def meta(key: Meta, register: int = REGISTER) -> bytes:
+    return _expression('meta', _number(1, register), _number(2, key))
+
+
+def payload(header: Header, offset: int, length: int, register: int = REGISTER) -> bytes:
+    return _expression('payload', _number(1, register), _number(2, header), _number(3, offset), _number(4, length))
+
+
+SOURCE, DESTINATION = payload(Header.NETWORK, 12, 4), payload(Header.NETWORK, 16, 4)
+
+
+def masked(mask: bytes, flip: bytes = b'') -> bytes:
+    """Keep these bits of the register, then flip some."""
+    return _expression(
+        'bitwise', _number(1, REGISTER), _number(2, REGISTER), _number(3, len(mask)), nest(4, attribute(1, mask)),
+        nest(5, attribute(1, flip or bytes(len(mask)))),
+    )  # fmt: skip
+
+
+def source_in(network: IPv4Network) -> bytes:
+    return SOURCE + masked(network.netmask.packed) + equal(network.network_address.packed)
+
+
+def destination_in(network: IPv4Network, *, no: bool = False) -> bytes:
+    return DESTINATION + masked(network.netmask.packed) + equal(network.network_address.packed, no=no)
+
+
+def by_link(index: int, *, no: bool = False) -> bytes:
+    return meta(Meta.IIF) + equal(struct.pack('=I', index), no=no)
+
+
+def by_destination(name: str) -> bytes:
+    """Go to the chain that this map has for the packet's destination, if it has one."""
+    key = DESTINATION + payload(Header.TRANSPORT, 2, 2, SECOND_WORD)
+    return key + _expression('lookup', text(1, name), _number(2, REGISTER), _number(3, 0))
+
+
+def tracked() -> bytes:
+    """Matches everything, and keeps connection tracking on while no rule translates."""
+    return _expression('ct', _number(1, REGISTER), _number(2, 0))
+
+
+def established() -> bytes:
+    """The packet belongs to a connection that has been answered, or is an ICMP error about a connection."""
+    return tracked() + masked(struct.pack('=I', ESTABLISHED_OR_RELATED)) + equal(bytes(4), no=True)
+
+
+def snat() -> bytes:
+    """To the address in the register."""
+    return _expression('nat', _number(1, NAT_SNAT), _number(2, IPV4), _number(3, REGISTER))
+
+
+def one_in(count: int) -> bytes:
+    """Matches every `count`th packet."""
+    return _expression('numgen', _number(1, REGISTER), _number(2, count), _number(3, 0)) + equal(bytes(4))
+
+
+def dnat(ip: str, port: int) -> bytes:
+    to = _expression('immediate', _number(1, REGISTER), _address(2, ip, port))
+    return to + _expression(
+        'nat', _number(1, NAT_DNAT), _number(2, IPV4), _number(3, REGISTER), _number(5, SECOND_WORD)
+    )
+
+
+def protocol(number: int) -> bytes:
+    return meta(Meta.L4PROTO) + equal(bytes([number]))
+
+
+def first_of_tcp() -> bytes:
+    """SYN alone."""
+    flags = payload(Header.TRANSPORT, 13, 1) + masked(b'\x17') + equal(b'\x02')
+    return protocol(socket.IPPROTO_TCP) + flags
+
+
+def to_local() -> bytes:
+    """The destination is an address of this namespace."""
+    found = _expression('fib', _number(1, REGISTER), _number(2, FIB_ADDRESS_TYPE), _number(3, FIB_DESTINATION))
+    return found + equal(struct.pack('=I', 2))
+
+
+def to_socket() -> bytes:
+    """A socket has this very destination, not only its port at all addresses."""
+    return _expression('socket', _number(1, SOCKET_WILDCARD), _number(2, REGISTER)) + equal(b'\0')
+
+
+def queue(number: int) -> bytes:
+    """Let a process decide (`knode.network.netns.queue`); without one go on.
+
+    The expression of iptables, which more kernels have than nf_tables' own.
+    """
+    return _expression(
+        'target', text(1, 'NFQUEUE'), _number(2, 3), attribute(3, struct.pack('=HHHxx', number, 1, QUEUE_BYPASS))
+    )
+
+
+def tproxy(port: int) -> bytes:
+    """Give it to the transparent socket that listens at this port, whatever its destination; without one go on."""
+    where = _expression('immediate', _number(1, REGISTER), nest(2, attribute(1, struct.pack('>H', port))))
+    return where + _expression('tproxy', _number(1, IPV4), _number(3, REGISTER))
+
+
+def accept() -> bytes:
+    return _verdict(ACCEPT)
+
+
+def drop() -> bytes:
+    return _verdict(DROP)
+
+
+def goto(chain: str) -> bytes:
+    return _verdict(GOTO, text(2, chain))
+
+
+def _verdict(code: int, chain: bytes = b'') -> bytes:
+    return _expression('immediate', _number(1, 0), nest(2, nest(2, _number(1, code), chain)))

@@ -1,0 +1,80 @@
+"""Egress of one node's pods to non-pod addresses: a queue of TCP SYN packets, and two sockets.
+
+The router treats all such addresses as local. Its rules for a node hold each first packet until the agent has decided,
+and then give the connection to one listening socket, which sees the original destination. Of UDP only the first
+datagram of each flow arrives this way. Without an agent the kernel refuses the pod. The rules are a table of their own,
+which the node's next agent replaces.
+"""
+
+from __future__ import annotations
+
+import socket
+from collections.abc import Iterator
+from ipaddress import IPv4Network
+
+from kcore.contracts.balancer import INGRESS_CLIENT
+from knode.network.netns import nft
+from knode.network.netns.links import LOOPBACK
+from knode.network.netns.netlink import Message, Netlink
+from knode.network.netns.queue import Packet, PacketQueue
+from knode.network.netns.uplink import UPLINK
+
+REFUSED = 1
+"""Mark of first packets that are not to be taken."""
+ASK_PRIORITY, TAKE_PRIORITY = -90, -80
+"""After addresses have been translated (-100)."""
+IP_TRANSPARENT, IP_RECVORIGDSTADDR = 19, 20
+BACKLOG = 1024
+
+
+class Outlet:
+    def __init__(
+        self, listener: socket.socket, datagrams: socket.socket, queue: socket.socket, rules: socket.socket,
+        pods: IPv4Network, *, meshed: bool = False,
+    ) -> None:  # fmt: skip
+        """Sockets of the router's namespace, the last two of NETLINK_NETFILTER; `rules` is closed. Raises OSError.
+
+        pods:    addresses of the node's pods.
+        meshed:  the cluster may have other machines.
+        """
+        for sock in (listener, datagrams):
+            sock.setsockopt(socket.IPPROTO_IP, IP_TRANSPARENT, 1)
+        listener.bind(('0.0.0.0', 0))  # noqa: S104 — every address of the router is a destination of pods
+        listener.listen(BACKLOG)
+        number = listener.getsockname()[1]
+        datagrams.setsockopt(socket.IPPROTO_IP, IP_RECVORIGDSTADDR, 1)
+        datagrams.bind(('0.0.0.0', 0))  # noqa: S104
+        self.listener, self.datagrams, self.queue = listener, datagrams, PacketQueue(queue, number)
+        with rules:
+            nft.commit(Netlink(rules), *_table(pods, number, datagrams.getsockname()[1], meshed=meshed))
+
+    def close(self) -> None:
+        self.listener.close()
+        self.datagrams.close()
+        self.queue.close()
+
+    def refuse(self, packet: Packet) -> None:
+        """Refuse the connection as a closed port would."""
+        self.queue.accept(packet, REFUSED)
+
+
+def _table(pods: IPv4Network, number: int, udp_port: int, *, meshed: bool) -> Iterator[Message]:
+    """number: of the queue, and the TCP listener's port."""
+    name = f'outlet-{pods.network_address}'
+    yield from (nft.table(name), nft.no_table(name), nft.table(name))
+    yield nft.base_chain(name, 'ask', nft.Hook.PREROUTING, ASK_PRIORITY)
+    yield nft.base_chain(name, 'take', nft.Hook.PREROUTING, TAKE_PRIORITY)
+    unmarked = nft.meta(nft.Meta.MARK) + nft.equal(bytes(4))
+    for traffic in _taken(pods, meshed=meshed):
+        tcp, udp = traffic + nft.first_of_tcp() + nft.to_local(), traffic + nft.protocol(socket.IPPROTO_UDP)
+        yield nft.rule(name, 'ask', tcp, nft.queue(number))
+        yield nft.rule(name, 'take', tcp, unmarked, nft.tproxy(number))
+        yield nft.rule(name, 'take', udp, nft.to_socket(), nft.accept())
+        yield nft.rule(name, 'take', udp, nft.to_local(), nft.tproxy(udp_port))
+
+
+def _taken(pods: IPv4Network, *, meshed: bool) -> Iterator[bytes]:
+    yield nft.source_in(pods) + nft.by_link(LOOPBACK, no=True)  # the agent's own sockets have such addresses, too
+    if meshed:
+        yield nft.by_link(UPLINK) + nft.destination_in(pods)  # to pods in the machine's network
+        yield nft.by_link(LOOPBACK) + nft.source_in(IPv4Network(INGRESS_CLIENT)) + nft.destination_in(pods, no=True)

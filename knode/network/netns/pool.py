@@ -1,0 +1,73 @@
+"""A pool of sockets in the router's namespace. One request to the holder returns dozens as fast as one."""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+from collections import deque
+from collections.abc import Awaitable, Callable
+
+import structlog
+
+from kcore.tasks import start_detached
+from knode.node.errors import NetworkError
+
+log = structlog.get_logger('knode.netns')
+
+FETCHED, LOW = 64, 32
+"""Sockets fetched at once, and left when the next ones are fetched."""
+Then = Callable[[socket.socket | None], None]
+
+
+class Pool:
+    def __init__(self, fetch: Callable[[int], Awaitable[list[int]]]) -> None:
+        """fetch: gives descriptors of so many new sockets. May raise NetworkError."""
+        self._fetch = fetch
+        self._ready: deque[socket.socket] = deque()
+        self._waiting: deque[Then] = deque()
+        self._fetching = False
+
+    def take(self, then: Then) -> None:
+        """Call `then` with a socket, at once or when there are new ones; with None if none can be had."""
+        self._waiting.append(then)
+        self._hand_out()
+
+    def drain(self) -> None:
+        while self._ready:
+            self._ready.pop().close()
+
+    def _hand_out(self) -> None:
+        while self._waiting and self._ready:
+            self._waiting.popleft()(self._ready.popleft())
+        if (self._waiting or len(self._ready) < LOW) and not self._fetching:
+            self._fetching = True
+            start_detached('sockets of pod networks', self._refill())
+
+    async def _refill(self) -> None:
+        try:
+            self._ready.extend(socket.socket(fileno=fd) for fd in await self._fetch(FETCHED))
+        except NetworkError as e:
+            log.warning('no sockets of pod networks', err=str(e))
+            while self._waiting:
+                self._waiting.popleft()(None)
+            return
+        finally:
+            self._fetching = False
+        self._hand_out()
+
+
+async def awaited(take: Callable[[Then], None]) -> socket.socket:
+    """For coroutines. Raises NetworkError."""
+    future: asyncio.Future[socket.socket | None] = asyncio.get_running_loop().create_future()
+
+    def then(sock: socket.socket | None) -> None:
+        if not future.cancelled():
+            future.set_result(sock)
+        elif sock is not None:
+            sock.close()
+
+    take(then)
+    sock = await future
+    if sock is None:
+        raise NetworkError('no socket of the pod networks can be had')
+    return sock

@@ -1,0 +1,82 @@
+"""Packets that wait for a decision of this process (NFQUEUE): the first ones of TCP connections.
+
+Source: linux/netfilter/nfnetlink_queue.h.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import socket
+import struct
+from collections.abc import Iterator
+from dataclasses import dataclass
+
+from knode.network.netns.netlink import Message, Netlink, attribute, attributes
+
+SUBSYSTEM = 3
+PACKET, VERDICT, CONFIG = 0, 1, 2
+COMMAND, PARAMETERS, MASK, FLAGS = 1, 2, 4, 5
+FAIL_OPEN = struct.pack('>I', 1)
+"""Packets pass a full queue, so that one pod that waits for many silent servers does not block the others."""
+BIND, COPY_PACKET = 1, 2
+PACKET_HEAD, VERDICT_HEAD, MARK, PAYLOAD = 1, 2, 3, 10
+DROP, ACCEPT = 0, 1
+COPIED_BYTES = 64
+"""Of each packet: its IP header, and the ports behind it."""
+
+
+@dataclass(frozen=True, slots=True)
+class Packet:
+    id: int
+    client: tuple[str, int]
+    server: tuple[str, int]
+
+
+class PacketQueue:
+    def __init__(self, sock: socket.socket, number: int) -> None:
+        """sock: non-blocking, of the namespace whose packets come, for NETLINK_NETFILTER. Raises OSError."""
+        self._netlink, self._number = Netlink(sock), number
+        self._netlink.ask(
+            self._message(CONFIG, attribute(COMMAND, struct.pack('>BxH', BIND, socket.AF_INET))),
+            self._message(CONFIG, attribute(PARAMETERS, struct.pack('>IB', COPIED_BYTES, COPY_PACKET))),
+            self._message(CONFIG, attribute(MASK, FAIL_OPEN) + attribute(FLAGS, FAIL_OPEN)),
+        )
+
+    def fileno(self) -> int:
+        return self._netlink.fileno()
+
+    def close(self) -> None:
+        """What waits passes as if there were no queue."""
+        self._netlink.close()
+
+    def packets(self) -> Iterator[Packet]:
+        """All that have come."""
+        with contextlib.suppress(OSError):  # lost ones are sent again by their clients
+            for kind, body in self._netlink.received():
+                if kind == SUBSYSTEM << 8 | PACKET:
+                    yield _parse(body)
+
+    def accept(self, packet: Packet, mark: int = 0) -> None:
+        """Let it go on, with this mark."""
+        self._decide(packet, ACCEPT, attribute(MARK, struct.pack('>I', mark)) if mark else b'')
+
+    def drop(self, packet: Packet) -> None:
+        self._decide(packet, DROP)
+
+    def _decide(self, packet: Packet, verdict: int, more: bytes = b'') -> None:
+        with contextlib.suppress(OSError):
+            self._netlink.send(
+                self._message(VERDICT, attribute(VERDICT_HEAD, struct.pack('>II', verdict, packet.id)) + more)
+            )
+
+    def _message(self, kind: int, body: bytes) -> Message:
+        return Message(SUBSYSTEM << 8 | kind, struct.pack('>BBH', 0, 0, self._number) + body)
+
+
+def _parse(body: bytes) -> Packet:
+    found = attributes(body[4:])
+    number = struct.unpack_from('>I', found[PACKET_HEAD])[0]
+    data = found[PAYLOAD]
+    client, server = socket.inet_ntoa(data[12:16]), socket.inet_ntoa(data[16:20])
+    ports = struct.unpack_from('>HH', data, 4 * (data[0] & 15))
+    return Packet(number, (client, ports[0]), (server, ports[1]))

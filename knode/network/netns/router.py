@@ -1,0 +1,125 @@
+"""The router: a network namespace to which every pod has a link, and which treats all other addresses as local.
+
+A pod has its address on `eth0` and routes everything but 127.0.0.0/16 through it, so addresses of 127.0.0.0/8 work
+between pods. All other traffic ends in the router, where the agents' sockets can have any address: those of Services,
+and those of clients from elsewhere. Where none of them listens the client is refused by the kernel.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import errno
+import os
+
+from knode.network.netns import links
+from knode.network.netns.links import LOOPBACK
+from knode.network.netns.netlink import NETLINK_ROUTE, Netlink
+from knode.network.netns.spaces import CLONE_NEWNET, enter, new_network
+from knode.node.linux import host
+
+GATEWAY = '169.254.1.1'
+"""The router's address inside pods; not visible elsewhere."""
+PROBE_ADDRESS = '127.255.255.254'
+"""Of no pod: for the attempt that shows whether the kernel has all that pods need."""
+GATEWAY_MAC = bytes([2, 0, 0, 0, 0, 1])
+POD_LINK = 2
+"""Index of `eth0` in a pod."""
+LOW_PORTS, NO_PING = 'ip_unprivileged_port_start', 'icmp_echo_ignore_all'
+"""In /proc/sys/net/ipv4."""
+
+
+class Router:
+    def __init__(self, namespace: int) -> None:
+        """The process has to be in the namespace, and stays there."""
+        self._namespace = namespace
+        self._netlink = Netlink.open(NETLINK_ROUTE)
+
+    def begin(self) -> None:
+        """Make a new namespace a router. Raises OSError."""
+        _set(LOW_PORTS, 0)
+        _set(NO_PING, 1)  # it would answer for the whole world
+        self._netlink.ask(
+            links.configured(LOOPBACK, forwarding=1, route_localnet=1),
+            links.up(LOOPBACK),
+            links.route('0.0.0.0', 0, LOOPBACK, kind=links.LOCAL, table=links.TABLE_LOCAL),  # noqa: S104
+        )
+
+    def add(self, address: str) -> int:
+        """The descriptor of a new network namespace that has this address. Raises OSError."""
+        pod = new_network()
+        try:
+            _set(LOW_PORTS, 0)  # also for users of a container that are not root, as containerd has it
+            inside = Netlink.open(NETLINK_ROUTE)
+            inside.ask(
+                links.up(LOOPBACK),
+                links.no_address(LOOPBACK, '127.0.0.1', 8),
+                links.address(LOOPBACK, '127.0.0.1', 16, scope=links.SCOPE_HOST),
+            )
+        finally:
+            enter(self._namespace, CLONE_NEWNET)
+        try:
+            self._link(address, pod, inside)
+        except OSError:
+            os.close(pod)
+            raise
+        finally:
+            inside.close()
+        return pod
+
+    def join(self, address: str, pod: int) -> None:
+        """Link a namespace again that `add` made, should its router have gone. Raises OSError."""
+        if self._has(address):
+            return
+        enter(pod, CLONE_NEWNET)
+        try:
+            inside = Netlink.open(NETLINK_ROUTE)
+        finally:
+            enter(self._namespace, CLONE_NEWNET)
+        try:
+            self._link(address, pod, inside)
+        finally:
+            inside.close()
+
+    def leave(self, address: str) -> None:
+        """Refuse further connections to this pod. Its link goes with its namespace."""
+        with contextlib.suppress(OSError):  # it has gone
+            self._netlink.ask(links.no_route(address))
+
+    def _has(self, address: str) -> bool:
+        try:
+            self._netlink.ask(links.up(index_of(address)))
+        except OSError as e:
+            if e.errno != errno.ENODEV:
+                raise
+            return False
+        return True
+
+    def _link(self, address: str, pod: int, inside: Netlink) -> None:
+        index, mac = index_of(address), bytes([2, 0]) + links.ip(address)
+        if self._has(address):  # of a pod that ended just now; the kernel takes its time
+            self._netlink.ask(links.gone(index))
+        self._netlink.ask(
+            links.pair(index, f'pod{index:x}', GATEWAY_MAC, links.peer_end(POD_LINK, 'eth0', mac, pod)),
+            links.configured(index, forwarding=1, route_localnet=1, rp_filter=1, send_redirects=0),
+            links.up(index),
+            links.neighbour(index, address, mac),
+            links.route(address, 32, index, table=links.TABLE_LOCAL),
+        )
+        inside.ask(
+            links.configured(POD_LINK, route_localnet=1),
+            links.up(POD_LINK),
+            links.address(POD_LINK, address),
+            links.neighbour(POD_LINK, GATEWAY, GATEWAY_MAC),
+            links.route(GATEWAY, 32, POD_LINK),
+            links.route('0.0.0.0', 0, POD_LINK, gateway=GATEWAY, source=address),  # noqa: S104
+        )
+
+
+def index_of(address: str) -> int:
+    """The index of a pod's link in the router: the last three octets of its address, so it needs no storage."""
+    return int.from_bytes(links.ip(address)[1:])
+
+
+def _set(name: str, value: int) -> None:
+    """Of the present namespace."""
+    host.write_file(f'/proc/sys/net/ipv4/{name}', str(value))

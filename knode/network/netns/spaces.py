@@ -1,0 +1,113 @@
+"""The namespaces that all pods of a cluster on this machine share, and how they are found again.
+
+A process that keeps them alive says so by its arguments, `network=NAME user=FD router=FD machine=ID`: the holder, and
+each zygote with the shims that it has forked. So a new holder finds them as long as one pod lives, whatever else was
+killed. Shims of earlier builds name no machine.
+"""
+
+from __future__ import annotations
+
+import ctypes
+import os
+import re
+from dataclasses import dataclass
+
+from knode.node.linux import host
+
+CLONE_NEWUSER, CLONE_NEWNET = 0x10000000, 0x40000000
+NO_USER = -1
+_libc = ctypes.CDLL(None, use_errno=True)
+_ARGUMENTS = re.compile(
+    r'\0network=(?P<name>[^\0]+)\0user=(?P<user>-?\d+)\0router=(?P<router>\d+)\0(machine=(?P<machine>\d+)\0)?'
+)
+_UID = re.compile(r'\nUid:\t\d+\t(\d+)\t')
+
+
+@dataclass(frozen=True, slots=True)
+class Spaces:
+    """Descriptors of this process."""
+
+    user: int
+    """NO_USER: there is none, since we are root."""
+    router: int
+    """The network namespace through which pods reach each other and everything else."""
+
+    def arguments(self, name: str) -> list[str]:
+        """Of a process that keeps both descriptors open under their present numbers."""
+        return [f'network={name}', f'user={self.user}', f'router={self.router}', f'machine={this_machine()}']
+
+    @property
+    def descriptors(self) -> list[int]:
+        return [fd for fd in (self.user, self.router) if fd != NO_USER]
+
+    @property
+    def router_id(self) -> int:
+        """What no other network namespace of this machine has."""
+        return os.fstat(self.router).st_ino
+
+    def close(self) -> None:
+        for fd in self.descriptors:
+            os.close(fd)
+
+
+def this_machine() -> str:
+    """The caller's network namespace. Clusters in different ones may have the same API address and name."""
+    return str(os.stat('/proc/self/ns/net').st_ino)
+
+
+def find(name: str) -> Spaces | None:
+    """The namespaces of a cluster that some process still keeps."""
+    for pid in keepers(name, this_machine()):
+        try:
+            matched = _ARGUMENTS.search(host.read_file(f'/proc/{pid}/cmdline').decode())
+            assert matched is not None
+            router = _open(f'/proc/{pid}/fd/{matched["router"]}')
+            return Spaces(NO_USER if int(matched['user']) == NO_USER else _open(f'/proc/{pid}/ns/user'), router)
+        except OSError:  # it has ended just now
+            continue
+    return None
+
+
+def keepers(name: str, machine: str) -> list[int]:
+    """Processes that keep a cluster's namespaces, without the caller."""
+    found = []
+    for pid in (int(entry) for entry in os.listdir('/proc') if entry.isdigit()):
+        try:
+            matched = _ARGUMENTS.search(host.read_file(f'/proc/{pid}/cmdline').decode(errors='replace'))
+        except OSError:
+            continue
+        ours = matched and matched['name'] == name and matched['machine'] in (machine, None)
+        if ours and pid != os.getpid() and _is_trusted(pid):
+            found.append(pid)
+    return found
+
+
+def _is_trusted(pid: int) -> bool:
+    """Whether it is a process of this user outside of containers: any process may have such arguments."""
+    try:
+        own, its = os.stat('/'), os.stat(f'/proc/{pid}/root')
+        matched = _UID.search(host.read_file(f'/proc/{pid}/status').decode(errors='replace'))
+    except OSError:
+        return False
+    return matched is not None and int(matched[1]) == os.geteuid() and os.path.samestat(own, its)
+
+
+def new_network() -> int:
+    """Put this process into a new network namespace and return its descriptor. Raises OSError."""
+    _check(_libc.unshare(CLONE_NEWNET))
+    return _open('/proc/self/ns/net')
+
+
+def enter(namespace: int, kind: int) -> None:
+    """Raises OSError. Only for a process with a single thread."""
+    _check(_libc.setns(namespace, kind))
+
+
+def _open(path: str) -> int:
+    return os.open(path, os.O_RDONLY | os.O_CLOEXEC)
+
+
+def _check(result: int) -> None:
+    if result != 0:
+        number = ctypes.get_errno()
+        raise OSError(number, os.strerror(number))

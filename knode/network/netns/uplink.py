@@ -1,0 +1,87 @@
+"""The router's link to the routers of other machines, and a route to each of their podCIDRs. Needs root.
+
+The link is a macvlan or VXLAN device on the machine's interface. It lives in the router's namespace, so the machine's
+own addresses, routes and packet rules do not change. A router's MAC address follows from its node's IP address.
+Source: linux/if_link.h, Documentation/networking/vxlan.rst.
+"""
+
+from __future__ import annotations
+
+import errno
+import socket
+from collections.abc import Mapping
+from contextlib import closing
+from ipaddress import IPv4Network
+
+from knode.network.netns import links
+from knode.network.netns.links import TABLE_LOCAL
+from knode.network.netns.netlink import NETLINK_ROUTE, Netlink, attribute, u32
+
+UPLINK = 0x100000
+"""Its index, below those of pods' links."""
+VXLAN_PORT = 8472
+IFLA_LINK = 5
+IFLA_VXLAN_ID, IFLA_VXLAN_LINK, IFLA_VXLAN_LOCAL, IFLA_VXLAN_LEARNING, IFLA_VXLAN_PORT = 1, 3, 4, 7, 15
+NEXT_HOPS = IPv4Network('250.0.0.0/8')
+"""Reserved addresses that stand for the other routers. They appear in no packet."""
+
+
+class Uplink:
+    def __init__(self, sock: socket.socket, router: int) -> None:
+        """sock: of the router's namespace, for NETLINK_ROUTE. router: descriptor of that namespace."""
+        self._netlink, self._router = Netlink(sock), router
+        self._vxlan = False
+
+    def open(self, interface: str, address: str, pods: IPv4Network, *, vxlan: bool) -> None:
+        """Make the link, or keep that of the node's previous agent. Raises OSError."""
+        self._vxlan = vxlan
+        name = f'{"vxlan" if vxlan else "routes"}{links.ip(address).hex()}'
+        if name not in map(links.name_of_link, self._netlink.dump(links.all_links())):
+            self.remove()
+            lower, head = socket.if_nametoindex(interface), links.peer_end(UPLINK, name, _mac(address), self._router)
+            if vxlan:
+                device = links.device(head, 'vxlan', _tunnel(lower, address, pods))
+            else:
+                device = links.device(head + u32(IFLA_LINK, lower), 'macvlan', b'')
+            with closing(Netlink.open(NETLINK_ROUTE)) as machine:
+                machine.ask(device)
+        self._netlink.ask(
+            links.configured(UPLINK, forwarding=1, route_localnet=1, rp_filter=1, send_redirects=0, arp_ignore=8),
+            links.up(UPLINK),
+            links.address(UPLINK, str(pods[1])),  # the source of "fragmentation needed"
+            links.route(str(NEXT_HOPS[0]), NEXT_HOPS.prefixlen, UPLINK, table=TABLE_LOCAL),
+        )
+
+    def remove(self) -> None:
+        """The routes go with the link. Raises OSError."""
+        try:
+            self._netlink.ask(links.gone(UPLINK))
+        except OSError as e:
+            if e.errno != errno.ENODEV:
+                raise
+
+    def route(self, nodes: Mapping[IPv4Network, str]) -> None:
+        """Route exactly these podCIDRs, each to the address of its node. Raises OSError."""
+        for target in filter(None, map(links.target_by_gateway, self._netlink.dump(links.all_routes()))):
+            if IPv4Network(target) not in nodes:
+                self._netlink.ask(links.no_route(*target))
+        for pods, address in nodes.items():
+            hop = str(NEXT_HOPS[int(pods[0]) % NEXT_HOPS.num_addresses])
+            self._netlink.ask(
+                *([links.tunnel_end(UPLINK, address, _mac(address))] if self._vxlan else []),
+                links.neighbour(UPLINK, hop, _mac(address)),
+                links.route(str(pods[0]), pods.prefixlen, UPLINK, gateway=hop, table=TABLE_LOCAL),
+            )
+
+
+def _mac(address: str) -> bytes:
+    return b'\x02k' + links.ip(address)
+
+
+def _tunnel(lower: int, address: str, pods: IPv4Network) -> bytes:
+    """The network identifier is the cluster's /16."""
+    return b''.join((
+        u32(IFLA_VXLAN_ID, int(pods[0]) >> 16), u32(IFLA_VXLAN_LINK, lower),
+        attribute(IFLA_VXLAN_LOCAL, links.ip(address)), attribute(IFLA_VXLAN_LEARNING, b'\0'),
+        attribute(IFLA_VXLAN_PORT, VXLAN_PORT.to_bytes(2)),
+    ))  # fmt: skip

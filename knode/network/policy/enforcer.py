@@ -1,0 +1,171 @@
+"""Keeps the router's firewall in line with the NetworkPolicies, and checks the egress that the agent relays."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from ipaddress import IPv4Address, IPv4Network
+from typing import NoReturn
+
+from kclient.informer import Informer, by_namespace
+from kcore.contracts import peers
+from kcore.env import Clock
+from kcore.meta.objects import Obj, key_of, labels_of, namespace_of, spec_of, uid_of
+from kcore.tasks import start_detached, stop
+from knode.network.netns.firewall import Firewall
+from knode.network.netns.networks import PodNetworks
+from knode.network.netns.permits import Isolated, Permits
+from knode.network.policy.plan import Policy, isolated
+from knode.network.policy.pods import LocalPods
+from knode.network.policy.saved import SavedEgress
+from knode.network.proxy.backlog import Slicer
+from knode.network.proxy.model import Backend, Frontend
+from knode.node.addresses import AddressPool
+from knode.node.errors import NetworkError
+
+NAMESPACE_INDEX = 'namespace'
+ADMIT_S = 10.0
+"""A pod's start fails, and is retried, if its rules are not in force by then."""
+PAUSE_S = 0.02
+"""After an update of rules, so that a burst of changes takes few updates."""
+
+
+class Enforcer:
+    def __init__(
+        self, clock: Clock, networks: PodNetworks, pool: AddressPool, workers: LocalPods, cluster_dns: str,
+        *, policies: Informer, slices: Informer, pods: Informer, saved: SavedEgress,
+    ) -> None:  # fmt: skip
+        self._networks, self._pool, self._workers, self._dns = networks, pool, workers, cluster_dns
+        self._policies, self._slices, self._pods = policies, slices, pods
+        self._clock, self._saved = clock, saved
+        self._resolved: dict[str, Policy] = {}
+        self._egress: Isolated = {}
+        self._known = asyncio.Event()
+        self._active = True
+        """The kernel may have rules."""
+        self._wake = asyncio.Event()
+        self._admitting: set[asyncio.Event] = set()
+        """Each is set by the first complete update that began after it was added."""
+        self._trouble = 'the node has not read them from the API server yet'
+        policies.store.add_indexer(NAMESPACE_INDEX, by_namespace)
+        slices.store.add_indexer(peers.LABEL, peers.group_of)
+        policies.on_change(self._on_policy)
+        slices.on_change(self._on_slice)
+        pods.on_change(self._on_pod)
+        networks.admit = self._admit
+
+    async def covered(self) -> str:
+        """The podCIDR, once `allows` is right for the pods that a previous agent has left running."""
+        await self._known.wait()
+        return self._pool.cidr
+
+    def allows(self, server: Frontend, client: str, backend: Backend) -> bool:
+        """Whether a pod that has addressed `server` may be relayed to this backend."""
+        permits = self._egress.get(client)
+        if permits is None:  # a pod whose agent is dead must not use this agent's outlet
+            return self._pool.has(client) or not self._networks.has(client)
+        ip, port = (server.ip, server.port) if server.ip == self._dns else backend.address
+        peer = int(IPv4Address(ip))
+        return ip == client or any(permit.allows(peer, server.protocol, port) for permit in permits)
+
+    async def run(self) -> NoReturn:
+        while True:
+            router, pods = await self._networks.router(), IPv4Network(await self._pool.assigned())
+            moved = start_detached('router of policies', self._networks.router(router))
+            moved.add_done_callback(lambda _: self._wake.set())
+            try:
+                with await self._networks.netfilter() as sock:
+                    await self._follow(Firewall(sock, pods, self._dns), moved.done)
+            except OSError as e:
+                self._trouble = f'the kernel has refused their rules: {e}'
+                raise
+            finally:
+                await stop(moved)
+
+    async def _follow(self, firewall: Firewall, moved: Callable[[], bool]) -> None:
+        await self._workers.adopted.wait()
+        if not firewall.inherited:  # no pod was isolated, so pods need not wait for the API server
+            self._known.set()
+        elif not self._known.is_set() and (egress := self._saved.load()) is not None:
+            self._egress = egress
+            self._known.set()
+        for informer in (self._policies, self._slices, self._pods):
+            await informer.synced()
+        while not moved():
+            self._wake.clear()
+            self._active, covered = True, list(self._admitting)
+            ingress, self._egress = await self._resolve()
+            self._known.set()
+            if ingress or self._egress:
+                await self._saved.save(self._egress)  # first, so that it is never older than the kernel's rules
+            await firewall.update(ingress, self._egress)
+            self._active = bool(ingress or self._egress)
+            for admitted in covered:
+                admitted.set()
+            if self._active:
+                await asyncio.sleep(PAUSE_S)
+            await self._wake.wait()
+
+    async def _resolve(self) -> tuple[Isolated, Isolated]:
+        """Ingress and egress. The agent's other tasks run between the policies, and between the pods."""
+        pods, slicer = self._local_pods(), Slicer(self._clock)
+        policies: dict[str, list[Policy]] = {namespace_of(pod): [] for pod in pods.values()}
+        for namespace, found in policies.items():
+            for key in map(key_of, self._policies.store.by_index(NAMESPACE_INDEX, namespace)):
+                if (policy := self._policy(key)) is not None:
+                    found.append(policy)
+                await slicer.pause()
+        ingress: dict[str, Permits] = {}
+        egress: dict[str, Permits] = {}
+        for direction, result in (('Ingress', ingress), ('Egress', egress)):
+            for address, permits in isolated(direction, pods, policies):
+                if permits is not None:
+                    result[address] = permits
+                await slicer.pause()
+        return ingress, egress
+
+    async def _admit(self, uid: str) -> None:
+        """Return when the rules of a new pod are in force. Raises NetworkError."""
+        if not self._policies.has_synced:
+            if self._workers.is_static(uid):  # these start without an API server
+                return
+        elif not self._active and not self._policies.store:
+            return
+        self._admitting.add(admitted := asyncio.Event())
+        self._wake.set()
+        try:
+            async with asyncio.timeout(ADMIT_S):
+                await admitted.wait()
+        except TimeoutError:
+            raise NetworkError(f'NetworkPolicies are not in force: {self._trouble}') from None
+        finally:
+            self._admitting.discard(admitted)
+
+    def _local_pods(self) -> dict[str, Obj]:
+        """By address. A pod keeps its rules while it runs, even after it was deleted by force."""
+        found = {}
+        for state in self._workers.states():
+            pod = self._pods.store.get(state.key)
+            pod = pod if pod is not None and uid_of(pod) == state.uid else state.wanted
+            if state.address and not spec_of(pod).get('hostNetwork'):
+                found[state.address] = pod
+        return found
+
+    def _policy(self, key: str) -> Policy | None:
+        if key not in self._resolved and (policy := self._policies.store.get(key)) is not None:
+            self._resolved[key] = Policy(policy, lambda group: self._slices.store.by_index(peers.LABEL, group))
+        return self._resolved.get(key)
+
+    def _on_policy(self, old: Obj | None, new: Obj | None) -> None:
+        self._resolved.pop(key_of(new or old or {}), None)
+        self._wake.set()
+
+    def _on_slice(self, old: Obj | None, new: Obj | None) -> None:
+        for group in {group for piece in (old, new) if piece for group in peers.group_of(piece)}:
+            for key in [key for key, policy in self._resolved.items() if group in policy.groups]:
+                del self._resolved[key]
+                self._wake.set()
+
+    def _on_pod(self, old: Obj | None, new: Obj | None) -> None:
+        if self._policies.store and old is not None and (new is None or labels_of(old) != labels_of(new)):
+            self._wake.set()

@@ -1,0 +1,108 @@
+"""A NetworkPolicy and the EndpointSlices of its peer groups → what it permits. Pure.
+
+Source: the field descriptions in k8s.io/api/networking/v1/types.go.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from functools import cache
+from ipaddress import IPv4Address, IPv4Network
+
+from kcore.contracts.peers import Group, is_named, named_ports, protocol_of, rules_of, selector_of
+from kcore.meta.objects import Obj, labels_of, namespace_of, spec_of
+from knode.network.netns.permits import Permit, Permits, Ranges, contains, merged
+
+Slices = Callable[[str], Iterable[Obj]]
+"""By the name of a peer group."""
+NamedPorts = tuple[tuple[str, str, int], ...]
+PORT_MAX, ADDRESSES = 65_535, 2**32
+
+
+class Policy:
+    def __init__(self, policy: Obj, slices: Slices) -> None:
+        self._slices, self._namespace = slices, namespace_of(policy)
+        self.selector = selector_of(policy)
+        self.groups: set[str] = set()
+        """The policy has to be resolved again when the slices of one of these change."""
+        self._members: dict[Group, Ranges] = {}
+        self._named_ingress: dict[tuple[str, str], list[Ranges]] = {}
+        self.directions: dict[str, list[Permit]] = {
+            direction: [p for rule in rules_of(policy, direction) for p in self._rule(direction, *rule)]
+            for direction in spec_of(policy).get('policyTypes') or ()
+        }
+
+    def permits(self, direction: str, own: NamedPorts) -> Iterator[Permit]:
+        """own: the named ports of the selected pod."""
+        yield from self.directions[direction]
+        for name, protocol, number in own if direction == 'Ingress' else ():
+            for peers in self._named_ingress.get((name, protocol), ()):
+                yield Permit(peers, protocol, ((number, number),))
+
+    def _rule(self, direction: str, peers: list[Obj], ports: list[Obj]) -> Iterator[Permit]:
+        addresses = merged(span for peer in peers for span in self._addresses(peer))
+        if not ports:
+            yield Permit(addresses)
+        numbered = [port for port in ports if not is_named(port)]
+        for protocol in {*map(protocol_of, numbered)}:
+            yield Permit(addresses, protocol, _ports(p for p in numbered if protocol_of(p) == protocol))
+        for port in filter(is_named, ports):
+            if direction == 'Ingress':
+                self._named_ingress.setdefault((port['port'], protocol_of(port)), []).append(addresses)
+                continue
+            for group in {Group.of(peer, self._namespace).at(port) for peer in peers}:
+                for piece in self._slices_of(group):
+                    found = merged(span for span in _members(piece) if contains(addresses, span[0]))
+                    yield Permit(found, group.protocol, _ports(piece.get('ports') or ()))
+
+    def _addresses(self, peer: Obj) -> Iterable[tuple[int, int]]:
+        if block := peer.get('ipBlock'):
+            return _block(block)
+        if (group := Group.of(peer, self._namespace)) not in self._members:
+            self._members[group] = merged(span for piece in self._slices_of(group) for span in _members(piece))
+        return self._members[group]
+
+    def _slices_of(self, group: Group) -> Iterable[Obj]:
+        self.groups.add(name := group.name)
+        return (piece for piece in self._slices(name) if piece.get('addressType') == 'IPv4')
+
+
+def isolated(
+    direction: str, pods: Mapping[str, Obj], policies: Mapping[str, Sequence[Policy]]
+) -> Iterator[tuple[str, Permits | None]]:
+    """The address of each pod, and its permits; None if no policy selects it. policies: by namespace."""
+
+    @cache
+    def union(selecting: tuple[Policy, ...], own: NamedPorts) -> Permits:
+        return frozenset(p for policy in selecting for p in policy.permits(direction, own))
+
+    for address, pod in pods.items():
+        labels, candidates = labels_of(pod), policies[namespace_of(pod)]
+        selecting = tuple(p for p in candidates if direction in p.directions and p.selector.matches(labels))
+        yield address, union(selecting, tuple(named_ports(pod))) if selecting else None
+
+
+def _ports(ports: Iterable[Obj]) -> Ranges:
+    spans = ((p['port'], p.get('endPort') or p['port']) if 'port' in p else (0, PORT_MAX) for p in ports)
+    return merged((first, last) for first, last in spans if 0 <= first <= last <= PORT_MAX)
+
+
+def _members(piece: Obj) -> Iterator[tuple[int, int]]:
+    numbers = (int(IPv4Address(a)) for e in piece.get('endpoints') or () for a in e['addresses'])
+    return ((n, n) for n in numbers)
+
+
+def _block(block: Obj) -> Iterator[tuple[int, int]]:
+    try:
+        (first, last), *exceptions = map(_cidr, (block.get('cidr') or '', *(block.get('except') or ())))
+    except ValueError:  # IPv6, which pods do not have; or stored by a release that did not validate it
+        return
+    for begin, end in merged([*exceptions, (last + 1, ADDRESSES)]):
+        if first < begin:
+            yield first, begin - 1
+        first = max(first, end + 1)
+
+
+def _cidr(text: str) -> tuple[int, int]:
+    network = IPv4Network(text, strict=False)
+    return int(network[0]), int(network[-1])

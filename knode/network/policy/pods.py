@@ -1,0 +1,34 @@
+"""What the policies need to know about the pods of this node. `knode.pods.workers` provides it."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Sequence
+from typing import Protocol
+
+from kcore.meta.objects import Obj
+
+
+class LocalPod(Protocol):
+    wanted: Obj
+    removed: bool
+
+    @property
+    def uid(self) -> str: ...
+
+    @property
+    def key(self) -> str: ...
+
+    @property
+    def address(self) -> str: ...
+
+    @property
+    def shares_network(self) -> bool: ...
+
+
+class LocalPods(Protocol):
+    adopted: asyncio.Event
+
+    def states(self) -> Sequence[LocalPod]: ...
+
+    def is_static(self, uid: str) -> bool: ...

@@ -1,0 +1,56 @@
+"""Reports pods on the machine's network that a NetworkPolicy selects: an event and a condition on the pod."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from typing import NoReturn
+
+from kclient.api import Client
+from kclient.errors import Conflict, NotFound
+from kclient.events import EventRecorder
+from kclient.informer import Informer
+from kcore.contracts.peers import NOT_ENFORCED, OWN_NETWORK, selector_of
+from kcore.meta.gvk import PODS
+from kcore.meta.objects import Obj, get_condition, labels_of, name_of, namespace_of, status_of
+from knode.network.policy.enforcer import NAMESPACE_INDEX
+from knode.network.policy.pods import LocalPods
+
+PAUSE_S = 0.1
+
+
+class Unenforced:
+    def __init__(
+        self, client: Client, events: EventRecorder, workers: LocalPods,
+        *, policies: Informer, pods: Informer,
+    ) -> None:  # fmt: skip
+        """policies: indexed by NAMESPACE_INDEX."""
+        self._client, self._events, self._states = client, events, workers.states
+        self._policies, self._pods = policies.store, pods.store
+        self._wake = asyncio.Event()
+        for informer in (policies, pods):
+            informer.on_change(lambda old, new: self._wake.set() if self._policies else None)
+
+    async def run(self) -> NoReturn:
+        while True:
+            self._wake.clear()
+            for state in [s for s in self._states() if s.shares_network]:
+                pod = None if state.removed else self._pods.get(state.key)
+                if pod is not None and not get_condition(pod, OWN_NETWORK):
+                    with contextlib.suppress(Conflict, NotFound):  # that change causes another round
+                        await self._report(pod)
+            await asyncio.sleep(PAUSE_S)
+            await self._wake.wait()
+
+    async def _report(self, pod: Obj) -> None:
+        policies = self._policies.by_index(NAMESPACE_INDEX, namespace_of(pod))
+        if not any(selector_of(policy).matches(labels_of(pod)) for policy in policies):
+            return
+        text = "NetworkPolicies are not enforced for this pod: it shares the machine's network"
+        condition = {'type': OWN_NETWORK, 'status': 'False', 'reason': NOT_ENFORCED, 'message': text}
+        change = {
+            'metadata': {'resourceVersion': pod['metadata']['resourceVersion']},
+            'status': {'conditions': [*(status_of(pod).get('conditions') or ()), condition]},
+        }
+        pod = await self._client.patch(PODS, name_of(pod), change, namespace_of(pod), subresource='status')
+        self._events.event(pod, 'Warning', NOT_ENFORCED, text)

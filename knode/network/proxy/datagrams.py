@@ -1,0 +1,106 @@
+"""UDP from pods with network namespaces to destinations outside the pod network.
+
+The first datagram of a flow comes out of the pods' network with its destination beside it. Then a socket of that
+network takes the destination's address for this one client, and is served as a port of a Service is.
+"""
+
+from __future__ import annotations
+
+import socket
+import struct
+from collections import defaultdict
+from collections.abc import Callable
+
+from knode.network.proxy.lead import Lead
+from knode.network.proxy.model import Address, Frontend
+from knode.network.proxy.sockets import Then
+from knode.network.proxy.udp import DATAGRAMS_MAX, SWEEP_S, UdpPort
+from knode.network.proxy.work import Work
+
+_ADDRESS = struct.Struct('>2xH4s8x')
+"""struct sockaddr_in."""
+
+
+class Datagrams:
+    def __init__(
+        self, listener: socket.socket, between: Callable[[Address, Address, Then], None],
+        lead: Callable[[Address], Lead | None], work: Work,
+    ) -> None:  # fmt: skip
+        """listener: gets first datagrams. lead: where a destination leads for pods; None: nowhere.
+
+        between:  makes a socket of the pods' network that has a server's address and speaks to one client.
+        """
+        self._listener, self._between, self._lead, self._work = listener, between, lead, work
+        self._ports: defaultdict[Address, dict[Address, UdpPort | None]] = defaultdict(dict)
+        """Server → client → its port; None: the socket is on its way."""
+        work.loop.add_reader(listener.fileno(), self._readable)
+        self._sweep = work.loop.call_later(SWEEP_S, self._end_silent)
+
+    def close(self) -> None:
+        self._sweep.cancel()
+        self._work.loop.remove_reader(self._listener.fileno())
+        self._listener.close()
+        for server in [*self._ports]:
+            self._end(server)
+
+    def follow(self, frontend: Frontend, lead: Lead | None) -> None:
+        """The frontend of a Service leads there from now on."""
+        server = frontend.ip, frontend.port
+        if frontend.protocol != 'UDP' or server not in self._ports:
+            return
+        if lead is None:
+            self._end(server)
+            return
+        for port in self._ports[server].values():
+            if port is not None:
+                port.follow(lead)
+
+    def _end(self, server: Address) -> None:
+        for port in self._ports.pop(server).values():
+            if port is not None:
+                port.close()
+
+    def _readable(self) -> None:
+        view = self._work.scratch
+        for _ in range(DATAGRAMS_MAX):
+            try:
+                read, beside, _, client = self._listener.recvmsg_into([view], socket.CMSG_SPACE(_ADDRESS.size))
+            except BlockingIOError:
+                return
+            port, ip = _ADDRESS.unpack(beside[0][2])
+            self._dispatch(view[:read], client, (socket.inet_ntoa(ip), port))
+
+    def _dispatch(self, data: memoryview, client: Address, server: Address) -> None:
+        """What comes while the socket is on its way is lost, but for the first datagram."""
+        known = self._ports.get(server, {})
+        if client in known:
+            if port := known[client]:
+                port.receive(data, client)
+            return
+        lead, first = self._lead(server), bytes(data)
+        if lead is None or lead.forbids(client[0]) or not self._work.has_room(client[0], udp=True):
+            self._work.refused += 1
+            return
+
+        def serve(sock: socket.socket | None) -> None:
+            waited = client in self._ports.get(server, {})
+            if sock is not None and waited:
+                port = self._ports[server][client] = UdpPort(server, lead, self._work, sock)
+                port.receive(memoryview(first), client)
+            elif sock is not None:
+                sock.close()
+            elif waited:
+                del self._ports[server][client]
+
+        self._ports[server][client] = None
+        self._between(server, client, serve)
+
+    def _end_silent(self) -> None:
+        for server, ports in [*self._ports.items()]:
+            for client, port in [*ports.items()]:
+                if port is not None and port.idle:
+                    del ports[client]
+                    port.close()
+            if not ports:
+                del self._ports[server]
+        self._sweep = self._work.loop.call_later(SWEEP_S, self._end_silent)

@@ -1,0 +1,137 @@
+"""Traffic from pods with network namespaces to Services, the host and external addresses.
+
+The kernel holds a connection's first packet until the other side has answered: so a pod is refused when, and only when,
+the other side refuses. Then the connection is accepted under the original destination address, and its bytes are
+relayed.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+from collections.abc import Callable
+from dataclasses import replace
+from functools import partial
+from ipaddress import IPv4Address, IPv4Network
+
+from knode.network.netns.outlet import Outlet
+from knode.network.netns.queue import Packet
+from knode.network.proxy import dial
+from knode.network.proxy.choice import Choice
+from knode.network.proxy.datagrams import Datagrams
+from knode.network.proxy.dial import Dial
+from knode.network.proxy.lead import Lead
+from knode.network.proxy.model import MACHINE, Address, Backend, Frontend, Target
+from knode.network.proxy.remote import Sink
+from knode.network.proxy.shares import Shares
+from knode.network.proxy.sockets import Then
+from knode.network.proxy.tcp import Acceptor, join, relay
+from knode.network.proxy.work import Work
+
+CONNECT_S = 60.0
+"""After this a silent server counts as unreachable. The pod may have given up before."""
+ACCEPTED_S = 10.0
+"""A pod that has not finished its handshake by then has gone."""
+HELD_MAX = 16
+"""Unanswered attempts of one pod while half of the agent's connections are in use. TCP repeats a dropped one."""
+CLOSED = (MACHINE, *map(IPv4Network, ('0.0.0.0/8', '169.254.0.0/16', '224.0.0.0/3')))
+"""What pods do not reach through the host: its loopback services, and what only its own links have."""
+
+Known = Callable[[Frontend], Lead | None]
+Egress = Callable[[Frontend, str, Backend], bool]
+"""Whether NetworkPolicies allow a connection: the address that a pod has used, the pod's own, and a backend."""
+Between = Callable[[Address, Address, Then], None]
+
+
+def may_reach(address: str) -> bool:
+    ip = IPv4Address(address)
+    return not any(ip in network for network in CLOSED)
+
+
+class Gate:
+    def __init__(
+        self, outlet: Outlet, between: Between, known: Known, work: Work, egress: Egress | None = None
+    ) -> None:
+        """between: see Datagrams. known: where a frontend of a Service leads; None: it is no Service's."""
+        self._outlet, self._known, self._work, self._egress = outlet, known, work, egress
+        self._held = Shares[tuple[Address, Address]]()
+        """Client and server of first packets that wait."""
+        self._answered: dict[tuple[Address, Address], tuple[Sink, asyncio.TimerHandle]] = {}
+        """Connections to servers whose clients are about to be accepted, and when they are given up."""
+        self._acceptor = Acceptor(outlet.listener, work, self._take)
+        self._datagrams = Datagrams(outlet.datagrams, between, partial(self._lead, 'UDP'), work)
+        work.loop.add_reader(outlet.queue.fileno(), self._on_queued)
+
+    def close(self) -> None:
+        self._work.loop.remove_reader(self._outlet.queue.fileno())
+        self._outlet.queue.close()
+        self._acceptor.close()
+        self._datagrams.close()
+        for ends in [*self._answered]:
+            self._forget(ends)
+
+    def follow(self, frontend: Frontend, lead: Lead | None) -> None:
+        """The frontend of a Service leads there from now on."""
+        self._datagrams.follow(frontend, self._guarded(frontend, lead))
+
+    def _guarded(self, frontend: Frontend, lead: Lead | None) -> Lead | None:
+        return replace(lead, permits=partial(self._egress, frontend)) if lead and self._egress else lead
+
+    def _lead(self, protocol: str, server: Address) -> Lead | None:
+        """None: a pod can reach nothing at this address."""
+        frontend = Frontend(protocol, *server)
+        found = self._known(frontend)
+        if found is None and may_reach(server[0]):
+            found = Lead(Target('', '', (Backend(*server),)), Choice())
+        return self._guarded(frontend, found)
+
+    def _on_queued(self) -> None:
+        for packet in self._outlet.queue.packets():
+            if (packet.client, packet.server) in self._held:  # sent again
+                self._outlet.queue.drop(packet)
+            else:
+                self._try(packet)
+
+    def _try(self, packet: Packet) -> None:
+        lead, work, client = self._lead('TCP', packet.server), self._work, packet.client[0]
+        crowded = work.connections > work.connections_max // 2 and self._held.count(client) >= HELD_MAX
+        if crowded or (lead is not None and lead.forbids(client)):
+            self._outlet.queue.drop(packet)
+            return
+        order = lead.order(client, work) if lead else []
+        if lead is None or not order or not work.has_room(client):
+            work.refused += 1
+            self._outlet.refuse(packet)
+            return
+        work.connections += 1
+        self._held.add((packet.client, packet.server), client)
+        patience_s = dial.CONNECT_S if lead.target.service else CONNECT_S
+        Dial(client, order, work, partial(self._open, packet, lead), patience_s)
+
+    def _open(self, packet: Packet, lead: Lead, sink: Sink | None, backend: Backend) -> None:
+        ends = packet.client, packet.server
+        self._held.discard(ends)
+        if sink is None:
+            self._work.connections -= 1
+            self._outlet.refuse(packet)
+            return
+        lead.keep(packet.client[0], backend, self._work)
+        self._answered[ends] = sink, self._work.loop.call_later(ACCEPTED_S, self._forget, ends)
+        self._outlet.queue.accept(packet)
+
+    def _forget(self, ends: tuple[Address, Address]) -> None:
+        sink, timer = self._answered.pop(ends)
+        timer.cancel()
+        sink.close()
+        self._work.connections -= 1
+
+    def _take(self, sock: socket.socket, client: Address) -> None:
+        server: Address = sock.getsockname()
+        if answered := self._answered.pop((client, server), None):
+            sink, timer = answered
+            timer.cancel()
+            relay(sock, sink, client[0], self._work)
+        elif lead := self._lead('TCP', server):  # its first packet passed without being queued
+            join(sock, client[0], lead, self._work)
+        else:
+            sock.close()

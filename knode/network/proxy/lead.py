@@ -1,0 +1,41 @@
+"""The route from a frontend to its backends."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass
+
+from knode.network.proxy.choice import Choice
+from knode.network.proxy.model import Backend, Target
+from knode.network.proxy.plan import near
+from knode.network.proxy.work import Work
+
+
+@dataclass(frozen=True, slots=True)
+class Lead:
+    target: Target
+    choice: Choice
+    """Shared with the other frontends of the same port of a Service."""
+    permits: Callable[[str, Backend], bool] | None = None
+    """Whether a client's egress policies allow a backend; None: they do not apply here."""
+
+    def forbids(self, client: str) -> bool:
+        """Whether the client's policies allow none of the backends."""
+        return self.permits is not None and not any(self.permits(client, b) for b in self.target.backends)
+
+    def order(self, client: str, work: Work) -> list[Backend]:
+        """Whom to try, one after the other; empty: the client is turned away."""
+        target = self.target
+        if not target.allows(client):
+            return []
+        backends = near(target.backends, client, work.prefix()) if target.near else target.backends
+        if target.near and work.remote is not None:
+            backends = tuple(b for b in backends if not work.remote.has(b.ip))
+        if self.permits is not None:
+            backends = tuple(b for b in backends if self.permits(client, b))
+        return self.choice.order(backends, client, target.affinity_s, work.now())
+
+    def keep(self, client: str, backend: Backend, work: Work) -> None:
+        """The client was sent there."""
+        if self.target.affinity_s:
+            self.choice.keep(client, backend, work.now())

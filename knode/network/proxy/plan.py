@@ -1,0 +1,265 @@
+"""A Service, its EndpointSlices and what this node knows of itself → its frontends and where they lead. Pure.
+
+Source: pkg/proxy/serviceport.go.
+Differs: the node of a ClusterIP's client is derived from its address, since the agents of one machine listen
+together; a client without an address of a pod may use every node of the machine (`Target.near`, `near`).
+"""
+
+from __future__ import annotations
+
+import ipaddress
+from collections.abc import Callable, Iterable, Iterator
+from dataclasses import dataclass, replace
+from functools import cache
+from itertools import islice
+
+from kcore.contracts.balancer import entries_of, shifted_ports
+from kcore.meta.objects import (
+    Obj,
+    annotations_of,
+    is_pod_finished,
+    is_pod_ready,
+    key_of,
+    labels_of,
+    namespace_of,
+    status_of,
+)
+from knode.network.proxy import ingress
+from knode.network.proxy.endpoints import Offered, Slices, anywhere, on_each_node
+from knode.network.proxy.model import (
+    LOOPBACK,
+    MACHINE,
+    NOTHING,
+    POD,
+    Address,
+    Backend,
+    Frontend,
+    Health,
+    Plan,
+    Target,
+    is_ipv4,
+)
+
+SERVICE_LABEL = 'kubernetes.io/service-name'
+AVOIDED_LABELS = frozenset({'service.kubernetes.io/service-proxy-name', 'service.kubernetes.io/headless'})
+"""kube-proxy does not watch the Services and slices that have one of these."""
+ZONE_LABEL = 'topology.kubernetes.io/zone'
+RANGES_ANNOTATION = 'service.beta.kubernetes.io/load-balancer-source-ranges'
+EXTERNAL = frozenset({'NodePort', 'LoadBalancer'})
+AFFINITY_S = 10_800
+EVERYWHERE = '0.0.0.0'  # noqa: S104 — a host port without an address of its own
+API_SERVICE, SYSTEM = 'default/kubernetes', 'kube-system'
+"""Only this Service, and those of this namespace, lead pods to the machine's localhost and to components."""
+FRONTENDS_MAX = 4_096
+"""Of one Service: each port at each of its addresses."""
+PAIRS_MAX = 50_000
+"""Of one Service: each frontend with each of its endpoints and source ranges. The first frontend is always served."""
+
+
+@dataclass(frozen=True, slots=True)
+class Facts:
+    """What a node knows of itself."""
+
+    node: str
+    address: str
+    """Its node ports are served there."""
+    zone: str = ''
+    api_balancer: tuple[str, int] | None = None
+    servers: tuple[str, ...] = ()
+    """The nodes whose machines run the ingress proxy; empty if this machine does."""
+    reserved: frozenset[Address] = frozenset()
+    """Where the components of this machine listen."""
+
+    def is_reserved(self, ip: str, port: int) -> bool:
+        """The nodes of one machine have the same ports, at addresses of one loopback /16."""
+        sibling = ip.startswith(LOOPBACK) and ip.split('.')[:2] == self.address.split('.')[:2]
+        return (ip, port) in self.reserved or (sibling and (self.address, port) in self.reserved)
+
+
+def plan(service: Obj, slices: Iterable[Obj], facts: Facts) -> Plan:
+    """slices: those of the Service, in any order."""
+    spec = service['spec']
+    address = spec.get('clusterIP')
+    if spec.get('type') == 'ExternalName' or address in {None, '', 'None'} or not _is_watched(service):
+        return NOTHING
+    return _Planner(service, Slices(filter(_is_watched, slices)), facts).plan()
+
+
+def _is_watched(obj: Obj) -> bool:
+    return AVOIDED_LABELS.isdisjoint(labels_of(obj))
+
+
+class _Planner:
+    """Of one Service."""
+
+    def __init__(self, service: Obj, slices: Slices, facts: Facts) -> None:
+        self._service, self._spec, self._slices, self._facts = service, service['spec'], slices, facts
+        self._key, spec = key_of(service), service['spec']
+        self._external = [ip for ip in spec.get('externalIPs') or () if is_ipv4(ip)]
+        entries = entries_of(service) if spec.get('type') in EXTERNAL else []
+        served = (e for e in entries if is_ipv4(e.get('ip') or '') and e.get('ipMode', 'VIP') == 'VIP')
+        self._balancers = {entry['ip']: shifted_ports(entry) for entry in served}
+        ranges = spec.get('loadBalancerSourceRanges') or annotations_of(service).get(RANGES_ANNOTATION, '').split(',')
+        self._sources = tuple(_networks(ranges))
+        self._is_machines = cache(_is_machines)
+        self._targets: dict[Frontend, Target] = {}
+        self._allocated: set[Frontend] = set()
+        self._local: set[str] = set()
+        self._warnings: list[str] = []
+
+    def plan(self) -> Plan:
+        spec, facts, pairs = self._spec, self._facts, 0
+        for count, (frontend, target, endpoints, allocated) in enumerate(self._frontends()):
+            pairs += endpoints + len(target.sources)
+            if count >= FRONTENDS_MAX or (count and pairs > PAIRS_MAX):
+                self._warnings.insert(
+                    0,
+                    f'{frontend} and all later ports are not served: a Service may have {FRONTENDS_MAX} frontends '
+                    f'(ports times addresses), and {PAIRS_MAX} pairs of a frontend and an endpoint or source range',
+                )
+                break
+            if self._is_free(frontend):
+                if allocated:
+                    self._allocated.add(frontend)
+                if target.backends:
+                    self._targets.setdefault(frontend, target)
+        if not self._slices.exist:
+            relayed = islice(ingress.targets(self._service, facts.servers), FRONTENDS_MAX)
+            self._targets = {f: t for f, t in relayed if is_ipv4(f.ip) and not facts.is_reserved(f.ip, f.port)}
+        health, port = {}, Frontend('TCP', facts.address, spec.get('healthCheckNodePort') or 0)
+        asked = port.port and spec.get('type') == 'LoadBalancer' and spec.get('externalTrafficPolicy') == 'Local'
+        if asked and self._is_free(port):
+            self._allocated.add(port)
+            health[port.port] = Health(self._key, len(self._local))
+        return Plan(self._targets, health, namespace_of(self._service), frozenset(self._allocated), (*self._warnings,))
+
+    def _is_free(self, frontend: Frontend) -> bool:
+        if reserved := self._facts.is_reserved(frontend.ip, frontend.port):
+            self._warnings.append(_reserved(frontend))
+        return not reserved
+
+    def _frontends(self) -> Iterator[tuple[Frontend, Target, int, bool]]:
+        """Each with its target, the number of its port's endpoints, and whether the cluster has allocated it."""
+        spec, facts = self._spec, self._facts
+        for entry in spec.get('ports') or ():
+            offered, port = self._slices.of(entry), entry['port']
+            inside, outside, shared = self._routes(entry, offered)
+            found = [(spec['clusterIP'], port, inside, True)] if is_ipv4(spec['clusterIP']) else []
+            if spec.get('type') in EXTERNAL and entry.get('nodePort') and is_ipv4(facts.address):
+                found.append((facts.address, entry['nodePort'], outside, True))
+            for ip, shifted in self._balancers.items():
+                # Clients of a loopback address are pods or run on a node. For those kube-proxy ignores policy Local.
+                target = shared if ip.startswith(LOOPBACK) else outside
+                target = replace(target, sources=target.sources or self._sources)
+                found += [(ip, number, target, True) for number in sorted({port, shifted.get(port, port)})]
+            found += [(ip, port, outside, False) for ip in self._external]
+            for ip, number, target, allocated in found:
+                yield Frontend(entry.get('protocol') or 'TCP', ip, number), target, len(offered), allocated
+
+    def _routes(self, entry: Obj, offered: Offered) -> tuple[Target, Target, Target]:
+        """Where a port leads from its ClusterIP, from outside, and without a traffic policy."""
+        spec, facts, key = self._spec, self._facts, self._key
+        name = f'{key}:{entry["name"]}' if entry.get('name') else key
+        sources = self._clients(name, offered)
+        inside = outside = shared = Target(key, name, anywhere(offered, facts.zone), _affinity_s(spec), sources=sources)
+        if spec.get('internalTrafficPolicy') == 'Local':
+            inside = replace(shared, backends=on_each_node(offered), near=True)
+        if spec.get('externalTrafficPolicy') == 'Local':
+            outside = replace(shared, backends=on_each_node([pair for pair in offered if pair[0].node == facts.node]))
+            self._local.update(b.ip for b in outside.backends)
+        if key == API_SERVICE:
+            inside = replace(inside, backends=tuple(replace(b, via=facts.api_balancer) for b in inside.backends))
+        return inside, outside, shared
+
+    def _clients(self, name: str, offered: Offered) -> tuple[ipaddress.IPv4Network, ...]:
+        """A port that leads to the machine's localhost or to a component serves only those who reach that anyway."""
+        if self._key == API_SERVICE or namespace_of(self._service) == SYSTEM:
+            return ()
+        ports = {port for _, port in self._facts.reserved}
+        for endpoint, port in offered:
+            if self._is_machines(endpoint.ip) or (port in ports and self._facts.is_reserved(endpoint.ip, port)):
+                self._warnings.append(
+                    f'only programs of the machine reach {name}: its endpoint {endpoint.ip}:{port} is on the '
+                    "machine's localhost, or is a component of the cluster"
+                )
+                return (MACHINE,)
+        return ()
+
+
+def _is_machines(ip: str) -> bool:
+    """Whether a connection to it may end at the machine's localhost, as one to 0.0.0.0 does."""
+    return not is_ipv4(ip) or ip == EVERYWHERE or ipaddress.IPv4Address(ip) in MACHINE
+
+
+def _reserved(frontend: Frontend) -> str:
+    return f'{frontend} is not served: a component of the cluster has this port'
+
+
+def usable_addresses(port_name: str, slices: Iterable[Obj]) -> list[tuple[str, int]]:
+    """The endpoints of a TCP port for a client that belongs to no node, such as the ingress."""
+    return [backend.address for backend in anywhere(Slices(slices).of({'name': port_name}))]
+
+
+def host_ports(
+    pod: Obj, facts: Facts, *, own: bool = False, has_address: Callable[[str], bool] = lambda ip: True
+) -> Plan:
+    """A pod of this node and the ports of the node that lead to its own.
+
+    own:  the pod has a network of its own. In the host's, ports are forwarded only while it is ready, and not to the
+          same number: a program that binds all addresses could not take a port that the agent has.
+    has_address:  whether the machine has an address. At any other, a host port would catch the traffic of pods.
+    """
+    address = status_of(pod).get('podIP')
+    if not address or pod['spec'].get('hostNetwork') or not (own or is_pod_ready(pod)) or is_pod_finished(pod):
+        return NOTHING
+    targets: dict[Frontend, Target] = {}
+    key, warnings = f'{POD}{key_of(pod)}', []
+    for port in (p for container in pod['spec'].get('containers') or () for p in container.get('ports') or ()):
+        if not port.get('hostPort') or (port['hostPort'] == port['containerPort'] and not own):
+            continue
+        ip = facts.address if (port.get('hostIP') or EVERYWHERE) == EVERYWHERE else port['hostIP']
+        frontend = Frontend(port.get('protocol') or 'TCP', ip, port['hostPort'])
+        of_machine = is_ipv4(ip) and (_is_machines(ip) if ip.startswith(LOOPBACK) else has_address(ip))
+        if ip != facts.address and not of_machine:
+            warnings.append(f'{frontend} is not served: its hostIP is no IPv4 address of this node')
+        elif facts.is_reserved(ip, frontend.port):
+            warnings.append(_reserved(frontend))
+        else:
+            targets[frontend] = Target(key, f'{key}:{frontend}', (Backend(address, port['containerPort'], facts.node),))
+    return Plan(targets, {}, namespace_of(pod), warnings=(*warnings,))
+
+
+def _affinity_s(spec: Obj) -> int:
+    if spec.get('sessionAffinity') != 'ClientIP':
+        return 0
+    client = (spec.get('sessionAffinityConfig') or {}).get('clientIP') or {}
+    return int(client.get('timeoutSeconds') or AFFINITY_S)
+
+
+def _networks(ranges: Iterable[str]) -> Iterator[ipaddress.IPv4Network]:
+    for text in ranges:
+        try:
+            yield ipaddress.IPv4Network(text.strip(), strict=False)
+        except ValueError:  # the other IP family, or invalid: it admits no client
+            continue
+
+
+def near(backends: Iterable[Backend], client: str, prefix: int) -> tuple[Backend, ...]:
+    """Those on the client's node, as its address tells.
+
+    prefix:  length of a node's podCIDR. A client without an address of a pod (a process of the host, or of a pod that
+             did not bind its own) belongs to the machine: all backends of the machine are near.
+    """
+    network = _network(client, prefix)
+    nodes = {b.node for b in backends if _network(b.ip, prefix) == network}
+    if nodes:
+        return tuple(b for b in backends if b.node in nodes)
+    return () if _is_pod(client) else tuple(b for b in backends if b.ip.startswith(LOOPBACK))
+
+
+def _network(address: str, prefix: int) -> int:
+    return int(ipaddress.IPv4Address(address)) >> (32 - prefix)
+
+
+def _is_pod(address: str) -> bool:
+    return address.startswith(LOOPBACK) and not address.startswith('127.0.')

@@ -1,0 +1,97 @@
+"""Exposes pods with network namespaces on the host's network, at every port on which they listen.
+
+The kernel sends no event when a program begins to listen. So the sockets of a pod are counted: often while it is new,
+whenever a probe has reached it, and else once a second.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Iterable
+from typing import NoReturn
+
+from kcore.env import Clock
+from knode.network.netns.networks import PodNetworks
+from knode.network.proxy.model import NOTHING, Backend, Frontend, Plan, Target, namespace_in
+from knode.network.proxy.ports import Ports
+
+NEW_S, QUICK_S = 2.0, 0.05
+"""How long a pod is new, and how often it is looked at then."""
+USUAL_S = 1.0
+PORTS_MAX = 1_024
+"""Of one pod. Further ports are reached only from pods and through Services."""
+ANYWAY = 10
+"""Usual looks until all ports are asked for though the number of sockets is the same."""
+
+Found = Callable[[str, Iterable[Frontend]], None]
+"""Called with a key for a pod and all ports at which it listens now."""
+
+
+class PodPorts:
+    def __init__(
+        self,
+        networks: PodNetworks,
+        ports: Ports,
+        clock: Clock,
+        named: Callable[[str], str],
+        found: Found = lambda key, frontends: None,
+    ) -> None:
+        """named: a pod as the owner of its frontends, `pod NAMESPACE/NAME`, by its uid."""
+        self._networks, self._ports, self._clock, self._named = networks, ports, clock, named
+        self._found = found
+        self._new: dict[str, float] = {}
+        """Uid → until when it is new."""
+        self._sources: dict[str, str] = {}
+        """Uid → the key under which `found` knows its ports."""
+        self._wake = asyncio.Event()
+        for uid in networks.pods:
+            self._changed(uid)
+        networks.changed, networks.reached = self._changed, self._look
+
+    async def run(self) -> NoReturn:
+        looks, due = 0, 0.0
+        while True:
+            self._wake.clear()
+            now = self._clock.monotonic()
+            if now >= due:
+                looks, due = looks + 1, now + USUAL_S
+                for uid in [*self._networks.pods]:
+                    self._look(uid, anyway=looks % ANYWAY == 0)
+            self._new = {uid: until for uid, until in self._new.items() if until > now}
+            for uid in self._new:
+                self._look(uid)
+            try:
+                async with asyncio.timeout(QUICK_S if self._new else USUAL_S if self._networks.pods else None):
+                    await self._wake.wait()
+            except TimeoutError:
+                continue
+
+    def close(self) -> None:
+        self._networks.changed = self._networks.reached = lambda uid: None
+
+    def _changed(self, uid: str) -> None:
+        """It has come or gone."""
+        if uid not in self._networks.pods:
+            self._new.pop(uid, None)
+            self._set(uid, NOTHING)
+            del self._sources[uid]
+            return
+        self._look(uid)
+        if not self._new:
+            self._wake.set()
+        self._new[uid] = self._clock.monotonic() + NEW_S
+
+    def _look(self, uid: str, *, anyway: bool = False) -> None:
+        pod = self._networks.pods[uid]
+        found = pod.listening.changed(anyway=anyway)
+        if found is None:
+            return
+        name, ip = self._named(uid), pod.address
+        self._set(uid, Plan({
+            Frontend(protocol, ip, port): Target(name, f'{uid}:{protocol}:{port}', (Backend(ip, port),))
+            for protocol, port in sorted(found)[:PORTS_MAX]
+        }, {}, namespace_in(name)))  # fmt: skip
+
+    def _set(self, uid: str, plan: Plan) -> None:
+        self._ports.set(f'address of {uid}', plan)
+        self._found(self._sources.setdefault(uid, f'{plan.namespace}/{uid}'), plan.targets)

@@ -1,0 +1,116 @@
+"""What the proxy does for pods with networks of their own, in the router's namespace and on the host's."""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+from collections.abc import Awaitable, Callable
+from functools import partial
+from ipaddress import IPv4Network
+from typing import NoReturn
+
+import structlog
+
+from kcore.env import Env
+from kcore.tasks import start_detached, start_restarting, stop
+from knode.network.netns.dnat import NOWHERE, Dnat, Route
+from knode.network.netns.networks import PodNetworks
+from knode.network.proxy.backlog import Backlog, Slicer
+from knode.network.proxy.gate import Egress, Gate
+from knode.network.proxy.lead import Lead
+from knode.network.proxy.model import Frontend, namespace_in
+from knode.network.proxy.podports import Found, PodPorts
+from knode.network.proxy.ports import Ports
+from knode.network.proxy.work import Work
+
+log = structlog.get_logger('knode.proxy')
+
+BATCH = 96
+"""Frontends and backends after which a transaction of kernel rules is sent."""
+
+
+class PodSide:
+    def __init__(
+        self, env: Env, networks: PodNetworks, addresses: Callable[[], Awaitable[str]], named: Callable[[str], str],
+        egress: Egress | None = None,
+    ) -> None:  # fmt: skip
+        """addresses: the node's podCIDR, once `egress` can be asked. named: see PodPorts."""
+        self._env, self.networks, self._addresses, self._named = env, networks, addresses, named
+        self._open = asyncio.Event()
+        self.found: Found = lambda key, frontends: None
+        self._egress = egress
+        self._changed = Backlog[Frontend]()
+        self.routes = networks.ids is not None
+        """Whether the kernel lets pods have networks of their own."""
+
+    async def run(self, ports: Ports, work: Work) -> NoReturn:
+        """As long as the proxy serves."""
+        async with asyncio.TaskGroup() as group:
+            start_restarting(group, 'way out of pods', lambda: self._let_out(ports, work), self._env)
+            pods = PodPorts(self.networks, ports, self._env.clock, self._named, self.found)
+            try:
+                await pods.run()
+            finally:
+                pods.close()
+        raise AssertionError('it runs until it is cancelled')
+
+    async def serving(self) -> None:
+        """Return when the traffic of this node's pods comes to this agent."""
+        if self.networks.pods:
+            await self._open.wait()
+
+    async def _let_out(self, ports: Ports, work: Work) -> NoReturn:
+        router = 0
+        while True:
+            router = await self.networks.router(router)
+            pods = IPv4Network(await self._addresses())
+            with await self.networks.netfilter() as rules:
+                gate = Gate(await self.networks.outlet(pods), self.networks.between, ports.lead, work, self._egress)
+                kernel = start_detached('kernel rules of services', self._translate(_dnat(rules, pods), ports))
+                try:
+                    ports.on_change = partial(self._follow, gate)
+                    self.networks.rerouted = ports.announce
+                    ports.announce()
+                    self._open.set()
+                    await self.networks.router(router)
+                finally:
+                    ports.on_change = lambda frontend, lead: None
+                    gate.close()
+                    await stop(kernel)
+
+    def _follow(self, gate: Gate, frontend: Frontend, lead: Lead | None) -> None:
+        gate.follow(frontend, lead)
+        if frontend.protocol == 'TCP' and not self.networks.routes(frontend.ip):
+            self._changed.put(namespace_in(lead.target.service) if lead else '', frontend)
+
+    async def _translate(self, dnat: Dnat | None, ports: Ports) -> NoReturn:
+        """Keep the kernel's rules in line. Where it has none yet, the gate serves the frontend."""
+        slicer = Slicer(self._env.clock)
+        while True:
+            await self._changed.wait()
+            routes, size = {}, 0
+            while self._changed and size < BATCH:
+                frontend = self._changed.take()
+                route = routes[frontend.ip, frontend.port] = self._for_kernel(ports.lead(frontend))
+                size += 1 + len(route.backends)
+            try:
+                if dnat is not None:
+                    dnat.update(routes)
+            except OSError as e:
+                log.error('kernel rules of services not changed', frontends=len(routes), err=str(e))
+            await slicer.pause()
+
+    def _for_kernel(self, lead: Lead | None) -> Route:
+        """All backends where the router reaches each and the choice does not depend on the client; else none."""
+        if lead is None or (target := lead.target).affinity_s or target.near or target.sources:
+            return NOWHERE
+        routed = all(self.networks.routes(b.ip) for b in target.backends)
+        return Route(namespace_in(target.service), [b.address for b in target.backends]) if routed else NOWHERE
+
+
+def _dnat(rules: socket.socket, pods: IPv4Network) -> Dnat | None:
+    try:
+        return Dnat(rules, pods)
+    except OSError as e:
+        log.warning('the kernel translates no addresses: the agent relays all traffic to services', err=str(e))
+        return None

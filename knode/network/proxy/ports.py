@@ -1,0 +1,167 @@
+"""Brings the sockets of one agent in line with the plans of all Services."""
+
+from __future__ import annotations
+
+import errno
+from collections.abc import Callable, Iterator
+from typing import NamedTuple
+
+from knode.network.proxy.choice import Choice
+from knode.network.proxy.lead import Lead
+from knode.network.proxy.model import NOTHING, Frontend, Plan, Target
+from knode.network.proxy.shares import Shares
+from knode.network.proxy.tcp import TcpPort
+from knode.network.proxy.udp import UdpPort
+from knode.network.proxy.work import Work
+
+KINDS: dict[str, type[TcpPort] | type[UdpPort]] = {'TCP': TcpPort, 'UDP': UdpPort}
+ALLOCATED = 'the cluster has given this port to another Service'
+Refused = Callable[[str, Frontend, str], None]
+"""Called with a Service, one of its frontends, and why listening there failed."""
+
+
+class Claim(NamedTuple):
+    namespace: str
+    target: Target | None
+
+
+class Ports:
+    """A frontend that several Services claim belongs to the first of them, and to the next when that is gone.
+
+    One to which the cluster has allocated it comes before all others. Namespaces share the sockets fairly.
+    """
+
+    def __init__(self, work: Work, refused: Refused) -> None:
+        self._work, self._refused = work, refused
+        self._plans: dict[str, Plan] = {}
+        self._claims: dict[tuple[Frontend, bool], dict[str, Claim]] = {}
+        """By frontend and whether it is allocated, then by Service."""
+        self._open: dict[Frontend, TcpPort | UdpPort] = {}
+        self._shares = Shares[Frontend]()
+        self._ended = False
+        self._choices: dict[str, Choice] = {}
+        self.on_change: Callable[[Frontend, Lead | None], None] = lambda frontend, lead: None
+        """Called with each frontend that leads elsewhere now; None: nowhere."""
+        self.closed: dict[Frontend, str] = {}
+        """Frontends at which listening failed, with the reason."""
+
+    def __len__(self) -> int:
+        return len(self._open)
+
+    def set(self, service: str, plan: Plan) -> None:
+        for _ in self.steps(service, plan):
+            pass
+
+    def steps(self, service: str, plan: Plan) -> Iterator[None]:
+        """`set`, one frontend at a time."""
+        before = self._plans.pop(service, NOTHING)
+        if plan.targets or plan.allocated:
+            self._plans[service] = plan
+        old, new = _claims_of(before), _claims_of(plan)
+        for place in sorted(old.keys() - new.keys()):
+            del self._claims[place][service]
+            if not self._claims[place]:
+                del self._claims[place]
+            self.settle(place[0])
+            yield
+        for place, claim in new.items():
+            if old.get(place) != claim:
+                self._claims.setdefault(place, {})[service] = claim
+                self.settle(place[0])
+            yield
+        gone = {t.port_name for t in before.targets.values()} - {t.port_name for t in plan.targets.values()}
+        for name in gone:
+            self._choices.pop(name, None)
+
+    def _first(self, frontend: Frontend, *, allocated: bool) -> Claim | None:
+        claims = self._claims.get((frontend, allocated))
+        return next(iter(claims.values())) if claims else None
+
+    def _owner(self, frontend: Frontend) -> Claim | None:
+        return self._first(frontend, allocated=True) or self._first(frontend, allocated=False)
+
+    def lead(self, frontend: Frontend) -> Lead | None:
+        """The route of a frontend, even if listening there failed; None if it has none."""
+        claim = self._owner(frontend)
+        if claim is None or claim.target is None:
+            return None
+        return Lead(claim.target, self._choices.setdefault(claim.target.port_name, Choice()))
+
+    def announce(self) -> None:
+        """Call `on_change` for every frontend."""
+        for frontend, _ in [*self._claims]:
+            self.on_change(frontend, self.lead(frontend))
+
+    def close(self) -> None:
+        """Listen nowhere from now on. Established connections stay."""
+        self._ended = True
+        for frontend in [*self._open]:
+            self._unlisten(frontend)
+
+    def settle(self, frontend: Frontend) -> None:
+        """Bring its socket in line with its claims. For one of `closed` that is another attempt."""
+        claim, lead = self._owner(frontend), self.lead(frontend)
+        self.on_change(frontend, lead)
+        if (other := self._first(frontend, allocated=False)) and other is not claim and other.target:
+            self._refused(other.target.service, frontend, ALLOCATED)
+        if claim is None or lead is None or lead.target.pods_only:
+            self.closed.pop(frontend, None)
+            self._unlisten(frontend)
+            return
+        if not lead.target.affinity_s:
+            lead.choice.forget()
+        if port := self._open.get(frontend):
+            self._shares.add(frontend, claim.namespace)
+            port.follow(lead)
+        else:
+            self._report(frontend, '' if self._ended else self._listen(frontend, lead, claim.namespace))
+
+    def _report(self, frontend: Frontend, why: str) -> None:
+        if not why:
+            self.closed.pop(frontend, None)
+        elif self.closed.get(frontend) != why and (lead := self.lead(frontend)):
+            self.closed[frontend] = why
+            self._refused(lead.target.service, frontend, why)
+
+    def _listen(self, frontend: Frontend, lead: Lead, namespace: str) -> str:
+        """Why it cannot be; empty: it is."""
+        kind, most = KINDS.get(frontend.protocol), self._work.ports_max
+        if kind is None:
+            return f'{frontend.protocol} is not served'
+        full, evicted = f'this node listens at {most} addresses already, and the namespace has its share of them', None
+        if len(self._open) >= most and (evicted := self._shares.giving_way(namespace)) is None:
+            return full
+        try:
+            self._open[frontend] = kind((frontend.ip, frontend.port), lead, self._work)
+        except OSError as e:
+            return reason(e)
+        self._shares.add(frontend, namespace)
+        if evicted is not None:
+            self._unlisten(evicted)
+            self._report(evicted, full)
+        return ''
+
+    def _unlisten(self, frontend: Frontend) -> None:
+        self._shares.discard(frontend)
+        if port := self._open.pop(frontend, None):
+            port.close()
+
+
+def _claims_of(plan: Plan) -> dict[tuple[Frontend, bool], Claim]:
+    claims = {}
+    for frontend in (*plan.targets, *plan.allocated.difference(plan.targets)):
+        allocated = frontend in plan.allocated
+        claims[frontend, allocated] = Claim(plan.namespace, plan.targets.get(frontend))
+    return claims
+
+
+def reason(e: OSError) -> str:
+    """What a person can do something about."""
+    match e.errno:
+        case errno.EACCES | errno.EPERM:
+            return 'ports below net.ipv4.ip_unprivileged_port_start take privilege that the node agent does not have'
+        case errno.EADDRINUSE:
+            return 'another process has taken the port, perhaps on all addresses (0.0.0.0)'
+        case errno.EADDRNOTAVAIL:
+            return 'it is no address of this machine'
+    return str(e.strerror or e)

@@ -1,0 +1,282 @@
+"""The service proxy of one node agent: watches Services and EndpointSlices, and updates the sockets.
+
+It asks the API nothing but the two watches. Only Services that changed, or whose slices did, are planned again.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import errno
+from collections import Counter
+from collections.abc import Callable, Iterable, Sequence
+from functools import partial
+from typing import NoReturn, Protocol
+
+import structlog
+from prometheus_client import CollectorRegistry
+
+from kclient.events import EventRecorder, EventType
+from kclient.informer import Informer
+from kcore.contracts.balancer import CONDITION, entries_of, served_port
+from kcore.env import Env
+from kcore.meta.objects import Obj, get_condition, key_of, labels_of, namespace_of, status_of
+from kcore.tasks import start, start_restarting
+from knode.network.proxy.backlog import Backlog, Slicer
+from knode.network.proxy.health import HealthPort
+from knode.network.proxy.imported import EXPORT_INDEX, current, export_of
+from knode.network.proxy.listeners import Listeners
+from knode.network.proxy.metrics import ProxyMetrics, TrafficMetrics
+from knode.network.proxy.model import LOOPBACK, NOTHING, POD, Frontend, Health, Plan, is_ipv4, namespace_in
+from knode.network.proxy.plan import SERVICE_LABEL, Facts, host_ports, plan
+from knode.network.proxy.podside import PodSide
+from knode.network.proxy.ports import ALLOCATED, KINDS, Ports, reason
+from knode.network.proxy.remote import REMOTE_POD
+from knode.network.proxy.sockets import PRIVILEGED_PORTS, has_address
+from knode.network.proxy.work import Work
+
+log = structlog.get_logger('knode.proxy')
+
+RETRY_S = 30.0
+"""A failed listen is retried this often, and when its frontend changes."""
+EVENTS_MAX = 5
+"""About one Service or pod, until it is planned again or the next retry."""
+DRAIN_LOOK_S = 0.5
+SERVICE_INDEX = 'service'
+
+
+def service_of(piece: Obj) -> Iterable[str]:
+    """Index function of EndpointSlices: the key of their Service."""
+    name = labels_of(piece).get(SERVICE_LABEL)
+    return (f'{namespace_of(piece)}/{name}',) if name else ()
+
+
+def _has_host_ports(pod: Obj) -> bool:
+    return any(p.get('hostPort') for c in pod['spec'].get('containers') or () for p in c.get('ports') or ())
+
+
+class Machines(Protocol):
+    """The way to the pods of other machines."""
+
+    dialled: asyncio.Event
+    """Set when each other machine has been tried once."""
+    warn: Callable[[str, str], None]
+    """Emits an event about this node."""
+
+    async def run(self, ports: Ports, work: Work) -> None: ...
+
+
+class Proxier:
+    def __init__(
+        self, env: Env, facts: Callable[[], Facts], prefix: Callable[[], int], *, services: Informer, slices: Informer,
+        pods: Informer, events: EventRecorder, registry: CollectorRegistry, side: PodSide | None = None,
+        machines: Sequence[Machines] = (), listeners: Listeners | None = None,
+    ) -> None:  # fmt: skip
+        """slices: indexed by SERVICE_INDEX. pods: this node's. prefix: length of a node's podCIDR.
+
+        side:  of pods with networks of their own; None: there are none.
+        """
+        self._side, self._machines, self._listeners = side, machines, listeners
+        self._running: tuple[Ports, Work] | None = None
+        self._planned = asyncio.Event()
+        self._env, self._services, self._slices, self._pods = env, services, slices, pods
+        self._facts, self._prefix, self._events = facts, prefix, events
+        self._metrics, self._registry = ProxyMetrics(registry), registry
+        self._dirty, self._slicer = Backlog[str](), Slicer(env.clock)
+        self._wake = asyncio.Event()
+        self._told = Counter[str]()
+        self._warned: dict[str, tuple[str, ...]] = {}
+        self._planned_for: Facts | None = None
+        self._health: dict[int, HealthPort] = {}
+        self._health_of: dict[str, dict[int, Health]] = {}
+        services.on_change(self._on_service)
+        slices.store.add_indexer(EXPORT_INDEX, export_of)
+        slices.on_change(self._on_slice)
+        pods.on_change(self._on_pod)
+
+    def _on_service(self, old: Obj | None, new: Obj | None) -> None:
+        self._metrics.service_changes.inc()
+        self._mark(key_of(obj) for obj in (old, new) if obj is not None)
+
+    def _on_slice(self, old: Obj | None, new: Obj | None) -> None:
+        self._metrics.endpoint_changes.inc()
+        for key in (key for obj in (old, new) if obj is not None for key in service_of(obj)):
+            derived = (k for mark in self._slices.store.by_index(EXPORT_INDEX, key) for k in service_of(mark))
+            self._mark((key, *derived))
+
+    def _on_pod(self, old: Obj | None, new: Obj | None) -> None:
+        """Most have no host ports, and are none of our business."""
+        self._mark(f'{POD}{key_of(obj)}' for obj in (old, new) if obj is not None and _has_host_ports(obj))
+
+    def _mark(self, keys: Iterable[str]) -> None:
+        for key in keys:
+            self._dirty.put(namespace_in(key), key)
+            self._wake.set()
+
+    def look(self) -> None:
+        """What the node knows of itself may have changed."""
+        self._wake.set()
+
+    async def run(self) -> NoReturn:
+        """Serve until cancelled; who uses the proxy then loses the connection."""
+        work = Work(self._env.clock, self._prefix, self._side.networks if self._side else None, self._listeners)
+        ports = Ports(work, self._refused)
+        traffic = TrafficMetrics(work, lambda: len(ports))
+        self._registry.register(traffic)
+        self._planned_for, self._running = None, (ports, work)
+        try:
+            async with asyncio.TaskGroup() as group:
+                for machines in self._machines:
+                    start_restarting(group, 'other machines', partial(machines.run, ports, work), self._env)
+                if self._side is not None:
+                    start(group, 'pods with own networks', self._serve_pods(self._side, ports, work))
+                await self._follow(ports, work)
+        finally:
+            self._registry.unregister(traffic)
+            self.stop_listening()
+            for relay in [*work.relays]:
+                relay.abort()
+        raise AssertionError('it runs until it is cancelled')
+
+    async def _serve_pods(self, side: PodSide, ports: Ports, work: Work) -> None:
+        if work.listeners.shared:  # the previous agent serves them until all Services are known here
+            await self._planned.wait()
+        await side.run(ports, work)
+
+    async def _follow(self, ports: Ports, work: Work) -> None:
+        await self._services.synced()
+        await self._slices.synced()
+        for machines in self._machines if work.listeners.shared else ():
+            await machines.dialled.wait()
+        clock = self._env.clock
+        retry_at = clock.monotonic() + RETRY_S
+        while True:
+            self._wake.clear()
+            await self._sync(ports, work)
+            self._planned.set()
+            if clock.monotonic() >= retry_at:
+                retry_at = clock.monotonic() + RETRY_S
+                self._told.clear()
+                for frontend in [*ports.closed]:
+                    ports.settle(frontend)
+                    await self._slicer.pause()
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(retry_at - clock.monotonic()):
+                    await self._wake.wait()
+
+    async def serving(self) -> None:
+        """Return when all Services are served, to the machine and to pods."""
+        await self._planned.wait()
+        if self._side is not None:
+            await self._side.serving()
+
+    async def idle(self) -> None:
+        """Return when the last connection has ended."""
+        while self._running and self._running[1].connections:  # noqa: ASYNC110 — an event would cost each connection
+            await asyncio.sleep(DRAIN_LOOK_S)
+
+    def stop_listening(self) -> None:
+        if self._running is not None:
+            self._running[0].close()
+        for port in self._health.values():
+            port.close()
+        self._health.clear()
+        self._health_of.clear()
+
+    async def _sync(self, ports: Ports, work: Work) -> None:
+        """Namespaces take turns, and the agent's other tasks run between the frontends."""
+        began, facts = self._env.clock.monotonic(), self._facts()
+        if facts != self._planned_for:
+            self._planned_for = facts
+            work.address = facts.address if is_ipv4(facts.address) and not facts.address.startswith(LOOPBACK) else ''
+            self._mark(self._services.store.keys())
+            self._mark(f'{POD}{key_of(p)}' for p in self._pods.store.list() if _has_host_ports(p))
+        if not (waiting := set(self._dirty)):
+            return
+        while waiting:  # what changes meanwhile has set `_wake`
+            waiting.discard(key := self._dirty.take())
+            made = self._plan(key, facts)
+            self._warn(key, made.warnings[:EVENTS_MAX])
+            for _ in ports.steps(key, made):
+                await self._slicer.pause()
+            await self._keep_health(key, made.health, facts)
+            await self._slicer.pause()
+        self._metrics.sync.observe(self._env.clock.monotonic() - began)
+        self._metrics.synced_at.set(self._env.clock.wall().timestamp())
+
+    def _warn(self, key: str, warnings: tuple[str, ...]) -> None:
+        self._told.pop(key, None)
+        known = self._warned.pop(key, ())
+        if warnings:
+            self._warned[key] = warnings
+        for text in warnings:
+            if text not in known:
+                self._emit(key, text)
+
+    def _plan(self, key: str, facts: Facts) -> Plan:
+        if key.startswith(POD):
+            pod = self._pods.store.get(key.removeprefix(POD))
+            if pod is None:
+                return NOTHING
+            return host_ports(pod, facts, own=self._has_own_network(pod), has_address=has_address)
+        service = self._services.store.get(key)
+        slices_of = partial(self._slices.store.by_index, SERVICE_INDEX)
+        return NOTHING if service is None else plan(service, current(slices_of(key), slices_of), facts)
+
+    def _has_own_network(self, pod: Obj) -> bool:
+        return self._side is not None and self._side.networks.has(status_of(pod).get('podIP') or '')
+
+    async def _keep_health(self, key: str, wanted: dict[int, Health], facts: Facts) -> None:
+        before = self._health_of.pop(key, {})
+        if wanted:
+            self._health_of[key] = wanted
+        for number in before.keys() - wanted.keys():
+            if port := self._health.pop(number, None):
+                port.close()
+        for number, health in wanted.items():
+            if port := self._health.get(number):
+                port.health = health
+                continue
+            try:
+                port = HealthPort((facts.address, number), health)
+            except OSError as e:
+                text = f'node {facts.node} cannot listen at {number}: {reason(e)}'
+                self._emit(key, text, kind='FailedToStartServiceHealthcheck')
+                continue
+            await port.start()
+            self._health[number] = port
+
+    def _refused(self, key: str, frontend: Frontend, why: str) -> None:
+        """Report a frontend that could not be bound. Lack of privilege is normal if pods reach it all the same."""
+        if self._told[key] >= EVENTS_MAX:
+            return
+        unprivileged = why == reason(OSError(errno.EACCES, ''))
+        if key == REMOTE_POD:
+            if self._machines and not unprivileged:
+                self._told[key] += 1
+                self._machines[0].warn('RemotePodNotServed', f'programs of this machine cannot reach {frontend}: {why}')
+            return
+        if (service := self._services.store.get(key)) and self._is_expected(service, frontend, why):
+            return
+        self._told[key] += 1
+        routed = self._side is not None and self._side.routes and frontend.protocol in KINDS and why != ALLOCATED
+        text = f'this machine cannot reach {frontend}: {why}'
+        if routed:
+            text += '; pods with their own network and port-forward can'
+        self._emit(key, text, 'Normal' if routed and unprivileged else 'Warning')
+
+    def _is_expected(self, service: Obj, frontend: Frontend, why: str) -> bool:
+        """Whether the frontend is served on another port, or may be by another machine."""
+        entry = next((e for e in entries_of(service) if e.get('ip') == frontend.ip), {})
+        if frontend.port < PRIVILEGED_PORTS and served_port(entry, frontend.port) != frontend.port:
+            return True
+        only_here = entry and get_condition(service, CONDITION) and self._facts().address.startswith(LOOPBACK)
+        needed = only_here or frontend.ip == service['spec'].get('clusterIP')
+        return not needed and why == reason(OSError(errno.EADDRNOTAVAIL, ''))
+
+    def _emit(self, key: str, text: str, level: EventType = 'Warning', kind: str = 'ServiceNotServed') -> None:
+        log.warning('service is not served', object=key, err=text)
+        if service := self._services.store.get(key):
+            self._events.event({'apiVersion': 'v1', 'kind': 'Service', **service}, level, kind, text)
+        elif key.startswith(POD) and (pod := self._pods.store.get(key.removeprefix(POD))):
+            self._events.event({'apiVersion': 'v1', 'kind': 'Pod', **pod}, level, 'PodPortNotServed', text)

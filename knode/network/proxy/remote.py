@@ -1,0 +1,63 @@
+"""What the proxy needs to reach pods of other machines. `knode.network.mesh` implements it."""
+
+from __future__ import annotations
+
+import socket
+from collections.abc import Callable
+from typing import Protocol
+
+from knode.network.proxy.model import Address
+
+REMOTE_POD = 'remote pod'
+"""`Target.service` of a listener at the address of a pod of another machine."""
+
+
+class Stream(Protocol):
+    """An established connection to a pod of another machine."""
+
+    def attach(self, sock: socket.socket, client: str) -> None:
+        """Relay between the pod and this client."""
+
+    def close(self) -> None: ...
+
+
+class Channel(Protocol):
+    def send(self, data: memoryview) -> None: ...
+
+    def close(self) -> None: ...
+
+
+class Remote(Protocol):
+    def has(self, address: str) -> bool:
+        """Whether it is a pod address that must not be dialled on this machine."""
+
+    def connect(
+        self, client: str, server: Address, patience_s: float, then: Callable[[Stream | None], None], node: str = ''
+    ) -> None:
+        """Call `then` once; with None if the pod refuses or cannot be reached. node: see `Backend.through`."""
+
+    def channel(
+        self, client: str, server: Address, received: Callable[[memoryview], None], refused: Callable[[], None]
+    ) -> Channel | None:
+        """A UDP flow; None if the pod's machine cannot be reached."""
+
+
+Sink = socket.socket | Stream
+"""An established connection to a backend."""
+
+
+class Nowhere:
+    """A `Remote` that refuses everything."""
+
+    def has(self, address: str) -> bool:
+        return True
+
+    def connect(
+        self, client: str, server: Address, patience_s: float, then: Callable[[Stream | None], None], node: str = ''
+    ) -> None:
+        then(None)
+
+    def channel(
+        self, client: str, server: Address, received: Callable[[memoryview], None], refused: Callable[[], None]
+    ) -> Channel | None:
+        return None

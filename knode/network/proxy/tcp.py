@@ -1,0 +1,219 @@
+"""TCP through the proxy: sockets on the event loop without transports, so that an idle connection holds no buffer.
+
+Each way of a connection reads into one scratch buffer that all share and writes it on at once. What the other side
+does not take is kept (one buffer at most) and reading stops until it has taken it: a slow reader slows its own writer.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import socket
+from collections.abc import Callable
+
+from knode.network.proxy.dial import Dial
+from knode.network.proxy.lead import Lead
+from knode.network.proxy.model import Address, Backend
+from knode.network.proxy.remote import Sink
+from knode.network.proxy.sockets import BACKLOG, abort, gather
+from knode.network.proxy.work import CHUNK_BYTES, Work
+
+ROUNDS_MAX = 4
+"""Reads of one way before others have their turn."""
+ACCEPTS_MAX = 64
+"""Connections taken at one frontend before others have their turn."""
+ACCEPT_RETRY_S = 0.2
+"""Without descriptors none is taken for that long."""
+
+
+class Acceptor:
+    """Accepts connections as long as there are descriptors."""
+
+    def __init__(self, sock: socket.socket, work: Work, take: Callable[[socket.socket, Address], None]) -> None:
+        """take: gets each connection and its client's address."""
+        self._sock, self._work, self._take = sock, work, take
+        self._pause: asyncio.TimerHandle | None = None
+        self._listen()
+
+    def close(self) -> None:
+        """Accept the pending connections first: their clients have completed the handshake."""
+        self._accept(BACKLOG)
+        if self._pause is not None:
+            self._pause.cancel()
+        self._work.loop.remove_reader(self._sock.fileno())
+        self._sock.close()
+
+    def _listen(self) -> None:
+        self._pause = None
+        self._work.loop.add_reader(self._sock.fileno(), self._accept, ACCEPTS_MAX)
+
+    def _accept(self, most: int) -> None:
+        for _ in range(most):
+            try:
+                sock, client = self._sock.accept()
+            except (BlockingIOError, ConnectionAbortedError):
+                return
+            except OSError:  # out of descriptors: the socket stays readable, and no client could be served
+                if self._pause is None:
+                    self._work.loop.remove_reader(self._sock.fileno())
+                    self._pause = self._work.loop.call_later(ACCEPT_RETRY_S, self._listen)
+                return
+            self._take(sock, client)
+
+
+class TcpPort:
+    """A frontend that listens. Established connections outlive it."""
+
+    def __init__(self, address: Address, lead: Lead, work: Work) -> None:
+        """Raises OSError."""
+        self._lead, self._work = lead, work
+        self._sock = work.listeners.tcp(address)
+        gather(self._sock, on=bool(lead.target.affinity_s))
+        self._acceptor = Acceptor(self._sock, work, self._take)
+        self.close = self._acceptor.close
+
+    def follow(self, lead: Lead) -> None:
+        """New connections go there from now on."""
+        if bool(lead.target.affinity_s) != bool(self._lead.target.affinity_s):
+            gather(self._sock, on=bool(lead.target.affinity_s))
+        self._lead = lead
+
+    def _take(self, sock: socket.socket, client: Address) -> None:
+        join(sock, client[0], self._lead, self._work)
+
+
+def join(sock: socket.socket, client: str, lead: Lead, work: Work) -> None:
+    """An accepted connection with a backend; where none answers the client is reset."""
+    order = lead.order(client, work)
+    if not order or not work.has_room(client):
+        work.refused += 1
+        abort(sock)
+        return
+    work.connections += 1
+
+    def answered(sink: Sink | None, backend: Backend) -> None:
+        if sink is None:
+            work.connections -= 1
+            work.refused += 1
+            abort(sock)
+            return
+        lead.keep(client, backend, work)
+        relay(sock, sink, client, work)
+
+    Dial(client, order, work, answered)
+
+
+def relay(sock: socket.socket, sink: Sink, client: str, work: Work) -> None:
+    """Pass bytes between a client that has just been accepted and its backend."""
+    if isinstance(sink, socket.socket):
+        Relay(sock, sink, client, work)
+    else:
+        sink.attach(sock, client)
+
+
+class Relay:
+    """Two connected sockets, joined."""
+
+    __slots__ = ('_open', '_ways', '_work')
+
+    def __init__(self, a: socket.socket, b: socket.socket, client: str, work: Work) -> None:
+        """a: has just been accepted. The two count among `work.connections` already."""
+        self._work = work
+        a.setblocking(False)
+        a.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        self._ways = Way(a, b, self), Way(b, a, self)
+        self._open = 2
+        work.relays.add(self, client)
+        for way in self._ways:
+            way.start()
+
+    @property
+    def work(self) -> Work:
+        return self._work
+
+    def ended(self) -> None:
+        """One way has come to its orderly end."""
+        self._open -= 1
+        if not self._open:
+            self._close(socket.socket.close)
+
+    def abort(self) -> None:
+        """One side is gone; the other hears of it in the same way."""
+        if self._open:
+            self._open = 0
+            self._close(abort)
+
+    def _close(self, how: Callable[[socket.socket], None]) -> None:
+        for way in self._ways:
+            way.stop()
+        for way in self._ways:
+            how(way.source)
+        self._work.connections -= 1
+        self._work.relays.discard(self)
+
+
+class Way:
+    """Bytes in one direction."""
+
+    __slots__ = ('_relay', '_rest', '_sink', 'source')
+
+    def __init__(self, source: socket.socket, sink: socket.socket, relay: Relay) -> None:
+        self.source, self._sink, self._relay = source, sink, relay
+        self._rest = b''
+
+    def start(self) -> None:
+        self._relay.work.loop.add_reader(self.source.fileno(), self._readable)
+
+    def stop(self) -> None:
+        loop = self._relay.work.loop
+        loop.remove_reader(self.source.fileno())
+        loop.remove_writer(self._sink.fileno())
+
+    def _readable(self) -> None:
+        work = self._relay.work
+        view = work.scratch
+        try:
+            for _ in range(ROUNDS_MAX):
+                read = self.source.recv_into(view)
+                if not read:
+                    self._end()
+                    return
+                work.bytes += read
+                sent = self._send(view[:read])
+                if sent < read:
+                    self._hold(bytes(view[sent:read]))
+                    return
+                if read < CHUNK_BYTES:
+                    return
+        except BlockingIOError:
+            return
+        except OSError:
+            self._relay.abort()
+
+    def _send(self, data: memoryview | bytes) -> int:
+        try:
+            return self._sink.send(data)
+        except BlockingIOError:
+            return 0
+
+    def _hold(self, rest: bytes) -> None:
+        loop = self._relay.work.loop
+        self._rest = rest
+        loop.remove_reader(self.source.fileno())
+        loop.add_writer(self._sink.fileno(), self._writable)
+
+    def _writable(self) -> None:
+        try:
+            self._rest = self._rest[self._send(self._rest) :]
+        except OSError:
+            self._relay.abort()
+            return
+        if not self._rest:
+            self._relay.work.loop.remove_writer(self._sink.fileno())
+            self.start()
+
+    def _end(self) -> None:
+        self._relay.work.loop.remove_reader(self.source.fileno())
+        with contextlib.suppress(OSError):  # the other side is gone already, as its own way will find
+            self._sink.shutdown(socket.SHUT_WR)
+        self._relay.ended()

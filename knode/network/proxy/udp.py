@@ -1,0 +1,217 @@
+"""UDP through the proxy: a flow for each client of a frontend, with a socket of its own toward its backend.
+
+A flow ends with its backend, and after half a minute of silence; its client's next datagram begins another. A backend
+that refuses a flow's first datagram is given up for the next one, which gets that datagram.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import socket
+from typing import Protocol
+
+from knode.network.proxy.lead import Lead
+from knode.network.proxy.model import Address, Backend
+from knode.network.proxy.remote import Channel
+from knode.network.proxy.work import Work
+
+IDLE_S = 30.0
+"""A flow ends when neither side has sent anything for that long."""
+SWEEP_S = 10.0
+DATAGRAMS_MAX = 64
+"""Datagrams taken from one socket before others have their turn."""
+RETRY_BYTES_MAX = 4096
+"""A first datagram up to this length is kept until it is answered."""
+
+
+class UdpPort:
+    def __init__(self, address: Address, lead: Lead, work: Work, sock: socket.socket | None = None) -> None:
+        """sock: listens already at the address, in another network. Raises OSError."""
+        self._lead, self._work = lead, work
+        self._sock = sock or work.listeners.udp(address)
+        self._flows: dict[Address, Flow] = {}
+        work.loop.add_reader(self._sock.fileno(), self._readable)
+        self._sweep = work.loop.call_later(SWEEP_S, self._end_silent)
+        self._sweep.cancel()
+
+    def follow(self, lead: Lead) -> None:
+        """Flows whose backend is not among the target's end."""
+        self._lead = lead
+        backends = set(lead.target.backends) if self._flows else set()
+        for flow in [f for f in self._flows.values() if f.backend not in backends]:
+            self.drop(flow)
+
+    @property
+    def idle(self) -> bool:
+        """It has no flows."""
+        return not self._flows
+
+    def close(self) -> None:
+        self._sweep.cancel()
+        for flow in [*self._flows.values()]:
+            self.drop(flow)
+        self._work.loop.remove_reader(self._sock.fileno())
+        self._sock.close()
+
+    def drop(self, flow: Flow) -> None:
+        if self._flows.pop(flow.client, None) is not None:
+            self._work.flows -= 1
+            flow.close()
+
+    def reply(self, data: memoryview, client: Address) -> None:
+        with contextlib.suppress(OSError):  # full, or the client is gone: datagrams may be lost
+            self._sock.sendto(data, client)
+
+    def _readable(self) -> None:
+        view = self._work.scratch
+        for _ in range(DATAGRAMS_MAX):
+            try:
+                read, client = self._sock.recvfrom_into(view)
+            except BlockingIOError:
+                return
+            except OSError:  # what became of an earlier reply
+                continue
+            self.receive(view[:read], client)
+
+    def receive(self, data: memoryview, client: Address) -> None:
+        flow = self._flows.pop(client, None)
+        if flow is None:
+            flow = self._begin(client)
+        if flow is not None:
+            self._flows[client] = flow  # who spoke last is last
+            self._work.bytes += len(data)
+            flow.send(data)
+
+    def _begin(self, client: Address) -> Flow | None:
+        lead, work = self._lead, self._work
+        order = lead.order(client[0], work) if self._room(client[0]) else []
+        flow = Flow(self, client, order, work) if order else None
+        if flow is None or flow.closed:
+            work.refused += 1
+            return None
+        lead.keep(client[0], flow.backend, work)
+        if not self._flows:
+            self._sweep = work.loop.call_later(SWEEP_S, self._end_silent)
+        work.flows += 1
+        return flow
+
+    def _room(self, client: str) -> bool:
+        """Past its share, the flow whose client has been silent longest ends: most are of one question and answer."""
+        if self._work.has_room(client, udp=True):
+            return True
+        if self._flows:
+            self.drop(next(iter(self._flows.values())))
+        return self._work.flows < self._work.flows_max
+
+    def _end_silent(self) -> None:
+        before = self._work.now() - IDLE_S
+        for flow in [f for f in self._flows.values() if f.seen < before]:
+            self.drop(flow)
+        if self._flows:
+            self._sweep = self._work.loop.call_later(SWEEP_S, self._end_silent)
+
+
+class Origin(Protocol):
+    """Where the client of a flow is."""
+
+    def reply(self, data: memoryview, client: Address) -> None: ...
+
+    def drop(self, flow: Flow) -> None: ...
+
+
+class Flow:
+    """One client's datagrams to one backend, and its answers."""
+
+    __slots__ = ('_first', '_order', '_port', '_sock', '_work', 'backend', 'client', 'closed', 'seen')
+
+    def __init__(self, port: Origin, client: Address, order: list[Backend], work: Work) -> None:
+        """`closed` afterwards: there are no descriptors, or no backend can be reached."""
+        self._port, self.client, self._order, self._work = port, client, order, work
+        self._first = b''
+        """Not answered yet; it can be sent to another backend."""
+        self._sock: socket.socket | Channel | None = None
+        self.closed = False
+        work.flowing.add(self, client[0])
+        self._next()
+
+    def _next(self) -> None:
+        self.seen = self._work.now()
+        self.backend = self._order.pop(0)
+        remote = self._work.carrier_to(self.backend.ip)
+        if remote is None:
+            self._work.toward(socket.SOCK_DGRAM, self.client[0], self.backend.address, self._connect)
+        elif channel := remote.channel(self.client[0], self.backend.address, self._answered, self._refused):
+            self._use(channel)
+        else:
+            self._refused()
+
+    def _connect(self, sock: socket.socket | None) -> None:
+        if self.closed or sock is None or sock.connect_ex(self.backend.address):
+            if sock is not None:
+                sock.close()
+            self.abort()
+            return
+        self._work.loop.add_reader(sock.fileno(), self._readable, sock)
+        self._use(sock)
+
+    def _use(self, sock: socket.socket | Channel) -> None:
+        self._sock = sock
+        first, self._first = self._first, b''
+        if first:
+            self.send(memoryview(first))
+
+    def send(self, data: memoryview) -> None:
+        self.seen = self._work.now()
+        if (self._order or self._sock is None) and not self._first and len(data) <= RETRY_BYTES_MAX:
+            self._first = bytes(data)
+        if self._sock is None:  # it comes soon, and the first datagram goes then
+            return
+        try:
+            self._sock.send(data)
+        except BlockingIOError:
+            return
+        except OSError:
+            self._refused()
+
+    def close(self) -> None:
+        self.closed = True
+        self._work.flowing.discard(self)
+        self._let_go()
+
+    def abort(self) -> None:
+        self.close()
+        self._port.drop(self)
+
+    def _let_go(self) -> None:
+        if isinstance(self._sock, socket.socket):
+            self._work.loop.remove_reader(self._sock.fileno())
+        if self._sock is not None:
+            self._sock.close()
+            self._sock = None
+
+    def _readable(self, sock: socket.socket) -> None:
+        view = self._work.scratch
+        for _ in range(DATAGRAMS_MAX):
+            try:
+                read = sock.recv_into(view)
+            except BlockingIOError:
+                return
+            except OSError:
+                self._refused()
+                return
+            self._answered(view[:read])
+
+    def _answered(self, data: memoryview) -> None:
+        self._first, self._order = b'', []  # the flow stays with this backend
+        self.seen = self._work.now()
+        self._work.bytes += len(data)
+        self._port.reply(data, self.client)
+
+    def _refused(self) -> None:
+        """The next backend gets what no other has answered."""
+        self._work.failed += 1
+        if not self._order:
+            self.abort()
+            return
+        self._let_go()
+        self._next()

@@ -1,0 +1,122 @@
+"""What all frontends of one agent's proxy share: the loop, a scratch buffer, and what they count."""
+
+from __future__ import annotations
+
+import asyncio
+import resource
+import socket
+from collections.abc import Callable
+from typing import Protocol
+
+from kcore.contracts.clusterset import MAPPED
+from kcore.env import Clock
+from knode.network.netns.listening import has_listener
+from knode.network.netns.networks import PodNetworks
+from knode.network.proxy.listeners import Listeners
+from knode.network.proxy.model import LOOPBACK, Address
+from knode.network.proxy.remote import Nowhere, Remote
+from knode.network.proxy.shares import Shares
+from knode.network.proxy.sockets import Then, from_source, toward
+
+CONNECTIONS_MAX = 4_000
+"""Connections through one agent, of two descriptors each. Clients share them fairly."""
+FLOWS_MAX = 2_000
+"""Flows of datagrams through one agent, a descriptor each. Clients share them fairly."""
+PORTS_MAX = 8_000
+"""Frontends that one agent listens at, a descriptor each. Namespaces share them fairly."""
+CHUNK_BYTES = 256 * 1024
+"""Most that one way of a connection holds back, and reads at once."""
+DESCRIPTORS_MAX = 65_536
+"""What the agent asks of its hard limit."""
+
+
+def descriptors() -> int:
+    """How many this process may have from now on: a soft limit of 1024, as login shells have, is raised.
+
+    Containers keep theirs: they are made by a process that began before.
+    """
+    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    wanted = DESCRIPTORS_MAX if hard == resource.RLIM_INFINITY else min(hard, DESCRIPTORS_MAX)
+    if soft == resource.RLIM_INFINITY or soft >= wanted:
+        return DESCRIPTORS_MAX if soft == resource.RLIM_INFINITY else soft
+    resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, hard))
+    return wanted
+
+
+def _is_bound(server: Address, kind: socket.SocketKind) -> bool:
+    try:
+        return has_listener(*server, kind)
+    except OSError:  # a kernel without sock_diag
+        return False
+
+
+class Carried(Protocol):
+    """A connection or a flow."""
+
+    def abort(self) -> None: ...
+
+
+class Work:
+    def __init__(
+        self, clock: Clock, prefix: Callable[[], int], networks: PodNetworks | None = None,
+        listeners: Listeners | None = None,
+    ) -> None:  # fmt: skip
+        """prefix: length of a node's podCIDR. networks: of the pods that have their own."""
+        # The pods' part of the agent must never be without descriptors: the proxy uses half of them at most.
+        room = descriptors()
+        self.connections_max = min(CONNECTIONS_MAX, room // 8)
+        self.flows_max = min(FLOWS_MAX, room // 16)
+        self.ports_max = min(PORTS_MAX, room // 8)
+        self.loop = asyncio.get_running_loop()
+        self.now, self.prefix, self._networks = clock.monotonic, prefix, networks
+        self.address = ''
+        """The node's, unless it is a loopback address."""
+        self.listeners = listeners or Listeners()
+        self.remote: Remote | None = None
+        """None in a cluster of one machine."""
+        self.imported: Remote = Nowhere()
+        """Leads to the pods of other clusters."""
+        self.scratch = memoryview(bytearray(CHUNK_BYTES))
+        self.relays, self.flowing = Shares[Carried](), Shares[Carried]()
+        """Established connections and open flows, by client."""
+        self.connections = 0
+        """Open now, with those that look for a backend."""
+        self.flows = 0
+        """Of datagrams, open now."""
+        self.bytes = 0
+        """Carried so far, both ways."""
+        self.failed = 0
+        """Backends that did not answer so far."""
+        self.refused = 0
+        """Clients turned away so far."""
+
+    def has_room(self, client: str, *, udp: bool = False) -> bool:
+        """For a connection or flow of this client. At the limit, the client that has the most loses its newest."""
+        if self.flows < self.flows_max if udp else self.connections < self.connections_max:
+            return True
+        if (evicted := (self.flowing if udp else self.relays).giving_way(client)) is not None:
+            evicted.abort()
+        return evicted is not None
+
+    def toward(self, kind: socket.SocketKind, client: str, server: Address, then: Then) -> None:
+        """Call `then` with a socket to be connected to the server, at once or soon; with None if there is none.
+
+        A program that listens on 0.0.0.0 answers at every address of 127.0.0.0/8, and may trust clients from there.
+        So it sees the node's address instead.
+        """
+        ip = server[0]
+        if self._networks is not None and self._networks.has(ip):
+            self._networks.toward(kind, client, ip, then)
+            return
+        try:
+            wildcard = self.address and ip.startswith(LOOPBACK) and not _is_bound(server, kind)
+            sock = from_source(kind, self.address) if wildcard else toward(kind, client, ip)
+        except OSError:  # no descriptors
+            sock = None
+        then(sock)
+
+    def carrier_to(self, address: str) -> Remote | None:
+        """None: the address is dialled on this machine."""
+        if address.startswith(MAPPED):
+            return self.imported
+        return self.remote if self.remote is not None and self.remote.has(address) else None

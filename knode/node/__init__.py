@@ -1,0 +1,5 @@
+"""The node itself, on which all other rooms build.
+
+`config` has its settings and `errors` its exceptions. `machine` reads the machine's facts, and `linux` calls its
+kernel. `keeper` registers the Node object and reports its `status`. `addresses` hands out the node's pod addresses.
+"""

@@ -1,0 +1,1 @@
+"""Calls of the Linux kernel. The shim imports `host` and `userns`, so these use only the standard library."""

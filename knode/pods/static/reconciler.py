@@ -1,0 +1,40 @@
+"""Static pods: reconciles the node's pods with its manifests."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+
+from kcore.meta.objects import Obj, key_of
+from knode.pods.static.manifest import is_static
+from knode.pods.static.mirrors import Mirrors
+from knode.pods.workers import Workers
+
+
+class StaticPods:
+    def __init__(self, workers: Workers, mirrors: Mirrors, admit: Callable[[Obj], None]) -> None:
+        self._workers, self._mirrors, self._admit = workers, mirrors, admit
+        self._wanted: dict[str, Obj] | None = None
+        """By uid; None while the manifests have not been read."""
+        self.following = False
+        """False until the pods of an earlier agent are known, and again when the node shuts down."""
+
+    def set(self, pods: Sequence[Obj]) -> None:
+        """These are all the static pods that there should be."""
+        self._wanted = {p['metadata']['uid']: p for p in pods}
+        self.follow()
+
+    def get(self, uid: str) -> Obj | None:
+        return (self._wanted or {}).get(uid)
+
+    def follow(self) -> None:
+        """End pods without a manifest, begin those without a worker; of one name there is one at a time."""
+        if self._wanted is None or not self.following:
+            return
+        workers = {w.state.key: w for w in self._workers.values() if is_static(w.state.pod)}
+        for worker in workers.values():
+            if worker.state.uid not in self._wanted:
+                worker.retire()
+        for uid, pod in self._wanted.items():
+            if uid not in self._workers and key_of(pod) not in workers:
+                self._admit(pod)
+        self._mirrors.settle()

@@ -1,0 +1,99 @@
+"""The directory of static pod manifests: read at each change of a file, and every 20 seconds in case one was missed.
+
+Files whose names begin with a dot are left alone, as are directories. A file that cannot be read right now (an editor
+is writing it) keeps the pod it last described. Source: pkg/kubelet/config/file_linux.go.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Sequence
+from pathlib import Path
+from typing import NoReturn
+
+import structlog
+
+from kcore.env import Env
+from kcore.meta.objects import Obj
+from knode.node.linux.inotify import DirectoryWatch
+from knode.pods.static.manifest import ManifestError, static_pod
+
+log = structlog.get_logger('knode.static')
+
+RESCAN_S = 20.0
+
+
+class StaticSource:
+    def __init__(
+        self,
+        env: Env,
+        path: Path,
+        node: str,
+        changed: Callable[[Sequence[Obj]], None],
+        warn: Callable[[str, str], None],
+    ) -> None:
+        """changed:  gets all pods of the directory, at the start and after each change.
+        warn:     emits an event of the node, given its reason and message.
+        """
+        self._env, self._path, self._node, self._changed, self._warn = env, path, node, changed, warn
+        self._pods: dict[str, Obj] = {}
+        """By file name."""
+        self._errors: dict[str, str] = {}
+        """Why files are ignored, by file name."""
+        self._published: list[str] | None = None
+
+    async def run(self) -> NoReturn:
+        """Raises OSError when there is no such directory."""
+        with DirectoryWatch(self._path) as watch:
+            while True:
+                watch.changed.clear()
+                self._pods, errors = await self._env.disk.offload(self._scan)
+                self._report(errors | self._publish())
+                try:
+                    async with asyncio.timeout(RESCAN_S):
+                        await watch.changed.wait()
+                except TimeoutError:
+                    continue
+
+    def _publish(self) -> dict[str, str]:
+        """Pass the pods on if they have changed. Returns the errors of files that repeat a pod's name."""
+        by_name: dict[tuple[str, str], Obj] = {}
+        errors = {}
+        for file, pod in sorted(self._pods.items()):
+            key = (pod['metadata']['namespace'], pod['metadata']['name'])
+            if by_name.setdefault(key, pod) is not pod:
+                errors[file] = f'another file describes a pod named {key[1]} in {key[0]} too'
+        uids = sorted(p['metadata']['uid'] for p in by_name.values())
+        if uids != self._published:
+            log.info('static pods', path=str(self._path), pods=len(uids))
+            self._published = uids
+            self._changed(list(by_name.values()))
+        return errors
+
+    def _scan(self) -> tuple[dict[str, Obj], dict[str, str]]:
+        """Pods and errors, by file name."""
+        found, errors = dict[str, Obj](), dict[str, str]()
+        for name in self._env.disk.listdir(self._path):
+            if name.startswith('.') or not (self._path / name).is_file():
+                continue
+            before = self._pods.get(name)
+            try:
+                data = self._env.disk.read(self._path / name)
+                if not data and before is None:  # just created
+                    continue
+                pod = static_pod(data, str(self._path / name), self._node, self._env.clock.wall())
+            except FileNotFoundError:
+                continue
+            except (OSError, ManifestError) as e:
+                errors[name] = str(e)
+                if before is not None:
+                    found[name] = before
+                continue
+            found[name] = before if before is not None and before['metadata']['uid'] == pod['metadata']['uid'] else pod
+        return found, errors
+
+    def _report(self, errors: dict[str, str]) -> None:
+        for file, text in sorted(errors.items() - self._errors.items()):
+            log.error('static pod manifest ignored', file=file, err=text)
+            self._warn('StaticPodIgnored', f'Ignoring {self._path / file}: {text}')
+        self._errors = errors

@@ -1,0 +1,140 @@
+"""What is on the node's disk: of the node, and of each pod by container, log and volume.
+
+Measuring pods walks their directories, which is slow. The result is cached for a minute.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import dataclass, field
+from datetime import datetime
+from pathlib import Path
+
+from kcore.env import Env
+from kcore.meta.objects import Obj
+from knode.node.linux import host
+from knode.pods.model import containers_of
+from knode.pods.state import PodState
+from knode.pods.volumes import claims, held
+from knode.pods.volumes.types.empty_dir import in_memory
+from knode.runtime.disk import usage
+
+KEPT_S = 60.0
+
+
+@dataclass(frozen=True, slots=True)
+class Space:
+    """Of one file system, or of a part of it: then what is free is the file system's."""
+
+    available: int
+    capacity: int
+    used: int
+    inodes_free: int
+    inodes: int
+    inodes_used: int
+
+    def part(self, used: int, inodes_used: int) -> Space:
+        return Space(self.available, self.capacity, used, self.inodes_free, self.inodes, inodes_used)
+
+
+@dataclass(frozen=True, slots=True)
+class PodSpace:
+    rootfs: Mapping[str, Space] = field(default_factory=dict)
+    """By container: what it wrote outside of volumes."""
+    logs: Mapping[str, Space] = field(default_factory=dict)
+    volumes: Mapping[str, Space] = field(default_factory=dict)
+    on_disk: frozenset[str] = frozenset()
+    """Volumes that count as the pod's ephemeral storage."""
+    claims: Mapping[str, tuple[str, Space]] = field(default_factory=dict)
+    """By volume: its claim's name, and the file system that it is on."""
+
+
+@dataclass(frozen=True, slots=True)
+class Found:
+    at: datetime
+    node: Space
+    device: str
+    pods: Mapping[str, PodSpace]
+    """By uid."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Target:
+    uid: str
+    root: Path
+    spec: Obj
+    shim: int
+    """Pid of the process that sees the pod's volumes in memory; 0: there are none."""
+    memory: frozenset[str]
+    claims: Mapping[str, str]
+    """By volume: its claim's name."""
+
+
+def space(path: Path | str) -> Space:
+    found = os.statvfs(path)
+    return Space(
+        found.f_bavail * found.f_frsize, found.f_blocks * found.f_frsize,
+        (found.f_blocks - found.f_bfree) * found.f_frsize,
+        found.f_ffree, found.f_files, found.f_files - found.f_ffree,
+    )  # fmt: skip
+
+
+class Disks:
+    def __init__(self, env: Env, data_dir: Path, states: Callable[[], Iterable[PodState]]) -> None:
+        self._env, self._data_dir, self._states = env, data_dir, states
+        self.latest: Found | None = None
+        self._until = float('-inf')
+
+    async def look(self) -> Found:
+        """At most a minute old."""
+        if self.latest is None or self._env.clock.monotonic() >= self._until:
+            targets = [_target(s) for s in self._states() if s.handle is not None]
+            self.latest = await self._env.disk.offload(_look, self._env.clock.wall(), self._data_dir, targets)
+            self._until = self._env.clock.monotonic() + KEPT_S
+        return self.latest
+
+
+def _target(state: PodState) -> _Target:
+    secret = [str(p) for p in held.volume_paths(state) if held.reach(state, p)]
+    memory = frozenset(Path(p).name for p in (*in_memory(state), *secret))
+    shim = state.handle.pid if state.handle is not None and memory and state.sandbox else 0
+    pod, spec = state.pod, state.pod['spec']
+    wanted = {v['name']: claims.name_of(pod, v) for v in spec.get('volumes') or ()}
+    return _Target(state.uid, state.paths.root, spec, shim, memory, {v: c for v, c in wanted.items() if c})
+
+
+def _look(at: datetime, data_dir: Path, targets: Iterable[_Target]) -> Found:
+    """Blocking."""
+    node, number = space(data_dir), os.stat(data_dir).st_dev
+    return Found(at, node, _device(f'{os.major(number)}:{os.minor(number)}'), {t.uid: _pod(node, t) for t in targets})
+
+
+def _device(number: str) -> str:
+    """Of the mount table, by its major and minor number; empty: not there."""
+    lines = (line.split() for line in host.read_file('/proc/self/mountinfo').decode().splitlines())
+    return next((row[row.index('-') + 2] for row in lines if row[2] == number), '')
+
+
+def _pod(node: Space, t: _Target) -> PodSpace:
+    names = [c['name'] for c, _ in containers_of(t.spec)]
+    volumes, claimed, on_disk = {}, {}, set()
+    for volume in t.spec.get('volumes') or ():
+        name, path = volume['name'], t.root / 'volumes' / volume['name']
+        if name in t.claims:
+            with contextlib.suppress(OSError):  # it is not mounted, or gone from the host
+                claimed[name] = t.claims[name], space(path)
+        elif 'hostPath' in volume:
+            continue
+        elif name in t.memory:
+            with contextlib.suppress(OSError):  # it has just ended, or this agent may not look into it
+                volumes[name] = space(f'/proc/{t.shim}/cwd/volumes/{name}')
+        else:
+            volumes[name] = node.part(*usage(path))
+            on_disk.add(name)
+    return PodSpace(
+        {n: node.part(*usage(t.root / 'containers' / n)) for n in names},
+        {n: node.part(*usage(t.root / 'logs' / n)) for n in names},
+        volumes, frozenset(on_disk), claimed,
+    )  # fmt: skip

@@ -1,0 +1,42 @@
+"""Resolves a claim to its persistent volume.
+
+Source: pkg/kubelet/volumemanager/populator/desired_state_of_world_populator.go.
+"""
+
+from __future__ import annotations
+
+from kcore.meta.gvk import PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES
+from kcore.meta.objects import Obj, controller_of, deleting, status_of
+from knode.node.errors import ClaimError
+from knode.pods.host import Objects
+
+
+def name_of(pod: Obj, volume: Obj) -> str | None:
+    """Of the claim that a volume stands for; None: for none."""
+    if 'persistentVolumeClaim' in volume:
+        return str(volume['persistentVolumeClaim']['claimName'])
+    return f'{pod["metadata"]["name"]}-{volume["name"]}' if 'ephemeral' in volume else None
+
+
+async def bound_volume(objects: Objects, pod: Obj, volume: Obj) -> Obj:
+    """The PersistentVolume of the claim. Raises VolumeError in Kubernetes' words, and kclient errors."""
+    namespace, name = pod['metadata']['namespace'], name_of(pod, volume) or ''
+    where = f'error processing PVC {namespace}/{name}'
+    claim = await objects.read(PERSISTENTVOLUMECLAIMS, name, namespace)
+    if claim is None:
+        raise ClaimError(f'{where}: failed to fetch PVC from API server: persistentvolumeclaims "{name}" not found')
+    if 'ephemeral' in volume and (controller_of(claim) or {}).get('uid') != pod['metadata']['uid']:
+        raise ClaimError(
+            f'PVC {namespace}/{name} was not created for pod {namespace}/{pod["metadata"]["name"]} (pod is not owner)'
+        )
+    if deleting(claim):
+        raise ClaimError(f'{where}: PVC is being deleted')
+    volume_name = claim['spec'].get('volumeName')
+    if status_of(claim).get('phase') != 'Bound' or not volume_name:
+        raise ClaimError(f'{where}: PVC is not bound')
+    found = await objects.read(PERSISTENTVOLUMES, volume_name, '')
+    if found is None:
+        raise ClaimError(f'{where}: failed to fetch PV {volume_name} from API server: not found')
+    if (found['spec'].get('claimRef') or {}).get('uid') != claim['metadata']['uid']:
+        raise ClaimError(f'{where}: PV {volume_name} is bound to another claim')
+    return found

@@ -1,0 +1,59 @@
+"""What a pod's sandbox holds in memory: Secrets, tokens, its /dev/shm and the files of /etc that the node writes.
+
+Each is a tmpfs in the mount namespace of the pod's shim, on a directory of the pod. So no other pod sees it, nothing
+that cleans the machine's /dev/shm reaches it, and it goes with the pod's last process. The agent writes to it through
+the shim's working directory in /proc. Where the kernel gives no mount namespace, `knode.pods.volumes.memory` stands in.
+"""
+
+from __future__ import annotations
+
+import os
+from pathlib import Path
+
+from knode.images.layers.removal import remove_tree
+from knode.pods.host import Host
+from knode.pods.state import PodState
+
+KINDS = frozenset(('secret', 'downwardAPI', 'projected'))
+"""Of the volumes that upstream puts on a tmpfs."""
+OWN = '.memory'
+"""In the pod's directory: for what is no volume."""
+
+
+def volume_paths(state: PodState) -> list[Path]:
+    return [state.paths.volumes / v['name'] for v in state.pod['spec'].get('volumes') or () if KINDS & v.keys()]
+
+
+def is_possible(host: Host, state: PodState) -> bool:
+    return state.driver.capabilities.isolates_fs and not host.memory.declined
+
+
+def mount_points(host: Host, state: PodState) -> list[Path]:
+    """The directories that a new sandbox has to hold, made empty. Raises OSError."""
+    paths = [state.paths.root / OWN, *volume_paths(state)] if is_possible(host, state) else []
+    for path in paths:
+        if path.is_symlink():  # an older agent kept it elsewhere
+            path.unlink()
+        elif path.exists() and os.listdir(path):
+            remove_tree(path)
+        path.mkdir(0o755, parents=True, exist_ok=True)
+    return paths
+
+
+def reach(state: PodState, path: Path) -> Path | None:
+    """The agent's way to what the sandbox holds at `path`. None: it holds nothing there, or it has ended."""
+    if state.handle is None or not state.driver.capabilities.isolates_fs:
+        return None
+    inside = Path(f'/proc/{state.handle.pid}/cwd') / path.relative_to(state.paths.root)
+    try:
+        return inside if state.sandbox and inside.stat().st_dev != path.stat().st_dev else None
+    except OSError:  # the shim has ended, or an older agent has started it
+        return None
+
+
+def own_directory(host: Host, state: PodState) -> tuple[Path, Path]:
+    """For files of the pod that are no volume: where the agent writes them, and where containers mount them from."""
+    if inside := reach(state, state.paths.root / OWN):
+        return inside, state.paths.root / OWN
+    directory = host.memory.directory(state.uid) or state.paths.root
+    return directory, directory

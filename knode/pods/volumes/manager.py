@@ -1,0 +1,189 @@
+"""A pod's volumes: made before its sandbox opens, refreshed while it runs, removed after its last process.
+
+Every volume is a directory (or a file of the host) at `volumes/<name>` in the pod's directory, or leads from there to a
+directory in memory. Where the driver can give containers a mount namespace, `mountPath`s are real;
+elsewhere `KUBELING_MOUNT_<NAME>` says where a volume is.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Callable
+from pathlib import Path
+from typing import NoReturn
+
+import structlog
+
+from kclient.errors import ClientError
+from kcore import routine
+from kcore.meta.gvk import Resource
+from kcore.meta.objects import Obj
+from knode.node.errors import ClaimError, NodeError, ShimError, VolumeError, os_text
+from knode.pods.host import Host
+from knode.pods.model import containers_of
+from knode.pods.state import PodState
+from knode.pods.volumes import held
+from knode.pods.volumes.tokens import Tokens
+from knode.pods.volumes.types.content import CONTENT_KINDS
+from knode.pods.volumes.types.table import TYPES
+from knode.pods.volumes.types.volume import Volume
+from knode.pods.watches import Ref
+
+log = structlog.get_logger('knode.volumes')
+
+WATCHED_PERIODS = 10
+"""While all mounted objects are watched, they are read again only once in this many sync periods."""
+CHECK_S = 60.0
+"""The longest pause between two checks of the tokens' age, and between two attempts at a refresh that fails."""
+
+
+class Volumes:
+    def __init__(self, host: Host, state: PodState) -> None:
+        self._host, self._state, self._paths = host, state, state.paths
+        self.stale = asyncio.Event()
+        """Set when what the volumes say about the pod has changed."""
+        self._made = False
+        self._writing = asyncio.Lock()
+        self._read: dict[Ref, Obj | None] = {}
+        """Of what is mounted: metadata, and whether it can change; None: there is no such object."""
+        self._tokens = Tokens(host)
+        self._unwritten: dict[Path, Callable[[Path], object]] = {}
+        self._sizes: dict[str, int] = {}
+
+    def path(self, name: str) -> Path:
+        return self._paths.volumes / name
+
+    async def set_up(self, pod: Obj) -> None:
+        """Idempotent. Raises VolumeError with the FailedMount event's text."""
+        mounted, devices = (_used(pod, field) for field in ('volumeMounts', 'volumeDevices'))
+        async with self._writing:
+            for volume in pod['spec'].get('volumes') or ():
+                name = volume['name']
+                try:
+                    await self._set_up(pod, volume)
+                    if name in devices and not self._state.driver.capabilities.simulated:
+                        raise ClaimError(f'volume {name} has volumeMode Filesystem, but is specified in volumeDevices')
+                except (NodeError, ClientError, OSError) as e:
+                    if name in mounted or name in devices:
+                        raise VolumeError(_failure(name, e)) from e
+                    log.info('unused volume not set up', volume=name, err=str(e))  # a kubelet does not even try
+            self._made = True
+            self._follow()
+
+    async def fill(self) -> None:
+        """Write the volumes that a new sandbox holds. Raises VolumeError."""
+        async with self._writing:
+            while self._unwritten:
+                path, write = self._unwritten.popitem()
+                try:
+                    if (inside := held.reach(self._state, path)) is None:
+                        raise VolumeError(f'MountVolume.SetUp failed for volume "{path.name}" : the sandbox is gone')
+                    await self._host.env.disk.sync_soon(write, inside)
+                except OSError as e:
+                    raise VolumeError(f'MountVolume.SetUp failed for volume "{path.name}" : {os_text(e)}') from e
+
+    def resume(self) -> None:
+        """An earlier agent has set them up; their sources may have changed since."""
+        self._made = True
+        self.stale.set()
+
+    def release(self) -> None:
+        """No container reads them any more."""
+        self._made = False
+        self._read.clear()
+        self._unwritten.clear()
+        self._follow()
+
+    def _follow(self) -> None:
+        self._host.objects.follow(self._changeable(), self._on_change)
+
+    def _changeable(self) -> frozenset[Ref]:
+        return frozenset(ref for ref, found in self._read.items() if not (found or {}).get('immutable'))
+
+    def _on_change(self, ref: Ref, resource_version: str) -> None:
+        known = self._read.get(ref)
+        if known is None or known['metadata'].get('resourceVersion') != resource_version:
+            self.stale.set()
+
+    async def _fetch(self, resource: Resource, name: str, namespace: str) -> Obj | None:
+        found = await self._host.objects.read(resource, name, namespace)
+        kept = None if found is None else {'metadata': found['metadata'], 'immutable': found.get('immutable')}
+        self._read[resource, namespace, name] = kept
+        return found
+
+    async def _set_up(self, pod: Obj, spec: Obj) -> None:
+        volume = Volume(self._host, self._state, pod, spec, self._fetch, self._tokens, self._unwritten, self._sizes)
+        if volume.type not in TYPES:
+            raise VolumeError(f'volume type {volume.type} is not supported by this node')
+        await TYPES[volume.type](volume)
+
+    async def keep_fresh(self) -> NoReturn:
+        """Refresh the volumes when a mounted object or the pod's metadata changes, and when a token is due."""
+        clock, period_s = self._host.env.clock, self._host.sync_frequency_s
+        refreshed_at, complete = clock.monotonic(), True
+        while True:
+            with contextlib.suppress(TimeoutError):
+                async with routine.timeout(min(period_s, CHECK_S, self._tokens.due_in_s() or CHECK_S) + 0.001):
+                    await self.stale.wait()
+            periods = WATCHED_PERIODS if self._host.objects.is_watching(self._changeable()) else 1
+            old = clock.monotonic() >= refreshed_at + periods * period_s
+            due = self.stale.is_set() or old or not complete or not self._tokens.due_in_s()
+            self.stale.clear()
+            lost = self._made and any(p.is_symlink() and not p.exists() for p in held.volume_paths(self._state))
+            if self._made and (due or lost):
+                refreshed_at, complete = clock.monotonic(), await self.refresh(self._state.pod)
+            if lost and complete:
+                await self._after_loss()
+
+    async def _after_loss(self) -> None:
+        """The volumes in the machine's memory were deleted and are back. Mounts still lead to the deleted ones."""
+        state = self._state
+        stale = [r for attempts in state.records().values() for r in attempts if r.running and r.facts.mounts]
+        text = "The pod's Secrets and tokens were deleted from the machine's memory, as systemd does at a logout"
+        if stale and state.pod['spec'].get('restartPolicy') == 'Never':
+            self._host.emit(state.pod, 'Warning', 'VolumesLost', f'{text}. Only a new pod gets them again')
+            return
+        outcome = 'Its containers are restarted' if stale else 'They were written again'
+        self._host.emit(state.pod, 'Warning', 'VolumesLost', f'{text}. {outcome}')
+        grace_s = float(state.pod['spec'].get('terminationGracePeriodSeconds', 30))
+        for record in stale:
+            assert state.handle is not None
+            with contextlib.suppress(ShimError):  # it has ended with its sandbox
+                await state.annotate(record, {'replaced': True})
+                await state.driver.stop(state.handle, record.id, grace_s=grace_s)
+
+    async def refresh(self, pod: Obj) -> bool:
+        """False: a volume failed and keeps its old files. A mounted subPath never changes, as upstream."""
+        complete = True
+        async with self._writing:
+            for volume in pod['spec'].get('volumes') or ():
+                if not any(k in volume for k in CONTENT_KINDS):
+                    continue
+                try:
+                    await self._set_up(pod, volume)
+                except (NodeError, ClientError, OSError) as e:
+                    log.info('volume not refreshed', volume=volume['name'], err=str(e))
+                    complete = False
+            if self._made:
+                self._follow()
+        return complete
+
+    async def remove(self) -> None:
+        """Unlinks host paths first, so that nothing outside the pod's directory can be reached by the removal."""
+        for name in self._host.env.disk.listdir(self._paths.volumes):
+            path = self.path(name)
+            if path.is_symlink():
+                path.unlink()
+        self._host.memory.remove(self._paths.uid)
+
+
+def _used(pod: Obj, field: str) -> set[str]:
+    return {entry['name'] for c, _ in containers_of(pod['spec']) for entry in c.get(field) or ()}
+
+
+def _failure(name: str, error: Exception) -> str:
+    if isinstance(error, ClaimError):
+        which = f'unmounted volumes=[{name}], unattached volumes=[], failed to process volumes=[{name}]'
+        return f'Unable to attach or mount volumes: {which}: {error}'
+    return f'MountVolume.SetUp failed for volume "{name}" : {os_text(error) if isinstance(error, OSError) else error}'

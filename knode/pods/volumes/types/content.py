@@ -1,0 +1,133 @@
+"""Volumes whose files are made of API objects: `configMap`, `secret`, `downwardAPI`, `projected`."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Mapping
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+from kcore.meta.gvk import CONFIGMAPS, SECRETS
+from kcore.meta.objects import Obj
+from knode.node.errors import VolumeError
+from knode.node.linux.userns import Ids
+from knode.pods import security
+from knode.pods.environment import decode_secret, field_value, resource_value
+from knode.pods.model import containers_of
+from knode.pods.volumes import held, payload
+from knode.pods.volumes.payload import File
+from knode.pods.volumes.types.volume import Volume
+
+DEFAULT_MODE = 0o644
+CONTENT_KINDS = ('configMap', 'secret', 'downwardAPI', 'projected')
+POD_BYTES_MAX, FILE_BYTES_MIN = 64 << 20, 4096
+"""Of all such volumes of a pod, in which a file counts as a page or more. A small spec can name one key many times."""
+
+
+async def content(volume: Volume) -> None:
+    mode, files = int(volume.source.get('defaultMode', DEFAULT_MODE)), dict[str, File]()
+    name, size = volume.spec['name'], 0
+    room = POD_BYTES_MAX - sum(volume.sizes.values()) + volume.sizes.get(name, 0)
+    for source in (volume.source.get('sources') or ()) if volume.type == 'projected' else [volume.spec]:
+        found = await _source(volume, source, mode)
+        size += sum(max(len(file.content), FILE_BYTES_MIN) for file in found.values())
+        if size > room:
+            raise VolumeError(f"the pod's ConfigMap, Secret and projected volumes exceed {POD_BYTES_MAX >> 20} MiB")
+        files |= found
+    volume.sizes[name] = size
+    write = partial(payload.write, payload=files, stamp=volume.host.env.new_uid(), gid=volume.gid)
+    volume.unwritten.pop(volume.path, None)
+    if home := _in_memory(volume, volume.path) if volume.type in held.KINDS else volume.path:
+        await volume.host.env.disk.sync_soon(write, home)
+    else:
+        volume.unwritten[volume.path] = write
+
+
+def _in_memory(volume: Volume, path: Path) -> Path | None:
+    """What `path` leads to: a directory in memory, if there is one for it. None: the next sandbox will hold it."""
+    if inside := held.reach(volume.state, path):
+        return inside
+    if held.is_possible(volume.host, volume.state) and not (path.is_symlink() or (path / '..data').exists()):
+        return None
+    memory = volume.host.memory.directory(volume.state.uid)
+    home = memory / path.name if memory else path
+    if path.is_dir() and not path.is_symlink():  # an agent without memory has made it, and containers see it
+        return path
+    if not path.is_symlink() or Path(os.readlink(path)) != home:
+        path.unlink(missing_ok=True)
+        if memory:
+            path.parent.mkdir(parents=True, exist_ok=True)
+            path.symlink_to(home)
+    return home
+
+
+async def _source(volume: Volume, source: Obj, mode: int) -> dict[str, File]:
+    namespace = volume.pod['metadata']['namespace']
+    if 'configMap' in source:
+        ref = source['configMap']
+        found = await volume.read(CONFIGMAPS, ref['name'], namespace)
+        data = {k: v.encode() for k, v in ((found or {}).get('data') or {}).items()}
+        data |= {k: decode_secret(v) for k, v in ((found or {}).get('binaryData') or {}).items()}
+        return _items(ref, data, found, f'configmap "{ref["name"]}"', mode)
+    if 'secret' in source:
+        ref = source['secret']
+        name = ref.get('secretName') or ref.get('name')
+        found = await volume.read(SECRETS, name, namespace)
+        data = {k: decode_secret(v) for k, v in ((found or {}).get('data') or {}).items()}
+        return _items(ref, data, found, f'secret "{name}"', mode)
+    if 'downwardAPI' in source:
+        return _downward(volume, source['downwardAPI'], mode)
+    if 'serviceAccountToken' in source:
+        ref = source['serviceAccountToken']
+        token = await volume.tokens.get(
+            volume.pod, ref.get('audience') or '', int(ref.get('expirationSeconds') or 3600)
+        )
+        return {
+            payload.check_path(ref['path']): _token_file(volume.pod, token, mode, volume.state.driver.capabilities.ids)
+        }
+    raise VolumeError(f'projected source {next(iter(source), "")} is not supported by this node')
+
+
+def _downward(volume: Volume, source: Obj, mode: int) -> dict[str, File]:
+    facts = volume.host.downward(volume.state.address)
+    found = {}
+    for item in source.get('items') or ():
+        if ref := item.get('fieldRef'):
+            text = field_value(volume.pod, ref['fieldPath'], facts)
+        else:
+            ref = item['resourceFieldRef']
+            text = resource_value(volume.pod, {}, ref, facts)
+        found[payload.check_path(item['path'])] = File(text.encode(), int(item.get('mode', mode)))
+    return found
+
+
+def _token_file(pod: Obj, token: str, mode: int, ids: Ids | None) -> File:
+    """Readable by its container alone where one user or group is named. Source: pkg/volume/projected/projected.go."""
+    users = {security.merged(pod, c).get('runAsUser') for c, _ in containers_of(pod['spec'])}
+    user = users.pop() if len(users) == 1 and ids is not Ids.RANGE else None  # there the file stays root's
+    grouped = 'fsGroup' in (pod['spec'].get('securityContext') or {})
+    return File(token.encode(), 0o600 if grouped or user is not None else mode, user if os.geteuid() == 0 else None)
+
+
+def _items(ref: Obj, data: Mapping[str, bytes], found: Any, what: str, mode: int) -> dict[str, File]:
+    if found is None:
+        if ref.get('optional'):
+            return {}
+        raise VolumeError(f'{what} not found')
+    items = ref.get('items')
+    if items is None:
+        return {payload.check_path(k): File(v, mode) for k, v in data.items()}
+    result = {}
+    for item in items:
+        if item['key'] not in data:
+            if ref.get('optional'):
+                continue
+            words = (
+                'references non-existent secret'
+                if what.startswith('secret ')
+                else 'configmap references non-existent config'
+            )
+            raise VolumeError(f'{words} key: {item["key"]}')
+        result[payload.check_path(item['path'])] = File(data[item['key']], int(item.get('mode', mode)))
+    return result

@@ -1,0 +1,40 @@
+"""`emptyDir`: a directory that lives as long as the pod."""
+
+from __future__ import annotations
+
+import os
+import stat
+
+from kcore.meta import quantity
+from knode.node.errors import VolumeError
+from knode.pods.resources import memory_limit
+from knode.pods.state import PodState
+from knode.pods.volumes.types.volume import Volume
+
+
+async def empty_dir(volume: Volume) -> None:
+    source, path, gid = volume.source, volume.path, volume.gid
+    medium = source.get('medium') or ''
+    if medium.startswith('HugePages'):
+        raise VolumeError(f'emptyDir medium {medium} is not supported by this node')
+    if medium not in {'', 'Memory'}:
+        raise VolumeError(f'unknown storage medium "{medium}"')
+    volume.host.env.disk.mkdir(path, 0o777)
+    if gid is not None:
+        os.chown(path, -1, gid)
+    inherited = 0 if gid is None else stat.S_ISGID
+    sticky = stat.S_ISVTX if medium else 0  # as the root of a new tmpfs is
+    path.chmod(0o777 | inherited | sticky)  # the umask must not narrow it: other users share it
+
+
+def in_memory(state: PodState) -> dict[str, int]:
+    """Directories of `emptyDir` volumes of medium Memory → most bytes; 0: no limit."""
+    if not state.driver.capabilities.isolates_fs:
+        return {}
+    found = {}
+    for volume in state.pod['spec'].get('volumes') or ():
+        source = volume.get('emptyDir') or {}
+        if source.get('medium') == 'Memory':
+            limits = quantity.value(source.get('sizeLimit') or '0'), memory_limit(state.pod['spec'])
+            found[str(state.paths.volumes / volume['name'])] = min(filter(None, limits), default=0)
+    return found

@@ -1,0 +1,20 @@
+"""The volume types of this node, by their field in a pod's `volumes`. Adding one is a file and a line here."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+
+from knode.pods.volumes.types.claim import claim
+from knode.pods.volumes.types.content import CONTENT_KINDS, content
+from knode.pods.volumes.types.empty_dir import empty_dir
+from knode.pods.volumes.types.host_path import host_path
+from knode.pods.volumes.types.volume import Volume
+
+TYPES: dict[str, Callable[[Volume], Awaitable[None]]] = {
+    **dict.fromkeys(CONTENT_KINDS, content),
+    'emptyDir': empty_dir,
+    'hostPath': host_path,
+    'persistentVolumeClaim': claim,
+    'ephemeral': claim,
+}
+"""Each function is idempotent, and raises VolumeError or OSError with the text for the pod's FailedMount event."""

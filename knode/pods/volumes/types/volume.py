@@ -1,0 +1,53 @@
+"""One volume of a pod, as the function that sets it up sees it."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
+from pathlib import Path
+
+from kcore.meta.gvk import Resource
+from kcore.meta.objects import Obj
+from knode.node.linux.userns import Ids
+from knode.pods.host import Host
+from knode.pods.state import PodState
+from knode.pods.volumes.tokens import Tokens
+
+
+@dataclass(frozen=True, slots=True)
+class Volume:
+    host: Host
+    state: PodState
+    pod: Obj
+    spec: Obj
+    """Its entry in the pod's `volumes`."""
+    read: Callable[[Resource, str, str], Awaitable[Obj | None]]
+    """Reads an object by name and namespace, and refreshes the pod's volumes whenever that object changes."""
+    tokens: Tokens
+    unwritten: dict[Path, Callable[[Path], object]]
+    """By the path of each volume that waits for a sandbox to hold it: what writes its files to a directory."""
+    sizes: dict[str, int]
+    """Bytes of the pod's volumes that are made of API objects, by name."""
+
+    @property
+    def type(self) -> str:
+        return next((key for key in self.spec if key != 'name'), 'emptyDir')
+
+    @property
+    def source(self) -> Obj:
+        """The settings below the name of its type."""
+        return self.spec.get(self.type) or {}
+
+    @property
+    def path(self) -> Path:
+        """What containers mount: a directory that the type makes, or a symlink."""
+        return self.state.paths.volumes / str(self.spec['name'])
+
+    @property
+    def gid(self) -> int | None:
+        """The group of its files. An ordinary user can give only its own, which containers then get, too."""
+        wanted: int | None = (self.pod['spec'].get('securityContext') or {}).get('fsGroup')
+        if wanted is None or os.geteuid() == 0:
+            return wanted
+        return os.getegid() if self.state.driver.capabilities.ids is Ids.RANGE else None

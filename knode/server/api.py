@@ -1,0 +1,253 @@
+"""The kubelet's own HTTPS API: logs, health, pods; streams are in `streams`, figures in `stats`.
+
+`access` authorizes its clients. Two more listeners are optional: a plain `/healthz`, and a read-only API without
+TLS or authentication. Errors are plain text in the kubelet's words; the API server turns them into a Status.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import ssl
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from datetime import timedelta
+from pathlib import Path
+from typing import Any
+
+import structlog
+from aiohttp import web
+from multidict import CIMultiDict
+
+from kcore.env import Env
+from kcore.meta.times import parse_time
+from kcore.network.serving import serving
+from kcore.network.tls import Identity
+from knode.logs.live.container import read_log
+from knode.logs.live.records import LogOptions
+from knode.node.config import NodeConfig
+from knode.node.errors import BadRequestError, NotFoundError, ProtocolRefused
+from knode.pods.model import containers_of
+from knode.pods.state import PodState
+from knode.pods.workers import Workers
+from knode.runtime.driver import Record
+from knode.server.access import Access
+from knode.server.nodelogs import NodeLogs
+from knode.server.stats import StatsHandlers
+from knode.server.traffic import Traffic
+
+log = structlog.get_logger('knode.server')
+
+STREAM_PATHS = (
+    '/exec/{namespace}/{pod}/{container}',
+    '/attach/{namespace}/{pod}/{container}',
+    '/portForward/{namespace}/{pod}',
+    '/connect/{namespace}/{pod}/{scheme}/{port}',
+)
+SHUTDOWN_S = 0.1
+"""How long open requests may delay the end of the agent. Streams never end by themselves."""
+HEAD_LINE_BYTES_MAX = 1 << 20
+"""Of the request line, which holds the command of an exec, and of a header. Source: the kubelet's MaxHeaderBytes."""
+
+Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
+
+
+class NodeServer:
+    def __init__(self, config: NodeConfig, env: Env, workers: Workers, stats: StatsHandlers, access: Access) -> None:
+        self._config, self._env, self._workers, self._stats, self._access = config, env, workers, stats, access
+        self._traffic = Traffic(env.clock, stats.registry)
+        self._servers = contextlib.AsyncExitStack()
+        self.port = 0
+
+    async def start(self, *routes: web.RouteDef) -> None:
+        """routes: more authorized routes. Raises OSError when the address is taken or a certificate is unreadable."""
+        config = self._config
+        if config.healthz_listen:
+            health = web.Application()
+            self._add_health(health)
+            await self._listen(health, config.healthz_listen, None)
+        if config.read_only_listen:
+            await self._listen(
+                self._reading(web.Application(middlewares=[self._traffic.counted('readonly'), _errors])),
+                config.read_only_listen,
+                None,
+            )
+        app = self._reading(web.Application(middlewares=[self._traffic.counted('readwrite'), self._guard, _errors]))
+        app.router.add_get('/containerLogs/{namespace}/{pod}/{container}', self._logs)
+        app.router.add_get('/configz', self._stats.configz)
+        app.router.add_get('/runningpods/', self._running_pods)
+        app.router.add_get('/runningpods', self._running_pods)
+        app.router.add_post('/checkpoint/{namespace}/{pod}/{container}', self._checkpoint)
+        NodeLogs(self._env, self._workers).add_routes(app.router)
+        app.router.add_routes(routes)
+        for path in STREAM_PATHS:
+            for method in ('GET', 'POST'):  # WebSockets begin with the one, SPDY with either
+                app.router.add_route(method, path, self._stream)
+        self.port = await self._listen(app, config.listen, self._tls())
+
+    async def _stream(self, request: web.Request) -> web.StreamResponse:
+        from knode.server.streams.handlers import StreamHandlers  # noqa: PLC0415 — most agents never serve a stream
+
+        return await StreamHandlers(self._workers).serve(request)
+
+    def _reading(self, app: web.Application) -> web.Application:
+        """Add the routes that the read-only port has, too."""
+        self._add_health(app)
+        app.router.add_get('/pods', self._pods)
+        self._stats.add_routes(app.router)
+        return app
+
+    def _add_health(self, app: web.Application) -> None:
+        for path in ('/healthz', '/healthz/ping'):
+            app.router.add_get(path, self._healthz)
+
+    async def _listen(self, app: web.Application, address: str, tls: ssl.SSLContext | None) -> int:
+        limits = {'max_line_size': HEAD_LINE_BYTES_MAX, 'max_field_size': HEAD_LINE_BYTES_MAX}
+        server = serving(self._env.net, app, address, tls, shutdown_timeout=SHUTDOWN_S, **limits)
+        _, port = await self._servers.enter_async_context(server)
+        return port
+
+    def _tls(self) -> ssl.SSLContext | None:
+        c = self._config
+        if c.tls_cert is None or c.tls_key is None or c.client_ca is None:
+            return None
+        # A client without a certificate may still have a token.
+        wanted = ssl.CERT_OPTIONAL if c.authorization_mode == 'Webhook' else ssl.CERT_REQUIRED
+        return Identity(self._env, (c.tls_cert, c.tls_key), (c.client_ca,), client_certificates=wanted).server()
+
+    async def close(self) -> None:
+        await self._servers.aclose()
+
+    @web.middleware
+    async def _guard(self, request: web.Request, handler: Handler) -> web.StreamResponse:
+        return await self._access.refusal(request) or await handler(request)
+
+    async def _healthz(self, request: web.Request) -> web.Response:
+        return web.Response(text='ok')
+
+    async def _pods(self, request: web.Request) -> web.Response:
+        return _pod_list([{**s.pod, 'status': s.status} for s in self._workers.states()])
+
+    async def _running_pods(self, request: web.Request) -> web.Response:
+        """What the runtime knows, whatever the API says."""
+        items = []
+        for state in self._workers.states():
+            running = [r for records in state.records().values() for r in records if r.running]
+            meta = {k: state.pod['metadata'][k] for k in ('name', 'namespace', 'uid')}
+            containers = [{'name': r.name, 'image': r.facts.image, 'resources': {}} for r in running]
+            if containers:
+                items.append({'metadata': meta, 'spec': {'containers': containers}, 'status': {}})
+        return _pod_list(items)
+
+    async def _checkpoint(self, request: web.Request) -> web.Response:
+        """Processes of a host cannot be frozen to disk; the answer is that of a runtime without this ability."""
+        where = request.match_info
+        worker, container = self._workers.find(where['namespace'], where['pod']), where['container']
+        if worker is None:
+            raise NotFoundError('pod does not exist')
+        if container not in {c['name'] for c, _ in containers_of(worker.state.pod['spec'])}:
+            raise NotFoundError(f'container {container} does not exist')
+        why = 'rpc error: code = Unimplemented desc = method CheckpointContainer not implemented'
+        text = f'checkpointing of {where["namespace"]}/{where["pod"]}/{container} failed ({why})'
+        return web.Response(status=500, text=text)
+
+    async def _logs(self, request: web.Request) -> web.StreamResponse:
+        where = request.match_info
+        worker = self._workers.find(where['namespace'], where['pod'])
+        if worker is None:
+            raise NotFoundError(f'pod "{where["pod"]}" not found\n')
+        options = log_options(request.query, self._env)
+        record = find_record(worker.state, where['container'], previous=_flag(request.query, 'previous'))
+        response = web.StreamResponse(headers={'Content-Type': 'text/plain'})
+        response.enable_chunked_encoding()
+        await response.prepare(request)
+        changed = asyncio.Event()
+        worker.listeners.add(changed)
+
+        def ended() -> bool:
+            return request.transport is None or _ended(worker.state, record)
+
+        try:
+            async with contextlib.aclosing(read_log(Path(record.log), options, ended, changed)) as pieces:
+                async for text in pieces:
+                    await response.write(text)
+            await response.write_eof()
+        except ConnectionError:
+            log.debug('log reader left', object=worker.state.key)
+        finally:
+            worker.listeners.discard(changed)
+        return response
+
+
+def _pod_list(items: Sequence[Mapping[str, Any]]) -> web.Response:
+    return web.json_response({'kind': 'PodList', 'apiVersion': 'v1', 'metadata': {}, 'items': items})
+
+
+@web.middleware
+async def _errors(request: web.Request, handler: Handler) -> web.StreamResponse:
+    try:
+        return await handler(request)
+    except NotFoundError as e:
+        return web.Response(status=404, text=str(e))
+    except (BadRequestError, ValueError) as e:
+        return web.Response(status=400, text=str(e))
+    except ProtocolRefused as e:
+        return web.Response(status=403, text=str(e), headers=CIMultiDict(e.headers))
+
+
+def _ended(state: PodState, record: Record) -> bool:
+    return not any(r.id == record.id and r.running for rs in state.records().values() for r in rs)
+
+
+def _flag(query: Mapping[str, str], name: str) -> bool:
+    return query.get(name, '').lower() in {'true', '1', 't'}
+
+
+def log_options(query: Mapping[str, str], env: Env) -> LogOptions:
+    """Raises BadRequestError naming the parameter."""
+    numbers: dict[str, int | None] = {}
+    for name in ('tailLines', 'limitBytes', 'sinceSeconds'):
+        try:
+            numbers[name] = int(query[name]) if query.get(name) else None
+        except ValueError:
+            raise BadRequestError(f'{name}: must be a whole number, not {query[name]!r}') from None
+    since = None
+    if numbers['sinceSeconds'] is not None:
+        since = env.clock.wall() - timedelta(seconds=numbers['sinceSeconds'])
+    elif query.get('sinceTime'):
+        since = parse_time(query['sinceTime'])
+    stream = query.get('stream') or 'All'
+    if stream not in {'All', 'Stdout', 'Stderr'}:
+        raise BadRequestError(f'stream: must be All, Stdout or Stderr, not {stream!r}')
+    return LogOptions(
+        follow=_flag(query, 'follow'), timestamps=_flag(query, 'timestamps'), tail_lines=numbers['tailLines'],
+        limit_bytes=numbers['limitBytes'], since=since, stream=stream,
+    )  # fmt: skip
+
+
+def find_record(state: PodState, container: str, *, previous: bool) -> Record:
+    """The attempt whose log is asked for. Raises BadRequestError, NotFoundError in kubelet's words."""
+    name = state.pod['metadata']['name']
+    if container not in {c['name'] for c, _ in containers_of(state.pod['spec'])}:
+        raise BadRequestError(f'container {container} is not valid for pod {name}')
+    records = state.records().get(container) or []
+    if previous:
+        older = records[:-1] if records and (records[-1].running or len(records) > 1) else records
+        if not older:
+            raise BadRequestError(f'previous terminated container "{container}" in pod "{name}" not found')
+        return older[-1]
+    if not records:
+        raise BadRequestError(
+            f'container "{container}" in pod "{name}" is waiting to start: {_waiting(state, container)}'
+        )
+    return records[-1]
+
+
+def _waiting(state: PodState, container: str) -> str:
+    wait = state.waits.get(container)
+    if wait is None:
+        return 'PodInitializing' if state.pod['spec'].get('initContainers') else 'ContainerCreating'
+    if wait.reason in {'ErrImagePull', 'ImagePullBackOff'}:
+        return 'trying and failing to pull image'
+    if wait.reason == 'InvalidImageName':
+        return 'image name is invalid'
+    return wait.reason

@@ -1,0 +1,72 @@
+"""The pod's side of port forwarding and of the API server's proxy.
+
+Source of the error text: kubelet cri/streaming/portforward/httpstream.go.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import socket
+import ssl
+
+from aiohttp import web
+
+from kcore.network import upgrade
+from kcore.network.trust import foreign_client
+from knode.node.errors import os_text
+from knode.pods.state import PodState
+from knode.runtime.driver import LOCALHOST
+
+CONNECT_TIMEOUT_S = 5.0
+Connection = tuple[asyncio.StreamReader, asyncio.StreamWriter]
+
+
+class PodPorts:
+    def __init__(self, state: PodState) -> None:
+        self._state = state
+
+    def error(self, port: int, reason: str) -> str:
+        """The text for the client's error stream. Tools look for its first words."""
+        return f'error forwarding port {port} to pod {self._state.uid}, uid : {reason}'
+
+    async def connect(self, port: int) -> Connection:
+        """Raises OSError with the text for the client."""
+        try:
+            async with asyncio.timeout(CONNECT_TIMEOUT_S):
+                return await self._connect(port)
+        except TimeoutError:
+            reason = 'i/o timeout'
+        except OSError as e:
+            reason = f'connect: {os_text(e)}'
+        target = f'{self._state.address}:{port}'
+        raise OSError(self.error(port, f'failed to connect to {target} inside the pod: dial tcp {target}: {reason}'))
+
+    async def _connect(self, port: int) -> Connection:
+        """To the pod's localhost if it has one of its own, otherwise to its IP address."""
+        if self._state.own_network:
+            with contextlib.suppress(ConnectionRefusedError):  # the program may listen on the pod's IP address alone
+                return await asyncio.open_connection(sock=await self._dial(port, LOCALHOST))
+        return await asyncio.open_connection(sock=await self._dial(port))
+
+    async def _dial(self, port: int, client: str = '') -> socket.socket:
+        """Never to a program of the machine in the place of a confined pod."""
+        state = self._state
+        if state.has_forbidden_network or (state.confined and not state.sandbox):
+            raise OSError('the pod has no network of its own')
+        return await state.connect(port, client=client)
+
+    async def relay(self, request: web.Request, port: int, *, tls: bool) -> web.StreamResponse:
+        """Upgrade the request to a connection to the pod's address. As upstream, its certificate is not verified."""
+        try:
+            async with asyncio.timeout(CONNECT_TIMEOUT_S):
+                _, pod = await asyncio.get_running_loop().create_connection(
+                    upgrade.Duplex, sock=await self._dial(port), ssl=foreign_client(insecure=True) if tls else None,
+                    server_hostname=self._state.address if tls else None,
+                )  # fmt: skip
+        except OSError as e:
+            text = str(e) if isinstance(e, ssl.SSLError) else os_text(e)
+            return web.Response(status=502, text=text or 'i/o timeout')
+        with contextlib.closing(pod):
+            await upgrade.join(await upgrade.take_over(request, [('Connection', 'Upgrade'), ('Upgrade', 'tcp')]), pod)
+        return upgrade.Upgraded()

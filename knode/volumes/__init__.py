@@ -1,1 +1,0 @@
-"""Volumes: directories of a pod and what the API puts into them."""

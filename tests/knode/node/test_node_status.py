@@ -1,0 +1,153 @@
+"""What the node object says, and which events its changes are."""
+
+from __future__ import annotations
+
+import asyncio
+import copy
+from types import SimpleNamespace
+
+import pytest
+
+from kclient.errors import AlreadyExists
+from kclient.reflector import Put
+from kcore.meta.gvk import NODES
+from kcore.tasks import start_detached, stop
+from knode.node.addresses import AddressPool
+from knode.node.config import NodeConfig
+from knode.node.keeper import NodeKeeper
+from knode.node.status import PRESSURES, transitions
+from tests.support.waiting import WITHIN_S
+
+CALM = {**dict.fromkeys(PRESSURES, 'False'), 'Ready': 'True'}
+DONGLE = 'example.com/dongle'
+
+
+def listed(conditions):
+    return [{'type': k, 'status': v} for k, v in conditions.items()]
+
+
+@pytest.mark.parametrize(
+    ('before', 'now', 'reasons'),
+    [
+        ({}, {**CALM, 'Ready': 'False'},
+         ['NodeHasSufficientMemory', 'NodeHasNoDiskPressure', 'NodeHasSufficientPID']),
+        ({**CALM, 'Ready': 'False'}, CALM, ['NodeReady']),
+        (CALM, CALM, []),
+        (CALM, {**CALM, 'Ready': 'False'}, ['NodeNotReady']),
+        (CALM, {**CALM, 'MemoryPressure': 'True'}, ['NodeHasInsufficientMemory']),
+        (CALM, {**CALM, 'DiskPressure': 'True', 'PIDPressure': 'True'},
+         ['NodeHasDiskPressure', 'NodeHasInsufficientPID']),
+        (dict.fromkeys(CALM, 'Unknown'), CALM,
+         ['NodeHasSufficientMemory', 'NodeHasNoDiskPressure', 'NodeHasSufficientPID', 'NodeReady']),
+    ],
+)  # fmt: skip
+def test_a_changed_condition_is_an_event(before, now, reasons):
+    assert list(transitions(listed(before), listed(now))) == reasons
+
+
+class Api:
+    """One Node object."""
+
+    def __init__(self) -> None:
+        self.node = None
+
+    def within(self, _):
+        return self
+
+    async def create(self, resource, obj):
+        if self.node is not None:
+            raise AlreadyExists({'message': 'nodes "n" already exists', 'code': 409, 'reason': 'AlreadyExists'})
+        self.node = copy.deepcopy(obj)
+        return self.node
+
+    async def get(self, resource, name):
+        return self.node
+
+    async def patch(self, resource, name, change, **_):
+        self.node = {**self.node, 'status': {**self.node['status'], **copy.deepcopy(change.get('status') or {})}}
+        return self.node
+
+
+@pytest.fixture
+def node(env, tmp_path):
+    """Runs an agent's status loop until it has reported; returns the events of that life."""
+    api = Api()
+
+    async def live(*, ready=True, shuts_down=False):
+        config = NodeConfig(name='n', kubeconfig='/dev/null', data_dir=tmp_path, listen='127.0.0.1:0')
+        pool, said = AddressPool(), []
+        if ready:
+            pool.set_cidr('127.64.9.0/24')
+        keeper = NodeKeeper(
+            config, api, env, pool, emit=lambda *event: said.append(event), details=lambda: {'images': []}
+        )
+        task = start_detached('status', keeper.run_status())
+        async with asyncio.timeout(WITHIN_S):
+            await keeper.registered.wait()
+            if shuts_down:
+                await keeper.close()
+        await stop(task)
+        return said
+
+    return SimpleNamespace(live=live, api=api)
+
+
+async def test_an_agent_tells_of_its_start_and_of_what_changed_since_it_was_last_heard(node):
+    first = await node.live(ready=False)
+    assert [reason for _, reason, _ in first] == [
+        'Starting', 'NodeHasSufficientMemory', 'NodeHasNoDiskPressure', 'NodeHasSufficientPID',
+    ]  # fmt: skip
+    assert first[0] == ('Normal', 'Starting', 'Starting kubelet.')
+    assert ('Normal', 'NodeReady', 'Node n status is now: NodeReady') in await node.live()
+    assert [reason for _, reason, _ in await node.live()] == ['Starting']
+
+
+async def test_a_node_that_was_never_ready_reports_its_shutdown(node):
+    await node.live(ready=False, shuts_down=True)
+    assert 'node is shutting down' in [c['message'] for c in node.api.node['status']['conditions']]
+
+
+async def test_a_machine_that_was_started_anew_says_so(node):
+    await node.live()
+    info = node.api.node['status']['nodeInfo']
+    new, info['bootID'] = info['bootID'], 'old'
+    assert ('Warning', 'Rebooted', f'Node n has been rebooted, boot id: {new}') in await node.live()
+
+
+@pytest.mark.kubeling
+@pytest.mark.whole
+async def test_an_address_that_the_node_does_not_have_leaves_its_status(cluster):
+    node = (await cluster.client.list(NODES)).items[0]
+    name, own = node['metadata']['name'], node['status']['addresses']
+    stale = {'status': {'addresses': [*own, {'type': 'ExternalIP', 'address': '192.0.2.9'}]}}
+    await cluster.client.patch(NODES, name, stale, subresource='status')
+    await cluster.clock.advance('15s')
+    assert (await cluster.client.get(NODES, name))['status']['addresses'] == own
+
+
+@pytest.mark.kubeling
+@pytest.mark.whole
+async def test_an_extended_resource_is_allocatable_while_it_is_in_the_capacity(cluster):
+    name = (await cluster.client.list(NODES)).items[0]['metadata']['name']
+    for amount in ('4', '2', None):
+        await cluster.client.patch(NODES, name, {'status': {'capacity': {DONGLE: amount}}}, subresource='status')
+        await cluster.clock.advance('1s')
+        node = await cluster.client.get(NODES, name)
+        assert node['status']['allocatable'].get(DONGLE) == amount
+        await cluster.clock.advance('30s')
+        assert await cluster.client.get(NODES, name) == node
+
+
+def test_remembered_pod_addresses_of_an_older_release_get_a_checksum_and_damaged_ones_are_not_used(env, tmp_path):
+    def start():
+        config, pool = NodeConfig(name='n', kubeconfig='/dev/null', data_dir=tmp_path), AddressPool()
+        return NodeKeeper(config, Api(), env, pool, emit=print, details=dict), pool
+
+    path = tmp_path / 'pod-cidr'
+    path.write_text('127.64.9.0/24')
+    keeper, pool = start()
+    assert pool.cidr == '127.64.9.0/24'
+    keeper.informer.apply([Put({'metadata': {'name': 'n'}, 'spec': {'podCIDR': pool.cidr}})])
+    assert start()[1].cidr == pool.cidr
+    path.write_text(path.read_text().replace('.9.', '.8.'))
+    assert not start()[1].cidr

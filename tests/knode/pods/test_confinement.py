@@ -1,0 +1,99 @@
+"""What the node refuses by the level of a pod's namespace and by `--machine-programs`."""
+
+from __future__ import annotations
+
+import os
+from dataclasses import replace
+from types import SimpleNamespace
+
+import pytest
+
+from kclient.errors import ClientError
+from kcore.contracts.programs import ENFORCE, HELLO
+from knode.images.catalogue import program, stand_in
+from knode.images.registry.hosts import Hosts
+from knode.node.errors import ContainerConfigError, ImageError, RunError
+from knode.pods.checkpoint import Checkpoint
+from knode.pods.confinement import Confinement
+from knode.pods.paths import Paths
+from knode.pods.state import PodState
+from knode.runtime.driver import Capabilities, Handle
+
+ISOLATING = Capabilities(change_user=True, isolates_fs=True, isolates_pids=True, isolates_network=True)
+STATIC = {'annotations': {'kubernetes.io/config.source': 'file'}}
+
+
+@pytest.fixture
+def node(env, tmp_path):
+    async def make(level, *, saved='', can=ISOLATING, own_network=True, programs='allow', meta=None):
+        """level: of the namespace; None: the API does not answer."""
+
+        async def read(*_):
+            if level is None:
+                raise ClientError('no server answers')
+            return {'metadata': {'labels': {ENFORCE: level} if level else {}}}
+
+        driver = SimpleNamespace(capabilities=can)
+        hosts = Hosts(insecure=frozenset({'localhost:5000'}))
+        host = SimpleNamespace(
+            env=env, default_driver=driver, objects=SimpleNamespace(read=read), machine_programs=programs,
+            images=SimpleNamespace(registry=SimpleNamespace(place=SimpleNamespace(hosts=hosts))),
+        )  # fmt: skip
+        pod = {'metadata': {'name': 'p', 'namespace': 'team', 'uid': 'u', **(meta or {})}, 'spec': {}}
+        handle = Handle('process', 'u', '', 1, 1, own_network=own_network)
+        state = PodState(Checkpoint(pod, handle=handle, level=saved), Paths(tmp_path), driver, pod)
+        confinement = Confinement(host, state)
+        await confinement.read_level()
+        return confinement
+
+    return make
+
+
+async def test_without_the_api_the_saved_level_holds_and_an_unknown_one_closes(node):
+    (await node(None, saved='privileged')).check('host:/bin/sh')
+    (await node('', saved='restricted')).check('host:/bin/sh')
+    for confinement in (await node(None, saved='baseline'), await node('baseline', saved='privileged')):
+        with pytest.raises(ContainerConfigError, match='level "baseline" of namespace "team" forbids'):
+            confinement.check('host:/bin/sh')
+    unknown = await node(None)
+    unknown.check('app:1')
+    for attempt in (lambda: unknown.check('venv:/r.txt'), lambda: unknown.image(stand_in('busybox'))):
+        with pytest.raises(ContainerConfigError, match='has not read the Pod Security level'):
+            attempt()
+
+
+async def test_a_confined_pod_never_shares_what_the_node_cannot_isolate(node):
+    with pytest.raises(ContainerConfigError, match=r"machine's network.*kubeling\.dev/network=own"):
+        (await node('baseline', own_network=False)).check('app:1')
+    with pytest.raises(ContainerConfigError, match=r"machine's processes.*kctl cluster status"):
+        (await node('baseline', can=replace(ISOLATING, isolates_pids=False))).check('app:1')
+    with pytest.raises(RunError, match="machine's files"):
+        (await node('baseline', can=replace(ISOLATING, isolates_fs=False))).image(stand_in('busybox'))
+    simulated = await node('restricted', can=Capabilities(simulated=True), own_network=False)
+    simulated.check('busybox')
+    assert not simulated.image(stand_in('busybox')).layers
+
+
+async def test_a_node_that_refuses_programs_runs_only_those_of_static_pods(node):
+    refusing = await node('', programs='refuse', meta={**STATIC, 'resourceVersion': '7'})
+    with pytest.raises(ContainerConfigError, match='--machine-programs refuse'):
+        refusing.check('host:/bin/sh')
+    refusing.check(HELLO)
+    assert refusing.image(program(HELLO)).layers
+    assert refusing.image(stand_in('busybox')).layers
+    static = await node('restricted', programs='refuse', meta=STATIC)
+    static.check('host:/bin/sh')
+    assert not static.image(stand_in('busybox')).layers
+
+
+async def test_a_pull_gets_no_more_rights_than_its_container(node):
+    confined, free = await node('baseline'), await node('')
+    for image in ('localhost:5000/app', 'registry.test/app'):
+        confined.pull_rights({'image': image})
+    free.pull_rights({'image': '127.0.0.1:8080/app'})
+    with pytest.raises(ImageError, match='--insecure-registries'):
+        confined.pull_rights({'image': '127.0.0.1:8080/app'})
+    only_chown = {'capabilities': {'drop': ['ALL'], 'add': ['CHOWN']}}
+    assert free.pull_rights({'image': 'venv:/r.txt', 'securityContext': only_chown}) == (0,)
+    with pytest.raises(ImageError, match='pip would run as root'):
+        free.pull_rights({'image': 'venv:/r.txt', 'securityContext': {'runAsUser': os.geteuid() + 1}})

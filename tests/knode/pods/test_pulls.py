@@ -1,0 +1,253 @@
+"""What pods are told about their images, in virtual time, by a registry that does as it is bidden."""
+
+from __future__ import annotations
+
+import asyncio
+import base64
+import json
+
+import pytest
+
+from kctl.testing.rig import VirtualNode
+from knode.images.catalogue import Image
+from knode.node.errors import RegistryRefused
+from knode.pods.pulls import duration
+
+ABOUT_IMAGES = ('Pulling', 'Pulled', 'Failed', 'BackOff', 'ImageStandIn')
+
+
+class FakeRegistry:
+    """A registry whose every pull takes so long. answers: what comes of them, in order; then it has everything."""
+
+    refusal = ''
+
+    def __init__(self, took_s=5.0, *answers):
+        self.took_s, self.answers, self.out_of_reach = took_s, list(answers), ''
+        self.here, self.pulls, self.rings = {}, [], []
+
+    def find(self, reference):
+        return self.here.get(str(reference))
+
+    async def verify(self, reference):
+        return ''
+
+    def is_incomplete(self, reference):
+        return False
+
+    async def why_not(self, reference):
+        return self.out_of_reach
+
+    async def pull(self, reference, keyring, progress):
+        self.pulls.append(str(reference))
+        self.rings.append(keyring)
+        progress.total, progress.layers = 100_000_000, 4
+        for _ in range(10):
+            await asyncio.sleep(self.took_s / 10)
+            progress.add(10_000_000)
+        if self.answers and (answer := self.answers.pop(0)):
+            raise answer
+        self.here[str(reference)] = Image(str(reference), f'{reference.name}@sha256:1', ('x',), size_bytes=7)
+        return self.here[str(reference)]
+
+
+@pytest.fixture
+def make_node(tmp_path):
+    def make(registry, *sources, at_once=1):
+        return VirtualNode(tmp_path, registry=registry, sources=sources or ('registry', 'catalogue'), at_once=at_once)
+
+    return make
+
+
+def pod(image='app:1', **more):
+    return {'containers': [{'name': 'c', 'image': image, 'imagePullPolicy': 'IfNotPresent', **more}]}
+
+
+def said(node, name='p', *reasons):
+    return [
+        text for *_, text in node.heard(name, *(reasons or ('Pulling', 'Pulled', 'Failed', 'BackOff', 'ImageStandIn')))
+    ]
+
+
+def waiting(node, name='p'):
+    return node.status(name)['containerStatuses'][0]['state'].get('waiting', {})
+
+
+def test_an_image_is_pulled_once_for_all_pods_that_want_it_at_the_same_time(make_node):
+    registry = FakeRegistry()
+    node = make_node(registry)
+
+    async def script():
+        for name in 'pqr':
+            node.create(name, **pod())
+        await asyncio.sleep(10)
+        node.create('later', **pod())
+        await asyncio.sleep(1)
+
+    node.run(script)
+    took = 'Successfully pulled image "app:1" in 5s (5s including waiting). Image size: 7 bytes.'
+    assert said(node, 'r') == ['Pulling image "app:1"', took]
+    assert said(node, 'later') == ['Container image "app:1" already present on machine']
+    assert registry.pulls == ['docker.io/library/app:1']
+    assert node.status('p')['containerStatuses'][0]['imageID'] == 'docker.io/library/app@sha256:1'
+
+
+@pytest.mark.parametrize(('at_once', 'waited'), [(1, '10s'), (2, '5s'), (0, '5s')])
+def test_other_images_wait_for_their_turn_unless_pulls_may_run_side_by_side(make_node, at_once, waited):
+    node = make_node(FakeRegistry(), at_once=at_once)
+
+    async def script():
+        node.create('p', **pod('a:1'))
+        node.create('q', **pod('b:1'))
+        await asyncio.sleep(30)
+
+    node.run(script)
+    assert f' in 5s ({waited} including waiting).' in said(node, 'q', 'Pulled')[0]
+
+
+def test_always_asks_the_registry_again_and_never_does_not(make_node):
+    registry = FakeRegistry()
+    node = make_node(registry)
+
+    async def script():
+        node.create('p', **pod(imagePullPolicy='Never'))
+        node.create('q', **pod(imagePullPolicy='Always'))
+        await asyncio.sleep(6)
+        node.create('r', **pod(imagePullPolicy='Always'))
+        await asyncio.sleep(6)
+
+    node.run(script)
+    assert len(registry.pulls) == 2
+    assert [reason for _, reason, _ in node.heard('p', 'ErrImageNeverPull')][:1] == ['ErrImageNeverPull']
+
+
+def test_a_long_pull_tells_how_far_it_is(make_node):
+    node = make_node(FakeRegistry(100.0))
+    seen = []
+
+    async def script():
+        node.create('p', **pod())
+        await asyncio.sleep(45)
+        seen.append(waiting(node))
+        await asyncio.sleep(60)
+
+    node.run(script)
+    assert said(node, 'p', 'Pulling') == [
+        'Pulling image "app:1"',
+        *(f'Pulling image "app:1": {mb} of 100 MB, 0 of 4 layers unpacked' for mb in (10, 20, 40, 80)),
+    ]
+    assert seen == [{'reason': 'ContainerCreating', 'message': said(node, 'p', 'Pulling')[3]}]
+
+
+def test_a_refused_pull_backs_off_as_long_as_the_registry_wants(make_node):
+    node = make_node(FakeRegistry(1.0, RegistryRefused('no'), RegistryRefused('busy', status=429, retry_after_s=60)))
+
+    async def script():
+        node.create('p', **pod('nginx'))
+        await asyncio.sleep(100)
+
+    node.run(script)
+    back_off = ['Back-off pulling image "nginx"', 'Error: ImagePullBackOff']
+    assert said(node)[:12] == [
+        'Pulling image "nginx"', 'Failed to pull image "nginx": no', 'Error: ErrImagePull', *back_off,
+        'Pulling image "nginx"', 'Failed to pull image "nginx": busy', 'Error: ErrImagePull', *back_off,
+        'Pulling image "nginx"', 'Successfully pulled image "nginx" in 1s (1s including waiting). Image size: 7 bytes.',
+    ]  # fmt: skip
+    first, second, third = (at for at, *_ in node.heard('p', 'Pulling'))
+    assert (round(second - first), round(third - second)) == (11, 61)
+
+
+def test_a_stand_in_runs_only_where_the_registry_is_out_of_reach_and_the_pod_hears_of_it(make_node):
+    registry = FakeRegistry()
+    node = make_node(registry)
+    registry.out_of_reach = 'registry docker.io cannot be reached'
+
+    async def script():
+        node.create('p', **pod('nginx:1.27'))
+        node.create('q', **pod('mine:1'))
+        await asyncio.sleep(20)
+
+    node.run(script)
+    assert said(node)[1] == ('This node runs a stand-in for image "nginx:1.27": registry docker.io cannot be reached')
+    assert registry.pulls == ['docker.io/library/mine:1'], 'there is nothing that could stand in for it'
+
+
+def test_where_the_catalogue_comes_first_only_unknown_names_are_pulled(make_node):
+    registry = FakeRegistry()
+    node = make_node(registry, 'catalogue', 'registry')
+
+    async def script():
+        node.create('p', **pod('nginx'))
+        node.create('q', **pod('ghcr.io/me/app'))
+        await asyncio.sleep(10)
+
+    node.run(script)
+    assert said(node) == ['Container image "nginx" already present on machine']
+    assert registry.pulls == ['ghcr.io/me/app:latest']
+
+
+def test_pull_secrets_are_shown_to_the_registry(make_node):
+    registry = FakeRegistry()
+    node = make_node(registry)
+    config = {'auths': {'ghcr.io': {'username': 'me', 'password': 'p'}}}
+    data = {'.dockerconfigjson': base64.b64encode(json.dumps(config).encode()).decode()}
+    node.objects['secrets/default/mine'] = {
+        'metadata': {'name': 'mine'}, 'type': 'kubernetes.io/dockerconfigjson', 'data': data,
+    }  # fmt: skip
+
+    async def script():
+        node.create('p', **pod('ghcr.io/me/app'), imagePullSecrets=[{'name': 'mine'}, {'name': 'gone'}, {}])
+        await asyncio.sleep(10)
+
+    node.run(script)
+    assert [login.username for login in registry.rings[0].logins('ghcr.io/me/app')] == ['me']
+    [missing] = said(node, 'p', 'FailedToRetrieveImagePullSecret')
+    assert missing.startswith('Unable to retrieve some image pull secrets (gone);')
+
+
+def test_a_stand_in_that_is_asked_for_counts_as_pulled_at_once(make_node):
+    node = make_node(None, 'catalogue')
+
+    async def script():
+        node.create('p', **pod('busybox', imagePullPolicy='Always'))
+        await asyncio.sleep(5)
+
+    node.run(script)
+    text = 'Successfully pulled image "busybox" in 0s (0s including waiting). Image size: 0 bytes.'
+    assert said(node, 'p', 'Pulled') == [text]
+
+
+@pytest.mark.parametrize(
+    ('seconds', 'text'), [(0.0, '0s'), (0.0123, '12ms'), (6.1, '6.1s'), (12.0, '12s'), (62.5, '1m2.5s')]
+)
+def test_durations_read_as_they_do_in_go(seconds, text):
+    assert duration(seconds) == text
+
+
+@pytest.mark.parametrize(('deleted', 'finished'), [('p', True), ('pq', False)])
+def test_a_pull_ends_with_the_last_pod_that_waits_for_it(make_node, deleted, finished):
+    registry = FakeRegistry(100.0)
+    node = make_node(registry)
+
+    async def script():
+        for name in 'pq':
+            node.create(name, **pod())
+        await asyncio.sleep(10)
+        for name in deleted:
+            node.delete(name)
+        await asyncio.sleep(200)
+
+    node.run(script)
+    assert (len(registry.pulls), bool(registry.here)) == (1, finished)
+
+
+def test_an_image_is_in_use_before_its_container_starts_and_unknown_before_recovery(make_node):
+    node = make_node(FakeRegistry())
+    assert node.manager.images_in_use() is None
+
+    async def script():
+        node.create('p', **pod(envFrom=[{'configMapRef': {'name': 'missing'}}]))
+        await asyncio.sleep(10)
+        assert waiting(node)['reason'] == 'CreateContainerConfigError'
+        assert node.manager.images_in_use() == {'docker.io/library/app@sha256:1'}
+
+    node.run(script)
