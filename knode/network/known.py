@@ -28,7 +28,7 @@ FILE, VERSION = 'services.json', 1
 PATIENCE_S = 1.0
 """The API has this long to answer before the saved objects are used."""
 PAUSE_S, BYTES_PER_S = 1.0, 256 * 1024
-"""Between two writes: the longer of this time and of what the file's size takes at this rate."""
+"""The pause between two writes is PAUSE_S, or the time that the file's size takes at this rate if that is longer."""
 
 
 def _pick(obj: Obj, *keys: str) -> Obj:
@@ -36,7 +36,7 @@ def _pick(obj: Obj, *keys: str) -> Obj:
 
 
 def _whole(obj: Obj) -> Obj:
-    """Without a resourceVersion, so that the API's object always replaces it."""
+    """The object as it is saved. It has no resourceVersion, so that the API's object always replaces it."""
     kept = 'name', 'namespace', 'uid', 'creationTimestamp', 'labels', 'annotations'
     return obj | {'metadata': _pick(obj['metadata'], *kept)}
 
@@ -46,7 +46,7 @@ def _node(node: Obj) -> Obj:
 
 
 def _pod(pod: Obj) -> Obj:
-    """What its host ports and offers need. Its environment may hold secrets."""
+    """The parts of a pod that host ports and offers need. The rest is not saved: its environment may hold secrets."""
     containers = [_pick(container, 'ports') for container in spec_of(pod)['containers']]
     ready = {'type': 'Ready', 'status': str(is_pod_ready(pod))}
     return {
@@ -60,14 +60,14 @@ _SAVED: dict[str, Callable[[Obj], Obj]] = {'nodes': _node, 'pods': _pod}
 
 
 class _Mirror(Informer):
-    """It is never run."""
+    """An informer that is never run itself: it is filled from the saved file or from its source informer."""
 
     def __init__(self, client: Client, source: Informer, indexers: Mapping[str, IndexFn] | None) -> None:
         super().__init__(client, source.resource, indexers=indexers)
         self._source = source
         self.live = asyncio.Event()
         self.saved = _SAVED.get(source.resource.plural, _whole)
-        """What is saved of an object."""
+        """The function that reduces an object to what is saved."""
 
     def fill(self, objects: Iterable[Obj]) -> None:
         self.apply([Begin(), *map(Put, objects), Commit('')])
@@ -80,19 +80,19 @@ class _Mirror(Informer):
             self.live.set()
 
     def _condensed(self, obj: Obj) -> Obj:
-        """The objects are the source's."""
+        """Return the object unchanged, since the mirror shares its objects with the source informer."""
         return obj
 
 
 class Known:
     def __init__(self, client: Client, data_dir: Path, *, restores: bool) -> None:
-        """restores: false while the previous agent still serves, since it knows more than the file."""
+        """restores: whether to load the file. Not while the previous agent still serves, since that one knows more."""
         self._client, self._disk, self._path, self._restores = client, client.env.disk, data_dir / FILE, restores
         self._mirrors: dict[str, _Mirror] = {}
         self._changed = asyncio.Event()
 
     def mirror(self, source: Informer, indexers: Mapping[str, IndexFn] | None = None) -> Informer:
-        """The caller runs `source`."""
+        """Create the mirror of an informer. The caller runs `source`."""
         mirror = self._mirrors[source.resource.plural] = _Mirror(self._client, source, indexers)
 
         def changed(old: Obj | None, new: Obj | None) -> None:
@@ -132,7 +132,7 @@ class Known:
                     mirror.fill(state.get(name, ()))
 
     async def _save(self) -> int:
-        """Returns the file's size."""
+        """Write the file, and return its size."""
         objects = {name: [*map(mirror.saved, mirror.store.list())] for name, mirror in self._mirrors.items()}
         data = seal(orjson.dumps({'version': VERSION, **objects}))
         try:

@@ -1,1 +1,1 @@
-"""The cluster's name server: names of Services and pods from watch caches, everything else from the machine's own."""
+"""The cluster's DNS server. It answers for Services and pods from watch caches, and forwards all other queries."""

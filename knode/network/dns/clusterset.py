@@ -37,7 +37,7 @@ class ClusterSetZone(Zone):
     version = '1.0.0'
 
     def __init__(self, services: Store, slices: Store, local: Sources, server: str) -> None:
-        """local: of the cluster's own zone."""
+        """local: the sources of the cluster's own zone."""
         services.add_indexer(INDEX, _import_of)
         slices.add_indexer(INDEX, _import_of)
         sources = Sources(

@@ -8,11 +8,11 @@ from typing import Any
 
 PORT = 53
 FORWARDS_MAX = 256
-"""Questions on their way at once. Clients share them fairly."""
+"""Most forwarded queries in flight. Clients share them fairly."""
 TRY_S = 2.0
-"""What each server may take, before the next one is asked."""
+"""How long each name server may take before the next one is asked."""
 ROUNDS = 2
-"""How often each is asked."""
+"""How often each name server is asked."""
 HEAD_BYTES = 12
 
 
@@ -22,11 +22,11 @@ class Unanswered(Exception):
 
 class Forwarder:
     def __init__(self, servers: Callable[[], list[str]]) -> None:
-        """servers: addresses, or address#port; asked for anew with each question, since a machine moves."""
+        """servers: returns entries like `address` or `address#port`. Each query calls it, as a machine may move."""
         self._servers = servers
 
     async def ask(self, query: bytes, *, stream: bool) -> bytes:
-        """The answer's bytes. stream: over TCP, as the question came. Raises Unanswered."""
+        """Forward a query and return the answer's bytes. stream: use TCP, as the client did. Raises Unanswered."""
         how = _over_tcp if stream else _over_udp
         for server in self._servers() * ROUNDS:
             host, _, port = server.partition('#')

@@ -17,29 +17,29 @@ import dns.rrset
 from knode.network.dns.zone import TTL_S, Answer, Record
 
 UDP_BYTES = 512
-"""What a datagram may hold whose sender says nothing of it."""
+"""The size limit of a UDP answer to a client that states no limit."""
 UDP_BYTES_MAX = 4096
 TCP_BYTES_MAX = 65_535
 RECORD_BYTES_MIN = 14
 TRANSFERS = (dns.rdatatype.AXFR, dns.rdatatype.IXFR)
-"""Not forwarded: the machine's name server may grant them to localhost."""
+"""Zone transfers are not forwarded, because the machine's name server may grant them to localhost."""
 
 
 @dataclass(frozen=True, slots=True)
 class Query:
     message: dns.message.Message
     name: str
-    """In lower case, without its last dot."""
+    """The queried name in lower case, without the trailing dot."""
     type: str
 
     @property
     def room(self) -> int:
-        """Bytes of an answer in a datagram."""
+        """The most bytes that a UDP answer to this query may have."""
         return min(max(self.message.payload or 0, UDP_BYTES), UDP_BYTES_MAX)
 
 
 def parse(data: bytes) -> Query | bytes | None:
-    """A question, or the answer to what is none that is answered here; None: not worth one."""
+    """Parse a query. Returns an error response for an unsupported one, and None for data that gets no answer."""
     try:
         message = dns.message.from_wire(data)
     except dns.exception.DNSException:
@@ -64,7 +64,7 @@ def failure(message: dns.message.Message, code: dns.rcode.Rcode = dns.rcode.SERV
 
 
 def build(query: Query, answer: Answer, authority: Record, room: int) -> bytes:
-    """Cut when there is no room. dnspython puts addresses in random order: clients that take the first spread."""
+    """Encode a response, truncated if it exceeds `room`. dnspython shuffles the addresses, which spreads clients."""
     response = dns.message.make_response(query.message, recursion_available=True)
     response.flags |= dns.flags.AA
     response.set_rcode(dns.rcode.from_text(answer.code))
@@ -95,7 +95,7 @@ def wire(response: dns.message.Message, room: int) -> bytes:
 
 
 def question(name: str, kind: str) -> bytes:
-    """A query of our own, for what an alias leads to."""
+    """Encode a query of our own, to resolve the target of a CNAME."""
     return dns.message.make_query(f'{name}.', kind).to_wire()
 
 

@@ -31,11 +31,11 @@ log = structlog.get_logger('knode.dns')
 CONNECTIONS_MAX = 128
 """TCP connections at once. Clients share them fairly."""
 IDLE_S = 10.0
-"""A TCP connection without a question is closed after this."""
+"""A TCP connection without a query is closed after this time."""
 WAITING_BYTES_MAX = 256 * 1024
-"""Answers that a TCP client has not taken; its connection is closed."""
+"""A TCP connection is closed when more bytes of answers than this are unsent."""
 COUNTED_TYPES = frozenset({'A', 'AAAA', 'ANY', 'CNAME', 'HTTPS', 'MX', 'NS', 'PTR', 'SOA', 'SRV', 'TXT'})
-"""All others share one series of the metrics."""
+"""Query types with their own series in the metrics. All other types share one."""
 DURATION_S = tuple(0.00025 * 2**n for n in range(16))
 
 Reply = Callable[[bytes], None]
@@ -47,7 +47,7 @@ class DnsServer:
         self._group: asyncio.TaskGroup | None = None
         self._asking, self.streams = Shares[asyncio.Task[None]](), Shares['_Stream']()
         self.waiting = Backlog['_Stream']()
-        """TCP connections that may hold a whole question."""
+        """TCP connections whose buffer may hold a complete query."""
         labels = ('server', 'zone', 'view')
         self._requests = Counter(
             'coredns_dns_requests', 'Counter of DNS requests made per zone, protocol and family.',
@@ -64,7 +64,7 @@ class DnsServer:
 
     @cached_property
     def _messages(self) -> ModuleType:
-        """Imported at the first query, so an agent without DNS traffic never loads it."""
+        """The module `messages`, imported at the first query so that an agent without DNS traffic never loads it."""
         from knode.network.dns import messages  # noqa: PLC0415
 
         return messages
@@ -93,7 +93,7 @@ class DnsServer:
         raise AssertionError('nothing ends the wait')
 
     def datagrams(self) -> asyncio.DatagramProtocol:
-        """What serves a further UDP socket while `run` does."""
+        """A protocol that serves one more UDP socket while `run` is running."""
         return _Datagrams(self)
 
     def handle_query(self, data: bytes, reply: Reply, client: str, *, stream: bool) -> None:
@@ -141,7 +141,7 @@ class DnsServer:
     async def _ask(
         self, data: bytes, query: Query, answer: Answer | None, done: Callable[[bytes, str], None], *, stream: bool
     ) -> None:
-        """Of others: all of the question, or only where an alias of the cluster leads."""
+        """Forward a query, or only the external target of a CNAME if the zone has given an `answer`."""
         asked = data if answer is None else self._messages.question(answer.alias, query.type)
         try:
             found = await self._forwarder.ask(asked, stream=stream)
@@ -171,7 +171,7 @@ class _Datagrams(asyncio.DatagramProtocol):
 
 
 class _Stream(asyncio.Protocol):
-    """Questions with their length before them, answered as answers come."""
+    """One TCP connection. Each query has a length prefix, and answers are sent as they become available."""
 
     def __init__(self, server: DnsServer) -> None:
         self._server, self._held = server, b''
@@ -196,7 +196,7 @@ class _Stream(asyncio.Protocol):
         self._server.waiting.put(self._client, self)
 
     def answer_one(self) -> None:
-        """Clients take turns, because one segment may hold thousands of questions."""
+        """Answer one buffered query. Clients take turns, because one segment may hold thousands of queries."""
         end = 2 + int.from_bytes(self._held[:2])
         if len(self._held) < end or self._transport.is_closing():
             self._transport.resume_reading()

@@ -17,9 +17,9 @@ from kcore.meta.objects import Obj, key_of, labels_of, name_of, namespace_of
 VERSION = '1.1.0'
 TTL_S = 5
 ALIASES_MAX = 8
-"""CNAME records in one answer."""
+"""Most CNAME records in one answer."""
 ADDRESSES_MAX, TARGETS_MAX = 4_000, 1_000
-"""A and SRV records in one answer. More would not fit into a message."""
+"""Most A and SRV records in one answer. More would not fit into a message."""
 WEIGHT = 100
 REVERSE = 'in-addr.arpa'
 SERVICE_LABEL = 'kubernetes.io/service-name'
@@ -30,10 +30,10 @@ Code = Literal['NOERROR', 'NXDOMAIN']
 @dataclass(frozen=True, slots=True)
 class Record:
     name: str
-    """Without its last dot."""
+    """The record's name, without the trailing dot."""
     type: str
     data: str
-    """As in a zone file."""
+    """The record's data, written as in a zone file."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,16 +52,16 @@ NO_DATA = Answer()
 
 @dataclass(frozen=True, slots=True)
 class Sources:
-    """Where the zone finds what it knows."""
+    """The lookups from which the zone builds its answers."""
 
     service: Callable[[str], Obj | None]
-    """By key."""
+    """Finds a Service by its key."""
     service_at: Callable[[str], Iterable[Obj]]
-    """By ClusterIP."""
+    """Finds Services by ClusterIP."""
     slices: Callable[[str], Iterable[Obj]]
-    """By the key of their Service."""
+    """Finds EndpointSlices by the key of their Service."""
     slices_at: Callable[[str], Iterable[Obj]]
-    """By the address of an endpoint with a hostname."""
+    """Finds EndpointSlices by the address of an endpoint with a hostname."""
     namespace: Callable[[str], bool]
 
 
@@ -69,11 +69,11 @@ class Sources:
 class Endpoint:
     ip: str
     hostname: str
-    """Its label below its Service."""
+    """The endpoint's DNS label below the name of its Service."""
 
 
 def cluster_ip(service: Obj) -> Iterable[str]:
-    """Index function of Services."""
+    """Index function of Services: their ClusterIP."""
     ip = service['spec'].get('clusterIP')
     return (ip,) if ip not in {None, '', 'None'} else ()
 
@@ -87,7 +87,7 @@ class Zone:
     version = VERSION
 
     def __init__(self, sources: Sources, domain: str, server: str, other: Zone | None = None) -> None:
-        """server: the address of the name server, as the zone tells it. other: a second zone of that server."""
+        """server: the name server's address, as the zone publishes it. other: a second zone of that server."""
         self._of, self.domain, self._server = sources, domain, server
         self._other = other
 
@@ -99,7 +99,7 @@ class Zone:
         return name == self.domain or name.endswith(f'.{self.domain}')
 
     def answer(self, name: str, kind: str) -> Answer | None:
-        """name: in lower case, without its last dot. None: forward the query."""
+        """Answer a query for a name in lower case without the trailing dot; None if the query is to be forwarded."""
         if self.owns(name):
             labels = name[: -len(self.domain)].rstrip('.').split('.') if name != self.domain else []
             return self._answer(name, labels, kind)
@@ -108,7 +108,7 @@ class Zone:
         return None
 
     def authority(self) -> Record:
-        """What says for how long a missing name may be taken for missing."""
+        """The zone's SOA record, which tells clients how long they may cache a negative answer."""
         start = f'ns.dns.{self.domain}. hostmaster.{self.domain}. 1 7200 1800 86400 {TTL_S}'
         return Record(self.domain, 'SOA', start)
 
@@ -132,7 +132,7 @@ class Zone:
         return UNKNOWN
 
     def _pod(self, name: str, kind: str, pod: str, namespace: str) -> Answer:
-        """`1-2-3-4.namespace.pod`: the address is in the name, whether there is such a pod or not."""
+        """Answer for `1-2-3-4.namespace.pod`. The address comes from the name, whether such a pod exists or not."""
         ip = pod.replace('-', '.')
         if pod.count('-') != 3 or not _is_ipv4(ip) or not self._of.namespace(namespace):
             return UNKNOWN
@@ -218,7 +218,7 @@ class Zone:
     def _ports(
         self, service: Obj, port: tuple[str, str] | None, hostname: str | None, each_max: int = TARGETS_MAX
     ) -> Iterator[tuple[int, Endpoint]]:
-        """Each port of each endpoint that is ready; 0 where a slice has none, as of a Service without ports."""
+        """Each port of each ready endpoint. The port is 0 if a slice has none, as for a Service without ports."""
         for piece in self._pieces(service):
             numbers = [p.get('port') or 0 for p in piece.get('ports') or () if port in (None, _port_key(p))]
             if not piece.get('ports') and port is None:

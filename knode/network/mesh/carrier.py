@@ -20,7 +20,10 @@ class Carrier:
     """Implements `knode.network.proxy.remote.Remote`."""
 
     def __init__(self, address: str, table: Owners, work: Work, dialler: Callable[[Peer], Dialler]) -> None:
-        """address: the node's. Pods elsewhere see it for clients on this machine's loopback."""
+        """address: the node's address.
+
+        Pods of other machines see it as the source of this machine's loopback clients.
+        """
         self._address, self._table, self._work, self._dialler = address, table, work, dialler
         self._diallers: dict[str, Dialler] = {}
         self._tasks: dict[str, asyncio.Task[None]] = {}

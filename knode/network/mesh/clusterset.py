@@ -29,7 +29,7 @@ from knode.network.proxy.work import Work
 from knode.node.config import NodeConfig
 
 PORT_OFFSET = 3
-"""Above the kubelet's port."""
+"""The port for these links is the kubelet's port plus this."""
 
 
 class ClusterSet(Links):

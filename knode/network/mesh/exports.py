@@ -22,14 +22,14 @@ if TYPE_CHECKING:
 
 
 def authorities(roster: Roster) -> Sequence[Certificate]:
-    """Raises ValueError."""
+    """The certificate authorities in a member's roster. Raises ValueError."""
     from cryptography import x509  # noqa: PLC0415 — only in a federation
 
     return x509.load_pem_x509_certificates(roster.authority.encode('ascii'))
 
 
 class Exports:
-    """The checks of a `Listener`. The name of a foreign node is MEMBER/NODE."""
+    """Decides for a `Listener` which nodes of other members may connect, and where. They are named MEMBER/NODE."""
 
     def __init__(self, node: str, slices: Informer) -> None:
         self._node, self._slices = node, slices.store
@@ -37,7 +37,7 @@ class Exports:
         self.others: dict[str, Roster] = {}
         self._own: Roster | None = None
         self._exported: dict[str, set[Frontend]] = {}
-        """This node's endpoints, by Service."""
+        """This node's exported endpoints, by Service."""
         slices.store.add_indexer(EXPORT_INDEX, export_of)
         slices.on_change(self._on_slice)
 
@@ -53,7 +53,10 @@ class Exports:
                 self._update(key)
 
     def _update(self, key: str) -> None:
-        """The hub's list can be outdated, and its addresses reused. So the Service has to list the endpoint too."""
+        """Update a Service's exports.
+
+        The Service must list each endpoint too, since the hub's list can be outdated and its addresses reused.
+        """
         listed = self._endpoints(EXPORT_INDEX, key)
         if listed or self._exported.pop(key, set()):
             found = listed & self._endpoints(SERVICE_INDEX, key)
@@ -66,7 +69,10 @@ class Exports:
         return {found for piece in self._slices.by_index(index, key) for found in offers.of_slice(self._node, piece)}
 
     def identify(self, transport: asyncio.BaseTransport) -> str:
-        """The handshake accepts the authorities of all members, so the issuer decides which member it is."""
+        """Name the node that has connected.
+
+        TLS accepts the authorities of all members, so the issuer tells the member.
+        """
         from cryptography import exceptions, x509  # noqa: PLC0415 — only in a federation
 
         leaf = x509.load_der_x509_certificate(transport.get_extra_info('ssl_object').getpeercert(binary_form=True))
@@ -83,7 +89,10 @@ class Exports:
         return member in self.others and any(agent.node == node for agent in self.others[member].agents)
 
     def admit(self, name: str, request: Open) -> Open | None:
-        """The client gets an address of its member's mapped range, whichever address the other agent reports."""
+        """Check a stream request.
+
+        The client gets an address of its member's mapped range, whatever the request says.
+        """
         own, other, (address, port) = self._own, self.others.get(name.partition('/')[0]), request.server
         if own is None or other is None or prefix_of(address) != own.mapped:
             return None

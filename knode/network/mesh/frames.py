@@ -16,13 +16,13 @@ from knode.network.proxy.model import Address
 HEAD = struct.Struct('>BII')
 PAYLOAD_BYTES_MAX = 4 << 20
 WINDOW_BYTES = 512 * 1024
-"""Bytes of one stream that may be on their way. So a slow reader stalls only its own stream."""
+"""Most bytes of one stream in flight, so that a slow reader stalls only its own stream."""
 _OPEN = struct.Struct('>?4sH4s')
 
 
 class Kind(IntEnum):
     OPEN = 1
-    """Payload: an `Open`."""
+    """Opens a stream. The payload is an `Open`."""
     OPENED = 2
     DATA = 3
     """Bytes of a connection, or one datagram."""
@@ -31,7 +31,7 @@ class Kind(IntEnum):
     RESET = 5
     """The stream was refused or aborted."""
     CREDIT = 6
-    """Payload: the number of bytes that were delivered, and may be sent again."""
+    """Grants more window. The payload is the number of bytes that were delivered."""
     OFFER = 7
     """Payload: see `knode.network.mesh.offers`."""
     READY = 8

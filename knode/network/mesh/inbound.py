@@ -26,7 +26,7 @@ log = structlog.get_logger('knode.mesh')
 
 HANDSHAKE_S = 10.0
 CONNECT_S = 60.0
-"""The dialling agent gives up before."""
+"""The timeout for connecting to a pod. The dialling agent gives up sooner."""
 
 
 def node_of(transport: asyncio.BaseTransport) -> str:
@@ -57,7 +57,7 @@ class Listener:
         offers.on_change = partial(self._broadcast, Kind.OFFER)
 
     async def start(self, sock: socket.socket, tls: ssl.SSLContext) -> None:
-        """tls: has to require client certificates."""
+        """Accept links on this socket. `tls` must require client certificates."""
         self._server = await self.work.loop.create_server(
             partial(Inbound, self), sock=sock, ssl=tls, ssl_handshake_timeout=HANDSHAKE_S
         )
@@ -99,7 +99,7 @@ class Inbound(Link):
         self._listener, self._work = listener, listener.work
         self.node = ''
         self.replaced = asyncio.Event()
-        """The other agent opens no more streams here."""
+        """Set when the other agent will open no more streams on this link."""
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         super().connection_made(transport)

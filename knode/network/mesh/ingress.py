@@ -23,14 +23,17 @@ INDEX = 'ingress-address'
 
 
 def proxy_addresses(service: Obj) -> Iterator[str]:
-    """Index function of Services."""
+    """Index function of Services: the addresses at which the ingress proxy serves a Service."""
     for ip, _, served in addresses(service):
         if ip == service['spec']['clusterIP']:
             yield str(Frontend('TCP', ip, served))
 
 
 def is_ingress(services: Store, ports: Ports, address: Address) -> bool:
-    """services: indexed by INDEX. ports: this agent's, which listens at the ClusterIPs of Services with endpoints."""
+    """Whether this machine's ingress proxy listens at the address.
+
+    services: indexed by INDEX. ports: this agent's, which listens at the ClusterIPs of Services with endpoints.
+    """
     frontend = Frontend('TCP', *address)
     if not services.by_index(INDEX, str(frontend)) or ports.lead(frontend) is not None:
         return False

@@ -19,7 +19,7 @@ BACKLOG_BYTES = 1 << 20
 
 class Receiver(Protocol):
     def receive(self, kind: int, payload: bytes) -> None:
-        """Raises ValueError, which ends the link."""
+        """Handle a frame of this stream. A ValueError ends the link."""
 
 
 class Link(asyncio.Protocol):

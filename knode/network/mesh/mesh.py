@@ -53,7 +53,7 @@ class Mesh(Links):
         self._routes = Routes(keeper.address, networks, warn)
         self.offers = Offers()
         self.servers: tuple[str, ...] = ()
-        """See `Table.servers`."""
+        """The nodes of the servers; see `Table.servers`."""
         self.on_servers: Callable[[], None] = lambda: None
         self._services = services.store
         services.store.add_indexer(ingress.INDEX, ingress.proxy_addresses)
@@ -99,7 +99,10 @@ class Mesh(Links):
                 await self._reroute()
 
     def _admit(self, node: str, request: Open) -> Open | None:
-        """The ingress sees another machine's programs at the first address of its podCIDR, never as localhost."""
+        """Check a stream request.
+
+        The ingress sees another machine's programs at the first address of its podCIDR, never as localhost.
+        """
         if request.server[0] in self._pool:
             return request
         found = self._nodes.store.get(node)

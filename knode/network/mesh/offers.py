@@ -18,7 +18,7 @@ from knode.network.mesh.frames import BadFrame
 from knode.network.proxy.model import Frontend
 
 PORTS_MAX = 1_024
-"""Of one offer. Further ports are reached only from pods and through Services."""
+"""Most ports in one offer. Further ports are reached only from pods and through Services."""
 
 
 class Offers:
@@ -39,7 +39,7 @@ class Offers:
 
 
 def decode(offer: bytes, pods: IPv4Network) -> tuple[str, list[Frontend]]:
-    """Source and ports. Addresses outside of the sender's podCIDR are left out. Raises BadFrame."""
+    """Parse an offer into its source and ports, without addresses outside the sender's podCIDR. Raises BadFrame."""
     try:
         source, ports = orjson.loads(offer)
         frontends = [Frontend(str(protocol), str(ip), int(port)) for protocol, ip, port in ports[:PORTS_MAX]]

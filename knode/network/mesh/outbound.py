@@ -54,13 +54,13 @@ class Dialler:
         """warn: emits an event about this node."""
         self.peer, self._env, self._ports, self._tls, self._warn = peer, env, ports, tls, warn
         self.links: list[Outbound] = []
-        """New streams use the last one. The others lead to agents that have handed over."""
+        """The open links. New streams use the last one; the others lead to agents that have handed over."""
         self.tried = asyncio.Event()
-        """The first attempt has ended."""
+        """Set when the first attempt to dial has ended."""
         self._sources: set[str] = set()
 
     async def run(self) -> NoReturn:
-        """The listeners stay while the link is down: no other program can take the address of a pod then."""
+        """Keep the link up. The listeners stay while it is down, so that no other program can take a pod's address."""
         backoff = Backoff(RETRY_BASE_S, RETRY_CAP_S, self._env.rng)
         try:
             while True:
@@ -81,7 +81,7 @@ class Dialler:
                 self._listen(source, [])
 
     async def _dial(self) -> Outbound:
-        """Raises OSError."""
+        """Open one link to the other agent. Raises OSError."""
         link = Outbound(self.peer)
         try:
             async with asyncio.timeout(DIAL_S):

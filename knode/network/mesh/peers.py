@@ -14,7 +14,7 @@ from kcore.meta.objects import Obj, annotations_of, labels_of, name_of, spec_of,
 CLUSTER_PREFIX = 16
 """A cluster has one /16 of pod addresses (`kctl.local.layout`)."""
 CARRIER_OFFSET = 1
-"""The carrier's port, above the kubelet's."""
+"""The carrier's port is the kubelet's port plus this."""
 KERNEL_MODES = ('routes', 'vxlan')
 
 
@@ -24,11 +24,11 @@ class Peer:
     pods: IPv4Network
     address: str
     port: int = 0
-    """Of its carrier; 0: it has none."""
+    """The port of the node's carrier; 0 if it has none."""
     mode: str = ''
     created: str = ''
     authority: str = ''
-    """Of a node of another cluster, as PEM."""
+    """The certificate authority of a node of another cluster, as PEM."""
     server: bool = False
 
     def has_link_of(self, other: Peer | None) -> bool:
@@ -36,7 +36,7 @@ class Peer:
 
 
 def peer_of(node: Obj) -> Peer | None:
-    """None without a podCIDR in 127.0.0.0/8. Other ranges are routed by the administrator."""
+    """The `Peer` for a Node; None without a podCIDR in 127.0.0.0/8. The administrator routes other ranges."""
     notes = annotations_of(node)
     own = [a['address'] for a in status_of(node).get('addresses') or () if a.get('type') == 'InternalIP']
     try:
@@ -51,7 +51,7 @@ def peer_of(node: Obj) -> Peer | None:
 
 
 def cluster_mode(peers: Iterable[Peer]) -> str:
-    """That of the oldest node with a kernel mode. Nodes without root always report the carrier."""
+    """The cluster's network mode: that of the oldest node with a kernel mode. Nodes without root report `carrier`."""
     chosen = [(peer.created, peer.name, peer.mode) for peer in peers if peer.mode in KERNEL_MODES]
     return min(chosen)[2] if chosen else 'carrier'
 
@@ -64,7 +64,7 @@ class Owners:
         self._masks = sorted({mask for mask, _ in self._owners}, reverse=True)
 
     def owner(self, address: str) -> str | None:
-        """The node of another machine; '' for a pod address of no known node; None for all other addresses."""
+        """The remote node with this pod address; '' for a pod address of no known node; None for other addresses."""
         number = int.from_bytes(socket.inet_aton(address))
         for mask in self._masks:
             if (mask, number & mask) in self._owners:

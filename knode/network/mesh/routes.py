@@ -34,7 +34,7 @@ class Routes:
         self._refusal = ''
 
     async def follow(self, mode: str, table: Table) -> str:
-        """Returns the mode in effect."""
+        """Update the routes for this mode and these nodes, and return the mode in effect."""
         routed: dict[IPv4Network, str] = {}
         try:
             await self._networks.prepare()

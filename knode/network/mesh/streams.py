@@ -42,7 +42,7 @@ class Stream(_End):
     def __init__(self, link: Link, number: int, work: Work) -> None:
         super().__init__(link, number)
         self.on_answer: Callable[[bool], None] | None = None
-        """Called once: the other agent has connected to its pod, or has not."""
+        """Called once, when the other agent has connected to its pod or failed to."""
         self._work = work
         self._sock: socket.socket | None = None
         self._credit = WINDOW_BYTES
@@ -52,7 +52,7 @@ class Stream(_End):
         self._end_received = self._end_delivered = self._end_sent = self._waiting = False
 
     def attach(self, sock: socket.socket, client: str) -> None:
-        """sock: connected, and counted in `work.connections` already."""
+        """Start relaying to a connected socket, which the caller has already counted in `work.connections`."""
         self._sock = sock
         sock.setblocking(False)
         sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
@@ -151,7 +151,7 @@ class Stream(_End):
 
 
 class Channel(_End):
-    """Datagrams of one flow. They are dropped while the link is congested."""
+    """Carries the datagrams of one UDP flow over a link. They are dropped while the link is congested."""
 
     def __init__(
         self, link: Link, number: int, received: Callable[[memoryview], None], refused: Callable[[], None]

@@ -2,7 +2,7 @@
 
 Arguments are `network=NAME ids=IDS`, or `Spaces.arguments` with the namespaces that its agent still has.
 Descriptor 0 is the agent's connection. The holder listens at an abstract Unix socket, which only one process can have:
-where there is another holder, this one says so and ends.
+where there is another holder, this one says so and exits.
 """
 
 from __future__ import annotations
@@ -63,7 +63,7 @@ def main() -> None:
 
 
 def _namespaces(given: dict[str, str]) -> tuple[Spaces, Router]:
-    """The namespaces that a process still holds, else new ones. Raises OSError."""
+    """Reuse the namespaces that a process still holds, or create new ones. Raises OSError."""
     spaces = Spaces(int(given['user']), int(given['router'])) if 'router' in given else find(given['network'])
     if spaces is None:
         userns.enter(userns.Ids(given['ids']))

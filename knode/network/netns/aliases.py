@@ -21,12 +21,12 @@ TRUE_SOURCE = nft.SOURCE + nft.masked(b'\0\xff\xff\xff', b'\x7f\0\0\0')
 
 
 def node_of(pod: str) -> str:
-    """The node's place among its pods' addresses. Policies always admit it."""
+    """The node's address in the pod's /24. NetworkPolicies always admit it."""
     return f'{pod.rpartition(".")[0]}.1'
 
 
 def source_for(client: str, pod: str, *, client_is_pod: bool) -> str:
-    """The address to bind. client: empty for the node itself."""
+    """The source address to bind when relaying `client` to `pod`. An empty client means the node itself."""
     if client in {'', pod}:
         return node_of(pod)
     first, _, rest = client.partition('.')
@@ -36,7 +36,7 @@ def source_for(client: str, pod: str, *, client_is_pod: bool) -> str:
 
 
 def rules() -> list[Message]:
-    """The same for all agents; committing them again changes nothing."""
+    """The rules that translate aliases. They are the same for all agents, and committing them again changes nothing."""
     node = nft.DESTINATION + nft.masked(b'\xff\xff\xff\0', b'\0\0\0\1')
     return [
         nft.table(TABLE),

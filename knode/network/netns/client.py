@@ -1,4 +1,4 @@
-"""The agent's connection to the holder of its cluster's pod networks: found, or started where there is none."""
+"""The agent's connection to the holder of its cluster's pod networks. It starts a holder if none is running."""
 
 from __future__ import annotations
 
@@ -23,18 +23,18 @@ log = structlog.get_logger('knode.netns')
 
 PROGRAM = Path(__file__).parent / '__main__.py'
 ATTEMPTS = 5
-"""Another agent's holder may come first, or end, while this one looks."""
+"""Attempts to reach a holder. Another agent's holder may start first, or exit, during an attempt."""
 ANSWER_S = 10.0
 """A holder that is silent this long counts as gone."""
 Answer = tuple[dict[str, Any], list[int]]
 
 
 class HolderGone(NetworkError):
-    """The connection ended; the next question finds or starts another holder."""
+    """The connection to the holder ended. The next request finds or starts another holder."""
 
 
 class Connection:
-    """Questions and answers, in the same order."""
+    """A connection to the holder, which answers requests in order."""
 
     def __init__(self, sock: socket.socket, lost: Callable[[], None]) -> None:
         sock.setblocking(False)
@@ -47,7 +47,10 @@ class Connection:
         return self._sock.fileno() >= 0
 
     async def ask(self, question: dict[str, Any] | None, descriptors: Sequence[int] = ()) -> Answer:
-        """None: only hear what the holder says first. Raises HolderGone, NetworkError: it could not be done."""
+        """Send a request and return the answer; without a question, only read the holder's greeting.
+
+        Raises HolderGone, or NetworkError if the holder could not do it.
+        """
         if not self.alive:
             raise HolderGone('the holder of pod networks has ended')
         future: asyncio.Future[Answer] = self._loop.create_future()
@@ -104,7 +107,7 @@ class HolderClient:
         """The cluster's namespaces. They stay the same as long as one process keeps them."""
 
     async def ask(self, order: str, descriptors: Sequence[int] = (), **fields: Any) -> list[int]:
-        """Descriptors that the holder gives. Raises NetworkError."""
+        """Send a request to the holder, and return the descriptors in its answer. Raises NetworkError."""
         for _ in range(ATTEMPTS):
             connection = await self.connected()
             try:
@@ -114,7 +117,7 @@ class HolderClient:
         raise NetworkError('the holder of pod networks ends again and again')
 
     async def connected(self) -> Connection:
-        """Raises NetworkError."""
+        """The connection to the holder, opened again if it has ended. Raises NetworkError."""
         async with self._changing:
             if self._connection is None or not self._connection.alive:
                 self._connection = await self._connect()
@@ -141,7 +144,7 @@ class HolderClient:
         raise NetworkError('no holder of pod networks can be reached')
 
     def _dial(self) -> socket.socket | None:
-        """None: there is no holder. Raises NetworkError: another user has taken its address."""
+        """Connect to a running holder; None if there is none. Raises NetworkError if another user has its address."""
         sock = socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET | socket.SOCK_NONBLOCK)
         try:
             sock.connect(wire.address(self._name, os.getuid()))
@@ -156,7 +159,7 @@ class HolderClient:
         return sock
 
     async def _start(self) -> socket.socket:
-        """The first connection of a new holder, which is no child of ours: it outlives agents."""
+        """Start a holder and return the first connection to it. It is not our child, because it outlives agents."""
         ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
         kept = self.spaces
         arguments = kept.arguments(self._name) if kept else [f'network={self._name}']
@@ -173,7 +176,7 @@ class HolderClient:
         return ours
 
     def _take(self, descriptors: Sequence[int]) -> None:
-        """A new holder usually has the namespaces that we know; others use our descriptors of them."""
+        """Take the namespaces that a holder sent. Known ones keep their old descriptors, which other code uses."""
         found = Spaces(NO_USER if len(descriptors) == 1 else descriptors[0], descriptors[-1])
         if self.spaces is not None and found.router_id == self.spaces.router_id:
             found.close()
@@ -183,7 +186,7 @@ class HolderClient:
         self.spaces = found
 
     def close(self) -> None:
-        """For good."""
+        """Close the connection and the namespaces. The client cannot be used again."""
         self._closed = True
         if self._connection is not None:
             self._connection.close()
@@ -193,7 +196,7 @@ class HolderClient:
 
 
 async def _introduce(connection: Connection) -> Answer:
-    """Show that we see the machine's own root directory, as no container does."""
+    """Prove to the holder that this process sees the machine's root directory, which no container does."""
     root = os.open('/', os.O_PATH | os.O_CLOEXEC)
     try:
         return await connection.ask({}, [root])

@@ -19,9 +19,9 @@ Address = tuple[str, int]
 PRIORITY = -100
 MAP = 'frontends'
 BACKENDS_MAX = 64
-"""Of one address; its rules are tried one after the other."""
+"""Most backends of one address. Its rules are tried one after the other."""
 NAMESPACE_MAX = 4_096
-"""Backends of all addresses of a namespace. Each rule makes every later change slower."""
+"""Most backends of all addresses of a namespace. Each rule makes every later change slower."""
 
 
 class Route(NamedTuple):
@@ -38,7 +38,7 @@ class Dnat:
     def __init__(self, sock: socket.socket, pods: IPv4Network) -> None:
         """Replaces the rules of the node's previous agent; established connections stay. Raises OSError.
 
-        sock:  of the router's namespace, for NETLINK_NETFILTER.
+        sock: a NETLINK_NETFILTER socket in the router's namespace.
         """
         self._netlink = Netlink(sock)
         self._table = table = f'services-{pods.network_address}'
@@ -52,7 +52,7 @@ class Dnat:
         )  # fmt: skip
 
     def update(self, routes: Mapping[Address, Route]) -> None:
-        """In one transaction, because the kernel checks the whole table at each. Raises OSError."""
+        """Apply the routes in one transaction, because the kernel checks the whole table each time. Raises OSError."""
         counts, changed = self._counts.copy(), {}
         messages: list[Message] = []
         for frontend, route in routes.items():

@@ -22,7 +22,7 @@ from knode.network.netns.netlink import Message, Netlink
 from knode.network.netns.permits import PROTOCOLS, Isolated, Permits, Ranges
 
 EGRESS_PRIORITY, INGRESS_PRIORITY = -95, 0
-"""Between `dnat` and `outlet`; before `aliases`."""
+"""Egress rules run between those of `dnat` and `outlet`, and ingress rules before those of `aliases`."""
 SET = 'ranges'
 INGRESS, EGRESS = 'ingress', 'egress'
 _POD = {INGRESS: nft.DESTINATION, EGRESS: nft.SOURCE}
@@ -35,7 +35,7 @@ _PORT = nft.payload(nft.Header.TRANSPORT, 2, 2, nft.SECOND_WORD)
 
 class Firewall:
     def __init__(self, sock: socket.socket, pods: IPv4Network, cluster_dns: str) -> None:
-        """sock: of the router's namespace, for NETLINK_NETFILTER. Raises OSError."""
+        """sock: a NETLINK_NETFILTER socket in the router's namespace. Raises OSError."""
         self._netlink, self._pods, self._dns = Netlink(sock), pods, cluster_dns
         prefix = f'policy-{pods.network_address}-'
         self.inherited = [name for name in nft.tables(self._netlink) if name.startswith(prefix)]
@@ -47,7 +47,10 @@ class Firewall:
         self._numbers = count()
 
     async def update(self, ingress: Isolated, egress: Isolated) -> None:
-        """Raises OSError. Complete rules then stay in force, and a new Firewall has to take over."""
+        """Put these permits in force.
+
+        After an OSError complete rules stay in force, and a new Firewall must take over.
+        """
         wanted = {INGRESS: ingress, EGRESS: egress} if ingress or egress else {}
         if wanted == self._applied and not self.inherited:
             return
@@ -62,7 +65,7 @@ class Firewall:
         self._applied, self.inherited = wanted, []
 
     async def _commit_in_parts(self, messages: Iterator[Message]) -> None:
-        """The agent goes on serving between the parts: ten thousand rules take seconds."""
+        """Commit in several transactions and let other tasks run between them: ten thousand rules take seconds."""
         for part in nft.parts(messages):
             nft.commit(self._netlink, *part)
             await asyncio.sleep(0)
@@ -128,5 +131,5 @@ def _lists_of(permits: Permits) -> set[Ranges]:
 
 
 def _padded(ports: Ranges) -> Ranges:
-    """In a register, a port is followed by two zero bytes."""
+    """Port ranges as register values, in which a port is followed by two zero bytes."""
     return tuple((first << 16, last << 16) for first, last in ports)

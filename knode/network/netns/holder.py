@@ -27,7 +27,7 @@ class Holder:
         self._probed = False
         self._agents: set[socket.socket] = set()
         self._keepers: set[int] = set()
-        """Descriptors of processes that were found when no agent was there."""
+        """Descriptors of the processes that kept the namespaces alive while no agent was connected."""
         self._selector = selectors.DefaultSelector()
         self._selector.register(listener, selectors.EVENT_READ, self._accept)
         self._orders: dict[str, Callable[..., list[int]]] = {
@@ -36,7 +36,7 @@ class Holder:
         }  # fmt: skip
 
     def welcome(self, agent: socket.socket) -> None:
-        """Its first packet brings the namespaces."""
+        """Accept an agent, and send it the descriptors of the namespaces."""
         try:
             wire.send(agent, {'ok': {'user': self._spaces.user != NO_USER}}, self._spaces.descriptors)
         except OSError:  # it has gone already
@@ -52,7 +52,10 @@ class Holder:
                 key.data(key.fileobj)
 
     def _look(self) -> bool:
-        """Whether processes of pods are there without an agent; their ends wake us."""
+        """Watch the processes that keep the namespaces alive, so that their exits wake the holder.
+
+        True if any exist.
+        """
         for pid in keepers(self._name, self._machine):
             with contextlib.suppress(ProcessLookupError):
                 process = linux.open_process(pid)
@@ -70,7 +73,10 @@ class Holder:
         self._selector.register(agent, selectors.EVENT_READ, self._meet)
 
     def _meet(self, agent: socket.socket) -> None:
-        """It has to be a process of this user, and to see the machine's own root directory: no container does."""
+        """Check a new client.
+
+        It must belong to this user and see the machine's root directory, which no container does.
+        """
         self._selector.unregister(agent)
         try:
             _, descriptors = wire.receive(agent)
@@ -125,7 +131,7 @@ class Holder:
         return []
 
     def _sockets(self, inside: int = NO_USER, *, family: int, kind: int, protocol: int, count: int) -> list[int]:
-        """Of the router, or of the pod whose network namespace comes with the order."""
+        """Create sockets in the router's namespace, or in the pod's namespace that came with the request."""
 
         def make() -> list[int]:
             return [socket.socket(family, kind, protocol).detach() for _ in range(min(count, wire.DESCRIPTORS_MAX))]

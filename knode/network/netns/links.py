@@ -17,7 +17,7 @@ IFLA_ADDRESS, IFLA_IFNAME, IFLA_MTU, IFLA_LINKINFO, IFLA_AF_SPEC, IFLA_NET_NS_FD
 IFLA_INFO_KIND, IFLA_INFO_DATA, VETH_INFO_PEER = 1, 2, 1
 IFLA_INET_CONF, IFLA_INET6_ADDR_GEN_MODE, NO_ADDRESS = 1, 8, 1
 SETTINGS = {'forwarding': 1, 'send_redirects': 5, 'rp_filter': 8, 'arp_ignore': 19, 'route_localnet': 26}
-"""IPV4_DEVCONF_*."""
+"""The numbers of the kernel's IPV4_DEVCONF_* settings, by name."""
 IFA_ADDRESS, IFA_LOCAL = 1, 2
 RTA_DST, RTA_OIF, RTA_GATEWAY, RTA_PREFSRC = 1, 4, 5, 7
 NDA_DST, NDA_LLADDR, NUD_PERMANENT, NTF_SELF, AF_BRIDGE = 1, 2, 0x80, 2, 7
@@ -37,7 +37,7 @@ def ip(address: str) -> bytes:
 
 
 def pair(index: int, name: str, mac: bytes, peer: bytes) -> Message:
-    """A new link and its other end: `peer` is made by `peer_end`."""
+    """The message that creates a veth pair. `peer_end` builds `peer`."""
     head = _LINK.pack(0, 0, index, 0, 0) + text(IFLA_IFNAME, name) + attribute(IFLA_ADDRESS, mac)
     return device(head, 'veth', attribute(VETH_INFO_PEER, peer))
 
@@ -48,7 +48,7 @@ def device(head: bytes, kind: str, settings: bytes) -> Message:
 
 
 def peer_end(index: int, name: str, mac: bytes, namespace: int) -> bytes:
-    """namespace: descriptor of the one it shall be in."""
+    """The other end of a veth pair. namespace: a descriptor of the network namespace to put it in."""
     head = _LINK.pack(0, 0, index, 0, 0)
     return head + text(IFLA_IFNAME, name) + attribute(IFLA_ADDRESS, mac) + u32(IFLA_NET_NS_FD, namespace)
 
@@ -58,7 +58,10 @@ def up(index: int) -> Message:
 
 
 def configured(index: int, **wanted: int) -> Message:
-    """Settings of a link by their names in /proc/sys/net/ipv4/conf, before it is up. It makes no IPv6 address up."""
+    """The message that configures a link before it is up, and turns off automatic IPv6 addresses.
+
+    The settings have their names in /proc/sys/net/ipv4/conf.
+    """
     ipv4 = nest(socket.AF_INET, nest(IFLA_INET_CONF, *(u32(SETTINGS[k], v) for k, v in wanted.items())))
     ipv6 = nest(socket.AF_INET6, attribute(IFLA_INET6_ADDR_GEN_MODE, bytes([NO_ADDRESS])))
     return Message(NEWLINK, _LINK.pack(0, 0, index, 0, 0) + nest(IFLA_AF_SPEC, ipv4, ipv6))
@@ -94,7 +97,7 @@ def tunnel_end(index: int, other: str, mac: bytes) -> Message:
 
 
 def no_route(target: str, prefix: int = 32) -> Message:
-    """To a pod, or to the pods of another machine."""
+    """The message that deletes the route to a pod, or to the pods of another machine."""
     head = _ROUTE.pack(socket.AF_INET, prefix, 0, 0, TABLE_LOCAL, 0, SCOPE_ANY, UNICAST, 0)
     return Message(DELROUTE, head + attribute(RTA_DST, ip(target)))
 
@@ -112,7 +115,7 @@ def name_of_link(body: bytes) -> str:
 
 
 def target_by_gateway(body: bytes) -> tuple[str, int] | None:
-    """Address and prefix length of a route of the router; None: it has no gateway."""
+    """The address and prefix length of a route in the router; None if the route has no gateway."""
     found = attributes(body[_ROUTE.size :])
     return (socket.inet_ntoa(found[RTA_DST]), _ROUTE.unpack_from(body)[1]) if RTA_GATEWAY in found else None
 
@@ -123,7 +126,7 @@ def pod_of_link(body: bytes) -> str:
 
 
 def pod_of_route(body: bytes) -> str:
-    """The address that a route of the router leads to; empty: it is none of a pod."""
+    """The pod address that a route in the router leads to; empty if the route is not a pod's."""
     _, prefix, _, _, table, _, _, kind, _ = _ROUTE.unpack_from(body)
     if (prefix, table, kind) != (32, TABLE_LOCAL, UNICAST):
         return ''

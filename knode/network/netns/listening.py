@@ -20,17 +20,20 @@ LISTEN, UNCONNECTED = 10, 7
 KINDS = (('TCP', socket.IPPROTO_TCP, LISTEN), ('UDP', socket.IPPROTO_UDP, UNCONNECTED))
 SKV6ONLY = 11
 CLIENT_PORTS = 32768
-"""From here on the kernel picks ports for clients: a UDP socket there waits for answers."""
+"""The kernel's ephemeral ports begin here. A UDP socket on such a port is a client that waits for answers."""
 STAT_BYTES_MAX = 4096
 _REQUEST, _SOCKET = struct.Struct('=BBBxIH46x'), struct.Struct('>4xH2x16s48x')
 _COUNTERS = re.compile(rb'(?:used?|:) +(\d+)')
-"""Sockets in use and bytes received: a new connection can hide a closed listener from the count of sockets alone.
-Other counters of sockstat are the machine's, and change all the time."""
+"""Matches the counters of sockets in use and of bytes received.
+
+The first alone could miss a closed listener beside a new connection. Other counters of sockstat are the machine's, and
+change all the time.
+"""
 Port = tuple[str, int]
 
 
 def _request(family: int, protocol: int, state: int, port: int = 0) -> Message:
-    """port: the local one; 0: any."""
+    """The sock_diag request for sockets in this state at a local port; port 0 matches all."""
     return Message(SOCK_DIAG_BY_FAMILY, _REQUEST.pack(family, protocol, 0, 1 << state, socket.htons(port)))
 
 
@@ -43,10 +46,10 @@ def has_listener(ip: str, port: int, kind: socket.SocketKind = socket.SOCK_STREA
 
 
 class Listening:
-    """Of one pod."""
+    """Watches the listening ports of one pod."""
 
     def __init__(self, address: str, counts: Sequence[int], sock: socket.socket) -> None:
-        """counts: descriptors of its sockstat, sockstat6 and dev. sock: of the namespace, for NETLINK_SOCK_DIAG."""
+        """counts: descriptors of the pod's sockstat, sockstat6 and dev. sock: a NETLINK_SOCK_DIAG socket in the pod."""
         self._counts, self._netlink = counts, Netlink(sock)
         self._before: list[list[bytes]] = []
         own = socket.inet_aton(address)
@@ -54,7 +57,7 @@ class Listening:
         """Local addresses, as the kernel writes them, of sockets that answer at the pod's address."""
 
     def changed(self, *, anyway: bool = False) -> frozenset[Port] | None:
-        """All ports, if a counter has changed since the last call, or `anyway`. Raises OSError."""
+        """Return all listening ports if a counter has changed since the last call, or if `anyway`. Raises OSError."""
         counts = [_COUNTERS.findall(os.pread(fd, STAT_BYTES_MAX, 0)) for fd in self._counts]
         if counts == self._before and not anyway:
             return None
@@ -68,7 +71,7 @@ class Listening:
         )
 
     def _port(self, body: bytes) -> int:
-        """0: others do not reach it."""
+        """The port of a reported socket; 0 if the socket does not answer at the pod's address."""
         port, address = _SOCKET.unpack_from(body)
         only_ipv6 = attributes(body[_SOCKET.size :]).get(SKV6ONLY, b'\0') != b'\0'
         return 0 if only_ipv6 or address not in self._reached else int(port)

@@ -16,7 +16,7 @@ GROUP_LINK, GROUP_IPV4_ROUTE = 0x1, 0x40
 
 class Members:
     def __init__(self, sock: socket.socket) -> None:
-        """sock: of the router's namespace, for NETLINK_ROUTE; non-blocking."""
+        """sock: a non-blocking NETLINK_ROUTE socket in the router's namespace."""
         self._sock, self._netlink = sock, Netlink(sock)
         self._known: set[str] = set()
         sock.bind((0, GROUP_LINK | GROUP_IPV4_ROUTE))

@@ -32,7 +32,7 @@ class Message:
     body: bytes
     flags: int = 0
     answered: bool = True
-    """Marks of a batch's beginning and end are not."""
+    """Whether the kernel acknowledges the message. The marks that begin and end a batch get no acknowledgement."""
 
 
 def attribute(kind: int, data: bytes) -> bytes:
@@ -53,7 +53,7 @@ def text(kind: int, value: str) -> bytes:
 
 
 def attributes(data: bytes) -> dict[int, bytes]:
-    """By kind; of several of one kind the last."""
+    """Parse netlink attributes into a dict by type. The last of several with one type wins."""
     found, at = {}, 0
     while at + _ATTRIBUTE.size <= len(data):
         length, kind = _ATTRIBUTE.unpack_from(data, at)
@@ -63,7 +63,7 @@ def attributes(data: bytes) -> dict[int, bytes]:
 
 
 class Netlink:
-    """A conversation with one part of the kernel about the network namespace that the socket is of."""
+    """A netlink socket to one part of the kernel. It acts on the network namespace in which it was created."""
 
     def __init__(self, sock: socket.socket) -> None:
         self._sock = sock
@@ -72,7 +72,7 @@ class Netlink:
 
     @classmethod
     def open(cls, protocol: int) -> Self:
-        """About the namespace that this process is in."""
+        """Open a netlink socket in this process's network namespace."""
         return cls(socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, protocol))
 
     def fileno(self) -> int:
@@ -82,7 +82,7 @@ class Netlink:
         self._sock.close()
 
     def ask(self, *messages: Message) -> None:
-        """Have them done in order, in one system call. Raises the OSError of the first that failed.
+        """Send the messages in one system call; they run in order. Raises the OSError of the first that failed.
 
         The kernel has answered when the call returns: this never waits.
         """
@@ -98,7 +98,7 @@ class Netlink:
                         return
 
     def dump(self, message: Message) -> list[bytes]:
-        """Bodies of all objects that the message asks for. Never waits, as `ask`. Raises OSError."""
+        """Return the bodies of all objects that the message asks for. Like `ask`, it never blocks. Raises OSError."""
         self._send((message,), DUMP)
         found: list[bytes] = []
         while True:
@@ -110,11 +110,11 @@ class Netlink:
                 found.append(body)
 
     def send(self, message: Message) -> None:
-        """Without an answer, or with answers that `received` brings. Raises OSError."""
+        """Send a message without waiting. Its answers, if any, come from `received`. Raises OSError."""
         self._send((message,), 0)
 
     def received(self) -> Iterator[tuple[int, bytes]]:
-        """Kind and body of what has come; the socket must not block. Raises OSError: some of it was lost (ENOBUFS)."""
+        """The kind and body of each pending message of a non-blocking socket. Raises OSError (ENOBUFS) after a loss."""
         while True:
             try:
                 messages = self._received()
@@ -124,7 +124,7 @@ class Netlink:
                 yield kind, body
 
     def _send(self, messages: tuple[Message, ...], flags: int) -> int:
-        """Returns the number of the last message that is answered."""
+        """Send the messages, and return the sequence number of the last one that the kernel will acknowledge."""
         parts, last = [], 0
         for message in messages:
             self._serial += 1
@@ -146,7 +146,7 @@ class Netlink:
 
 
 def _error(body: bytes, flags: int) -> OSError | None:
-    """None is an acknowledgement. The kernel's own explanation is in the text."""
+    """The error in a netlink reply, with the kernel's explanation in its text; None for an acknowledgement."""
     number = -struct.unpack_from('=i', body)[0]
     if not number:
         return None

@@ -36,14 +36,14 @@ log = structlog.get_logger('knode.netns')
 BACKLOG = 1024
 IP_BIND_ADDRESS_NO_PORT = 24
 NO_CLIENT = '127.0.'
-"""Addresses of a pod's own loopback: no other can have them."""
+"""The prefix of a pod's own loopback addresses, which no client outside the pod can have."""
 
 
 @dataclass(frozen=True, slots=True)
 class Pod:
     address: str
     namespace: int
-    """Descriptor. The pod's shim keeps the namespace alive."""
+    """A descriptor of the pod's network namespace. The pod's shim keeps the namespace alive."""
     listening: Listening
 
     def close(self) -> None:
@@ -53,19 +53,20 @@ class Pod:
 
 class PodNetworks:
     def __init__(self, env: Env, name: str, ids: Ids | None) -> None:
-        """name: agents that share it share the network. ids: what `userns.available` has found."""
+        """name: agents with the same name share the network. ids: the user ids that `userns.available` has found."""
         self._name, self.ids = name, ids
         self._holder = HolderClient(env, name, ids or Ids.SINGLE, self._lost)
         self.pods: dict[str, Pod] = {}
-        """This agent's, by uid."""
+        """This agent's pods, by uid."""
         self._own: dict[str, str] = {}
-        """Address → uid. What the host's network has there is no such pod, not even when it has just ended."""
+        """Pod uids by address.
+        These addresses are never dialled on the host's network, even if the pod has just ended."""
         self.changed: Callable[[str], None] = lambda uid: None
-        """Called when a pod has come to `pods` or has just gone."""
+        """Called when a pod has been added to `pods` or removed from it."""
         self.reached: Callable[[str], None] = lambda uid: None
         """Called when `connect` has found a pod listening."""
         self.meshed = False
-        """The cluster may have other machines."""
+        """Whether the cluster may have other machines."""
         self.rerouted: Callable[[], None] = lambda: None
         """Called when the answers of `routes` have changed."""
         self._routed: frozenset[IPv4Network] = frozenset()
@@ -80,7 +81,7 @@ class PodNetworks:
         self._moved = asyncio.Event()
 
     async def prepare(self) -> None:
-        """Start or find the holder. Raises NetworkError with a sentence for people."""
+        """Start or find the holder. Raises NetworkError with a message for the user."""
         if self.ids is None:
             raise NetworkError('the kernel gives this user no user namespace')
         async with self._preparing:
@@ -107,7 +108,7 @@ class PodNetworks:
         self._moved = asyncio.Event()
 
     async def router(self, other_than: int = 0) -> int:
-        """Names the router's namespace, once there is one, or another than this one."""
+        """Wait until a router exists whose id is not `other_than`, and return the id of its namespace."""
         while self._router in {0, other_than}:
             await self._moved.wait()
         return self._router
@@ -121,7 +122,7 @@ class PodNetworks:
         return spaces.arguments(self._name), spaces.descriptors
 
     def user_namespace(self) -> int | None:
-        """Descriptor of the one that a container's process has to join first; None as root."""
+        """A descriptor of the user namespace that a container's process must join first; None as root."""
         user = self._spaces().user
         return None if user == NO_USER else user
 
@@ -131,7 +132,7 @@ class PodNetworks:
         return self._holder.spaces
 
     async def add(self, uid: str, address: str) -> int:
-        """The descriptor of the pod's new network namespace; the caller closes it. Raises NetworkError."""
+        """Create a pod's network namespace and return a descriptor, which the caller closes. Raises NetworkError."""
         if self.admit is not None:
             await self.admit(uid)
         namespace, *monitors = await self._holder.ask('add', address=address)
@@ -139,7 +140,7 @@ class PodNetworks:
         return os.dup(namespace)
 
     async def adopt(self, uid: str, address: str, shim_pid: int) -> None:
-        """Know a pod of an earlier life of the agent again. Raises NetworkError."""
+        """Take over the network of a pod that a previous agent started. Raises NetworkError."""
         try:
             namespace = os.open(f'/proc/{shim_pid}/ns/net', os.O_RDONLY | os.O_CLOEXEC)
         except OSError as e:
@@ -177,9 +178,9 @@ class PodNetworks:
         return address in self._own or (self._members is not None and address in self._members)
 
     def toward(self, kind: socket.SocketKind, client: str, pod: str, then: Then) -> None:
-        """Call `then` with a socket that can be connected to a pod, soon or at once; with None if there is none.
+        """Call `then`, at once or soon, with a socket that can be connected to a pod, or with None if there is none.
 
-        client:  whose connection it is for NetworkPolicies; empty: the node's. See `aliases` for what the pod sees.
+        client: the source for NetworkPolicies; empty means the node. See `aliases` for the address that the pod sees.
         """
         source = aliases.source_for(client, pod, client_is_pod=self.has(client))
 
@@ -194,7 +195,7 @@ class PodNetworks:
         self._pools[kind].take(bind)
 
     def between(self, server: tuple[str, int], client: tuple[str, int], then: Then) -> None:
-        """Call `then` with a UDP socket through which a server that is no pod speaks to a pod; None: there is none."""
+        """Call `then` with a UDP socket that has a non-pod server's address and is connected to a pod, or with None."""
 
         def join(sock: socket.socket | None) -> None:
             if sock is not None:
@@ -208,7 +209,7 @@ class PodNetworks:
     async def connect(
         self, address: str, port: int, *, client: str = '', kind: socket.SocketKind = socket.SOCK_STREAM
     ) -> socket.socket:
-        """A socket that is connected to a pod; of `client` see `toward`. Raises OSError, NetworkError."""
+        """Return a socket that is connected to a pod. `client` is as in `toward`. Raises OSError, NetworkError."""
         sock = await awaited(partial(self.toward, kind, client, address))
         try:
             await asyncio.get_running_loop().sock_connect(sock, (address, port))
@@ -220,7 +221,7 @@ class PodNetworks:
         return sock
 
     async def inside(self, uid: str) -> socket.socket:
-        """A TCP socket as the pod's own programs have. Raises NetworkError."""
+        """Create a TCP socket inside the pod's network namespace. Raises NetworkError."""
         if uid not in self.pods:
             raise NetworkError('the network of the pod is gone')
         kind = socket.SOCK_STREAM | socket.SOCK_NONBLOCK
@@ -244,19 +245,19 @@ class PodNetworks:
         return sock
 
     async def outlet(self, pods: IPv4Network) -> Outlet:
-        """Where TCP connections of these pods to others than pods come out. Raises OSError, NetworkError."""
+        """Open the outlet for these pods' TCP connections to non-pod addresses. Raises OSError, NetworkError."""
         listener, datagrams = [await awaited(self._pools[k].take) for k in (socket.SOCK_STREAM, socket.SOCK_DGRAM)]
         queue, rules = [await self.netfilter() for _ in range(2)]
         return Outlet(listener, datagrams, queue, rules, pods, meshed=self.meshed)
 
     @asynccontextmanager
     async def uplink(self) -> AsyncIterator[Uplink]:
-        """Raises NetworkError."""
+        """Give access to the router's link to other machines. Raises NetworkError."""
         with await self._control(NETLINK_ROUTE) as sock:
             yield Uplink(sock, self._spaces().router)
 
     def set_routed(self, pods: Iterable[IPv4Network]) -> None:
-        """pods: the ranges of other machines to which the uplink has routes."""
+        """Record the pod ranges of other machines to which the uplink has routes."""
         before, self._routed = self._routed, frozenset(pods)
         if before != self._routed:
             self.rerouted()
@@ -274,13 +275,13 @@ class PodNetworks:
         return await self._holder.ask('sockets', family=socket.AF_INET, kind=kind, protocol=0, count=count)
 
     async def _control(self, protocol: int) -> socket.socket:
-        """A socket for orders to the kernel about the router's namespace."""
+        """A netlink socket in the router's namespace."""
         kind = socket.SOCK_RAW | socket.SOCK_NONBLOCK
         [fd] = await self._holder.ask('sockets', family=socket.AF_NETLINK, kind=kind, protocol=protocol, count=1)
         return socket.socket(fileno=fd)
 
     def _lost(self) -> None:
-        """The next holder may have another router; others may start it before we do."""
+        """Handle the holder's exit. The next holder may have another router, and another agent may start it first."""
         for pool in self._pools.values():
             pool.drain()
         if self._router:
@@ -293,7 +294,7 @@ class PodNetworks:
             log.info('pod networks are lost', err=str(e))
 
     def close(self) -> None:
-        """Let go of all pods; none of them loses its network."""
+        """Release all pods. They keep their networks."""
         self._router = 0
         for uid in [*self.pods]:
             self.release(uid)

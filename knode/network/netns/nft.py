@@ -22,7 +22,7 @@ NEWTABLE, DELTABLE, NEWCHAIN, DELCHAIN, NEWRULE, DELRULE = 0, 2, 3, 5, 6, 8
 GETTABLE, NEWSET, NEWSETELEM, DELSETELEM = 1, 9, 12, 14
 IPV4 = 2
 REGISTER = 1
-"""Each condition is compared at once, so one is enough."""
+"""The register that rules load values into. Each condition is compared at once, so one is enough."""
 SECOND_WORD = 9
 """Bytes 4 to 7 of REGISTER, for a port after an address."""
 DROP, ACCEPT, GOTO = 0, 1, 0xFFFFFFFC
@@ -45,7 +45,7 @@ class Hook(IntEnum):
 
 
 class Meta(IntEnum):
-    """What is known of a packet beside its bytes."""
+    """A packet's metadata, as opposed to its bytes."""
 
     MARK = 3
     IIF = 4
@@ -67,7 +67,7 @@ def _message(kind: int, flags: int, *attributes: bytes) -> Message:
 
 
 def commit(netlink: Netlink, *messages: Message) -> None:
-    """All of them or none. Raises OSError."""
+    """Apply the messages as one atomic transaction. Raises OSError."""
     begin, end = (
         Message(kind, struct.pack('>BBH', 0, 0, SUBSYSTEM), answered=False) for kind in (BATCH_BEGIN, BATCH_END)
     )
@@ -76,7 +76,7 @@ def commit(netlink: Netlink, *messages: Message) -> None:
 
 
 def parts(messages: Iterable[Message]) -> Iterator[list[Message]]:
-    """Any number of them, in order, as lists that each fit into one `commit`."""
+    """Split the messages, in order, into lists that each fit into one `commit`."""
     part: list[Message] = []
     size = 0
     for message in messages:
@@ -90,7 +90,7 @@ def parts(messages: Iterable[Message]) -> Iterator[list[Message]]:
 
 
 def tables(netlink: Netlink) -> list[str]:
-    """Their names. Raises OSError."""
+    """The names of the existing nf_tables tables. Raises OSError."""
     return [attributes(body[4:])[1].rstrip(b'\0').decode() for body in netlink.dump(_message(GETTABLE, 0))]
 
 
@@ -103,13 +103,13 @@ def no_table(name: str) -> Message:
 
 
 def base_chain(table: str, name: str, hook: Hook, priority: int, kind: str = 'filter') -> Message:
-    """One that packets come to by themselves."""
+    """The message that creates a chain attached to a netfilter hook."""
     where = nest(4, _number(1, hook), attribute(2, struct.pack('>i', priority)))
     return _message(NEWCHAIN, CREATE, text(1, table), text(3, name), where, text(7, kind))
 
 
 def rule(table: str, chain: str, *expressions: bytes) -> Message:
-    """At the end of the chain."""
+    """The message that appends a rule to a chain."""
     return _message(NEWRULE, CREATE | APPEND, text(1, table), text(2, chain), nest(4, *expressions))
 
 
@@ -126,7 +126,7 @@ def no_rules(table: str, chain: str) -> Message:
 
 
 def destination_map(table: str, name: str) -> Message:
-    """From (address, port) to a chain; see `by_destination`."""
+    """The message that creates a map from (address, port) to a chain; see `by_destination`."""
     shape = _number(3, SET_MAP), _number(5, 8), _number(6, DATA_VERDICT), _number(10, 1)
     return _message(NEWSET, CREATE, text(1, table), text(2, name), *shape)
 
@@ -141,7 +141,10 @@ def no_destination(table: str, name: str, address: tuple[str, int]) -> Message:
 
 
 def range_set(table: str, name: str) -> Message:
-    """Holds many numbered lists of ranges of 32-bit values. The kernel takes quadratic time for many separate sets."""
+    """The message that creates one set for many numbered lists of ranges of 32-bit values.
+
+    The kernel would take quadratic time for many separate sets.
+    """
     shape = _number(3, SET_INTERVAL), _number(5, 8), _number(10, 1)
     return _message(NEWSET, CREATE, text(1, table), text(2, name), *shape)
 
@@ -184,7 +187,7 @@ def in_list(name: str, number: int, load: bytes) -> bytes:
 
 
 def set_mark() -> bytes:
-    """From the register."""
+    """Set the packet's mark to the value in the register."""
     return _expression('meta', _number(2, Meta.MARK), _number(3, REGISTER))
 
 
@@ -236,7 +239,7 @@ def established() -> bytes:
 
 
 def snat() -> bytes:
-    """To the address in the register."""
+    """Translate the source to the address in the register."""
     return _expression('nat', _number(1, NAT_SNAT), _number(2, IPV4), _number(3, REGISTER))
 
 
@@ -257,19 +260,19 @@ def protocol(number: int) -> bytes:
 
 
 def first_of_tcp() -> bytes:
-    """SYN alone."""
+    """Matches TCP packets with only the SYN flag."""
     flags = payload(Header.TRANSPORT, 13, 1) + masked(b'\x17') + equal(b'\x02')
     return protocol(socket.IPPROTO_TCP) + flags
 
 
 def to_local() -> bytes:
-    """The destination is an address of this namespace."""
+    """Matches packets whose destination is an address of this namespace."""
     found = _expression('fib', _number(1, REGISTER), _number(2, FIB_ADDRESS_TYPE), _number(3, FIB_DESTINATION))
     return found + equal(struct.pack('=I', 2))
 
 
 def to_socket() -> bytes:
-    """A socket has this very destination, not only its port at all addresses."""
+    """Matches packets for a socket that is bound to exactly their destination, not to a wildcard address."""
     return _expression('socket', _number(1, SOCKET_WILDCARD), _number(2, REGISTER)) + equal(b'\0')
 
 
@@ -284,7 +287,7 @@ def queue(number: int) -> bytes:
 
 
 def tproxy(port: int) -> bytes:
-    """Give it to the transparent socket that listens at this port, whatever its destination; without one go on."""
+    """Give the packet to the transparent socket at this port, whatever its destination. Without one, it passes."""
     where = _expression('immediate', _number(1, REGISTER), nest(2, attribute(1, struct.pack('>H', port))))
     return where + _expression('tproxy', _number(1, IPV4), _number(3, REGISTER))
 

@@ -20,9 +20,9 @@ from knode.network.netns.queue import Packet, PacketQueue
 from knode.network.netns.uplink import UPLINK
 
 REFUSED = 1
-"""Mark of first packets that are not to be taken."""
+"""The packet mark of a SYN whose connection is to be refused."""
 ASK_PRIORITY, TAKE_PRIORITY = -90, -80
-"""After addresses have been translated (-100)."""
+"""The outlet's chains run after destination NAT, whose priority is -100."""
 IP_TRANSPARENT, IP_RECVORIGDSTADDR = 19, 20
 BACKLOG = 1024
 
@@ -32,10 +32,10 @@ class Outlet:
         self, listener: socket.socket, datagrams: socket.socket, queue: socket.socket, rules: socket.socket,
         pods: IPv4Network, *, meshed: bool = False,
     ) -> None:  # fmt: skip
-        """Sockets of the router's namespace, the last two of NETLINK_NETFILTER; `rules` is closed. Raises OSError.
+        """All four sockets are in the router's namespace. `queue` and `rules` are NETLINK_NETFILTER sockets.
 
-        pods:    addresses of the node's pods.
-        meshed:  the cluster may have other machines.
+        It closes `rules`. pods: addresses of the node's pods. meshed: the cluster may have other machines. Raises
+        OSError.
         """
         for sock in (listener, datagrams):
             sock.setsockopt(socket.IPPROTO_IP, IP_TRANSPARENT, 1)
@@ -59,7 +59,7 @@ class Outlet:
 
 
 def _table(pods: IPv4Network, number: int, udp_port: int, *, meshed: bool) -> Iterator[Message]:
-    """number: of the queue, and the TCP listener's port."""
+    """The messages that create the outlet's rules. `number` is both the queue's number and the TCP listener's port."""
     name = f'outlet-{pods.network_address}'
     yield from (nft.table(name), nft.no_table(name), nft.table(name))
     yield nft.base_chain(name, 'ask', nft.Hook.PREROUTING, ASK_PRIORITY)

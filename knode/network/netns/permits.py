@@ -7,14 +7,14 @@ from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
 Ranges = tuple[tuple[int, int], ...]
-"""First and last of each; sorted, with gaps between them."""
+"""Sorted, inclusive (first, last) pairs with gaps between them."""
 PROTOCOLS = {'TCP': 6, 'UDP': 17, 'SCTP': 132}
 
 
 class Permit(NamedTuple):
     peers: Ranges
     protocol: str = ''
-    """Empty: every protocol and port."""
+    """An empty protocol permits every protocol and port."""
     ports: Ranges = ()
 
     def allows(self, peer: int, protocol: str, port: int) -> bool:
@@ -24,7 +24,7 @@ class Permit(NamedTuple):
 
 Permits = frozenset[Permit]
 Isolated = Mapping[str, Permits]
-"""By pod address, for one direction. A pod that is not in it is not restricted."""
+"""The permits of one direction, by pod address. A pod without an entry is not restricted."""
 
 
 def merged(ranges: Iterable[tuple[int, int]]) -> Ranges:

@@ -15,13 +15,13 @@ from knode.node.errors import NetworkError
 log = structlog.get_logger('knode.netns')
 
 FETCHED, LOW = 64, 32
-"""Sockets fetched at once, and left when the next ones are fetched."""
+"""How many sockets are fetched at once, and how few are left when the next fetch begins."""
 Then = Callable[[socket.socket | None], None]
 
 
 class Pool:
     def __init__(self, fetch: Callable[[int], Awaitable[list[int]]]) -> None:
-        """fetch: gives descriptors of so many new sockets. May raise NetworkError."""
+        """fetch: returns the descriptors of the given number of new sockets. It may raise NetworkError."""
         self._fetch = fetch
         self._ready: deque[socket.socket] = deque()
         self._waiting: deque[Then] = deque()
@@ -57,7 +57,7 @@ class Pool:
 
 
 async def awaited(take: Callable[[Then], None]) -> socket.socket:
-    """For coroutines. Raises NetworkError."""
+    """Await a socket from a callback-style function such as `Pool.take`. Raises NetworkError."""
     future: asyncio.Future[socket.socket | None] = asyncio.get_running_loop().create_future()
 
     def then(sock: socket.socket | None) -> None:

@@ -17,12 +17,12 @@ SUBSYSTEM = 3
 PACKET, VERDICT, CONFIG = 0, 1, 2
 COMMAND, PARAMETERS, MASK, FLAGS = 1, 2, 4, 5
 FAIL_OPEN = struct.pack('>I', 1)
-"""Packets pass a full queue, so that one pod that waits for many silent servers does not block the others."""
+"""The flag that lets packets pass a full queue, so that a pod waiting for many silent servers blocks no other."""
 BIND, COPY_PACKET = 1, 2
 PACKET_HEAD, VERDICT_HEAD, MARK, PAYLOAD = 1, 2, 3, 10
 DROP, ACCEPT = 0, 1
 COPIED_BYTES = 64
-"""Of each packet: its IP header, and the ports behind it."""
+"""Bytes copied from each packet: its IP header and the ports after it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,7 +34,7 @@ class Packet:
 
 class PacketQueue:
     def __init__(self, sock: socket.socket, number: int) -> None:
-        """sock: non-blocking, of the namespace whose packets come, for NETLINK_NETFILTER. Raises OSError."""
+        """sock: a non-blocking NETLINK_NETFILTER socket in the namespace whose packets are queued. Raises OSError."""
         self._netlink, self._number = Netlink(sock), number
         self._netlink.ask(
             self._message(CONFIG, attribute(COMMAND, struct.pack('>BxH', BIND, socket.AF_INET))),
@@ -46,18 +46,18 @@ class PacketQueue:
         return self._netlink.fileno()
 
     def close(self) -> None:
-        """What waits passes as if there were no queue."""
+        """Close the queue. Waiting packets pass as if there were no queue."""
         self._netlink.close()
 
     def packets(self) -> Iterator[Packet]:
-        """All that have come."""
+        """All packets that have arrived since the last call."""
         with contextlib.suppress(OSError):  # lost ones are sent again by their clients
             for kind, body in self._netlink.received():
                 if kind == SUBSYSTEM << 8 | PACKET:
                     yield _parse(body)
 
     def accept(self, packet: Packet, mark: int = 0) -> None:
-        """Let it go on, with this mark."""
+        """Let the packet pass, with this mark."""
         self._decide(packet, ACCEPT, attribute(MARK, struct.pack('>I', mark)) if mark else b'')
 
     def drop(self, packet: Packet) -> None:

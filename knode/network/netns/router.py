@@ -20,17 +20,17 @@ from knode.node.linux import host
 GATEWAY = '169.254.1.1'
 """The router's address inside pods; not visible elsewhere."""
 PROBE_ADDRESS = '127.255.255.254'
-"""Of no pod: for the attempt that shows whether the kernel has all that pods need."""
+"""An address that no pod has. A trial link uses it to show whether the kernel supports pod networks."""
 GATEWAY_MAC = bytes([2, 0, 0, 0, 0, 1])
 POD_LINK = 2
 """Index of `eth0` in a pod."""
 LOW_PORTS, NO_PING = 'ip_unprivileged_port_start', 'icmp_echo_ignore_all'
-"""In /proc/sys/net/ipv4."""
+"""Names of settings in /proc/sys/net/ipv4."""
 
 
 class Router:
     def __init__(self, namespace: int) -> None:
-        """The process has to be in the namespace, and stays there."""
+        """The calling process must be in the router's namespace, and stays there."""
         self._namespace = namespace
         self._netlink = Netlink.open(NETLINK_ROUTE)
 
@@ -45,7 +45,7 @@ class Router:
         )
 
     def add(self, address: str) -> int:
-        """The descriptor of a new network namespace that has this address. Raises OSError."""
+        """Create a network namespace with this address, and return its descriptor. Raises OSError."""
         pod = new_network()
         try:
             _set(LOW_PORTS, 0)  # also for users of a container that are not root, as containerd has it
@@ -67,7 +67,7 @@ class Router:
         return pod
 
     def join(self, address: str, pod: int) -> None:
-        """Link a namespace again that `add` made, should its router have gone. Raises OSError."""
+        """Link an existing pod namespace to this router, in case its earlier router is gone. Raises OSError."""
         if self._has(address):
             return
         enter(pod, CLONE_NEWNET)
@@ -121,5 +121,5 @@ def index_of(address: str) -> int:
 
 
 def _set(name: str, value: int) -> None:
-    """Of the present namespace."""
+    """Set an IPv4 sysctl of the current network namespace."""
     host.write_file(f'/proc/sys/net/ipv4/{name}', str(value))

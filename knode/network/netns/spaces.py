@@ -25,15 +25,15 @@ _UID = re.compile(r'\nUid:\t\d+\t(\d+)\t')
 
 @dataclass(frozen=True, slots=True)
 class Spaces:
-    """Descriptors of this process."""
+    """This process's descriptors of the shared namespaces."""
 
     user: int
-    """NO_USER: there is none, since we are root."""
+    """The user namespace; NO_USER for root, which needs none."""
     router: int
     """The network namespace through which pods reach each other and everything else."""
 
     def arguments(self, name: str) -> list[str]:
-        """Of a process that keeps both descriptors open under their present numbers."""
+        """The command-line arguments of a process that keeps both descriptors open under their current numbers."""
         return [f'network={name}', f'user={self.user}', f'router={self.router}', f'machine={this_machine()}']
 
     @property
@@ -42,7 +42,7 @@ class Spaces:
 
     @property
     def router_id(self) -> int:
-        """What no other network namespace of this machine has."""
+        """The inode of the router's namespace, which is unique on this machine."""
         return os.fstat(self.router).st_ino
 
     def close(self) -> None:
@@ -51,7 +51,7 @@ class Spaces:
 
 
 def this_machine() -> str:
-    """The caller's network namespace. Clusters in different ones may have the same API address and name."""
+    """Identifies the caller's network namespace. Clusters in different ones may share an API address and a name."""
     return str(os.stat('/proc/self/ns/net').st_ino)
 
 
@@ -83,7 +83,7 @@ def keepers(name: str, machine: str) -> list[int]:
 
 
 def _is_trusted(pid: int) -> bool:
-    """Whether it is a process of this user outside of containers: any process may have such arguments."""
+    """Whether the process belongs to this user and is outside containers. Any process can fake the arguments."""
     try:
         own, its = os.stat('/'), os.stat(f'/proc/{pid}/root')
         matched = _UID.search(host.read_file(f'/proc/{pid}/status').decode(errors='replace'))
@@ -99,7 +99,7 @@ def new_network() -> int:
 
 
 def enter(namespace: int, kind: int) -> None:
-    """Raises OSError. Only for a process with a single thread."""
+    """Move this process into a namespace. It must have a single thread. Raises OSError."""
     _check(_libc.setns(namespace, kind))
 
 

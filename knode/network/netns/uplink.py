@@ -18,7 +18,7 @@ from knode.network.netns.links import TABLE_LOCAL
 from knode.network.netns.netlink import NETLINK_ROUTE, Netlink, attribute, u32
 
 UPLINK = 0x100000
-"""Its index, below those of pods' links."""
+"""The uplink's interface index, below those of the pods' links."""
 VXLAN_PORT = 8472
 IFLA_LINK = 5
 IFLA_VXLAN_ID, IFLA_VXLAN_LINK, IFLA_VXLAN_LOCAL, IFLA_VXLAN_LEARNING, IFLA_VXLAN_PORT = 1, 3, 4, 7, 15
@@ -28,7 +28,7 @@ NEXT_HOPS = IPv4Network('250.0.0.0/8')
 
 class Uplink:
     def __init__(self, sock: socket.socket, router: int) -> None:
-        """sock: of the router's namespace, for NETLINK_ROUTE. router: descriptor of that namespace."""
+        """sock: a NETLINK_ROUTE socket in the router's namespace. router: a descriptor of that namespace."""
         self._netlink, self._router = Netlink(sock), router
         self._vxlan = False
 
@@ -53,7 +53,7 @@ class Uplink:
         )
 
     def remove(self) -> None:
-        """The routes go with the link. Raises OSError."""
+        """Delete the link, and with it the routes. Raises OSError."""
         try:
             self._netlink.ask(links.gone(UPLINK))
         except OSError as e:
@@ -79,7 +79,7 @@ def _mac(address: str) -> bytes:
 
 
 def _tunnel(lower: int, address: str, pods: IPv4Network) -> bytes:
-    """The network identifier is the cluster's /16."""
+    """The attributes of the VXLAN device. Its network identifier is the cluster's /16."""
     return b''.join((
         u32(IFLA_VXLAN_ID, int(pods[0]) >> 16), u32(IFLA_VXLAN_LINK, lower),
         attribute(IFLA_VXLAN_LOCAL, links.ip(address)), attribute(IFLA_VXLAN_LEARNING, b'\0'),

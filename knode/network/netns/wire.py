@@ -10,7 +10,7 @@ from typing import Any
 
 PACKET_BYTES_MAX = 1 << 16
 DESCRIPTORS_MAX = 250
-"""Beside one packet; the kernel takes 253."""
+"""Most descriptors attached to one packet. The kernel's limit is 253."""
 _CREDENTIALS = struct.Struct('=iii')
 _SPACE = socket.CMSG_SPACE(DESCRIPTORS_MAX * 4)
 
@@ -21,13 +21,13 @@ def address(name: str, uid: int) -> str:
 
 
 def user_of(sock: socket.socket) -> int:
-    """Whose process is at the other end."""
+    """The uid of the process at the other end of a Unix socket."""
     _, uid, _ = _CREDENTIALS.unpack(sock.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, _CREDENTIALS.size))
     return int(uid)
 
 
 def send(sock: socket.socket, message: dict[str, Any], descriptors: Sequence[int] = ()) -> None:
-    """Raises OSError."""
+    """Send a message with attached descriptors. Raises OSError."""
     data = json.dumps(message).encode()
     if descriptors:
         socket.send_fds(sock, [data], descriptors)

@@ -27,7 +27,7 @@ NAMESPACE_INDEX = 'namespace'
 ADMIT_S = 10.0
 """A pod's start fails, and is retried, if its rules are not in force by then."""
 PAUSE_S = 0.02
-"""After an update of rules, so that a burst of changes takes few updates."""
+"""The pause after an update of the rules, so that a burst of changes takes few updates."""
 
 
 class Enforcer:
@@ -42,10 +42,10 @@ class Enforcer:
         self._egress: Isolated = {}
         self._known = asyncio.Event()
         self._active = True
-        """The kernel may have rules."""
+        """Whether the kernel may have rules of this node."""
         self._wake = asyncio.Event()
         self._admitting: set[asyncio.Event] = set()
-        """Each is set by the first complete update that began after it was added."""
+        """Events that new pods wait for. Each is set by the first complete update that began after it was added."""
         self._trouble = 'the node has not read them from the API server yet'
         policies.store.add_indexer(NAMESPACE_INDEX, by_namespace)
         slices.store.add_indexer(peers.LABEL, peers.group_of)
@@ -55,7 +55,7 @@ class Enforcer:
         networks.admit = self._admit
 
     async def covered(self) -> str:
-        """The podCIDR, once `allows` is right for the pods that a previous agent has left running."""
+        """Wait until `allows` is right for the pods that a previous agent left running, and return the podCIDR."""
         await self._known.wait()
         return self._pool.cidr
 
@@ -107,7 +107,7 @@ class Enforcer:
             await self._wake.wait()
 
     async def _resolve(self) -> tuple[Isolated, Isolated]:
-        """Ingress and egress. The agent's other tasks run between the policies, and between the pods."""
+        """Compute the ingress and egress permits. Other tasks run between the policies, and between the pods."""
         pods, slicer = self._local_pods(), Slicer(self._clock)
         policies: dict[str, list[Policy]] = {namespace_of(pod): [] for pod in pods.values()}
         for namespace, found in policies.items():
@@ -142,7 +142,7 @@ class Enforcer:
             self._admitting.discard(admitted)
 
     def _local_pods(self) -> dict[str, Obj]:
-        """By address. A pod keeps its rules while it runs, even after it was deleted by force."""
+        """This node's pods by address. A pod keeps its rules while it runs, even after it was deleted by force."""
         found = {}
         for state in self._workers.states():
             pod = self._pods.store.get(state.key)

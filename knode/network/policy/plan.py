@@ -14,7 +14,7 @@ from kcore.meta.objects import Obj, labels_of, namespace_of, spec_of
 from knode.network.netns.permits import Permit, Permits, Ranges, contains, merged
 
 Slices = Callable[[str], Iterable[Obj]]
-"""By the name of a peer group."""
+"""EndpointSlices, by the name of their peer group."""
 NamedPorts = tuple[tuple[str, str, int], ...]
 PORT_MAX, ADDRESSES = 65_535, 2**32
 
@@ -24,7 +24,7 @@ class Policy:
         self._slices, self._namespace = slices, namespace_of(policy)
         self.selector = selector_of(policy)
         self.groups: set[str] = set()
-        """The policy has to be resolved again when the slices of one of these change."""
+        """The policy's peer groups. It must be resolved again when the slices of one of them change."""
         self._members: dict[Group, Ranges] = {}
         self._named_ingress: dict[tuple[str, str], list[Ranges]] = {}
         self.directions: dict[str, list[Permit]] = {
@@ -33,7 +33,7 @@ class Policy:
         }
 
     def permits(self, direction: str, own: NamedPorts) -> Iterator[Permit]:
-        """own: the named ports of the selected pod."""
+        """What the policy permits in one direction, for a selected pod whose named ports are `own`."""
         yield from self.directions[direction]
         for name, protocol, number in own if direction == 'Ingress' else ():
             for peers in self._named_ingress.get((name, protocol), ()):
@@ -70,7 +70,7 @@ class Policy:
 def isolated(
     direction: str, pods: Mapping[str, Obj], policies: Mapping[str, Sequence[Policy]]
 ) -> Iterator[tuple[str, Permits | None]]:
-    """The address of each pod, and its permits; None if no policy selects it. policies: by namespace."""
+    """Yield each pod's address with its permits, or with None if no policy selects it. policies: by namespace."""
 
     @cache
     def union(selecting: tuple[Policy, ...], own: NamedPorts) -> Permits:

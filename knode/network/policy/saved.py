@@ -40,7 +40,7 @@ class SavedEgress:
         return egress
 
     async def save(self, egress: Isolated) -> None:
-        """Without a sync: a power cut ends the pods and the kernel's rules too."""
+        """Write the permits to the file. It is not synced: a power cut ends the pods and the kernel's rules too."""
         if egress != self._written:
             self._written = None
             try:

@@ -12,7 +12,7 @@ from kcore.env import Clock
 
 T = TypeVar('T')
 SLICE_S = 0.005
-"""How long a loop keeps the thread."""
+"""How long a loop may run before it lets other tasks run."""
 
 
 class Backlog(Generic[T]):
@@ -33,7 +33,7 @@ class Backlog(Generic[T]):
         self._filled.set()
 
     def take(self) -> T:
-        """Raises KeyError if it is empty."""
+        """Remove and return the next owner's next item. Raises KeyError if the backlog is empty."""
         owner, queue = self._queues.popitem(last=False)
         item, _ = queue.popitem(last=False)
         if queue:
@@ -43,7 +43,7 @@ class Backlog(Generic[T]):
         return item
 
     async def wait(self) -> None:
-        """Return when it is not empty."""
+        """Wait until the backlog is not empty."""
         await self._filled.wait()
 
 

@@ -18,15 +18,15 @@ TRIES_MAX = 4
 
 
 class Choice:
-    """Of one port of a Service. Times are seconds of the monotonic clock."""
+    """The balancing state of one port of a Service. Times are seconds of the monotonic clock."""
 
     def __init__(self) -> None:
         self._turn = 0
         self._clients: dict[str, tuple[Backend, float]] = {}
-        """The client seen last is last."""
+        """Each client's backend and when the client was last seen, least recently seen first."""
 
     def order(self, backends: Sequence[Backend], client: str, affinity_s: int, now: float) -> list[Backend]:
-        """Whom to try, one after the other."""
+        """The backends to try for this client, in order."""
         count = len(backends)
         if not count:
             return []
@@ -40,17 +40,17 @@ class Choice:
         return [backends[(first + i) % count] for i in range(min(count, TRIES_MAX))]
 
     def keep(self, client: str, backend: Backend, now: float) -> None:
-        """The client was sent there."""
+        """Remember the client's backend, for session affinity."""
         self._clients.pop(client, None)
         self._clients[client] = backend, now
         if len(self._clients) > CLIENTS_MAX:
             del self._clients[next(iter(self._clients))]
 
     def forget(self) -> None:
-        """Affinity was switched off."""
+        """Forget all clients, because session affinity was switched off."""
         self._clients.clear()
 
 
 def _by_hash(backends: Sequence[Backend], client: str) -> int:
-    """The highest score wins: of the clients of a backend that goes only they are sent elsewhere."""
+    """Pick a backend's index by rendezvous hashing: when a backend goes, only its own clients move."""
     return max(range(len(backends)), key=lambda i: zlib.crc32(f'{client}|{backends[i].ip}:{backends[i].port}'.encode()))

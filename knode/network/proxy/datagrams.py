@@ -18,7 +18,7 @@ from knode.network.proxy.udp import DATAGRAMS_MAX, SWEEP_S, UdpPort
 from knode.network.proxy.work import Work
 
 _ADDRESS = struct.Struct('>2xH4s8x')
-"""struct sockaddr_in."""
+"""The layout of struct sockaddr_in."""
 
 
 class Datagrams:
@@ -26,13 +26,13 @@ class Datagrams:
         self, listener: socket.socket, between: Callable[[Address, Address, Then], None],
         lead: Callable[[Address], Lead | None], work: Work,
     ) -> None:  # fmt: skip
-        """listener: gets first datagrams. lead: where a destination leads for pods; None: nowhere.
+        """listener: receives the first datagram of each flow. lead: returns a destination's route, or None.
 
-        between:  makes a socket of the pods' network that has a server's address and speaks to one client.
+        between: makes a socket in the pods' network that has a server's address and is connected to one client.
         """
         self._listener, self._between, self._lead, self._work = listener, between, lead, work
         self._ports: defaultdict[Address, dict[Address, UdpPort | None]] = defaultdict(dict)
-        """Server → client → its port; None: the socket is on its way."""
+        """The port of each flow, by server and then client; None while its socket is being created."""
         work.loop.add_reader(listener.fileno(), self._readable)
         self._sweep = work.loop.call_later(SWEEP_S, self._end_silent)
 
@@ -44,7 +44,7 @@ class Datagrams:
             self._end(server)
 
     def follow(self, frontend: Frontend, lead: Lead | None) -> None:
-        """The frontend of a Service leads there from now on."""
+        """Use this route for a Service's frontend from now on."""
         server = frontend.ip, frontend.port
         if frontend.protocol != 'UDP' or server not in self._ports:
             return
@@ -71,7 +71,7 @@ class Datagrams:
             self._dispatch(view[:read], client, (socket.inet_ntoa(ip), port))
 
     def _dispatch(self, data: memoryview, client: Address, server: Address) -> None:
-        """What comes while the socket is on its way is lost, but for the first datagram."""
+        """Pass a datagram to its flow. While the flow's socket is being created, all but the first are dropped."""
         known = self._ports.get(server, {})
         if client in known:
             if port := known[client]:

@@ -15,7 +15,7 @@ CONNECT_S = 5.0
 
 
 class Dial:
-    """Tells `then` of the socket that is connected to the first backend that answers; None: none does."""
+    """Calls `then` with a socket connected to the first backend that answers, or with None if none does."""
 
     __slots__ = ('_client', '_order', '_patience_s', '_then', '_work', 'backend')
 

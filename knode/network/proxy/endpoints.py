@@ -18,13 +18,13 @@ class Endpoint(NamedTuple):
     node: str
     ready: bool
     last_resort: bool
-    """It ends, and still serves."""
+    """The endpoint is terminating but still serving, so it is used only if none is ready."""
     zones: frozenset[str]
-    """Whom topology hints give it to; empty: they say nothing."""
+    """The zones of the endpoint's topology hints; empty if it has no hints."""
 
 
 Offered = Sequence[tuple[Endpoint, int]]
-"""Endpoints, each with the number that a port of the Service has there."""
+"""The endpoints of one port of a Service, each with its target port number."""
 
 
 class Slices:
@@ -41,12 +41,12 @@ class Slices:
                     self._by_port.setdefault(_port_key(port), []).append((endpoints, port['port']))
 
     def of(self, port: Obj) -> Offered:
-        """port: of the Service."""
+        """The endpoints that serve this port of the Service."""
         return [(e, number) for endpoints, number in self._by_port.get(_port_key(port), ()) for e in endpoints]
 
 
 def anywhere(offered: Offered, zone: str = '') -> tuple[Backend, ...]:
-    """Ready ones, of the zone if hints say so; where none is ready, those that end and still serve."""
+    """The ready backends, limited to the zone if hints say so. If none is ready, the terminating ones that serve."""
     ready = [(e, number) for e, number in offered if e.ready]
     if zone and all(e.zones for e, _ in ready):
         ready = [(e, number) for e, number in ready if zone in e.zones] or ready
@@ -54,7 +54,7 @@ def anywhere(offered: Offered, zone: str = '') -> tuple[Backend, ...]:
 
 
 def on_each_node(offered: Offered) -> tuple[Backend, ...]:
-    """The ready ones of every node; of a node that has none of these, those that end and still serve."""
+    """Each node's ready backends, or its terminating ones that still serve if it has no ready one."""
     ready = [(e, number) for e, number in offered if e.ready]
     served = {e.node for e, _ in ready}
     return _backends([*ready, *((e, number) for e, number in offered if e.last_resort and e.node not in served)])
@@ -65,7 +65,7 @@ def _port_key(port: Obj) -> tuple[str, str]:
 
 
 def _endpoints(piece: Obj) -> Iterator[Endpoint]:
-    """Of several addresses the first counts: they are interchangeable by definition."""
+    """The endpoints of a slice. Only the first address of each counts: its addresses are interchangeable."""
     for endpoint in piece.get('endpoints') or ():
         if endpoint.get('addresses') and not is_simulated_address(ip := endpoint['addresses'][0]):
             conditions = endpoint.get('conditions') or {}
@@ -76,6 +76,6 @@ def _endpoints(piece: Obj) -> Iterator[Endpoint]:
 
 
 def _backends(offered: Offered) -> tuple[Backend, ...]:
-    """Sorted, each address once: while an endpoint moves from one slice to another both have it."""
+    """Sorted backends without duplicates. An endpoint that moves between slices is in both for a while."""
     nodes = {(e.ip, number): e.node for e, number in offered}
     return tuple(Backend(*address, nodes[address]) for address in sorted(nodes))

@@ -35,11 +35,11 @@ ACCEPTED_S = 10.0
 HELD_MAX = 16
 """Unanswered attempts of one pod while half of the agent's connections are in use. TCP repeats a dropped one."""
 CLOSED = (MACHINE, *map(IPv4Network, ('0.0.0.0/8', '169.254.0.0/16', '224.0.0.0/3')))
-"""What pods do not reach through the host: its loopback services, and what only its own links have."""
+"""Ranges that pods cannot reach through the host: its loopback, 0.0.0.0/8, link-local, multicast and reserved."""
 
 Known = Callable[[Frontend], Lead | None]
 Egress = Callable[[Frontend, str, Backend], bool]
-"""Whether NetworkPolicies allow a connection: the address that a pod has used, the pod's own, and a backend."""
+"""Tells whether NetworkPolicies allow a connection, given the address dialled, the pod's address and a backend."""
 Between = Callable[[Address, Address, Then], None]
 
 
@@ -52,10 +52,10 @@ class Gate:
     def __init__(
         self, outlet: Outlet, between: Between, known: Known, work: Work, egress: Egress | None = None
     ) -> None:
-        """between: see Datagrams. known: where a frontend of a Service leads; None: it is no Service's."""
+        """between: see Datagrams. known: returns the route of a Service's frontend, or None for any other address."""
         self._outlet, self._known, self._work, self._egress = outlet, known, work, egress
         self._held = Shares[tuple[Address, Address]]()
-        """Client and server of first packets that wait."""
+        """The client and server of each held SYN packet."""
         self._answered: dict[tuple[Address, Address], tuple[Sink, asyncio.TimerHandle]] = {}
         """Connections to servers whose clients are about to be accepted, and when they are given up."""
         self._acceptor = Acceptor(outlet.listener, work, self._take)
@@ -71,14 +71,14 @@ class Gate:
             self._forget(ends)
 
     def follow(self, frontend: Frontend, lead: Lead | None) -> None:
-        """The frontend of a Service leads there from now on."""
+        """Use this route for a Service's frontend from now on."""
         self._datagrams.follow(frontend, self._guarded(frontend, lead))
 
     def _guarded(self, frontend: Frontend, lead: Lead | None) -> Lead | None:
         return replace(lead, permits=partial(self._egress, frontend)) if lead and self._egress else lead
 
     def _lead(self, protocol: str, server: Address) -> Lead | None:
-        """None: a pod can reach nothing at this address."""
+        """The route for pods that dial this address; None if they can reach nothing there."""
         frontend = Frontend(protocol, *server)
         found = self._known(frontend)
         if found is None and may_reach(server[0]):

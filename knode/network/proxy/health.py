@@ -15,12 +15,12 @@ from knode.network.proxy.sockets import listen_tcp
 HEAD_BYTES_MAX = 8 * 1024
 """A request longer than this is not answered."""
 PATIENCE_S = 5.0
-"""Nor is one that is not whole by then."""
+"""A request that is not complete after this time is not answered."""
 
 
 class HealthPort:
     def __init__(self, address: Address, health: Health) -> None:
-        """Raises OSError."""
+        """Listen at the address. Raises OSError."""
         self.health = health
         self._sock = listen_tcp(address)
         self._server: asyncio.Server | None = None

@@ -21,7 +21,7 @@ def export_of(piece: Obj) -> tuple[str, ...]:
 
 
 def current(pieces: Iterable[Obj], slices_of: Callable[[str], Iterable[Obj]]) -> Iterator[Obj]:
-    """The slices, with those of the local Service in place of the hub's list."""
+    """Yield the slices, with those of the local Service in place of the hub's list."""
     marks: dict[str, Obj] = {}
     for piece in pieces:
         if keys := export_of(piece):

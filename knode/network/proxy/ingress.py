@@ -16,7 +16,7 @@ from knode.network.proxy.model import LOOPBACK, Backend, Frontend, Target
 
 
 def addresses(service: Obj) -> Iterator[tuple[str, int, int]]:
-    """IP address, port, and the port that the proxy binds for it. Other Services have none."""
+    """The IP address, port and actually bound port of an ingress Service's listeners. Other Services yield nothing."""
     spec, entries = service['spec'], [entry for entry in entries_of(service) if entry.get('ip')]
     if not (entries and is_managed(service) and spec.get('clusterIP')):
         return
@@ -28,7 +28,7 @@ def addresses(service: Obj) -> Iterator[tuple[str, int, int]]:
 
 
 def targets(service: Obj, servers: Sequence[str]) -> Iterator[tuple[Frontend, Target]]:
-    """servers: see `Facts`."""
+    """The frontends that the agent relays for an ingress Service, with their targets. servers: see `Facts`."""
     key = key_of(service)
     for ip, port, served in addresses(service):
         loopback = ip.startswith(LOOPBACK)

@@ -15,7 +15,7 @@ from knode.network.proxy.work import Work
 class Lead:
     target: Target
     choice: Choice
-    """Shared with the other frontends of the same port of a Service."""
+    """The balancing state, shared by all frontends of the same port of a Service."""
     permits: Callable[[str, Backend], bool] | None = None
     """Whether a client's egress policies allow a backend; None: they do not apply here."""
 
@@ -24,7 +24,7 @@ class Lead:
         return self.permits is not None and not any(self.permits(client, b) for b in self.target.backends)
 
     def order(self, client: str, work: Work) -> list[Backend]:
-        """Whom to try, one after the other; empty: the client is turned away."""
+        """The backends to try for this client, in order; empty if the client is refused."""
         target = self.target
         if not target.allows(client):
             return []
@@ -36,6 +36,6 @@ class Lead:
         return self.choice.order(backends, client, target.affinity_s, work.now())
 
     def keep(self, client: str, backend: Backend, work: Work) -> None:
-        """The client was sent there."""
+        """Remember the client's backend, if the Service has session affinity."""
         if self.target.affinity_s:
             self.choice.keep(client, backend, work.now())

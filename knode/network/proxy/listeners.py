@@ -15,14 +15,14 @@ class Listeners:
         self._unused = {(sock.type, sock.getsockname()): sock for sock in inherited}
         self._used: WeakSet[socket.socket] = WeakSet()
         self.shared = bool(self._unused)
-        """The previous agent still serves."""
+        """Whether the previous agent still serves on the same sockets."""
 
     def tcp(self, address: Address) -> socket.socket:
-        """The caller closes it. Raises OSError."""
+        """A listening TCP socket, which the caller closes. Raises OSError."""
         return self._listen(socket.SOCK_STREAM, address, listen_tcp)
 
     def udp(self, address: Address) -> socket.socket:
-        """The caller closes it. Raises OSError."""
+        """A bound UDP socket, which the caller closes. Raises OSError."""
         return self._listen(socket.SOCK_DGRAM, address, listen_udp)
 
     def _listen(

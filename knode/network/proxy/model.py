@@ -8,14 +8,14 @@ from dataclasses import dataclass
 Address = tuple[str, int]
 LOOPBACK = '127.'
 POD = 'pod '
-"""Before the key of a pod, where that of a Service could stand."""
+"""The prefix that marks a pod's key in places that otherwise hold a Service's key."""
 MACHINE = ipaddress.IPv4Network('127.0.0.0/10')
 """The machine's own loopback addresses. The rest of 127.0.0.0/8 belongs to clusters (`kctl.local.layout`)."""
 
 
 @dataclass(frozen=True, slots=True, order=True)
 class Frontend:
-    """Where a Service is reached."""
+    """An address at which clients reach a Service."""
 
     protocol: str
     ip: str
@@ -42,17 +42,17 @@ class Backend:
 
 @dataclass(frozen=True, slots=True)
 class Target:
-    """Where a frontend leads."""
+    """The backends of a frontend, and the rules for choosing among them."""
 
     service: str
-    """`namespace/name`."""
+    """The Service's `namespace/name`."""
     port_name: str
-    """`namespace/name:port`, as upstream names a port of a Service: frontends of one share their clients' affinity."""
+    """The port's upstream name, `namespace/name:port`. Frontends with the same name share session affinity."""
     backends: tuple[Backend, ...]
     affinity_s: int = 0
     """How long a client keeps its backend after its last connection; 0: none is kept."""
     near: bool = False
-    """Only backends of the client's own node (internalTrafficPolicy Local)."""
+    """Whether only backends on the client's own node are used (internalTrafficPolicy Local)."""
     sources: tuple[ipaddress.IPv4Network, ...] = ()
     """Allowed source ranges; empty: all."""
     pods_only: bool = False
@@ -67,25 +67,25 @@ class Target:
 
 @dataclass(frozen=True, slots=True)
 class Health:
-    """What a load balancer hears at a Service's health check port."""
+    """What a Service's health check port reports to load balancers."""
 
     service: str
     local: int
-    """Endpoints of this node that serve."""
+    """The number of serving endpoints on this node."""
 
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """One Service's part."""
+    """The frontends and health check ports that a node serves for one Service."""
 
     targets: dict[Frontend, Target]
-    """Frontends without a backend are not in it: who connects there is refused."""
+    """The target of each frontend. Frontends without a backend are left out, so their clients are refused."""
     health: dict[int, Health]
-    """By healthCheckNodePort."""
+    """The health reports, by healthCheckNodePort."""
     namespace: str = ''
-    """Whose share of the node's frontends it uses."""
+    """The namespace whose share of the node's frontends this plan uses."""
     allocated: frozenset[Frontend] = frozenset()
-    """What the cluster has given to this Service, with or without backends. No external IP or host port takes it."""
+    """The frontends allocated to this Service, with or without backends. No external IP or host port may take them."""
     warnings: tuple[str, ...] = ()
     """What is not served, and why."""
 
@@ -94,12 +94,12 @@ NOTHING = Plan({}, {})
 
 
 def namespace_in(key: str) -> str:
-    """key: of a Service, a pod or an offer. Empty if it names none."""
+    """The namespace in the key of a Service, a pod or an offer; empty if the key names none."""
     return key.removeprefix(POD).rpartition('/')[0]
 
 
 def is_ipv4(text: str) -> bool:
-    """In the usual form only. A socket would also take `0`, `127.1` or a name."""
+    """Whether the text is an IPv4 address in dotted-quad form. A socket would also take `0`, `127.1` or a name."""
     try:
         return bool(ipaddress.IPv4Address(text))
     except ValueError:

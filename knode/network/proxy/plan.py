@@ -42,7 +42,7 @@ from knode.network.proxy.model import (
 
 SERVICE_LABEL = 'kubernetes.io/service-name'
 AVOIDED_LABELS = frozenset({'service.kubernetes.io/service-proxy-name', 'service.kubernetes.io/headless'})
-"""kube-proxy does not watch the Services and slices that have one of these."""
+"""kube-proxy ignores the Services and EndpointSlices that have one of these labels."""
 ZONE_LABEL = 'topology.kubernetes.io/zone'
 RANGES_ANNOTATION = 'service.beta.kubernetes.io/load-balancer-source-ranges'
 EXTERNAL = frozenset({'NodePort', 'LoadBalancer'})
@@ -51,9 +51,9 @@ EVERYWHERE = '0.0.0.0'  # noqa: S104 — a host port without an address of its o
 API_SERVICE, SYSTEM = 'default/kubernetes', 'kube-system'
 """Only this Service, and those of this namespace, lead pods to the machine's localhost and to components."""
 FRONTENDS_MAX = 4_096
-"""Of one Service: each port at each of its addresses."""
+"""Most frontends of one Service, counting each port at each of its addresses."""
 PAIRS_MAX = 50_000
-"""Of one Service: each frontend with each of its endpoints and source ranges. The first frontend is always served."""
+"""Most pairs of a frontend and an endpoint or source range in one Service. The first frontend is always served."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,7 +62,7 @@ class Facts:
 
     node: str
     address: str
-    """Its node ports are served there."""
+    """The node's address, at which its node ports are served."""
     zone: str = ''
     api_balancer: tuple[str, int] | None = None
     servers: tuple[str, ...] = ()
@@ -71,13 +71,13 @@ class Facts:
     """Where the components of this machine listen."""
 
     def is_reserved(self, ip: str, port: int) -> bool:
-        """The nodes of one machine have the same ports, at addresses of one loopback /16."""
+        """Whether a component listens there. The nodes of a machine use the same ports, within one loopback /16."""
         sibling = ip.startswith(LOOPBACK) and ip.split('.')[:2] == self.address.split('.')[:2]
         return (ip, port) in self.reserved or (sibling and (self.address, port) in self.reserved)
 
 
 def plan(service: Obj, slices: Iterable[Obj], facts: Facts) -> Plan:
-    """slices: those of the Service, in any order."""
+    """Plan a Service's frontends from its EndpointSlices, which may come in any order."""
     spec = service['spec']
     address = spec.get('clusterIP')
     if spec.get('type') == 'ExternalName' or address in {None, '', 'None'} or not _is_watched(service):
@@ -90,7 +90,7 @@ def _is_watched(obj: Obj) -> bool:
 
 
 class _Planner:
-    """Of one Service."""
+    """Builds the plan of one Service."""
 
     def __init__(self, service: Obj, slices: Slices, facts: Facts) -> None:
         self._service, self._spec, self._slices, self._facts = service, service['spec'], slices, facts
@@ -139,7 +139,7 @@ class _Planner:
         return not reserved
 
     def _frontends(self) -> Iterator[tuple[Frontend, Target, int, bool]]:
-        """Each with its target, the number of its port's endpoints, and whether the cluster has allocated it."""
+        """Yield each frontend with its target, its port's number of endpoints, and whether the cluster allocated it."""
         spec, facts = self._spec, self._facts
         for entry in spec.get('ports') or ():
             offered, port = self._slices.of(entry), entry['port']
@@ -157,7 +157,7 @@ class _Planner:
                 yield Frontend(entry.get('protocol') or 'TCP', ip, number), target, len(offered), allocated
 
     def _routes(self, entry: Obj, offered: Offered) -> tuple[Target, Target, Target]:
-        """Where a port leads from its ClusterIP, from outside, and without a traffic policy."""
+        """A port's three targets: from its ClusterIP, from outside, and without a traffic policy."""
         spec, facts, key = self._spec, self._facts, self._key
         name = f'{key}:{entry["name"]}' if entry.get('name') else key
         sources = self._clients(name, offered)
@@ -172,7 +172,7 @@ class _Planner:
         return inside, outside, shared
 
     def _clients(self, name: str, offered: Offered) -> tuple[ipaddress.IPv4Network, ...]:
-        """A port that leads to the machine's localhost or to a component serves only those who reach that anyway."""
+        """A port's allowed source ranges: only the machine's, if it leads to localhost or a component; else empty."""
         if self._key == API_SERVICE or namespace_of(self._service) == SYSTEM:
             return ()
         ports = {port for _, port in self._facts.reserved}
@@ -187,7 +187,7 @@ class _Planner:
 
 
 def _is_machines(ip: str) -> bool:
-    """Whether a connection to it may end at the machine's localhost, as one to 0.0.0.0 does."""
+    """Whether a connection to this address may end at the machine's localhost, as one to 0.0.0.0 does."""
     return not is_ipv4(ip) or ip == EVERYWHERE or ipaddress.IPv4Address(ip) in MACHINE
 
 
@@ -203,11 +203,11 @@ def usable_addresses(port_name: str, slices: Iterable[Obj]) -> list[tuple[str, i
 def host_ports(
     pod: Obj, facts: Facts, *, own: bool = False, has_address: Callable[[str], bool] = lambda ip: True
 ) -> Plan:
-    """A pod of this node and the ports of the node that lead to its own.
+    """Plan the host ports of a pod of this node.
 
-    own:  the pod has a network of its own. In the host's, ports are forwarded only while it is ready, and not to the
-          same number: a program that binds all addresses could not take a port that the agent has.
-    has_address:  whether the machine has an address. At any other, a host port would catch the traffic of pods.
+    own: the pod has its own network. For other pods, ports are forwarded only while the pod is ready, and never to the
+    same number: a program that binds all addresses could not take a port that the agent has. has_address: whether the
+    machine has an address. At any other, a host port would catch the traffic of pods.
     """
     address = status_of(pod).get('podIP')
     if not address or pod['spec'].get('hostNetwork') or not (own or is_pod_ready(pod)) or is_pod_finished(pod):
@@ -245,7 +245,7 @@ def _networks(ranges: Iterable[str]) -> Iterator[ipaddress.IPv4Network]:
 
 
 def near(backends: Iterable[Backend], client: str, prefix: int) -> tuple[Backend, ...]:
-    """Those on the client's node, as its address tells.
+    """The backends on the client's node, which is derived from the client's address.
 
     prefix:  length of a node's podCIDR. A client without an address of a pod (a process of the host, or of a pod that
              did not bind its own) belongs to the machine: all backends of the machine are near.

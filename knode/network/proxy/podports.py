@@ -16,12 +16,12 @@ from knode.network.proxy.model import NOTHING, Backend, Frontend, Plan, Target, 
 from knode.network.proxy.ports import Ports
 
 NEW_S, QUICK_S = 2.0, 0.05
-"""How long a pod is new, and how often it is looked at then."""
+"""How long a pod counts as new, and how often its ports are checked during that time."""
 USUAL_S = 1.0
 PORTS_MAX = 1_024
-"""Of one pod. Further ports are reached only from pods and through Services."""
+"""Most exposed ports of one pod. Further ports are reached only from pods and through Services."""
 ANYWAY = 10
-"""Usual looks until all ports are asked for though the number of sockets is the same."""
+"""After this many checks the ports are listed even if the socket counters have not changed."""
 
 Found = Callable[[str, Iterable[Frontend]], None]
 """Called with a key for a pod and all ports at which it listens now."""
@@ -36,13 +36,13 @@ class PodPorts:
         named: Callable[[str], str],
         found: Found = lambda key, frontends: None,
     ) -> None:
-        """named: a pod as the owner of its frontends, `pod NAMESPACE/NAME`, by its uid."""
+        """named: maps a pod's uid to the name under which it owns frontends, `pod NAMESPACE/NAME`."""
         self._networks, self._ports, self._clock, self._named = networks, ports, clock, named
         self._found = found
         self._new: dict[str, float] = {}
-        """Uid → until when it is new."""
+        """The time until which each new pod counts as new, by uid."""
         self._sources: dict[str, str] = {}
-        """Uid → the key under which `found` knows its ports."""
+        """The key under which each pod's ports were reported to `found`, by uid."""
         self._wake = asyncio.Event()
         for uid in networks.pods:
             self._changed(uid)
@@ -70,7 +70,7 @@ class PodPorts:
         self._networks.changed = self._networks.reached = lambda uid: None
 
     def _changed(self, uid: str) -> None:
-        """It has come or gone."""
+        """Handle a pod that was added or removed."""
         if uid not in self._networks.pods:
             self._new.pop(uid, None)
             self._set(uid, NOTHING)

@@ -34,7 +34,7 @@ class PodSide:
         self, env: Env, networks: PodNetworks, addresses: Callable[[], Awaitable[str]], named: Callable[[str], str],
         egress: Egress | None = None,
     ) -> None:  # fmt: skip
-        """addresses: the node's podCIDR, once `egress` can be asked. named: see PodPorts."""
+        """addresses: returns the node's podCIDR once `egress` is ready for use. named: see PodPorts."""
         self._env, self.networks, self._addresses, self._named = env, networks, addresses, named
         self._open = asyncio.Event()
         self.found: Found = lambda key, frontends: None
@@ -44,7 +44,7 @@ class PodSide:
         """Whether the kernel lets pods have networks of their own."""
 
     async def run(self, ports: Ports, work: Work) -> NoReturn:
-        """As long as the proxy serves."""
+        """Serve the pods' outgoing traffic and expose their ports, until cancelled."""
         async with asyncio.TaskGroup() as group:
             start_restarting(group, 'way out of pods', lambda: self._let_out(ports, work), self._env)
             pods = PodPorts(self.networks, ports, self._env.clock, self._named, self.found)
@@ -84,7 +84,7 @@ class PodSide:
             self._changed.put(namespace_in(lead.target.service) if lead else '', frontend)
 
     async def _translate(self, dnat: Dnat | None, ports: Ports) -> NoReturn:
-        """Keep the kernel's rules in line. Where it has none yet, the gate serves the frontend."""
+        """Keep the kernel's DNAT rules current. The gate serves frontends that have no rules yet."""
         slicer = Slicer(self._env.clock)
         while True:
             await self._changed.wait()
@@ -101,7 +101,7 @@ class PodSide:
             await slicer.pause()
 
     def _for_kernel(self, lead: Lead | None) -> Route:
-        """All backends where the router reaches each and the choice does not depend on the client; else none."""
+        """The kernel's route: all backends if the router reaches each and the choice ignores the client, else none."""
         if lead is None or (target := lead.target).affinity_s or target.near or target.sources:
             return NOWHERE
         routed = all(self.networks.routes(b.ip) for b in target.backends)

@@ -26,22 +26,22 @@ class Claim(NamedTuple):
 
 
 class Ports:
-    """A frontend that several Services claim belongs to the first of them, and to the next when that is gone.
+    """The agent's listening frontends. Of several Services that claim one, the first has it, and then the next.
 
-    One to which the cluster has allocated it comes before all others. Namespaces share the sockets fairly.
+    A Service to which the cluster has allocated the frontend comes first. Namespaces share the sockets fairly.
     """
 
     def __init__(self, work: Work, refused: Refused) -> None:
         self._work, self._refused = work, refused
         self._plans: dict[str, Plan] = {}
         self._claims: dict[tuple[Frontend, bool], dict[str, Claim]] = {}
-        """By frontend and whether it is allocated, then by Service."""
+        """The claims, by frontend and whether it is allocated, then by Service."""
         self._open: dict[Frontend, TcpPort | UdpPort] = {}
         self._shares = Shares[Frontend]()
         self._ended = False
         self._choices: dict[str, Choice] = {}
         self.on_change: Callable[[Frontend, Lead | None], None] = lambda frontend, lead: None
-        """Called with each frontend that leads elsewhere now; None: nowhere."""
+        """Called with each frontend whose route has changed, and the new route or None."""
         self.closed: dict[Frontend, str] = {}
         """Frontends at which listening failed, with the reason."""
 
@@ -53,7 +53,7 @@ class Ports:
             pass
 
     def steps(self, service: str, plan: Plan) -> Iterator[None]:
-        """`set`, one frontend at a time."""
+        """Do the work of `set` as a generator that yields after each frontend."""
         before = self._plans.pop(service, NOTHING)
         if plan.targets or plan.allocated:
             self._plans[service] = plan
@@ -93,13 +93,13 @@ class Ports:
             self.on_change(frontend, self.lead(frontend))
 
     def close(self) -> None:
-        """Listen nowhere from now on. Established connections stay."""
+        """Close all listening sockets. Established connections stay."""
         self._ended = True
         for frontend in [*self._open]:
             self._unlisten(frontend)
 
     def settle(self, frontend: Frontend) -> None:
-        """Bring its socket in line with its claims. For one of `closed` that is another attempt."""
+        """Open, update or close a frontend's socket to match its claims. This also retries one that is in `closed`."""
         claim, lead = self._owner(frontend), self.lead(frontend)
         self.on_change(frontend, lead)
         if (other := self._first(frontend, allocated=False)) and other is not claim and other.target:
@@ -124,7 +124,7 @@ class Ports:
             self._refused(lead.target.service, frontend, why)
 
     def _listen(self, frontend: Frontend, lead: Lead, namespace: str) -> str:
-        """Why it cannot be; empty: it is."""
+        """Listen at a frontend. Returns the reason for a failure, or an empty string."""
         kind, most = KINDS.get(frontend.protocol), self._work.ports_max
         if kind is None:
             return f'{frontend.protocol} is not served'
@@ -156,7 +156,7 @@ def _claims_of(plan: Plan) -> dict[tuple[Frontend, bool], Claim]:
 
 
 def reason(e: OSError) -> str:
-    """What a person can do something about."""
+    """Explain a failure to listen, in terms that the user can act on."""
     match e.errno:
         case errno.EACCES | errno.EPERM:
             return 'ports below net.ipv4.ip_unprivileged_port_start take privilege that the node agent does not have'

@@ -40,7 +40,7 @@ log = structlog.get_logger('knode.proxy')
 RETRY_S = 30.0
 """A failed listen is retried this often, and when its frontend changes."""
 EVENTS_MAX = 5
-"""About one Service or pod, until it is planned again or the next retry."""
+"""Most events about one Service or pod, until it is planned again or the next retry."""
 DRAIN_LOOK_S = 0.5
 SERVICE_INDEX = 'service'
 
@@ -56,7 +56,7 @@ def _has_host_ports(pod: Obj) -> bool:
 
 
 class Machines(Protocol):
-    """The way to the pods of other machines."""
+    """The proxy's interface to the pods of other machines."""
 
     dialled: asyncio.Event
     """Set when each other machine has been tried once."""
@@ -74,7 +74,7 @@ class Proxier:
     ) -> None:  # fmt: skip
         """slices: indexed by SERVICE_INDEX. pods: this node's. prefix: length of a node's podCIDR.
 
-        side:  of pods with networks of their own; None: there are none.
+        side: serves pods with their own networks; None if there are none.
         """
         self._side, self._machines, self._listeners = side, machines, listeners
         self._running: tuple[Ports, Work] | None = None
@@ -105,7 +105,7 @@ class Proxier:
             self._mark((key, *derived))
 
     def _on_pod(self, old: Obj | None, new: Obj | None) -> None:
-        """Most have no host ports, and are none of our business."""
+        """Plan a changed pod again if it has host ports. Most pods have none."""
         self._mark(f'{POD}{key_of(obj)}' for obj in (old, new) if obj is not None and _has_host_ports(obj))
 
     def _mark(self, keys: Iterable[str]) -> None:
@@ -114,11 +114,11 @@ class Proxier:
             self._wake.set()
 
     def look(self) -> None:
-        """What the node knows of itself may have changed."""
+        """Wake the proxy, because the node's `Facts` may have changed."""
         self._wake.set()
 
     async def run(self) -> NoReturn:
-        """Serve until cancelled; who uses the proxy then loses the connection."""
+        """Serve until cancelled. Relayed connections end with the cancellation."""
         work = Work(self._env.clock, self._prefix, self._side.networks if self._side else None, self._listeners)
         ports = Ports(work, self._refused)
         traffic = TrafficMetrics(work, lambda: len(ports))
@@ -184,7 +184,7 @@ class Proxier:
         self._health_of.clear()
 
     async def _sync(self, ports: Ports, work: Work) -> None:
-        """Namespaces take turns, and the agent's other tasks run between the frontends."""
+        """Plan the changed Services again. Namespaces take turns, and other tasks run between the frontends."""
         began, facts = self._env.clock.monotonic(), self._facts()
         if facts != self._planned_for:
             self._planned_for = facts

@@ -29,7 +29,7 @@ class Channel(Protocol):
 
 class Remote(Protocol):
     def has(self, address: str) -> bool:
-        """Whether it is a pod address that must not be dialled on this machine."""
+        """Whether the address is a pod's that must not be dialled on this machine."""
 
     def connect(
         self, client: str, server: Address, patience_s: float, then: Callable[[Stream | None], None], node: str = ''
@@ -39,7 +39,7 @@ class Remote(Protocol):
     def channel(
         self, client: str, server: Address, received: Callable[[memoryview], None], refused: Callable[[], None]
     ) -> Channel | None:
-        """A UDP flow; None if the pod's machine cannot be reached."""
+        """Open a UDP flow to a pod; None if the pod's machine cannot be reached."""
 
 
 Sink = socket.socket | Stream

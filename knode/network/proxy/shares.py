@@ -40,6 +40,6 @@ class Shares(Generic[T]):
                 del self._held[owner]
 
     def giving_way(self, owner: str) -> T | None:
-        """The newest item of the largest holder, if that holder would still have as many as `owner` with one more."""
+        """The item to evict for `owner`: the largest holder's newest, unless `owner` would then hold more than it."""
         most = max(self._held.values(), key=len, default={})
         return next(reversed(most)) if len(most) > self.count(owner) + 1 else None

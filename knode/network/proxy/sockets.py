@@ -21,23 +21,23 @@ Then = Callable[[socket.socket | None], None]
 BACKLOG = 1024
 PRIVILEGED_PORTS = 1024
 OUTSIDE = '127.255.255.2'
-"""Stands for clients of other machines. Left to the kernel, they would arrive as 127.0.0.1."""
+"""The source address shown for clients of other machines. Left to the kernel, they would arrive as 127.0.0.1."""
 SO_ATTACH_REUSEPORT_CBPF, SO_DETACH_REUSEPORT_BPF = 51, 68
 IP_BIND_ADDRESS_NO_PORT = 24
 RETURN_ZERO = struct.pack('=HBBI', 0x06, 0, 0, 0)
-"""BPF_RET | BPF_K, 0: the member of the group with index 0."""
+"""The BPF instruction `BPF_RET | BPF_K, 0`, which selects the first socket of the group."""
 _ON_ABORT = struct.pack('ii', 1, 0)
 IN_PROGRESS = frozenset({errno.EINPROGRESS, errno.EWOULDBLOCK})
 
 
 class _Program(ctypes.Structure):
-    """struct sock_fprog."""
+    """The kernel's struct sock_fprog."""
 
     _fields_ = (('length', ctypes.c_ushort), ('instructions', ctypes.c_void_p))
 
 
 def listen_tcp(address: Address) -> socket.socket:
-    """Raises OSError (EACCES, EADDRINUSE, EADDRNOTAVAIL)."""
+    """A shared listening TCP socket. Raises OSError (EACCES, EADDRINUSE, EADDRNOTAVAIL)."""
     sock = _bound(socket.SOCK_STREAM, address)
     try:
         sock.listen(BACKLOG)
@@ -48,7 +48,7 @@ def listen_tcp(address: Address) -> socket.socket:
 
 
 def listen_udp(address: Address) -> socket.socket:
-    """All flows reach the first of those who listen. Raises OSError as `listen_tcp`."""
+    """Bind a shared UDP socket. The first socket of the group gets all flows. Raises OSError as `listen_tcp` does."""
     sock = _bound(socket.SOCK_DGRAM, address)
     gather(sock, on=True)
     return sock
@@ -68,7 +68,7 @@ def _bound(kind: socket.SocketKind, address: Address) -> socket.socket:
 
 
 def gather(sock: socket.socket, *, on: bool) -> None:
-    """Whether the first member of the listening socket's group gets everything."""
+    """Turn on or off the filter that gives all traffic to the first socket of this SO_REUSEPORT group."""
     if not on:
         with contextlib.suppress(OSError):  # ENOENT: another member of the group was faster
             sock.setsockopt(socket.SOL_SOCKET, SO_DETACH_REUSEPORT_BPF, 0)
@@ -79,14 +79,14 @@ def gather(sock: socket.socket, *, on: bool) -> None:
 
 
 def toward(kind: socket.SocketKind, client: str, backend: str) -> socket.socket:
-    """A socket to be connected to a backend. One on the loopback sees a loopback client's address, else OUTSIDE."""
+    """Create a socket for dialling a backend. A loopback backend sees a loopback client's address, or else OUTSIDE."""
     if not backend.startswith(LOOPBACK):
         return from_source(kind, '')
     return from_source(kind, client if client.startswith(LOOPBACK) else OUTSIDE)
 
 
 def from_source(kind: socket.SocketKind, source: str) -> socket.socket:
-    """source: an address of this machine; empty: the kernel chooses. Raises OSError."""
+    """Create a socket bound to `source`, an address of this machine; if empty, the kernel chooses. Raises OSError."""
     sock = socket.socket(socket.AF_INET, kind | socket.SOCK_NONBLOCK)
     try:
         if kind == socket.SOCK_STREAM:
@@ -101,7 +101,7 @@ def from_source(kind: socket.SocketKind, source: str) -> socket.socket:
 
 
 def has_address(ip: str) -> bool:
-    """Whether this machine has it."""
+    """Whether this machine has the IP address."""
     try:
         from_source(socket.SOCK_DGRAM, ip).close()
     except OSError:
@@ -130,5 +130,5 @@ def lowest_port(ip: str) -> int:
 
 
 def may_listen(address: Address) -> None:
-    """Raises the OSError that listening there would. Of what others get there nothing is taken."""
+    """Raise the OSError that listening at the address would raise, without taking any other listener's traffic."""
     _bound(socket.SOCK_STREAM, address).close()

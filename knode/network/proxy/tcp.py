@@ -19,11 +19,11 @@ from knode.network.proxy.sockets import BACKLOG, abort, gather
 from knode.network.proxy.work import CHUNK_BYTES, Work
 
 ROUNDS_MAX = 4
-"""Reads of one way before others have their turn."""
+"""Most reads in one direction of a connection before others get their turn."""
 ACCEPTS_MAX = 64
 """Connections taken at one frontend before others have their turn."""
 ACCEPT_RETRY_S = 0.2
-"""Without descriptors none is taken for that long."""
+"""How long accepting pauses when the process is out of descriptors."""
 
 
 class Acceptor:
@@ -62,10 +62,10 @@ class Acceptor:
 
 
 class TcpPort:
-    """A frontend that listens. Established connections outlive it."""
+    """A listening TCP frontend. Established connections outlive it."""
 
     def __init__(self, address: Address, lead: Lead, work: Work) -> None:
-        """Raises OSError."""
+        """Listen at the address. Raises OSError."""
         self._lead, self._work = lead, work
         self._sock = work.listeners.tcp(address)
         gather(self._sock, on=bool(lead.target.affinity_s))
@@ -73,7 +73,7 @@ class TcpPort:
         self.close = self._acceptor.close
 
     def follow(self, lead: Lead) -> None:
-        """New connections go there from now on."""
+        """Use this route for new connections."""
         if bool(lead.target.affinity_s) != bool(self._lead.target.affinity_s):
             gather(self._sock, on=bool(lead.target.affinity_s))
         self._lead = lead
@@ -83,7 +83,7 @@ class TcpPort:
 
 
 def join(sock: socket.socket, client: str, lead: Lead, work: Work) -> None:
-    """An accepted connection with a backend; where none answers the client is reset."""
+    """Connect an accepted client to a backend. If no backend answers, the client is reset."""
     order = lead.order(client, work)
     if not order or not work.has_room(client):
         work.refused += 1
@@ -112,12 +112,12 @@ def relay(sock: socket.socket, sink: Sink, client: str, work: Work) -> None:
 
 
 class Relay:
-    """Two connected sockets, joined."""
+    """Copies bytes both ways between two connected sockets."""
 
     __slots__ = ('_open', '_ways', '_work')
 
     def __init__(self, a: socket.socket, b: socket.socket, client: str, work: Work) -> None:
-        """a: has just been accepted. The two count among `work.connections` already."""
+        """`a` has just been accepted. The caller has already counted the pair in `work.connections`."""
         self._work = work
         a.setblocking(False)
         a.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
@@ -132,13 +132,13 @@ class Relay:
         return self._work
 
     def ended(self) -> None:
-        """One way has come to its orderly end."""
+        """Note that one direction has ended in an orderly way."""
         self._open -= 1
         if not self._open:
             self._close(socket.socket.close)
 
     def abort(self) -> None:
-        """One side is gone; the other hears of it in the same way."""
+        """Reset the connection, because one side is gone."""
         if self._open:
             self._open = 0
             self._close(abort)
@@ -153,7 +153,7 @@ class Relay:
 
 
 class Way:
-    """Bytes in one direction."""
+    """One direction of a relayed connection."""
 
     __slots__ = ('_relay', '_rest', '_sink', 'source')
 

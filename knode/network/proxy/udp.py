@@ -26,7 +26,7 @@ RETRY_BYTES_MAX = 4096
 
 class UdpPort:
     def __init__(self, address: Address, lead: Lead, work: Work, sock: socket.socket | None = None) -> None:
-        """sock: listens already at the address, in another network. Raises OSError."""
+        """sock: a socket of another network namespace that is already bound to the address. Raises OSError."""
         self._lead, self._work = lead, work
         self._sock = sock or work.listeners.udp(address)
         self._flows: dict[Address, Flow] = {}
@@ -35,7 +35,7 @@ class UdpPort:
         self._sweep.cancel()
 
     def follow(self, lead: Lead) -> None:
-        """Flows whose backend is not among the target's end."""
+        """Use this route from now on, and end the flows whose backend is no longer in it."""
         self._lead = lead
         backends = set(lead.target.backends) if self._flows else set()
         for flow in [f for f in self._flows.values() if f.backend not in backends]:
@@ -43,7 +43,7 @@ class UdpPort:
 
     @property
     def idle(self) -> bool:
-        """It has no flows."""
+        """Whether the port has no flows."""
         return not self._flows
 
     def close(self) -> None:
@@ -96,7 +96,10 @@ class UdpPort:
         return flow
 
     def _room(self, client: str) -> bool:
-        """Past its share, the flow whose client has been silent longest ends: most are of one question and answer."""
+        """Make room for a flow.
+
+        Past the client's share, the longest idle flow ends: most are one query and its answer.
+        """
         if self._work.has_room(client, udp=True):
             return True
         if self._flows:
@@ -112,7 +115,7 @@ class UdpPort:
 
 
 class Origin(Protocol):
-    """Where the client of a flow is."""
+    """The client's side of a flow."""
 
     def reply(self, data: memoryview, client: Address) -> None: ...
 
@@ -125,10 +128,10 @@ class Flow:
     __slots__ = ('_first', '_order', '_port', '_sock', '_work', 'backend', 'client', 'closed', 'seen')
 
     def __init__(self, port: Origin, client: Address, order: list[Backend], work: Work) -> None:
-        """`closed` afterwards: there are no descriptors, or no backend can be reached."""
+        """The flow is `closed` at once if there are no descriptors, or no backend can be reached."""
         self._port, self.client, self._order, self._work = port, client, order, work
         self._first = b''
-        """Not answered yet; it can be sent to another backend."""
+        """The first datagram, kept until it is answered so that it can be sent to another backend."""
         self._sock: socket.socket | Channel | None = None
         self.closed = False
         work.flowing.add(self, client[0])
@@ -208,7 +211,7 @@ class Flow:
         self._port.reply(data, self.client)
 
     def _refused(self) -> None:
-        """The next backend gets what no other has answered."""
+        """Handle a backend's refusal: send the unanswered datagram to the next backend."""
         self._work.failed += 1
         if not self._order:
             self.abort()

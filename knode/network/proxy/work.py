@@ -25,15 +25,15 @@ FLOWS_MAX = 2_000
 PORTS_MAX = 8_000
 """Frontends that one agent listens at, a descriptor each. Namespaces share them fairly."""
 CHUNK_BYTES = 256 * 1024
-"""Most that one way of a connection holds back, and reads at once."""
+"""Most bytes that one direction of a connection reads at once, and holds back."""
 DESCRIPTORS_MAX = 65_536
-"""What the agent asks of its hard limit."""
+"""The agent raises its soft limit of descriptors to this, as far as its hard limit allows."""
 
 
 def descriptors() -> int:
-    """How many this process may have from now on: a soft limit of 1024, as login shells have, is raised.
+    """Raise this process's soft limit of descriptors, which is 1024 in login shells, and return the new limit.
 
-    Containers keep theirs: they are made by a process that began before.
+    Containers keep their limit, because the process that makes them started earlier.
     """
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     wanted = DESCRIPTORS_MAX if hard == resource.RLIM_INFINITY else min(hard, DESCRIPTORS_MAX)
@@ -61,7 +61,7 @@ class Work:
         self, clock: Clock, prefix: Callable[[], int], networks: PodNetworks | None = None,
         listeners: Listeners | None = None,
     ) -> None:  # fmt: skip
-        """prefix: length of a node's podCIDR. networks: of the pods that have their own."""
+        """prefix: length of a node's podCIDR. networks: the pods' own networks."""
         # The pods' part of the agent must never be without descriptors: the proxy uses half of them at most.
         room = descriptors()
         self.connections_max = min(CONNECTIONS_MAX, room // 8)
@@ -70,28 +70,31 @@ class Work:
         self.loop = asyncio.get_running_loop()
         self.now, self.prefix, self._networks = clock.monotonic, prefix, networks
         self.address = ''
-        """The node's, unless it is a loopback address."""
+        """The node's address, unless it is a loopback address."""
         self.listeners = listeners or Listeners()
         self.remote: Remote | None = None
-        """None in a cluster of one machine."""
+        """Reaches the pods of other machines; None in a cluster of one machine."""
         self.imported: Remote = Nowhere()
         """Leads to the pods of other clusters."""
         self.scratch = memoryview(bytearray(CHUNK_BYTES))
         self.relays, self.flowing = Shares[Carried](), Shares[Carried]()
         """Established connections and open flows, by client."""
         self.connections = 0
-        """Open now, with those that look for a backend."""
+        """The number of open connections, including those that are still dialling a backend."""
         self.flows = 0
-        """Of datagrams, open now."""
+        """The number of open UDP flows."""
         self.bytes = 0
-        """Carried so far, both ways."""
+        """Total bytes carried, in both directions."""
         self.failed = 0
-        """Backends that did not answer so far."""
+        """Total number of backends that did not answer."""
         self.refused = 0
-        """Clients turned away so far."""
+        """Total number of clients that were refused."""
 
     def has_room(self, client: str, *, udp: bool = False) -> bool:
-        """For a connection or flow of this client. At the limit, the client that has the most loses its newest."""
+        """Whether this client may open a connection or flow.
+
+        At the limit, the client with the most loses its newest.
+        """
         if self.flows < self.flows_max if udp else self.connections < self.connections_max:
             return True
         if (evicted := (self.flowing if udp else self.relays).giving_way(client)) is not None:
@@ -116,7 +119,7 @@ class Work:
         then(sock)
 
     def carrier_to(self, address: str) -> Remote | None:
-        """None: the address is dialled on this machine."""
+        """The `Remote` that reaches this address; None if the address is dialled on this machine."""
         if address.startswith(MAPPED):
             return self.imported
         return self.remote if self.remote is not None and self.remote.has(address) else None
