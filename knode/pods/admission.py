@@ -34,7 +34,7 @@ PREEMPTED = Verdict(
 
 @dataclass(frozen=True, slots=True)
 class Shortage:
-    """What the node has not enough of; cpu in thousandths, everything else in units."""
+    """A resource that the node lacks. CPU is counted in thousandths, everything else in units."""
 
     name: str
     requested: int
@@ -59,7 +59,7 @@ class Shortage:
 
 @dataclass(frozen=True, slots=True)
 class Judgement:
-    """Neither: the pod is welcome."""
+    """The result of admission. A pod with neither a verdict nor shortages is admitted."""
 
     verdict: Verdict | None = None
     shortages: tuple[Shortage, ...] = ()
@@ -67,7 +67,7 @@ class Judgement:
 
 
 def judge(pod: Obj, others: Iterable[Obj], allocatable: Mapping[str, str], node: Obj | None) -> Judgement:
-    """others: the pods here that still hold resources. node: the Node object; None: not known yet."""
+    """Decide whether the node admits a pod. others: the pods that hold resources here. node: None if not known yet."""
     others = list(others)
     hopeless = forbidden_sysctl(pod) or _system(pod) or _groups(pod, node)
     if hopeless is not None:
@@ -114,7 +114,7 @@ def _selected(pod: Obj, node: Obj | None) -> Verdict | None:
 
 
 def _has_affinity(pod: Obj, labels: Mapping[str, str], name: str) -> bool:
-    """One of the required terms has to fit; a term without conditions fits nothing."""
+    """Whether the node matches one of the pod's required affinity terms. A term without conditions matches nothing."""
     affinity = (pod['spec'].get('affinity') or {}).get('nodeAffinity') or {}
     required = affinity.get('requiredDuringSchedulingIgnoredDuringExecution')
     return required is None or any(_fits_term(t, labels, name) for t in required.get('nodeSelectorTerms') or ())
@@ -152,7 +152,7 @@ def _host_ports(pod: Obj) -> set[tuple[str, str, int]]:
 
 
 def _tainted(pod: Obj, node: Obj | None) -> Verdict | None:
-    """Only what ends pods counts here: a taint that merely keeps new ones away is the scheduler's affair."""
+    """Refuse a pod for a NoExecute taint that it does not tolerate. Other taints are the scheduler's concern."""
     for taint in (spec_of(node or {}).get('taints') or ()) if not is_static(pod) else ():
         if taint.get('effect') == 'NoExecute' and not tolerated(pod, taint):
             return _predicate('TaintToleration', "node(s) had taints that the pod didn't tolerate")
@@ -178,9 +178,9 @@ def _shortages(pod: Obj, others: Collection[Obj], allocatable: Mapping[str, str]
 
 
 def victims(pod: Obj, others: Iterable[Obj], shortages: Iterable[Shortage]) -> list[Obj] | None:
-    """The pods that have to go for a critical one; None: not even all of them would be enough.
+    """The pods to preempt for a critical pod; None if even all of them would not be enough.
 
-    As few and as small ones as will do, and none of a better quality of service than it takes.
+    It chooses as few and as small pods as possible, and none of a higher QoS class than necessary.
     """
     classes: dict[str, list[Obj]] = {'BestEffort': [], 'Burstable': [], 'Guaranteed': []}
     for other in others:
@@ -208,14 +208,14 @@ def _held(pod: Obj) -> dict[str, int]:
 
 
 def _less(needs: Mapping[str, int], pods: Iterable[Obj]) -> dict[str, int]:
-    """What is still missing without these pods."""
+    """The resources that are still lacking once these pods are gone."""
     held = [_held(p) for p in pods]
     rest = {name: missing - sum(h.get(name, 0) for h in held) for name, missing in needs.items()}
     return {name: missing for name, missing in rest.items() if missing > 0}
 
 
 def _nearest(pods: Iterable[Obj], needs: Mapping[str, int]) -> list[Obj]:
-    """One after another the pod that leaves least missing; of equal ones the smallest."""
+    """Choose victims greedily: next is the pod that leaves the least lacking, and the smallest of equal ones."""
     left, chosen = list(pods), []
 
     def key(index: int) -> tuple[float, int, int]:
@@ -230,7 +230,7 @@ def _nearest(pods: Iterable[Obj], needs: Mapping[str, int]) -> list[Obj]:
 
 
 def no_room(shortages: Iterable[Shortage]) -> Verdict:
-    """Of a critical pod for which nothing can be done."""
+    """The verdict for a critical pod for which preemption cannot make room."""
     needs = ''.join(f'(res: {s.name}, q: {s.missing}), ' for s in shortages)
     text = (
         'Unexpected error while attempting to recover from admission failure: preemption: error finding a set of pods '

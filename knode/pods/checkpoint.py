@@ -69,7 +69,7 @@ class Checkpoint:
 
 
 class Checkpoints:
-    """The directory of pod directories."""
+    """The checkpoints of all pods, each in its pod's directory."""
 
     def __init__(self, env: Env, data_dir: Path) -> None:
         self._env = env
@@ -90,7 +90,7 @@ class Checkpoints:
         self._env.disk.replace(directory / FILE, data, sync=sync)
 
     def load(self) -> list[Checkpoint]:
-        """All of them; an unreadable one is logged and left for `strangers`."""
+        """Read all checkpoints. An unreadable one is logged and left for `strangers`."""
         found = []
         for name in self._env.disk.listdir(self.root):
             try:
@@ -102,11 +102,11 @@ class Checkpoints:
         return found
 
     def strangers(self, known: set[str]) -> list[Path]:
-        """Pod directories that no checkpoint vouches for."""
+        """The pod directories that have no valid checkpoint."""
         return [self.root / n for n in self._env.disk.listdir(self.root) if n not in known]
 
     async def remove(self, uid: str) -> None:
-        """The pod's directory with everything in it."""
+        """Delete the pod's directory with everything in it."""
         try:
             await self._env.disk.offload(remove_tree, self.directory(uid))
         except OSError as e:  # the next agent tries again

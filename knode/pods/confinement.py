@@ -41,7 +41,7 @@ class Confinement:
     def __init__(self, host: Host, state: PodState) -> None:
         self._host, self._state = host, state
         self._exempt = is_static(state.pod) or host.default_driver.capabilities.simulated
-        """The machine's administrator writes the static pods, and a simulated machine runs nothing."""
+        """Whether the pod is exempt: the administrator writes static pods, and a simulated machine runs nothing."""
 
     async def read_level(self) -> None:
         state = self._state
@@ -51,7 +51,7 @@ class Confinement:
             state.unsaved |= state.handle is not None
 
     async def _enforced(self) -> str:
-        """Empty if the API does not tell."""
+        """The Pod Security level that the pod's namespace enforces; empty if it cannot be read from the API."""
         try:
             async with asyncio.timeout(RESTART_PATIENCE_S if self._state.handle else None):
                 found = await self._host.objects.read(NAMESPACES, self._state.pod['metadata']['namespace'], '')
@@ -65,7 +65,10 @@ class Confinement:
         return self._host.machine_programs == 'refuse' and not self._exempt
 
     def check(self, reference: str) -> None:
-        """Before anything is done for a container of this image. Raises ContainerConfigError."""
+        """Raise ContainerConfigError if the pod may not run this image here.
+
+        Call it before any work on the container.
+        """
         state = self._state
         if self._programs_refused and needs_machine(reference):
             raise ContainerConfigError(
@@ -87,7 +90,10 @@ class Confinement:
             raise self._refusal("the pod has the machine's network", remedy if can.isolates_network else status)
 
     def pull_rights(self, container: Obj) -> tuple[int, ...] | None:
-        """The capabilities with which its image is built; None: the agent's. Raises ImageError: it may not pull."""
+        """The capabilities for building the container's image; None: the agent's.
+
+        Raises ImageError if it may not pull.
+        """
         reference, registry = container['image'], self._host.images.registry
         if reference.startswith(SCHEME):
             wishes, can = security.merged(self._state.pod, container), self._host.default_driver.capabilities
@@ -105,7 +111,7 @@ class Confinement:
         return None
 
     def image(self, image: Image) -> Image:
-        """As the container may have it: a stand-in may lose the machine's files. Raises NodeError."""
+        """The image as this pod may use it: a stand-in may lose access to the machine's files. Raises NodeError."""
         state, can = self._state, self._state.driver.capabilities
         if image.layers or can.simulated or not (state.confined or self._programs_refused):
             return image

@@ -10,7 +10,7 @@ EXCEEDED = Verdict('DeadlineExceeded', 'Pod was active on the node longer than t
 
 
 def deadline(state: PodState) -> float | None:
-    """Wall seconds; None: there is none, or the pod fails for another reason already."""
+    """The pod's deadline in wall seconds; None if it has none, or already fails for another reason."""
     limit = state.pod['spec'].get('activeDeadlineSeconds')
     began = state.checkpoint.start_time
     if limit is None or not began or state.checkpoint.verdict is not None:
@@ -19,6 +19,6 @@ def deadline(state: PodState) -> float | None:
 
 
 def is_overdue(state: PodState, now: float) -> bool:
-    """now: wall seconds."""
+    """Whether the pod is still active past its deadline. now: wall seconds."""
     at = deadline(state)
     return at is not None and now >= at and not state.ended

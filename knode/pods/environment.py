@@ -24,7 +24,7 @@ _SUBSCRIPT = re.compile(r"metadata\.(labels|annotations)\['(.*)'\]")
 
 @dataclass(frozen=True, slots=True)
 class Downward:
-    """What a pod may ask about itself and its node, and its own object does not say."""
+    """The facts of the downward API that are not in the pod's own object."""
 
     pod_ip: str
     host_ip: str
@@ -34,7 +34,7 @@ class Downward:
 
 @dataclass(frozen=True, slots=True)
 class Sources:
-    """ConfigMaps and Secrets of the pod's namespace by name; None: looked for and not there."""
+    """The ConfigMaps and Secrets that a container's environment refers to, by name; None for a missing one."""
 
     config_maps: Mapping[str, Obj | None] = field(default_factory=dict)
     secrets: Mapping[str, Obj | None] = field(default_factory=dict)
@@ -60,7 +60,7 @@ def references(container: Obj) -> tuple[set[str], set[str]]:
 
 
 def environment(pod: Obj, container: Obj, facts: Downward, sources: Sources) -> dict[str, str]:
-    """Raises ContainerConfigError in Kubernetes' words when something referred to is missing."""
+    """The container's environment. Raises ContainerConfigError, worded as upstream, if a reference is missing."""
     result: dict[str, str] = {}
     size = 0
     for name, value in _definitions(pod, container, facts, sources, result):
@@ -73,7 +73,7 @@ def environment(pod: Obj, container: Obj, facts: Downward, sources: Sources) -> 
 def _definitions(
     pod: Obj, container: Obj, facts: Downward, sources: Sources, known: Mapping[str, str]
 ) -> Iterator[tuple[str, str]]:
-    """known: the caller adds each definition before it takes the next."""
+    """Yield the variables in order of precedence. The caller adds each to `known` before it takes the next."""
     links = (pod['spec'].get('enableServiceLinks')) is not False
     yield from service_variables(sources.services, pod['metadata']['namespace'], links=links)
     for source in container.get('envFrom') or ():
@@ -162,7 +162,9 @@ def _quoted(text: str) -> str:
 
 
 def resource_value(pod: Obj, container: Obj, ref: Obj, facts: Downward) -> str:
-    """Requests and limits divided by the divisor, rounded up; a missing limit is the node's allocatable.
+    """The value of a resourceFieldRef: divided by its divisor and rounded up.
+
+    A missing limit is the node's allocatable.
 
     Raises ContainerConfigError when there is no such container.
     """
@@ -185,7 +187,10 @@ def resource_value(pod: Obj, container: Obj, ref: Obj, facts: Downward) -> str:
 
 
 def service_variables(services: Iterable[Obj], namespace: str, *, links: bool) -> Iterator[tuple[str, str]]:
-    """`NAME_SERVICE_HOST`, `NAME_SERVICE_PORT` and the Docker-link forms; without `links` only the API's own."""
+    """The variables of Services: `NAME_SERVICE_HOST`, `_PORT` and Docker's link forms.
+
+    Without `links`, only the API's.
+    """
     for service in services:
         meta, spec = service['metadata'], service['spec']
         master = meta['name'] == 'kubernetes' and meta['namespace'] == 'default'

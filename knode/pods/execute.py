@@ -9,11 +9,11 @@ from collections.abc import Sequence
 from knode.runtime.driver import Handle, Record, RuntimeDriver, Streams
 
 OUTPUT_BYTES_MAX = 10 * 1024
-"""What is kept of a probe's or hook's output; the rest is read and dropped."""
+"""Most bytes kept of a probe's or hook's output. The rest is read and dropped."""
 
 
 async def capture(driver: RuntimeDriver, handle: Handle, record: Record, argv: Sequence[str]) -> tuple[int, str]:
-    """Exit code and the beginning of stdout and stderr together. Raises ShimError. Cancelling kills the command."""
+    """Run a command, and return its exit code and the start of its output. Raises ShimError. Cancelling kills it."""
     loop = asyncio.get_running_loop()
     read, write = os.pipe2(os.O_CLOEXEC | os.O_NONBLOCK)
     os.set_blocking(write, True)

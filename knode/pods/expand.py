@@ -13,7 +13,8 @@ from collections.abc import Mapping
 from knode.node.errors import ContainerConfigError
 
 CHARS_MAX = 4 * 1024 * 1024
-"""Of a container's variables, and of its command. By default Linux starts a program with 2 MiB of both (execve(2))."""
+"""Most characters in a container's variables, and in its command.
+By default Linux allows 2 MiB for both (execve(2))."""
 _REFERENCE = re.compile(r'\$(?:\$|\(([^)]*)\))')
 
 
@@ -23,7 +24,7 @@ def names(text: str) -> list[str]:
 
 
 def expand(text: str, variables: Mapping[str, str], limit: int = CHARS_MAX) -> str:
-    """Raises ContainerConfigError if the inserted values have more than `limit` characters."""
+    """Expand `$(VAR)` references. Raises ContainerConfigError if the values have more than `limit` characters."""
     inserted = 0
 
     def replace(found: re.Match[str]) -> str:
@@ -38,12 +39,12 @@ def expand(text: str, variables: Mapping[str, str], limit: int = CHARS_MAX) -> s
 
 
 def within(size: int, what: str, limit: int = CHARS_MAX) -> None:
-    """Raises ContainerConfigError."""
+    """Raise ContainerConfigError if `size` exceeds `limit`."""
     if size > limit:
         raise ContainerConfigError(f'{what} are longer than the limit of {limit} characters')
 
 
 def _split(text: str) -> tuple[str, str]:
-    """No reference ends after the last parenthesis. There each `$(` would search the rest of the text."""
+    """Split after the last `)`. No reference can end later, and each `$(` there would search the rest of the text."""
     end = text.rfind(')') + 1
     return text[:end], text[end:]

@@ -22,13 +22,13 @@ HTTP_HOOK_TIMEOUT_S = 30.0
 
 
 class HookFailed(NodeError):
-    """The text is that of the container's state. It holds what the hook printed, which events must not repeat."""
+    """A hook failed. The message is for the container's state: it holds the hook's output, which events must omit."""
 
 
 async def run_hook(
     env: Env, state: PodState, container: Obj, record: Record, which: Literal['postStart', 'preStop']
 ) -> None:
-    """Raises HookFailed."""
+    """Run a container's postStart or preStop hook. Raises HookFailed."""
     hook = (container.get('lifecycle') or {}).get(which) or {}
     if state.driver.capabilities.simulated and 'sleep' not in hook:
         return

@@ -29,20 +29,21 @@ from knode.runtime.driver import RuntimeDriver
 from knode.runtime.registry import DEFAULT
 
 STARTS_AT_ONCE, START_PATIENCE_S = 8, 0.5
-"""In a burst of pods the first ones then start soon. A pod that waits for an image or the API blocks no other."""
+"""Starts are limited so that the first pods of a burst start soon.
+A pod that waits for an image or the API blocks no other."""
 
 
 class Objects(Protocol):
     """Reads of the API that a pod's start needs."""
 
     async def read(self, resource: Resource, name: str, namespace: str) -> Obj | None:
-        """None: there is none. Raises kclient errors when it cannot be known."""
+        """Read an object; None if it does not exist. Raises kclient errors if the API cannot tell."""
 
     def follow(self, refs: frozenset[Ref], on_change: OnChange) -> None:
-        """Have `on_change` called when one of these changes, and no longer for what it followed before."""
+        """Call `on_change` when one of these objects changes. This replaces the objects that it followed before."""
 
     def is_watching(self, refs: Iterable[Ref]) -> bool:
-        """Whether all of them are watched, so that polling is unnecessary."""
+        """Whether all these objects are watched, so that polling is unnecessary."""
 
     async def token(self, pod: Obj, audience: str, expires_s: int) -> str:
         """A token of the pod's service account, bound to the pod."""
@@ -51,14 +52,14 @@ class Objects(Protocol):
 
 
 class StatusSink(Protocol):
-    """Where workers leave what the API should say; sending and retrying is not their business."""
+    """Takes pod statuses from the workers, and is responsible for sending and retrying them."""
 
     def push(self, pod: Obj, status: Mapping[str, Any], *, finished: bool) -> None: ...
 
 
 @dataclass(frozen=True, slots=True)
 class Host:
-    """One node's services to its pods."""
+    """The services and settings that a node gives to its pod workers."""
 
     env: Env
     node_name: str
@@ -72,7 +73,7 @@ class Host:
     images: ImageStore
     allocatable: Mapping[str, str] = field(default_factory=dict)
     node: Callable[[], Obj | None] = lambda: None
-    """The Node object, which people add labels and taints to; None while it is not known."""
+    """The Node object, with the labels and taints that users have added; None while it is not known."""
     metrics: KubeletMetrics = field(default_factory=KubeletMetrics)
     probe_metrics: ProbeMetrics = field(default_factory=ProbeMetrics)
     sync_frequency_s: float = 60.0
@@ -81,9 +82,9 @@ class Host:
     """Most processes of one pod, where the kernel can count them; 0: any number."""
     memory: Memory = field(default_factory=Memory)
     cluster_dns: str = ''
-    """Where pods ask for names, at port 53; empty: they ask the machine's name servers."""
+    """The address of the pods' name server, at port 53; empty if they use the machine's name servers."""
     pod_dns: str = ''
-    """The same for pods with their own network, where port 53 takes no privilege."""
+    """The name server's address for pods with their own network, where port 53 needs no privilege."""
     pod_network: Network = 'auto'
     machine_programs: MachinePrograms = 'allow'
     name_server: str = ''
@@ -96,7 +97,10 @@ class Host:
     turns: Turns = field(default_factory=lambda: Turns(STARTS_AT_ONCE, START_PATIENCE_S))
 
     async def driver_for(self, pod: Obj) -> RuntimeDriver:
-        """The one that the pod's RuntimeClass names as its handler. Raises ShimError in the words of other runtimes."""
+        """The driver that the pod's RuntimeClass names as its handler.
+
+        Raises ShimError, worded as by other runtimes.
+        """
         name = pod['spec'].get('runtimeClassName')
         if pod['spec'].get('hostUsers') is False:
             raise ShimError('user namespaces are not supported by this node: hostUsers must not be false')
@@ -120,7 +124,7 @@ class Host:
     async def sources(
         self, pod: Obj, config_maps: Iterable[str], secrets: Iterable[str], *, own_network: bool
     ) -> Sources:
-        """Fetch what an environment refers to."""
+        """Fetch the objects that a container's environment refers to."""
         namespace = pod['metadata']['namespace']
         maps = {n: await self.objects.read(CONFIGMAPS, n, namespace) for n in sorted(config_maps)}
         found = {n: await self.objects.read(SECRETS, n, namespace) for n in sorted(secrets)}

@@ -22,13 +22,13 @@ SAFE_SYSCTLS = frozenset({
 
 
 def _has_host_program(pod: Obj) -> bool:
-    """Programs of the machine talk to others on it, by localhost and by System V IPC."""
+    """Whether the pod runs a program of the machine. Such programs talk to others by localhost and System V IPC."""
     images = (c['image'] for c, kind in containers_of(pod['spec']) if kind != 'ephemeral')
     return any(is_machine_program(image) for image in images)
 
 
 def wants_own_network(pod: Obj, default: Network) -> bool:
-    """Raises ShimError for a wrong annotation."""
+    """Whether the pod is to have its own network namespace. Raises ShimError for a wrong annotation."""
     wanted = (pod['metadata'].get('annotations') or {}).get(NETWORK, default)
     if wanted not in {'auto', 'own', 'host'}:
         raise ShimError(f'annotation {NETWORK} must be "own", "host" or "auto", not "{wanted}"')

@@ -35,12 +35,12 @@ class Lifecycle:
         self._starting: dict[str, asyncio.Task[None]] = {}
         """Running postStart hooks by container id."""
         self._held: dict[str, asyncio.Task[None] | None] = {}
-        """preStop hooks of containers whose turn to end is still to come, by container id; None: it has none."""
+        """The preStop hooks of containers that wait for their turn to stop, by container id; None for no hook."""
         self._stops: dict[str, float] = {}
         """When a container is killed (wall seconds), by its id."""
         self._ending_at: float | None = None
         self._by_name: tuple[Obj, dict[str, tuple[Obj, Kind]]] = {}, {}
-        """A pod spec and its containers."""
+        """A cache of the containers by name, with the pod spec that it was built from."""
 
     def hooked(self) -> frozenset[str]:
         """Ids of containers whose postStart hook is under way."""
@@ -97,7 +97,7 @@ class Lifecycle:
         return max(self._ending_at + action.grace_s, now + MINIMUM_GRACE_S)
 
     def stop(self, action: Stop) -> None:
-        """Once per container; a repeated call counts only if it shortens the grace."""
+        """Stop a container. A repeated call has an effect only if it shortens the grace period."""
         record, deadline = action.record, self._deadline(action)
         if action.held:
             self._hold(action, deadline)
@@ -112,7 +112,7 @@ class Lifecycle:
         start(self.group, f'stop {record.name}', self._stop_gracefully(action, found, deadline))
 
     def _announced(self, action: Stop) -> tuple[Obj, Kind] | None:
-        """The container, after the event that it ends."""
+        """Emit the event that the container is being stopped, and return its spec."""
         spec = self._state.pod['spec']
         if self._by_name[0] is not spec:
             self._by_name = spec, {c['name']: (c, kind) for c, kind in containers_of(spec)}

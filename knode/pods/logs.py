@@ -14,6 +14,6 @@ def collect_log(host: Host, state: PodState, path: str) -> None:
 
 
 async def finish_logs(host: Host, directory: Path) -> None:
-    """directory: of a pod, or of the logs of one container."""
+    """Let the log store read to the end the logs in the directory of a pod, or of one container."""
     if host.logs is not None:
         await host.logs.finish(directory)

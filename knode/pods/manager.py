@@ -37,8 +37,11 @@ from knode.pods.workers import Workers
 log = structlog.get_logger('knode.pods')
 
 COLLECT_AFTER = 50
-"""Pods gone until their memory is looked for. A worker and its parts refer to each other, and the collector by itself
-comes by once in millions of objects: hundreds of pods that are gone would stay, each with its object."""
+"""Garbage is collected after this many pods have gone.
+
+A worker and its parts form reference cycles, and Python would collect them only once in millions of objects, keeping
+hundreds of pods in memory.
+"""
 SHUT = Verdict('NodeShutdown', 'Pod was rejected as the node is shutting down.')
 
 
@@ -47,13 +50,13 @@ class PodManager:
         self, host: Host, informer: Informer, statuses: Statuses, mirrors: Mirrors, *, workers: Workers,
         refusal: Callable[[Obj], Verdict | None],
     ) -> None:  # fmt: skip
-        """refusal:  why the node in its present condition does not take a pod."""
+        """refusal: returns why the node, in its present condition, does not admit a pod."""
         self._host, self._informer, self._statuses, self._mirrors = host, informer, statuses, mirrors
         self._workers, self._refusal = workers, refusal
         self.static = StaticPods(workers, mirrors, self._admit)
         self._salvage = Salvage(host)
         self._closing = False
-        """The node shuts down: what is bound to it now is refused."""
+        """Whether the node is shutting down, and so refuses newly bound pods."""
         self._group: asyncio.TaskGroup | None = None
         self._adopted = self._workers.adopted
         self._old: list[PodWorker] = []
@@ -62,7 +65,7 @@ class PodManager:
         """Uids of critical pods for which others are making room."""
 
     async def run(self) -> NoReturn:
-        """Adopt, then follow the API. Cancelling leaves the pods running."""
+        """Adopt the previous agent's pods, then follow the API. Cancelling leaves the pods running."""
         async with asyncio.TaskGroup() as group:
             self._group = group
             for checkpoint in await self._salvage.load():
@@ -83,7 +86,7 @@ class PodManager:
         raise AssertionError('workers never end the manager')
 
     def _reclaim(self, pods: Iterable[Obj]) -> None:
-        """Before any pod is admitted, those that were here get their directories and their addresses back."""
+        """Give the pods that were here their directories and addresses back, before any new pod is admitted."""
         for pod in pods:
             uid = pod['metadata']['uid']
             if not (is_mirror(pod) or is_pod_finished(pod) or deleting(pod) or pod['spec'].get('hostNetwork')):
@@ -106,7 +109,7 @@ class PodManager:
         await self._statuses.sent({w.state.uid for w in self._old})
 
     def images_in_use(self) -> set[str] | None:
-        """None until the pods of an earlier agent are recovered: their containers run, but are not known yet."""
+        """The ids of the images in use; None until the pods of the previous agent are recovered."""
         if not self._adopted.is_set() or self._salvage.is_waiting:
             return None
         if not all(worker.reporter.begun.is_set() for worker in self._old):
@@ -116,8 +119,8 @@ class PodManager:
     async def terminate(self, verdict: Verdict, phases: Mapping[int, float]) -> None:
         """Terminate every pod and return once the API has each final status.
 
-        phases:  most seconds by the priority from which on pods have them; the least important go first. A pod below
-                 all of them goes with the first.
+        phases: the most seconds that pods get, by their minimum priority. The least important pods go first. A pod
+        below all of them goes with the first.
         """
         self._closing, self.static.following = True, False
         living = [w for w in self._workers.values() if not w.state.removed and not w.state.ended]
@@ -185,7 +188,7 @@ class PodManager:
         return [s.pod for s in self._workers.states() if s is not but and s.holds_resources]
 
     def _resize(self, worker: PodWorker) -> None:
-        """Grant what the pod wants, or say why not."""
+        """Grant the pod's requested resize, or record why it is not granted."""
         state, resizer = worker.state, worker.resizer
         if not resizer.is_asked:
             return
@@ -197,7 +200,7 @@ class PodManager:
             self._resize_others()
 
     def _resize_others(self) -> None:
-        """Something has become free: grant what had to wait for it."""
+        """Grant the resizes that were waiting for resources to become free."""
         for worker in [w for w in self._workers.values() if w.resizer.pending is not None]:
             self._resize(worker)
 
@@ -210,7 +213,7 @@ class PodManager:
             self._host.emit(pod, 'Warning', verdict.reason, verdict.message.removeprefix(PREFIX))
 
     async def _make_room(self, pod: Obj, chosen: Sequence[PodWorker], lacking: str) -> None:
-        """End these pods, then take the critical one, if it is still wanted. lacking: the resource that was short."""
+        """Preempt the chosen pods, then admit the critical pod if it is still wanted. lacking: the scarce resource."""
         uid = pod['metadata']['uid']
         for worker in chosen:
             log.warning('pod preempted', object=worker.state.key, critical=key_of(pod))

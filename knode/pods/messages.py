@@ -17,13 +17,13 @@ TERMINATION_MESSAGE_BYTES_MAX = 4096
 FALLBACK_LINES_MAX = 80
 FALLBACK_BYTES_MAX = 2048
 FALLBACK_READ_BYTES = 64 * 1024
-"""Of the log's end: 2 KiB of text, in lines of one letter each, with the time and stream of each."""
+"""Bytes read from the log's end: enough for 2 KiB of text in one-letter lines, each with its time and stream."""
 POD_MESSAGES_BYTES_MAX = 12 * 1024
-"""Of all containers of a pod together."""
+"""Most bytes of termination messages of all containers of a pod together."""
 
 
 def termination_message(paths: Paths, c: Obj, record: Record, of: int) -> str:
-    """The log stands in for an empty file when the policy asks for that. of: how many containers the pod has."""
+    """Read a container's termination message, or its log's end if the policy says so. of: the number of containers."""
     text = end_of(paths.termination(record.name, record.attempt), TERMINATION_MESSAGE_BYTES_MAX)
     if not text and c.get('terminationMessagePolicy') == 'FallbackToLogsOnError' and record.exit_code:
         records = end_of(Path(record.log), FALLBACK_READ_BYTES).split(b'\n')[-FALLBACK_LINES_MAX - 1 :]

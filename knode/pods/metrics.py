@@ -12,9 +12,9 @@ from kcore.metrics import CollectorRegistry
 from knode.pods.model import Kind
 
 START_S = (0.5, 1, 2, 3, 4, 5, 6, 8, 10, 20, 30, 45, 60, 120, 180, 240, 300, 360, 480, 600, 900, 1200, 1800, 2700, 3600)
-"""Bounds of the time that a pod takes to run."""
+"""Histogram buckets for the time that a pod takes to start."""
 CALL_S = (0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10)
-"""Bounds of what upstream gives no others: Go's default ones."""
+"""Go's default histogram buckets, used where upstream sets no others."""
 OPERATION_S = tuple(0.005 * 2.5**n for n in range(14))
 STATUS_S = (0.010, 0.050, 0.100, 0.500, 1, 5, 10, 20, 30, 45, 60)
 PULL_S = (1, 5, 10, 20, 30, 60, 120, 180, 240, 300, 360, 480, 600, 900, 1200, 1800, 2700, 3600)
@@ -24,7 +24,7 @@ IMAGE_SIZES = (
     (5120 * MB, '5GB-10GB'), (10240 * MB, '10GB-20GB'), (20480 * MB, '20GB-30GB'), (30720 * MB, '30GB-40GB'),
     (40960 * MB, '40GB-60GB'), (61440 * MB, '60GB-100GB'), (102400 * MB, 'GT100GB'),
 )  # fmt: skip
-"""Least bytes, and how such a size is labelled."""
+"""The lower bound in bytes of each class of image sizes, with its label."""
 CONTAINER_TYPES: dict[Kind, str] = {
     'init': 'init_container', 'sidecar': 'init_container', 'main': 'container', 'ephemeral': 'ephemeral_container',
 }  # fmt: skip
@@ -149,7 +149,7 @@ class KubeletMetrics:
 
     @contextlib.contextmanager
     def operation(self, kind: str, clock: Clock) -> Iterator[None]:
-        """One call of a runtime driver. kind: as the kubelet names it, e.g. `start_container`."""
+        """Measure one call of a runtime driver. kind: the kubelet's name for it, e.g. `start_container`."""
         began = clock.monotonic()
         self._operations.labels(kind).inc()
         try:
@@ -162,7 +162,7 @@ class KubeletMetrics:
 
     @contextlib.contextmanager
     def sandbox(self, handler: str, clock: Clock) -> Iterator[None]:
-        """One sandbox is made. handler: of the pod's RuntimeClass; empty: it has none."""
+        """Measure the creation of a sandbox. handler: that of the pod's RuntimeClass, or empty."""
         began = clock.monotonic()
         try:
             with self.operation('run_podsandbox', clock):
@@ -185,13 +185,13 @@ class KubeletMetrics:
         self._orphans.inc()
 
     def pod_started(self, *, failed: bool = False) -> None:
-        """A sandbox has been made, or could not be."""
+        """Count an attempt to create a sandbox."""
         self._pods.inc()
         if failed:
             self._pod_errors.inc()
 
     def container_started(self, kind: Kind, error: str = '') -> None:
-        """error: the reason of a failure, as the container's status names it."""
+        """Count a container's start. error: the reason of a failure, as the container's status names it."""
         self._containers.labels(CONTAINER_TYPES[kind]).inc()
         if error:
             self._container_errors.labels(CONTAINER_TYPES[kind], error).inc()
@@ -200,7 +200,7 @@ class KubeletMetrics:
         self._start.observe(after_s)
 
     def pod_observed(self, after_s: float, pulls_s: float) -> None:
-        """The API shows for the first time that all of a pod runs. after_s: since its creation."""
+        """Record that the API first shows all of a pod running, `after_s` after its creation."""
         self._since_creation.observe(after_s)
         self._since_creation_but_pulls.observe(max(0.0, after_s - pulls_s))
 
@@ -208,7 +208,7 @@ class KubeletMetrics:
         self._status.observe(after_s)
 
     def synced(self, kind: str, took_s: float) -> None:
-        """One turn of a worker. kind: create, sync or kill."""
+        """Record the duration of one turn of a worker. kind: create, sync or kill."""
         self._worker.labels(kind).observe(took_s)
 
     def evicted(self, signal: str, stats_age_s: float) -> None:
@@ -219,7 +219,7 @@ class KubeletMetrics:
         self._preemptions.labels(resource).inc()
 
     def shutdown_began(self, at: float) -> None:
-        """at: wall seconds."""
+        """Record the start of the node's shutdown, in wall seconds."""
         self._shutdown_start.set(at)
         self._shutdown_end.set(0)
 
@@ -231,5 +231,5 @@ class KubeletMetrics:
         self._pulls.labels(label).observe(took_s)
 
     def image_collected(self, reason: str) -> None:
-        """reason: `space` or `age`."""
+        """Count a garbage-collected image. reason: `space` or `age`."""
         self._images.labels(reason).inc()

@@ -14,14 +14,14 @@ Kind = Literal['init', 'sidecar', 'main', 'ephemeral']
 WHERE: Mapping[str, str] = {
     'init': 'initContainers', 'sidecar': 'initContainers', 'main': 'containers', 'ephemeral': 'ephemeralContainers',
 }  # fmt: skip
-"""Kind → the spec's list that holds it."""
+"""The field of the pod spec that lists the containers of each kind."""
 
 CREATING = 'ContainerCreating'
 
 MINIMUM_GRACE_S = 1.0
-"""What a container gets when a pod is deleted with grace 0 or by force."""
+"""The grace period of a container whose pod is deleted with grace 0 or by force."""
 SIGNAL_GRACE_S = 2.0
-"""What lies at least between a container's two signals, whatever its grace and its hook have left."""
+"""The least time between a container's stop signal and SIGKILL, however little of its grace period is left."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -29,31 +29,31 @@ class Wait:
     """Why a container has not been started."""
 
     reason: str
-    """CREATING while its start is under way."""
+    """The reason in the container's status; CREATING while its start is under way."""
     message: str = ''
     retry_at: float = 0.0
-    """Wall seconds."""
+    """When the start is tried again, in wall seconds."""
 
 
 @dataclass(frozen=True, slots=True)
 class Verdict:
-    """The pod was ended from outside its containers: its phase is Failed, whatever they answered."""
+    """Why the node ends a pod, as in an eviction. The pod's phase is Failed, whatever its containers' exit codes."""
 
     reason: str
     message: str
     grace_s: float | None = None
-    """What the containers get; None: the pod's own grace."""
+    """The containers' grace period; None means the pod's own."""
     disruption: str = ''
     """Reason of the DisruptionTarget condition; empty: the pod was not disrupted."""
     disruption_message: str = ''
-    """Where it is not `message`."""
+    """The message of the DisruptionTarget condition, if it differs from `message`."""
     refused: bool = False
-    """The node has never taken the pod: there is nothing to say of its containers."""
+    """The node never admitted the pod, so its status lists no containers."""
 
 
 @dataclass(frozen=True, slots=True)
 class Pending:
-    """Why a pod goes on with the resources that it has, although others are wanted."""
+    """Why a requested resize has not been granted."""
 
     reason: Literal['Deferred', 'Infeasible']
     message: str
@@ -66,31 +66,31 @@ class Checks:
     started: bool = True
     ready: bool = True
     failed: str = ''
-    """Why it has to be restarted; empty: it has not."""
+    """Why the container must be restarted; empty if it need not be."""
 
 
 @dataclass(frozen=True, slots=True)
 class View:
-    """All that a decision may depend on."""
+    """A snapshot of a pod and its containers: all that a decision may depend on."""
 
     pod: Obj
-    """As the API has it, with the resources that the node has granted."""
+    """The pod as the API has it, but with the resources that the node has granted."""
     records: Mapping[str, Sequence[Record]]
-    """By container name, oldest attempt first."""
+    """The attempts of each container by name, oldest first."""
     now: float
-    """Wall seconds."""
+    """The current time in wall seconds."""
     sandbox: str = ''
     """Identity of the living sandbox; empty: there is none."""
     grace_s: float | None = None
-    """Not None: the pod has to end, its containers have this long."""
+    """The containers' grace period if the pod has to end; None otherwise."""
     verdict: Verdict | None = None
     waits: Mapping[str, Wait] = field(default_factory=dict)
     checks: Mapping[str, Checks] = field(default_factory=dict)
-    """By container id; a missing one has no probes."""
+    """The probe results by container id. A container without an entry has no probes."""
     hooked: frozenset[str] = frozenset()
-    """Ids of containers whose postStart hook is under way or has failed: they have not become running ones."""
+    """Ids of containers whose postStart hook is under way or has failed. They do not count as running."""
     pending: Pending | None = None
-    """Of a resize that was not granted."""
+    """Why a requested resize was not granted."""
     resize_error: str = ''
     """Why a resize that was granted could not be carried out."""
 
@@ -149,7 +149,7 @@ class Start:
     kind: Kind
     attempt: int
     backoff_s: float
-    """Pause to keep after this attempt ends, before the next."""
+    """The back-off to wait after this attempt ends, before the next one."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -160,14 +160,14 @@ class Stop:
     """The Killing event's text."""
     prestop: bool = True
     held: bool = False
-    """Its turn has not come: the preStop hook runs, the signal waits."""
+    """It is not yet the container's turn to stop: its preStop hook runs, but the signal waits."""
     replaces: bool = False
     """Another attempt follows, whatever the restart policy says."""
 
 
 @dataclass(frozen=True, slots=True)
 class Resize:
-    """Hold a running container to other limits than it was started with."""
+    """Change the limits of a running container."""
 
     record: Record
     container: Obj
@@ -186,5 +186,5 @@ class Decision:
 
     @property
     def restarts(self) -> bool:
-        """Then the exit is reported first, which the next attempt would hide."""
+        """Whether a container is restarted. Its exit is then reported first, since the next attempt would hide it."""
         return any(isinstance(action, Start) and action.attempt for action in self.actions)

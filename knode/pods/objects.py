@@ -23,10 +23,10 @@ class ApiObjects:
         self.service_informer = Informer(client, SERVICES, indexers={'namespace': by_namespace})
         self.watches = ObjectWatches(client)
         self._roots: dict[Ref, Obj] = {}
-        """Each namespace's ROOT_CA, of those that are watched."""
+        """The cached ROOT_CA ConfigMap of each namespace in which it is watched."""
 
     async def read(self, resource: Resource, name: str, namespace: str) -> Obj | None:
-        """From the API: a pod that starts has to see what was written before it was made.
+        """Read an object from the API, not a cache: a starting pod must see what was written before its creation.
 
         ROOT_CA is read once per version that its watch reports: users do not edit it right before creating a pod.
         """
@@ -73,8 +73,11 @@ class ApiObjects:
         return str(answer['status']['token'])
 
     def services(self, namespace: str, *, own_network: bool) -> Iterable[Obj]:
-        """Of a namespace, and the API's own. On the host's network its port 443 takes privilege, so pods there get the
-        address at which this node reaches the API."""
+        """The Services of a namespace, and the Service `kubernetes`.
+
+        On the host's network its port 443 needs privilege, so pods there get the address at which this node reaches the
+        API.
+        """
         store = self.service_informer.store
         found: dict[str, Obj] = {key_of(s): s for s in store.by_index('namespace', namespace)}
         master = store.get(MASTER_SERVICE)

@@ -17,9 +17,9 @@ from knode.runtime.driver import Record
 BACKOFF_BASE_S = 10.0
 BACKOFF_CAP_S = 300.0
 BACKOFF_RESET_S = 600.0
-"""A run that lasted this long is forgiven what came before it."""
+"""A run that lasts this long resets the container's back-off."""
 EXIT_SHOWN_S = 1.0
-"""For so long the status shows a container's exit, before it shows the back-off. A kubelet needs at least this."""
+"""How long the status shows a container's exit before it shows the back-off. A kubelet needs at least this."""
 
 
 def decide(view: View) -> Decision:
@@ -33,7 +33,7 @@ def decide(view: View) -> Decision:
 
 
 def _end(view: View) -> Decision:
-    """Sidecars outlive the main containers and go in reverse order; then the sandbox goes. All hooks run at once."""
+    """Plan a pod's end. Sidecars stop last, in reverse order, then the sandbox is closed. All hooks run at once."""
     grace = view.grace_s
     if grace is None and view.verdict is not None:
         grace = view.verdict.grace_s
@@ -55,7 +55,7 @@ def _end(view: View) -> Decision:
 
 
 def finished(view: View) -> bool:
-    """Nothing of the pod will run again by its restart policy. Sidecars do not count."""
+    """Whether the restart policy lets no container of the pod run again. Sidecars do not count."""
     if view.restart_policy == 'Never':
         for c, kind in containers_of(view.spec):
             r = view.latest(c['name'])
@@ -90,7 +90,7 @@ def backs_off(record: Record, now: float) -> bool:
 
 
 def next_backoff(record: Record | None) -> float:
-    """The pause that the attempt after `record` earns by ending."""
+    """The back-off that follows when the attempt after `record` ends."""
     if record is None:
         return 0.0
     before = record.facts.backoff_s
@@ -134,7 +134,7 @@ def _wanted(view: View) -> tuple[list[Action], list[float]]:
 
 
 def _needs_init(view: View) -> bool:
-    """Init containers run while no main container has started in this sandbox."""
+    """Whether init containers have to run: they do until a main container has started in this sandbox."""
     mains = [view.latest(c['name']) for c in view.spec['containers']]
     return not any(r is not None and r.facts.sandbox == view.sandbox for r in mains)
 
@@ -160,7 +160,7 @@ def _consider(view: View, container: Obj, kind: Kind, starts: list[Action], wake
 
 
 def _unwell(view: View) -> list[Action]:
-    """Running containers that a probe or a hook has condemned, or whose image or resources have been changed."""
+    """Running containers that have failed a probe or a hook, or whose image or resources have been changed."""
     stops: list[Action] = []
     for c, kind in containers_of(view.spec):
         r = view.latest(c['name'])
@@ -184,7 +184,7 @@ def _unwell(view: View) -> list[Action]:
 
 
 def resized(c: Obj, r: Record) -> set[str]:
-    """Names of the resources of which the container has something else than it should have now."""
+    """The names of the resources in which a running container differs from its current spec."""
     given, wanted = r.facts.resources, c.get('resources') or {}
     if given is None or given == wanted:
         return set()

@@ -60,7 +60,7 @@ class Pulls:
             del self._report_at[key]
 
     def image(self, pod: Obj, action: Start, now: float) -> Image | Wait:
-        """The image, or why the container waits. now: wall seconds."""
+        """Return the container's image, or why the container has to wait. now: wall seconds."""
         name, reference = action.container['name'], action.container['image']
 
         def say(kind: str, reason: str, message: str) -> None:
@@ -91,7 +91,7 @@ class Pulls:
         return Wait('ErrImageNeverPull', message, now + PULL_BASE_S)
 
     def _say_present(self, reference: str, image: Image, policy: str | None, say: Say) -> None:
-        """With policy Always, an image without a registry counts as pulled in no time."""
+        """Emit the Pulled event for a local image. With policy Always, one without a registry is pulled in no time."""
         if policy == 'Always':
             self._host.metrics.image_pulled(0.0, image.size_bytes)
             say('Normal', 'Pulled', _pulled(reference, 0.0, 0.0, image))
@@ -148,7 +148,7 @@ class Pulls:
         return Wait(CREATING, text, now + self._report_at[key] - took)
 
     def _fail(self, key: tuple[str, str], error: ImageError, now: float, say: Say, *, asked: bool = True) -> Wait:
-        """asked: the Pulling event has already been emitted."""
+        """Record a failed pull and start its back-off. asked: the Pulling event has already been emitted."""
         fresh = Backoff(PULL_BASE_S, PULL_CAP_S, self._host.env.rng, jitter=0.0)
         backoff, *_ = self._failed.get(key, (fresh,))
         pause = error.retry_after_s if isinstance(error, RegistryRefused) else 0.0
@@ -197,7 +197,7 @@ def _pulled(reference: str, took_s: float, waited_s: float, image: Image) -> str
 
 
 def duration(seconds: float) -> str:
-    """As Go prints whole milliseconds of it: `0s`, `350ms`, `6.1s`, `1m2.5s`."""
+    """Format a duration as Go does, in whole milliseconds: `0s`, `350ms`, `6.1s`, `1m2.5s`."""
     whole = int(round(seconds, 6) * 1000)
     if whole < 1000:
         return f'{whole}ms' if whole else '0s'

@@ -21,18 +21,18 @@ class Reporter:
         """freed:  called when the pod has ended."""
         self._host, self._env, self._state, self._freed = host, host.env, state, freed
         self.begun = asyncio.Event()
-        """The first status of this worker's life is on its way to the API."""
+        """Set when this worker's first status has been queued for the API."""
         self._seen_at = None if state.handle else self._env.clock.monotonic()
-        """When the pod came; None: it runs, or did so before this agent."""
+        """When the pod was first seen; None once it runs, or if it ran before this agent started."""
         self._observed = self._seen_at is None or is_static(state.pod)
-        """The API has shown that all of the pod runs, or the time until then does not count."""
+        """Whether the pod's start time has been measured, or is not to be measured."""
         self._messages: dict[str, str] = {}
         """Termination messages by container id."""
         self._backoffs: set[tuple[str, int]] = set()
         """Names and restart counts of containers whose back-off has been announced."""
 
     def report(self, view: View, *, done: bool) -> None:
-        """done: nothing of the pod runs any more, and it had to end."""
+        """Compute the pod's status and report it. done: the pod had to end, and nothing of it runs any more."""
         state, now = self._state, status(view, self._place(view))
         if self._seen_at is not None and now['phase'] != 'Pending':
             self._host.metrics.pod_runs(self._env.clock.monotonic() - self._seen_at)

@@ -23,23 +23,23 @@ log = structlog.get_logger('knode.resize')
 
 
 class Resizer:
-    """The resizes of one pod."""
+    """Handles the in-place resizes of one pod."""
 
     def __init__(self, state: PodState, pod_pids: int, wake: Callable[[], None]) -> None:
         self._state, self._pod_pids, self._wake = state, pod_pids, wake
         self.pending: Pending | None = None
         """Why the latest resize has not been granted."""
         self.error = ''
-        """Why a granted one could not be carried out."""
+        """Why a granted resize could not be carried out."""
 
     @property
     def is_asked(self) -> bool:
-        """The pod wants other resources than it was granted, and goes on running."""
+        """Whether the pod keeps running and wants other resources than it was granted."""
         state = self._state
         return is_resized(state.wanted, state.pod) and state.holds_resources and not state.ending
 
     def update(self, pod: Obj) -> None:
-        """Take the pod as the API has it now, but for the resources."""
+        """Take the API's new version of the pod, except for its resources."""
         self._state.wanted = pod
         self._state.take(held(pod, self._state.pod))
         if not self.is_asked:
@@ -53,14 +53,14 @@ class Resizer:
         self._wake()
 
     def defer(self, pending: Pending) -> None:
-        """The pod keeps what it has."""
+        """Record why the resize is not granted. The pod keeps its resources."""
         if pending != self.pending:
             self.pending = pending
             log.info('resize not granted', object=self._state.key, reason=pending.reason, why=pending.message)
             self._wake()
 
     async def apply(self, action: Resize) -> None:
-        """Hold a running container to what has been granted. Raises ShimError, OSError."""
+        """Apply the granted limits to a running container. Raises ShimError, OSError."""
         state, c = self._state, action.container
         if state.handle is None:
             return
@@ -92,12 +92,12 @@ def held(wanted: Obj, granted: Obj) -> Obj:
 
 
 def _by_container(pod: Obj) -> dict[str, Obj]:
-    """Ephemeral containers have none."""
+    """The resources of each container by name. Ephemeral containers have none."""
     return {c['name']: c.get('resources') or {} for c, kind in containers_of(pod['spec']) if kind != 'ephemeral'}
 
 
 def objection(wanted: Obj, others: Iterable[Obj], allocatable: Mapping[str, str], node: Obj | None) -> Pending | None:
-    """Why the node does not grant what the pod wants; None: it does. others: the pods that hold resources beside it."""
+    """Why the node does not grant a resize; None if it does. others: the other pods that hold resources."""
     if is_static(wanted) or is_mirror(wanted):
         return Pending('Infeasible', 'In-place resize of static-pods is not supported')
     asked = requests(wanted)

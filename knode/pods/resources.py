@@ -40,20 +40,22 @@ def amount(name: str, value: str) -> int:
 
 
 def limit(c: Obj, name: str) -> int:
-    """Of a container, or of a pod's spec; 0: none."""
+    """The limit of one resource in a container or a pod spec; 0 if there is none."""
     value = ((c.get('resources') or {}).get('limits') or {}).get(name)
     return amount(name, value) if value is not None else 0
 
 
 def memory_limit(spec: Obj) -> int:
-    """Of a pod; 0 unless each of its containers has one."""
+    """A pod's memory limit; 0 unless each of its containers has one."""
     if not all(limit(c, 'memory') for c in (*spec['containers'], *(spec.get('initContainers') or ()))):
         return 0
     return pod_total(spec, 'limits', in_integers, lambda c: {'memory': limit(c, 'memory')})['memory']
 
 
 def qos_class(spec: Obj) -> str:
-    """Guaranteed: every container limits cpu and memory and asks for no less; BestEffort: none asks for anything.
+    """The pod's QoS class.
+
+    Guaranteed: every container limits cpu and memory and requests no less. BestEffort: no container requests anything.
 
     Resources of the pod as a whole stand instead of its containers'. Zeros do not count.
     """
@@ -95,7 +97,7 @@ def _score(c: Obj, total: int) -> int:
 
 
 def limits_of(pod: Obj, c: Obj, pod_pids: int) -> Limits:
-    """What the kernel is to hold the container to, where it can. pod_pids: most processes of the pod; 0: any."""
+    """The container's limits, for the kernel to enforce where it can. pod_pids: the pod's process limit, or 0."""
     return Limits(
         cpu_milli=limit(c, 'cpu'),
         cpu_request_milli=_asked(c).get('cpu', 0),
@@ -105,7 +107,7 @@ def limits_of(pod: Obj, c: Obj, pod_pids: int) -> Limits:
 
 
 def rlimits(c: Obj) -> dict[str, tuple[int, int]]:
-    """What of the limits a single process can be held to without any privilege.
+    """The rlimits with which a single process can be limited without privilege.
 
     No core dumps beside the program; and, where memory is limited, a generous bound on a process's own writable memory:
     a process that outruns the watchdog gets ENOMEM. It is generous because stacks of threads count in full.
@@ -118,12 +120,12 @@ def rlimits(c: Obj) -> dict[str, tuple[int, int]]:
 
 
 def priority(pod: Obj) -> int:
-    """Static pods have the priority of the system, whatever they say."""
+    """The pod's priority. Static pods have system priority, whatever their spec says."""
     source = (pod['metadata'].get('annotations') or {}).get('kubernetes.io/config.source', 'api')
     declared = int(pod['spec'].get('priority') or 0)
     return declared if source == 'api' else max(declared, SYSTEM_CRITICAL_PRIORITY)
 
 
 def is_critical(pod: Obj) -> bool:
-    """Never evicted: static pods, and those with a system priority."""
+    """Whether the pod is static or has a system priority. Such pods are never evicted."""
     return priority(pod) >= SYSTEM_CRITICAL_PRIORITY

@@ -31,7 +31,7 @@ class Salvage:
     def __init__(self, host: Host) -> None:
         self._host = host
         self._shims: dict[str, State | None] = {}
-        """By the uid of each waiting directory: the state of its shim, if any is left."""
+        """The shim's state for each waiting directory, by pod uid; None if no state is left."""
 
     def __contains__(self, uid: str) -> bool:
         return uid in self._shims
@@ -53,7 +53,7 @@ class Salvage:
         return usable
 
     def rebuild(self, pod: Obj) -> Checkpoint:
-        """Of a pod whose directory is waiting."""
+        """Build a new checkpoint for a pod whose directory is waiting."""
         uid, status, handle = uid_of(pod), status_of(pod), None
         shim, address = self._shims.pop(uid), status.get('podIP', '')
         if self._host.addresses.has(address) and not pod['spec'].get('hostNetwork'):
@@ -97,7 +97,7 @@ class Salvage:
         return None
 
     async def _shim(self, directory: Path) -> State | None:
-        """As it was saved, or else as a living shim tells it."""
+        """The shim's state: the saved one, or else the one that a running shim reports."""
         if (state := self._saved(directory)) is None and (directory / SOCKET_FILE).exists():
             with (
                 contextlib.suppress(ShimError),

@@ -24,7 +24,7 @@ class Sandboxes:
         self._host, self._state, self._volumes, self._pulls, self._changed = host, state, volumes, pulls, changed
 
     async def open(self) -> None:
-        """Raises ShimError, NoAddress or VolumeError after the event that says so."""
+        """Open the pod's sandbox. A failure emits an event and raises ShimError, NoAddress or VolumeError."""
         state = self._state
         if state.handle is not None:
             self._emit('Normal', 'SandboxChanged', 'Pod sandbox changed, it will be killed and re-created.')
@@ -62,7 +62,7 @@ class Sandboxes:
             raise
 
     async def close(self) -> None:
-        """End whatever runs in it."""
+        """Remove the sandbox, and end whatever runs in it."""
         self._volumes.release()
         if self._state.handle is not None:
             with self._host.metrics.operation('remove_podsandbox', self._host.env.clock):

@@ -25,18 +25,18 @@ NAMES = (
     'MAC_OVERRIDE', 'MAC_ADMIN', 'SYSLOG', 'WAKE_ALARM', 'BLOCK_SUSPEND', 'AUDIT_READ', 'PERFMON', 'BPF',
     'CHECKPOINT_RESTORE',
 )  # fmt: skip
-"""In the kernel's order: the index is the capability's number."""
+"""The names of the Linux capabilities. The index is the capability's number."""
 DEFAULT = frozenset({
     'CHOWN', 'DAC_OVERRIDE', 'FSETID', 'FOWNER', 'MKNOD', 'NET_RAW', 'SETGID', 'SETUID', 'SETFCAP', 'SETPCAP',
     'NET_BIND_SERVICE', 'SYS_CHROOT', 'KILL', 'AUDIT_WRITE',
 })  # fmt: skip
 _DISPENSABLE = DEFAULT | {'SYS_PTRACE'}
-"""A container that asks for nothing also runs without the default ones, and `kubectl debug` without SYS_PTRACE."""
+"""Capabilities that may be missing: the default ones, and SYS_PTRACE, without which `kubectl debug` still runs."""
 _KNOWN = frozenset({*NAMES, 'ALL'})
 
 
 def merged(pod: Obj, c: Obj) -> dict[str, Any]:
-    """The container's own fields over the pod's."""
+    """The effective securityContext: the container's fields override the pod's."""
     return {**(pod['spec'].get('securityContext') or {}), **(c.get('securityContext') or {})}
 
 
@@ -61,7 +61,7 @@ def bounding(security: Obj, can: Capabilities) -> tuple[int, ...] | None:
 
 
 def user(pod: Obj, c: Obj, security: Obj, can: Capabilities) -> tuple[int | None, int | None, tuple[int, ...]]:
-    """(uid, gid, supplementary groups); None: as the agent. Raises for what this agent may not do."""
+    """The uid, gid and supplementary groups to run as; None: the agent's. Raises if the agent may not use them."""
     uid, gid = security.get('runAsUser'), security.get('runAsGroup')
     extra = groups(security)
     effective = os.geteuid() if uid is None else uid
@@ -88,7 +88,7 @@ def image_user(pod: Obj, c: Obj, security: Obj, of_image: str) -> str:
 
 
 def _verify_non_root(pod: Obj, c: Obj, security: Obj, of_image: str) -> None:
-    """Source: pkg/kubelet/kuberuntime/security_context_others.go."""
+    """Enforce runAsNonRoot. Source: pkg/kubelet/kuberuntime/security_context_others.go."""
     uid = security.get('runAsUser')
     if not security.get('runAsNonRoot') or uid:
         return
@@ -110,7 +110,7 @@ def groups(security: Obj) -> list[int]:
 
 
 def identity(uid: int | None, gid: int | None, groups: Sequence[int]) -> dict[str, Any]:
-    """Who a container's first process is, as its status says it. What is None is the agent's own."""
+    """The user of a container's first process, as its status shows it. An id that is None means the agent's own."""
     own = os.getgroups() if uid is None and gid is None else groups
     group = os.getegid() if gid is None else gid
     return {
@@ -120,7 +120,7 @@ def identity(uid: int | None, gid: int | None, groups: Sequence[int]) -> dict[st
 
 
 def check(security: Obj, can: Capabilities) -> None:
-    """Raises RunError for wishes whose neglect would be a hole."""
+    """Raise RunError for settings that this node cannot enforce, and that would be unsafe to ignore."""
     if (security.get('seccompProfile') or {}).get('type') == 'Localhost':
         raise RunError('seccompProfile Localhost: this node applies no seccomp profiles')
     if (security.get('appArmorProfile') or {}).get('type') == 'Localhost':
@@ -132,7 +132,7 @@ def check(security: Obj, can: Capabilities) -> None:
 
 
 def announcements(security: Obj, can: Capabilities) -> list[str]:
-    """What is not enforced although the spec asks for the usual, or only takes access away, for an event."""
+    """Event texts for settings that are not enforced, but only ask for a default or only take access away."""
     asked = [
         k for k in ('seccompProfile', 'appArmorProfile') if (security.get(k) or {}).get('type') == 'RuntimeDefault'
     ]

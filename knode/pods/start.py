@@ -28,7 +28,7 @@ class Starter:
         self._steps = steps(host)
 
     async def start(self, action: Start) -> Record | None:
-        """The attempt, which may have failed; None: the container waits for what `PodState.waits` says."""
+        """Start a container and return the attempt, which may have failed; None if it waits (see `PodState.waits`)."""
         state, name = self._state, action.container['name']
         try:
             self._confinement.check(action.container['image'])

@@ -21,16 +21,16 @@ from knode.runtime.driver import Handle, Record, RuntimeDriver
 @dataclass(slots=True)
 class PodState:
     checkpoint: Checkpoint
-    """What survives the agent."""
+    """The part of the state that survives a restart of the agent."""
     paths: Paths
     driver: RuntimeDriver
-    """The node's default until the sandbox opens: only then is the RuntimeClass read."""
+    """The pod's runtime driver. It is the node's default until the sandbox opens and the RuntimeClass is read."""
     wanted: Obj
     """The pod as the API has it. It may ask for more resources than the node has granted."""
     removed: bool = False
     """The API does not know the pod any more."""
     retired: bool = False
-    """A static pod whose manifest is gone."""
+    """Whether this is a static pod whose manifest is gone."""
     unsaved: bool = False
     """The checkpoint has changed since it was written."""
     waits: dict[str, Wait] = field(default_factory=dict)
@@ -46,7 +46,7 @@ class PodState:
 
     @property
     def pod(self) -> Obj:
-        """With the resources that the node has granted."""
+        """The pod object, with the resources that the node has granted."""
         return self.checkpoint.pod
 
     @property
@@ -77,12 +77,12 @@ class PodState:
 
     @property
     def confined(self) -> bool:
-        """Its namespace enforces a Pod Security level, or may do so: the level is not known yet."""
+        """Whether the pod's namespace enforces a Pod Security level, or its level is not known yet."""
         return self.checkpoint.level != 'privileged'
 
     @property
     def has_forbidden_network(self) -> bool:
-        """It got the machine's network without `hostNetwork`, which is all that admission could judge."""
+        """Whether a confined pod got the machine's network without `hostNetwork`, which is all that admission sees."""
         return self.confined and not self.own_network and not self.pod['spec'].get('hostNetwork')
 
     @property
@@ -93,7 +93,7 @@ class PodState:
 
     @property
     def grace_s(self) -> float | None:
-        """What the containers get to end in; None: the pod does not have to end, or a verdict ends it."""
+        """The containers' grace period; None if the pod does not have to end, or a verdict ends it."""
         if (seconds := deletion_grace_s(self.pod)) is not None:
             return MINIMUM_GRACE_S if self.removed else seconds
         if self.removed:
@@ -116,11 +116,11 @@ class PodState:
 
     @property
     def status(self) -> Mapping[str, Any]:
-        """As last reported; before the first report, as the API has it."""
+        """The last reported status, or the API's before the first report."""
         return self.reported or status_of(self.pod)
 
     def records(self) -> dict[str, list[Record]]:
-        """By container name, oldest attempt first."""
+        """The attempts of each container by name, oldest first."""
         found: dict[str, list[Record]] = {}
         for record in self.driver.observe(self.handle) if self.handle is not None else ():
             forgiven = record.id in self.outlived
@@ -132,7 +132,7 @@ class PodState:
         return found
 
     def take(self, pod: Obj) -> None:
-        """`pod` is what runs here from now on."""
+        """Make `pod` the version of the pod that this node runs."""
         # Readiness is saved so that the next agent reports the same transition times.
         changed = pod['spec'] != self.pod['spec'] or is_pod_ready(pod) != is_pod_ready(self.pod)
         # Nothing is saved before there is a sandbox: a pod directory without a checkpoint marks its shim as an orphan.
@@ -140,13 +140,13 @@ class PodState:
         self.checkpoint = replace(self.checkpoint, pod=pod)
 
     def end(self, verdict: Verdict) -> None:
-        """Eviction, deadline, refused admission: the pod fails, and no later agent takes it up again."""
+        """Fail the pod (eviction, deadline, refused admission), so that no later agent starts it again."""
         if self.checkpoint.verdict is None:
             self.checkpoint = replace(self.checkpoint, verdict=verdict)
             self.unsaved = True
 
     async def connect(self, port: int, *, client: str = '') -> socket.socket:
-        """See `RuntimeDriver.connect`. Raises OSError."""
+        """Connect to a port of the pod; see `RuntimeDriver.connect`. Raises OSError."""
         if self.handle is None:
             raise OSError(errno.EHOSTUNREACH, 'the pod has no sandbox')
         try:
@@ -155,6 +155,6 @@ class PodState:
             raise OSError(errno.ENETUNREACH, str(e)) from e
 
     async def annotate(self, record: Record, changes: Mapping[str, Any]) -> None:
-        """Change facts of an attempt where the next agent finds them. Raises ShimError."""
+        """Change the facts in an attempt's record, where the next agent finds them. Raises ShimError."""
         if self.handle is not None:
             await self.driver.annotate(self.handle, record.id, changes)

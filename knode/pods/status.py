@@ -23,7 +23,7 @@ NOT_FOUND = {
     'exitCode': 137, 'reason': 'ContainerStatusUnknown', 'startedAt': None, 'finishedAt': None,
     'message': 'The container could not be located when the pod was terminated',
 }  # fmt: skip
-"""End of a container that was never started, in a pod that has ended."""
+"""The terminated state of a container that was never started, in a pod that has ended."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,9 +71,10 @@ def status(view: View, place: Place) -> dict[str, Any]:
 
 
 def _still_completed(view: View, statuses: list[dict[str, Any]], old: Obj) -> list[dict[str, Any]]:
-    """Init containers run again in a new sandbox, but the API accepts that only under the policy Always.
+    """Keep init containers shown as completed while they run again in a new sandbox.
 
-    Source: pkg/apis/core/validation, ValidateInitContainerStateTransition.
+    The API accepts another state only under the restart policy Always. Source: pkg/apis/core/validation,
+    ValidateInitContainerStateTransition.
     """
     if view.restart_policy == 'Always':
         return statuses
@@ -83,7 +84,7 @@ def _still_completed(view: View, statuses: list[dict[str, Any]], old: Obj) -> li
 
 
 def _settled(view: View) -> View:
-    """Without containers whose postStart hook is under way: they count as running only after it."""
+    """The view without containers whose postStart hook is under way: they count as running only after it."""
     if not view.hooked or view.grace_s is not None or view.verdict is not None:
         return view
     return replace(
@@ -141,7 +142,7 @@ def _container(view: View, place: Place, c: Obj, kind: Kind) -> dict[str, Any]:
 
 
 def _has_initialized(view: View) -> bool:
-    """From here on a container of which nothing is known counts as one that failed."""
+    """Whether all init containers have succeeded. From then on, a container without a record counts as failed."""
     inits = [view.latest(c['name']) for c, k in containers_of(view.spec) if k == 'init']
     return all(r is not None and r.finished_ns and not r.exit_code for r in inits)
 
@@ -187,7 +188,7 @@ def backoff_message(pod: Obj, record: Record) -> str:
 
 
 def _duration(seconds: float) -> str:
-    """As Go prints it: `10s`, `1m20s`, `5m0s`."""
+    """Format a duration as Go does: `10s`, `1m20s`, `5m0s`."""
     whole = int(seconds)
     return f'{whole // 60}m{whole % 60}s' if whole >= 60 else f'{whole}s'
 
@@ -227,7 +228,7 @@ OWN_CONDITIONS = (
     'PodResizePending',
     'PodResizeInProgress',
 )
-"""Use the last reported value, not the API's lagging copy: the two would overwrite each other for ever."""
+"""For these conditions the last reported value is used. The API's lagging copy and it would alternate for ever."""
 RESIZES = frozenset({'PodResizePending', 'PodResizeInProgress'})
 
 
@@ -261,7 +262,7 @@ def _conditions(
 
 
 def _resizes(view: View) -> dict[str, tuple[bool, str, str]]:
-    """They are there while they hold, and otherwise not at all."""
+    """The pod's resize conditions. Each is present while it is true, and absent otherwise."""
     found: dict[str, tuple[bool, str, str]] = {}
     if view.pending is not None:
         found['PodResizePending'] = (True, view.pending.reason, view.pending.message)
@@ -293,7 +294,7 @@ def _initialized(view: View, now_phase: str, inits: list[dict[str, Any]]) -> tup
 
 
 def _containers_ready(view: View, now_phase: str, lists: Mapping[str, list[dict[str, Any]]]) -> tuple[bool, str, str]:
-    """Sidecars count as the others do."""
+    """The status, reason and message of the ContainersReady condition. Sidecars count as main containers do."""
     if now_phase in {'Succeeded', 'Failed'}:
         return False, f'Pod{"Completed" if now_phase == "Succeeded" else "Failed"}', ''
     sidecars = {c['name'] for c, k in containers_of(view.spec) if k == 'sidecar'}

@@ -30,14 +30,14 @@ from knode.pods.status import TERMINAL, obsolete
 log = structlog.get_logger('knode.statuses')
 
 SETTLE_S = 0.05
-"""How long the status of a pod that is starting waits for its next step, which mostly replaces it: a write saved."""
+"""How long a starting pod's status is held back. The next status usually replaces it, which saves a write."""
 SENDERS = 8
 """Requests in flight at once."""
 REFUSED_PAUSE_S = 30.0
 ADDRESSES = ('podIPs', 'hostIPs')
 """Lists that a strategic patch would merge by their values."""
 ROUTING = ('conditions', 'podIP', 'podIPs')
-"""What the endpoints of Services are made of."""
+"""The status fields from which the endpoints of Services are computed."""
 
 
 @dataclass(slots=True)
@@ -46,7 +46,7 @@ class _Pending:
     status: Mapping[str, Any]
     finished: bool
     since: float
-    """Monotonic second of the first change that the API has not got."""
+    """The monotonic time of the first change that has not reached the API."""
     observed: Obj | None = None
     """The latest watch event that arrived while this status was in flight."""
 
@@ -54,7 +54,7 @@ class _Pending:
 @dataclass(frozen=True, slots=True)
 class _Reported:
     revision: int
-    """From this resourceVersion on the API has it."""
+    """The resourceVersion from which on the API has this status."""
     status: Mapping[str, Any]
 
 
@@ -67,7 +67,7 @@ class Statuses:
         self._pending: dict[str, _Pending] = {}
         self._reported: dict[str, _Reported] = {}
         self._refused: dict[str, _Pending] = {}
-        """They wait for their next attempt. Nobody waits for them."""
+        """Statuses that the API has refused, until their next attempt. `sent` does not wait for them."""
         self._progress = asyncio.Event()
 
     def push(self, pod: Obj, status: Mapping[str, Any], *, finished: bool) -> None:
@@ -88,7 +88,7 @@ class Statuses:
             self.push(pod, status, finished=False)
 
     def finish_unknown(self, pod: Obj) -> None:
-        """A pod that has to go and of which nothing is here."""
+        """Finish the deletion of a pod of which this node has nothing."""
         self.push(pod, {}, finished=True)
 
     def observe(self, old: Obj | None, new: Obj | None) -> None:
@@ -198,7 +198,7 @@ def _unless_refused(pod: Obj) -> Iterator[None]:
 
 
 def _is_starting(status: Mapping[str, Any]) -> bool:
-    """An init container that has failed is no mere step."""
+    """Whether the status is only a step of the pod's start. A failed init container is more than that."""
     exits = (c['state'].get('terminated') or {} for c in status.get('initContainerStatuses') or ())
     return status.get('phase') == 'Pending' and not any(state.get('exitCode') for state in exits)
 
@@ -208,7 +208,7 @@ def _is_refusal(error: ApiError) -> bool:
 
 
 def _as_patch(status: Mapping[str, Any], kinds: Collection[str]) -> Mapping[str, Any]:
-    """The status as a strategic merge patch that replaces the addresses and takes conditions of these types away."""
+    """The status as a strategic merge patch that replaces the addresses and deletes conditions of these types."""
     patch = {**status, **{key: [*status[key], {'$patch': 'replace'}] for key in ADDRESSES if key in status}}
     if kinds:
         patch['conditions'] = [*status['conditions'], *({'$patch': 'delete', 'type': k} for k in kinds)]
@@ -220,7 +220,7 @@ def _revision(pod: Obj) -> int:
 
 
 def _ended_by_others(pod: Obj, reported: _Reported) -> bool:
-    """Then its worker ends it, and has the last word."""
+    """Whether another writer has made the pod terminal. Its worker then ends it, and writes the final status."""
     phase = status_of(pod).get('phase')
     return phase in TERMINAL and reported.status.get('phase') not in TERMINAL
 

@@ -29,7 +29,7 @@ OOM_KILLED = 'OOMKilled'
 
 
 def suspects(pod: Obj, running: Mapping[str, Record], used: Mapping[str, int]) -> list[tuple[Record, int]]:
-    """Containers that seem to be over a limit, and that limit in bytes; of a pod over its own, the largest one.
+    """Containers that seem to exceed a memory limit, with that limit. For a pod's limit, it is the largest one.
 
     running:  by container name.
     used:     bytes by container id.
@@ -91,7 +91,7 @@ def _watched(state: PodState) -> _Watched | None:
 
 
 def _over(watched: Iterable[_Watched]) -> list[tuple[_Watched, Record, int, int]]:
-    """Blocking: reads the process table. What stays over its limit when shared memory is counted once."""
+    """The containers that still exceed their limit when shared memory is counted once. Blocks on the process table."""
     found = []
     for w in watched:
         stats: Mapping[str, Stats] = w.driver.stats(w.handle)

@@ -17,10 +17,10 @@ from kcore.meta.objects import Obj
 from kcore.tasks import start_restarting
 
 WATCHES_MAX = 64
-"""Each takes one of the client's connections. Objects beyond wait for a free one, and are polled until then."""
+"""Most watches at once; each takes a connection. Further objects are polled until a watch is free."""
 
 Ref = tuple[Resource, str, str]
-"""Resource, namespace, name."""
+"""An object's resource, namespace and name."""
 OnChange = Callable[[Ref, str], None]
 """Called with the resourceVersion that an object has now; also with the one it had when the watch began."""
 
@@ -38,7 +38,7 @@ class ObjectWatches:
         return frozenset(self._running)
 
     def version(self, ref: Ref) -> str:
-        """The resourceVersion that an object has as far as is known; empty: no watch tells, or there is no object."""
+        """An object's last known resourceVersion; empty if it is not watched or does not exist."""
         known = self._running[ref][0].store.list() if ref in self._running else ()
         return next((obj['metadata']['resourceVersion'] for obj in known), '')
 
@@ -47,7 +47,7 @@ class ObjectWatches:
         return ref in self._running and self._running[ref][0].has_synced
 
     async def run(self) -> NoReturn:
-        """Watch what is followed."""
+        """Run the watches of all followed objects, until cancelled."""
         async with asyncio.TaskGroup() as group:
             self._group = group
             try:

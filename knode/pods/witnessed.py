@@ -1,4 +1,4 @@
-"""The attempts that a pod's status tells of. They count where the node has lost its own records.
+"""Container attempts rebuilt from a pod's status, for a node that has lost its own records.
 
 That happens after a restore on another machine, and when files are damaged. Without them a container that must not be
 restarted would run again, and the API would refuse the pod's status. As in the kubelet, a container that was running
@@ -23,7 +23,7 @@ UNKNOWN = {
 
 
 def witnessed(pod: Obj, paths: Paths) -> Iterator[Record]:
-    """The latest attempt of each container that has had one; all have ended."""
+    """The latest attempt of each container according to the pod's status. All of them count as ended."""
     for s in (s for key in LISTS for s in status_of(pod).get(key) or () if s.get('containerID')):
         state, name, attempt = s.get('state') or {}, s['name'], s.get('restartCount', 0)
         if 'running' in state:
@@ -40,7 +40,7 @@ def witnessed(pod: Obj, paths: Paths) -> Iterator[Record]:
 
 
 def with_witnessed(attempts: list[Record], told: Record) -> list[Record]:
-    """The last two attempts of a container, of the node's records and the one that the status tells of."""
+    """A container's last two attempts, taken from the node's records and from the pod's status."""
     if any(r.attempt == told.attempt or (r.running and r.attempt < told.attempt) for r in attempts):
         return attempts
     return sorted([*attempts, told], key=lambda r: r.attempt)[-2:]

@@ -1,4 +1,4 @@
-"""One pod's worker: look, decide, act, report, wait.
+"""One pod's worker: a loop that observes, decides, acts, reports and waits.
 
 Level-triggered: every wake-up (API change, shim event, probe verdict, due time) leads to the same loop body. What a
 worker must remember over an agent restart is in the records (`knode.runtime`) or the checkpoint; the rest of a pod's
@@ -66,7 +66,7 @@ class PodWorker:
         self.gone = False
         """Nothing of the pod is left on this node."""
         self.listeners: set[asyncio.Event] = set()
-        """Set after each turn."""
+        """Events that are set after each turn of the worker."""
 
     # --- inputs
 
@@ -74,7 +74,7 @@ class PodWorker:
         self._wake.set()
 
     def update(self, pod: Obj) -> None:
-        """The API has another version of the pod."""
+        """Take a new version of the pod from the API."""
         if any(pod['metadata'].get(k) != self.state.pod['metadata'].get(k) for k in ('labels', 'annotations')):
             self._volumes.stale.set()
             if isinstance(self.state.driver, SimulatedDriver):
@@ -86,28 +86,28 @@ class PodWorker:
         self.resizer.update(pod)
 
     def remove(self) -> None:
-        """The pod is gone from the API: forced deletion, or deleted while the agent was away."""
+        """Handle a pod that is gone from the API: it was deleted by force, or while the agent was away."""
         self.state.removed = True
         self.wake()
 
     def retire(self) -> None:
-        """The static pod's manifest is gone: it ends as a deleted pod does, with its own grace."""
+        """End a static pod whose manifest is gone, as if it were deleted with its own grace period."""
         if not self.state.retired:
             self.state.retired = self.state.unsaved = True
             self.update(retired(self.state.pod, self._env.clock.wall()))
 
     def end(self, verdict: Verdict) -> None:
-        """The pod fails, and no later agent takes it up again."""
+        """Fail the pod, so that no later agent starts it again."""
         self.state.end(verdict)
         self.wake()
 
     def fail(self, verdict: Verdict, level: str = 'Warning') -> None:
-        """`end` with an event."""
+        """Emit an event with the verdict, then call `end`."""
         self._host.emit(self.state.pod, level, verdict.reason, verdict.message)
         self.end(verdict)
 
     def refuse(self, verdict: Verdict) -> None:
-        """`end` for a pod that was never taken: nothing of it is kept here, the API alone remembers."""
+        """Fail a pod that was never admitted. The node keeps nothing of it; only the API records the refusal."""
         self.state.checkpoint = replace(self.state.checkpoint, verdict=replace(verdict, refused=True))
         self.wake()
 
@@ -133,7 +133,7 @@ class PodWorker:
     # --- the loop
 
     async def run(self) -> None:
-        """Until the pod is gone from this node; its processes, address and directory are then released."""
+        """Run until the pod is gone from this node, then release its processes, address and directory."""
         state = self.state
         with structlog.contextvars.bound_contextvars(object=state.key, uid=state.uid):
             async with asyncio.TaskGroup() as group:
@@ -171,7 +171,7 @@ class PodWorker:
         self.reporter.report(self.view(), done=False)
 
     async def _turn(self) -> bool:
-        """One look at the pod. True when the worker has nothing left to do, ever."""
+        """Run one iteration of the loop. Returns True when the worker is finished for good."""
         self._wake.clear()
         began = self._env.clock.monotonic()
         kind = 'kill' if self.state.ending else 'sync' if self.state.handle else 'create'
@@ -218,7 +218,7 @@ class PodWorker:
         return decision
 
     async def _look_after_sandbox(self) -> None:
-        """A sandbox that fell silent is asked again; if it is dead, so are its containers, and the records say so."""
+        """Reconnect to a sandbox that has stopped answering. If it is dead, its containers are recorded as dead."""
         state = self.state
         if state.handle is None or state.driver.alive(state.handle):
             return
@@ -270,7 +270,7 @@ class PodWorker:
         log.info('pod removed')
 
     def release(self) -> None:
-        """Let go of what the worker follows, however it ended."""
+        """Release the worker's pulls and volume watches, however it ended."""
         self.reporter.begun.set()
         self._pulls.release()
         self._volumes.release()

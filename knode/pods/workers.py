@@ -22,7 +22,7 @@ class Workers(dict[str, PodWorker]):
         return is_static(self[uid].state.pod)
 
     def find(self, namespace: str, name: str) -> PodWorker | None:
-        """By name; of two pods with the same name the one that is not on its way out."""
+        """Find a pod's worker by name. Of two pods with one name, it prefers the one that is still in the API."""
         found = [w for w in self.values() if w.state.key == f'{namespace}/{name}']
         return next((w for w in found if not w.state.removed), found[0] if found else None)
 

@@ -23,7 +23,7 @@ SWITCHES: Mapping[str, tuple[str, str]] = {
     'kernel.unprivileged_userns_clone': ('0', '1'),
     'kernel.apparmor_restrict_unprivileged_userns': ('1', '0'),
 }
-"""Settings of the kernel by which it keeps ordinary users from namespaces: the value that does, and another."""
+"""The sysctls that deny namespaces to ordinary users, each with the value that denies and one that allows."""
 FIRST_PORT = 'net.ipv4.ip_unprivileged_port_start'
 PRIVILEGED_PORTS = 1024
 DELEGATE = '(as yourself) systemd-run --user --scope kctl cluster up'
@@ -35,11 +35,11 @@ class Row:
     what: str
     have: str
     remedy: str = ''
-    """A command for the administrator that gives containers more."""
+    """A command with which the administrator can give containers more features."""
 
 
 def table(can: Capabilities, images: str, disk: Disk) -> tuple[Row, ...]:
-    """images: why the node runs none of a registry; empty: it does."""
+    """The rows that describe this machine. images: why the node runs no registry images; empty if it does."""
     if can.simulated:
         return (Row('pods', 'simulated'),)
     return tuple(_rows(can, images, lambda name: _setting(disk, name)))
@@ -94,7 +94,7 @@ def _name_of_user() -> str:
 
 
 def _setting(disk: Disk, name: str) -> str:
-    """Of the kernel; empty where it has no such setting."""
+    """The value of a sysctl; empty if the kernel has no such setting."""
     try:
         return disk.read(Path('/proc/sys') / name.replace('.', '/')).decode().strip()
     except OSError:

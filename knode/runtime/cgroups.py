@@ -30,21 +30,22 @@ CPU_QUOTA_US_MIN = 1_000
 CPU_SHARES_MIN, CPU_SHARES_MAX = 2, 262_144
 PROCS = 'cgroup.procs'
 NO_SWAP = {True: 'memory.swap.max', False: 'memory.swappiness'}
-"""By `unified`: with 0 in this file a container over its limit is killed and not swapped out (the kubelet's NoSwap)."""
+"""The file that turns swap off, by `unified`. At 0, a container over its limit is killed (the kubelet's NoSwap)."""
 
 
 @dataclass(frozen=True, slots=True)
 class Hierarchies:
-    """Where the controllers are: directory of the root group by controller."""
+    """The directory of the root control group for each controller."""
 
     unified: bool
     roots: Mapping[str, Path] = field(default_factory=dict)
     automatic: bool = False
-    """Found by the agent, not named by the user: only for images with requests or limits; removed when empty."""
+    """Whether the agent found the groups itself.
+    They are then used only for images with requests or limits, and removed when empty."""
 
 
 def mounted(mountinfo: str, root: str) -> Hierarchies:
-    """From /proc/self/mountinfo: version 2 when it is all there is, else the hierarchies of version 1."""
+    """Find the hierarchies in /proc/self/mountinfo: version 2 if there is no other, else those of version 1."""
     first: dict[str, Path] = {}
     second: Path | None = None
     for line in mountinfo.splitlines():
@@ -61,7 +62,7 @@ def mounted(mountinfo: str, root: str) -> Hierarchies:
 
 
 def delegated(machine: Hierarchies, own: str, name: str) -> Hierarchies:
-    """A place for the group `name` that needs no administrator. own: the text of /proc/self/cgroup.
+    """Find a place for the group `name` that needs no administrator. own: the text of /proc/self/cgroup.
 
     Version 1: below the agent's own groups. Version 2 allows no processes in a group that hands controllers down, so it
     is the nearest ancestor that the agent may write and that hands down memory, such as a slice of `user@.service`.
@@ -79,7 +80,7 @@ def delegated(machine: Hierarchies, own: str, name: str) -> Hierarchies:
 
 
 def automatic(env: Env, data_dir: Path) -> Hierarchies:
-    """Of an agent in this process's control group. See `delegated`."""
+    """The hierarchies that an agent in this process's control group uses by default. See `delegated`."""
     mountinfo, own = (env.disk.read(Path('/proc/self') / file).decode() for file in ('mountinfo', 'cgroup'))
     return delegated(mounted(mountinfo, ''), own, f'kubeling-{short_hash(str(data_dir))}')
 
@@ -100,12 +101,12 @@ def shares(milli_cpu: int) -> int:
 
 
 def quota_us(milli_cpu: int) -> int:
-    """Per period; -1: as much as there is."""
+    """The CPU quota per period, in microseconds; -1 for no limit."""
     return max(milli_cpu * CPU_PERIOD_US // 1000, CPU_QUOTA_US_MIN) if milli_cpu else -1
 
 
 def files(limits: Limits, *, unified: bool) -> dict[str, dict[str, str]]:
-    """What to write, by controller and file."""
+    """The values to write for these limits, by controller and file name."""
     cpu_shares, quota = shares(limits.cpu_request_milli), quota_us(limits.cpu_milli)
     if unified:
         weight = 1 + (cpu_shares - CPU_SHARES_MIN) * 9999 // (CPU_SHARES_MAX - CPU_SHARES_MIN)
@@ -124,7 +125,10 @@ def files(limits: Limits, *, unified: bool) -> dict[str, dict[str, str]]:
 
 
 class Cgroups:
-    """Raises nothing: a group that cannot be made is logged, and the container runs without it."""
+    """Manages the containers' control groups.
+
+    If a group cannot be made, that is logged and the container runs without it.
+    """
 
     def __init__(self, env: Env, hierarchies: Hierarchies) -> None:
         self._env, self._unified, self.automatic = env, hierarchies.unified, hierarchies.automatic
@@ -165,7 +169,7 @@ class Cgroups:
         return {root / f'pod{uid}' for root in self._roots.values()}
 
     def make(self, uid: str, container_id: str, limits: Limits) -> list[str]:
-        """Make the container's groups; the files that a process enters them by."""
+        """Create the container's groups, and return the files by which a process enters them."""
         entries = []
         wanted = files(limits, unified=self._unified)
         for pod in sorted(self._pods(uid)):
@@ -190,7 +194,7 @@ class Cgroups:
         return entries
 
     def stats(self, uid: str, container_id: str) -> Stats | None:
-        """None unless CPU time, memory and processes are all counted here."""
+        """The container's usage; None unless its groups count CPU time, memory and processes."""
         roots = self._roots
         if not {'cpu' if self._unified else 'cpuacct', 'memory', 'pids'} <= roots.keys():
             return None
@@ -218,14 +222,14 @@ class Cgroups:
             return False
 
     def remove(self, uid: str, container_id: str = '') -> None:
-        """A container's groups, or all of a pod. Groups in which something still runs stay for `sweep`."""
+        """Remove the groups of a container, or of a whole pod. Groups that still have processes stay for `sweep`."""
         for pod in self._pods(uid):
             groups = [pod / container_id] if container_id else [*_groups(pod), pod]
             for group in groups:
                 _remove(group)
 
     def sweep(self) -> None:
-        """Remove the pods' groups in which nothing runs: what an agent left that was killed."""
+        """Remove the empty groups of pods, which a killed agent leaves behind."""
         for root in set(self._roots.values()):
             _prune(_groups(root))
 
@@ -261,7 +265,7 @@ def _read(path: Path) -> bytes:
 
 
 def _write(path: Path, text: str) -> None:
-    """One write: these are no ordinary files."""
+    """Write to a cgroup file, which needs the text in a single system call."""
     fd = os.open(path, os.O_WRONLY | os.O_CLOEXEC)
     try:
         os.write(fd, text.encode())

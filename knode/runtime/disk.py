@@ -45,7 +45,7 @@ def _walk(root: Path, skip: tuple[str, ...]) -> Iterator[os.stat_result]:
 
 
 def of_pod(root: Path, containers: Iterable[str], volumes: Iterable[str]) -> tuple[dict[str, int], dict[str, int], int]:
-    """Bytes by container, bytes by volume, inodes of them all."""
+    """A pod's disk usage: bytes by container, bytes by volume, and the total of inodes."""
     disk: dict[str, int] = {}
     inodes = 0
     for name in containers:

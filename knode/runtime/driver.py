@@ -35,7 +35,7 @@ class Capabilities:
     limits_memory: bool = False
     """The kernel holds containers with `Facts.cgroups` to their memory limits; a watchdog holds the others."""
     ids: Ids | None = None
-    """User ids that containers have; None: no user namespace, and no right to do without."""
+    """The user ids of containers; None if there is neither a user namespace nor the privilege to do without."""
     refusals: Mapping[str, str] = field(default_factory=dict)
     """`mounts`, `pids` or `network` → why the kernel does not isolate it."""
     simulated: bool = False
@@ -44,7 +44,7 @@ class Capabilities:
 
 @dataclass(frozen=True, slots=True)
 class Handle:
-    """Names one sandbox on this machine for ever."""
+    """Identifies one sandbox on this machine, and never another one."""
 
     driver: str
     uid: str
@@ -52,7 +52,7 @@ class Handle:
     directory: str
     pid: int
     start_ticks: int
-    """Clock ticks since boot: with the pid it is never reused."""
+    """The process's start time in clock ticks since boot. Together with the pid it is unique."""
     address: str = ''
     own_network: bool = False
 
@@ -74,7 +74,7 @@ class Record:
     pid: int = 0
     start_ticks: int = 0
     keeper: int = 0
-    """Pid of the process that holds its PID namespace, if that is not its own; orphans become its children."""
+    """The pid of a helper that leads the container's PID namespace and adopts its orphans, if there is one."""
     created_ns: int = 0
     started_ns: int = 0
     finished_ns: int = 0
@@ -87,7 +87,7 @@ class Record:
     facts: Facts = field(default_factory=Facts)
 
     def to_json(self) -> dict[str, Any]:
-        """As in `shim.json`."""
+        """The record as `shim.json` stores it."""
         return _shallow(self, 'facts') | {'meta': self.facts.to_json()}
 
     @classmethod
@@ -115,21 +115,21 @@ class Mount:
     target: str
     read_only: bool = False
     sub_path: str = ''
-    """What of the source, relative to it and never outside of it; made when it is missing."""
+    """A path inside the source that is mounted instead of it. It is created if missing, and cannot lead outside."""
     recursive: bool = False
     """`read_only` holds for what is mounted below the source, too."""
 
 
 @dataclass(frozen=True, slots=True)
 class Limits:
-    """What a container is held to where the kernel can; 0: no limit."""
+    """A container's resource limits, enforced where the kernel can. 0 means no limit."""
 
     cpu_milli: int = 0
     cpu_request_milli: int = 0
     memory_bytes: int = 0
     pids: int = 0
     pod_pids: int = 0
-    """Of the whole pod."""
+    """Most processes of the whole pod."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -137,12 +137,12 @@ class Root:
     """The root file system of a container that has an image."""
 
     layers: Sequence[str]
-    """Directories of one store, the topmost first."""
+    """The layers' directories, topmost first. All are in one layer store."""
     upper: str
     work: str
-    """Where the overlay writes; both are made when they are missing."""
+    """The overlay's upper and work directories. Both are created if missing."""
     user: str = ''
-    """`USER[:GROUP]` by the image's accounts, in the place of the spec's uid and gid."""
+    """`USER[:GROUP]`, resolved by the image's accounts. It replaces the spec's uid and gid."""
     merge_groups: bool = True
     """The user also gets the groups that the image lists it in."""
     volumes: Sequence[str] = ()
@@ -161,7 +161,7 @@ class ContainerSpec:
     cwd: str
     log: str
     root: Root | None = None
-    """None: it sees the files of the machine."""
+    """The image's root file system; None if the container sees the machine's files."""
     tty: bool = False
     stdin: bool = False
     uid: int | None = None
@@ -172,20 +172,20 @@ class ContainerSpec:
     limits: Limits = Limits()
     no_new_privs: bool = False
     capabilities: Sequence[int] | None = None
-    """What its bounding set keeps; None: everything."""
+    """The capabilities in the container's bounding set; None keeps all."""
     privileged: bool = False
-    """With a root: it gets the machine's devices, and nothing of /proc and /sys is masked."""
+    """Whether a container with a `root` gets the machine's devices, with nothing of /proc and /sys masked."""
     seccomp: bool = False
     """The default profile applies."""
     read_only_root: bool = False
-    """All but the writable mounts, /dev and /proc."""
+    """Whether everything is read-only except the writable mounts, /dev and /proc."""
     share_pids: bool = False
-    """It sees the processes of other such containers of the sandbox."""
+    """Whether the container shares a PID namespace with the pod's other containers that have this set."""
     pids_of: str = ''
     """Id of the container whose PID namespace it joins."""
     mounts: Sequence[Mount] = ()
     staging: str = ''
-    """A directory that the driver may make for its own use while it arranges the mounts; empty if it is there."""
+    """A directory that the driver may create for arranging the mounts. If it exists, it is empty."""
     facts: Facts = field(default_factory=Facts)
 
     def to_json(self) -> dict[str, Any]:
@@ -193,7 +193,7 @@ class ContainerSpec:
 
 
 def _shallow(data: Record | ContainerSpec, *without: str) -> dict[str, Any]:
-    """The encoder takes the dataclasses in it as they are; a deep copy of an environment would be expensive."""
+    """A dataclass's fields as a shallow dict. The encoder takes nested dataclasses, and a deep copy is expensive."""
     return {f.name: getattr(data, f.name) for f in fields(data) if f.name not in without}
 
 
@@ -207,25 +207,25 @@ class Sandbox:
     directory: str
     annotations: Mapping[str, str] = field(default_factory=dict)
     memory: Mapping[str, int] = field(default_factory=dict)
-    """Directories that have to be in memory while the sandbox lives → most bytes; 0: as much as the system gives."""
+    """The directories to keep in memory while the sandbox lives, with their size limits; 0 is the system's default."""
     hostname: str = ''
-    """What containers take for their machine's name; empty: the machine's own."""
+    """The containers' host name; empty for the machine's own."""
     host_pids: bool = False
     """Containers see and signal all processes of the machine."""
     host_ipc: bool = False
     """System V IPC and POSIX message queues are the machine's."""
     address: str = ''
     own_network: bool = False
-    """The address is that of an interface which the pod has for itself; else one of the machine's."""
+    """Whether the pod has its own network namespace. Otherwise its address is one of the machine's."""
     sysctls: Mapping[str, str] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True)
 class Stats:
-    """Use of one container at one moment."""
+    """The resource usage of one container at one moment."""
 
     cpu_ns: int
-    """CPU time used since its start by the processes that are alive."""
+    """CPU time that the container's living processes have used since it started."""
     rss_bytes: int
     processes: int
 
@@ -249,7 +249,7 @@ class Attachment:
 
 
 class RuntimeDriver(Protocol):
-    """Every verb may raise `ShimError`; a sandbox that is gone is an observation, not an error."""
+    """Runs the containers of pods. Any method may raise `ShimError`, but a sandbox that is gone is not an error."""
 
     name: str
     capabilities: Capabilities
@@ -258,7 +258,7 @@ class RuntimeDriver(Protocol):
         """Find out what this machine allows; `capabilities` are final afterwards. Raises ShimError."""
 
     async def close(self) -> None:
-        """Let go of every sandbox; none of them ends."""
+        """Disconnect from all sandboxes. They keep running."""
 
     async def open(self, sandbox: Sandbox, changed: Callable[[], None]) -> Handle:
         """Make the sandbox. `changed` is called, on the loop, after each change of what `observe` returns.
@@ -267,24 +267,30 @@ class RuntimeDriver(Protocol):
         """
 
     async def recover(self, handle: Handle, changed: Callable[[], None]) -> bool:
-        """Take hold of a sandbox made before. True: still the same one and alive. Its records are visible anyway."""
+        """Reconnect to an existing sandbox.
+
+        True if it is the same one and alive. Its records are visible either way.
+        """
 
     def alive(self, handle: Handle) -> bool: ...
 
     def observe(self, handle: Handle) -> tuple[Record, ...]:
-        """All records, oldest attempt first; the latest known ones when the sandbox is gone."""
+        """The sandbox's records, oldest attempt first; the last known ones if the sandbox is gone."""
 
     async def start(self, handle: Handle, spec: ContainerSpec) -> Record:
-        """Failure to start is a record with reason StartError."""
+        """Start a container. A failure to start is returned as a record with the reason StartError."""
 
     async def stop(self, handle: Handle, container_id: str, *, grace_s: float) -> None:
-        """Ask to end, then kill after `grace_s`; returns at once. A repeated call can only shorten the grace."""
+        """Send the stop signal, and kill after `grace_s`.
+
+        Returns at once. A repeated call can only shorten the grace.
+        """
 
     async def kill(self, handle: Handle, container_id: str, reason: str) -> None:
-        """SIGKILL at once; `reason` is what the record says afterwards."""
+        """Send SIGKILL at once, and put `reason` into the container's record."""
 
     async def resize(self, handle: Handle, container_id: str, limits: Limits) -> None:
-        """Hold a running container to these limits from now on, where the driver holds it to any."""
+        """Change the limits of a running container, as far as the driver enforces any."""
 
     async def annotate(self, handle: Handle, container_id: str, changes: Mapping[str, Any]) -> None:
         """Change these fields of a record's `Facts`, durably."""
@@ -304,23 +310,26 @@ class RuntimeDriver(Protocol):
     async def close_stdin(self, handle: Handle, container_id: str) -> None: ...
 
     async def connect(self, handle: Handle, port: int, *, client: str = '') -> socket.socket:
-        """A connection to a port of the pod, which sees `client` come; non-blocking. Never answered by another pod.
+        """A non-blocking connection to a port of the pod, from the address `client`. No other pod can answer it.
 
-        client:  LOCALHOST to reach also what the pod has only there, where it has a network of its own.
-        Raises:  OSError, NetworkError.
+        client: LOCALHOST also reaches what listens only on localhost in a pod with its own network. Raises: OSError,
+        NetworkError.
         """
 
     async def listen(self, handle: Handle, port: int) -> socket.socket:
         """A socket that accepts connections to a port of the pod, as one of its programs would. Raises as `connect`."""
 
     def forget(self, handle: Handle) -> None:
-        """The pod is gone for good."""
+        """Drop all that is known of a pod that is gone for good."""
 
     async def remove(self, handle: Handle) -> None:
-        """Kill whatever runs, end the sandbox, leave no process; returns when that is so."""
+        """Kill all processes of the sandbox and remove it. Returns when none is left."""
 
     def stats(self, handle: Handle) -> Mapping[str, Stats]:
-        """By container id."""
+        """The resource usage of the sandbox's containers, by container id."""
 
     def memory_bytes(self, handle: Handle, container_id: str) -> int:
-        """Like `rss_bytes` of its stats, but memory that processes share is counted once. Slow: for doubtful cases."""
+        """A container's memory, with shared pages counted once, unlike `rss_bytes`.
+
+        It is slow, so only for doubtful cases.
+        """

@@ -14,7 +14,7 @@ from typing import Any
 @dataclass(frozen=True, slots=True)
 class Facts:
     image: str = ''
-    """As the pod's spec names it."""
+    """The image, as the pod's spec names it."""
     image_id: str = ''
     kind: str = 'main'
     sandbox: str = ''
@@ -25,13 +25,13 @@ class Facts:
     """What the container was started with or last resized to; None: unknown."""
 
     user: Mapping[str, Any] | None = None
-    """Ids of its first process, as the pod's status shows them."""
+    """The user and group ids of the container's first process, as the pod's status shows them."""
     stop_signal: int = 0
-    """What asks it to end; 0: SIGTERM."""
+    """The signal that asks the container to stop; 0 means SIGTERM."""
     mounts: int = 0
-    """How many mounts were made for it; 0: it shares the mount namespace of the node."""
+    """The number of the container's mounts; 0 if it shares the node's mount namespace."""
     own_root: bool = False
-    """It runs in the layers of an image."""
+    """Whether the container's root is made of an image's layers."""
     cgroups: Sequence[str] = ()
     """The files by which a process enters its control groups."""
 
@@ -41,17 +41,17 @@ class Facts:
     groups: Sequence[int] = ()
     no_new_privs: bool = False
     capabilities: Sequence[int] | None = None
-    """From `cwd` to here only with shims of the first protocol (`knode.runtime.shim_v1`); later ones know by themselves
-    what a command beside the container has in common with it."""
+    """The fields from `cwd` to here are set only for shims of the first protocol (`knode.runtime.shim_v1`).
+    Later shims know by themselves what an exec inherits from its container."""
 
     ready: bool | None = None
     started: bool | None = None
-    """Last verdicts of its probes; None: there is none yet."""
+    """The last results of the container's probes; None before the first one."""
     replaced: bool = False
     """Another attempt follows, whatever the restart policy says."""
     post_start_error: str = ''
     reason: str = ''
-    """Why the agent killed it."""
+    """Why the agent killed the container."""
 
     def to_json(self) -> dict[str, Any]:
         return {f.name: value for f in fields(self) if (value := getattr(self, f.name)) != f.default}

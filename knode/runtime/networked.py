@@ -17,12 +17,12 @@ from knode.runtime.zygote import Zygote
 
 class Networked:
     def __init__(self, env: Env, networks: PodNetworks | None) -> None:
-        """networks: None: no pod of this node has one."""
+        """networks: None if no pod of this node has its own network."""
         self._networks, self._zygote = networks, Zygote(env)
         self._router = 0
 
     async def refusal(self) -> str:
-        """Why pods get no networks of their own, found by a real attempt; empty: they do."""
+        """Why pods cannot have their own networks, found by trying; empty if they can."""
         try:
             await (await self._prepared()).probe()
         except (NetworkError, OSError) as e:
@@ -30,7 +30,7 @@ class Networked:
         return ''
 
     async def fork(self, sandbox: Sandbox, *, own_pids: bool) -> tuple[ShimConnection, State]:
-        """Raises ShimError."""
+        """Create the pod's network, and fork its shim inside it. Raises ShimError."""
         try:
             networks = await self._prepared()
             network = await networks.add(sandbox.uid, sandbox.address)
@@ -45,7 +45,7 @@ class Networked:
             os.close(network)
 
     async def _prepared(self) -> PodNetworks:
-        """Raises NetworkError."""
+        """The pod networks, with the holder and the zygote ready. Raises NetworkError."""
         if self._networks is None:
             raise NetworkError('this node runs no service proxy (--proxy-mode)')
         await self._networks.prepare()
@@ -57,7 +57,7 @@ class Networked:
         return self._networks
 
     async def adopt(self, handle: Handle) -> None:
-        """Reach a pod of an earlier life of the agent. Raises ShimGone: its network is lost."""
+        """Take over the network of a pod of a previous agent. Raises ShimGone if the network is lost."""
         if handle.own_network:
             try:
                 await (await self._prepared()).adopt(handle.uid, handle.address, handle.pid)
@@ -65,7 +65,7 @@ class Networked:
                 raise ShimGone(f'pod network: {e}') from e
 
     async def leave(self, handle: Handle) -> None:
-        """Raises ShimError."""
+        """Remove the pod from the pod network. Raises ShimError."""
         if handle.own_network and self._networks is not None:
             try:
                 await self._networks.remove(handle.uid)
@@ -73,12 +73,12 @@ class Networked:
                 raise ShimError(f'pod network: {e}') from e
 
     def release(self, handle: Handle) -> None:
-        """The pod's shim is dead."""
+        """Release the network namespace of a pod whose shim is dead."""
         if self._networks is not None:
             self._networks.release(handle.uid)
 
     async def connect(self, handle: Handle, port: int, client: str) -> socket.socket:
-        """Raises OSError, NetworkError."""
+        """Connect to a port of a pod with its own network. Raises OSError, NetworkError."""
         networks = await self._prepared()
         if client != LOCALHOST:
             return await networks.connect(handle.address, port, client=client)
@@ -91,7 +91,7 @@ class Networked:
         return sock
 
     async def listen(self, handle: Handle, port: int) -> socket.socket:
-        """Raises OSError, NetworkError."""
+        """Listen at a port inside a pod's own network. Raises OSError, NetworkError."""
         sock = await (await self._prepared()).inside(handle.uid)
         try:
             sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
@@ -103,5 +103,5 @@ class Networked:
         return sock
 
     async def close(self) -> None:
-        """Shims stay."""
+        """End the zygote. The shims keep running."""
         await self._zygote.close()

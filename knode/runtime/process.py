@@ -185,7 +185,7 @@ class ProcessDriver:
             return []
 
     async def _bury(self, directory: str) -> None:
-        """Kill what a dead or mute shim of this directory left behind, if there ever was one."""
+        """Kill the processes that a dead or unresponsive shim of this directory has left behind."""
         path = Path(directory) / STATE_FILE
         if not self._env.disk.exists(path):
             return
@@ -222,7 +222,7 @@ class ProcessDriver:
         return pod.take(await pod.shim().call('start', spec=wanted))
 
     def _identity(self, spec: ContainerSpec) -> dict[str, Any]:
-        """Programs of this machine are this agent's user also where that is called 0 in the node's user namespace."""
+        """Make a program of the machine run as the agent's user, even if that is uid 0 in the node's user namespace."""
         if self._zygote.ids in {None, Ids.ROOT}:
             return {}
         if spec.root:
@@ -303,7 +303,7 @@ class ProcessDriver:
         await self._bury(handle.directory)
 
     def forget(self, handle: Handle) -> None:
-        """The pod is gone for good."""
+        """Drop all that is known of a pod that is gone for good."""
         self._networked.release(handle)
         pod = self._pods.pop(handle.uid, None)
         if pod is not None and pod.connection is not None:

@@ -9,7 +9,7 @@ from knode.network.proxy import sockets
 
 
 async def connect(address: str, port: int, client: str) -> socket.socket:
-    """Raises OSError."""
+    """Connect to a pod's port from the address `client`. Raises OSError."""
     sock = sockets.toward(socket.SOCK_STREAM, client, address)
     try:
         await asyncio.get_running_loop().sock_connect(sock, (address, port))
@@ -20,5 +20,5 @@ async def connect(address: str, port: int, client: str) -> socket.socket:
 
 
 def listen(address: str, port: int) -> socket.socket:
-    """Raises OSError."""
+    """Listen at a pod's address and port. Raises OSError."""
     return sockets.listen_tcp((address, port))

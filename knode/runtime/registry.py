@@ -13,7 +13,7 @@ from knode.runtime.process import ProcessDriver
 from knode.runtime.simulated import SimulatedDriver
 
 DEFAULT = 'process'
-"""Of pods without a RuntimeClass."""
+"""The driver of pods without a RuntimeClass."""
 
 
 def make_drivers(
@@ -24,7 +24,7 @@ def make_drivers(
 
 
 def features(drivers: Mapping[str, RuntimeDriver]) -> dict[str, Any]:
-    """What the node's status says of its handlers, the nameless one first, and of itself."""
+    """The runtime handlers (the nameless one first) and the features that the node's status lists."""
     handlers = {'': drivers[DEFAULT], **drivers}
     return {
         'runtimeHandlers': [

@@ -25,7 +25,7 @@ def end_all(states: Sequence[State]) -> int:
 
 
 def _end_shim(state: State) -> int:
-    """Returns how many were killed: none when its pid has become another process's."""
+    """Kill a shim and return how many processes were killed: none if its pid now belongs to another process."""
     if not state['start_ticks'] or host.start_ticks(state['pid']) != state['start_ticks']:
         return 0
     try:

@@ -20,7 +20,7 @@ from knode.runtime.driver import Mount
 
 
 def seconds(text: str) -> float:
-    """Of `5`, `0.2` or `1m30s`. Raises ValueError."""
+    """Parse a duration such as `5`, `0.2` or `1m30s` into seconds. Raises ValueError."""
     value = parse_duration(text).total_seconds() if text[-1:].isalpha() else float(text)
     if not 0 <= value < math.inf:
         raise ValueError('a duration must not be negative')
@@ -44,7 +44,7 @@ KEYS: Mapping[str, Callable[[str], Any]] = {
 
 
 def parse(settings: Mapping[str, object]) -> dict[str, Any]:
-    """Keys may have underscores for hyphens. Raises ValueError."""
+    """Parse the settings of a script. Keys may have underscores for hyphens. Raises ValueError."""
     script = {}
     for name, value in settings.items():
         key = name.replace('_', '-')
@@ -58,7 +58,7 @@ def parse(settings: Mapping[str, object]) -> dict[str, Any]:
 
 
 def of_annotations(annotations: Mapping[str, str], container: str) -> dict[str, Any]:
-    """Raises ValueError."""
+    """The script that a pod's annotations give to one container. Raises ValueError."""
     found = {key: scripted(annotations, key, container) for key in KEYS}
     return parse({key: text for key, text in found.items() if text})
 
@@ -101,13 +101,13 @@ _NO_PROGRAM = Program()
 
 
 def of_container(annotations: Mapping[str, str], name: str, kind: str, program: Program) -> dict[str, Any]:
-    """An init container without other orders succeeds at once. Raises ValueError."""
+    """A container's complete script. By default an init container succeeds at once. Raises ValueError."""
     default = {'run-for': 0.0} if kind == 'init' and program.function is None else {}
     return {**default, **program.script, **of_annotations(annotations, name)}
 
 
 def for_start(annotations: Mapping[str, str], name: str, kind: str, program: Program = _NO_PROGRAM) -> dict[str, Any]:
-    """An invalid annotation becomes a start error, which the pod's status shows."""
+    """The script for starting a container. An invalid annotation becomes a start error in the pod's status."""
     try:
         return of_container(annotations, name, kind, program)
     except ValueError as e:
@@ -115,6 +115,6 @@ def for_start(annotations: Mapping[str, str], name: str, kind: str, program: Pro
 
 
 def program_of(programs: Mapping[str, Program], image: str) -> Program:
-    """By the whole reference, or else by its name without tag and digest."""
+    """The program for an image: found by the whole reference, or else by its name without tag and digest."""
     folder, slash, last = image.partition('@')[0].rpartition('/')
     return programs.get(image) or programs.get(folder + slash + last.partition(':')[0]) or _NO_PROGRAM

@@ -15,7 +15,7 @@ import orjson
 from knode.node.errors import ShimError, ShimGone
 
 ANSWER_TIMEOUT_S = 30.0
-"""A shim answers in microseconds; one that is silent this long is stuck and counts as gone."""
+"""A shim that is silent this long is stuck and counts as gone. It normally answers in microseconds."""
 UNIX_PATH_MAX = 100
 
 Event = dict[str, Any]
@@ -42,7 +42,7 @@ def connect_socket(directory: str, name: str) -> socket.socket:
 
 
 class ShimConnection(asyncio.Protocol):
-    """One connection. What `attend` is given runs on the loop."""
+    """The agent's connection to one shim. The callbacks given to `attend` run on the event loop."""
 
     def __init__(self) -> None:
         self._on_event: Callable[[Event], None] = lambda _: None
@@ -55,7 +55,7 @@ class ShimConnection(asyncio.Protocol):
 
     @classmethod
     async def open(cls, directory: str, name: str) -> ShimConnection:
-        """Raises ShimGone when the socket has no listener."""
+        """Connect to a shim. Raises ShimGone when the socket has no listener."""
         try:
             sock = connect_socket(directory, name)
         except OSError as e:
@@ -88,7 +88,7 @@ class ShimConnection(asyncio.Protocol):
             raise
 
     def attend(self, on_event: Callable[[Event], None], on_lost: Callable[[], None]) -> None:
-        """Tell of events and of the end from now on."""
+        """Register the callbacks for the shim's events and for the loss of the connection."""
         self._on_event, self._on_lost = on_event, on_lost
         if not self.alive:
             on_lost()
@@ -127,7 +127,7 @@ class ShimConnection(asyncio.Protocol):
         self._on_lost()
 
     async def call(self, op: str, **fields: Any) -> Any:
-        """Raises ShimError (refused) or ShimGone."""
+        """Send a request and return the answer. Raises ShimError if the shim refuses, or ShimGone."""
         if self._transport is None:
             raise ShimGone('the shim is gone')
         self._serial += 1
@@ -163,7 +163,7 @@ class FdChannel:
         self.received_fds: list[int] = []
 
     async def call(self, request: Mapping[str, Any], fds: Sequence[int]) -> Any:
-        """Raises ShimError (refused) or ShimGone."""
+        """Send a request with descriptors and return the answer. Raises ShimError if the shim refuses, or ShimGone."""
         data = json.dumps({**request, 'id': 1}).encode() + b'\n'
         try:
             sent = socket.send_fds(self._sock, [data], list(fds))

@@ -18,7 +18,10 @@ from knode.runtime.shim.contract import MARK
 
 
 def start_spec(spec: ContainerSpec, cgroups: Sequence[str]) -> dict[str, Any]:
-    """Raises RunError for an image: such a shim would run its command in the files of the machine."""
+    """The start request for an old shim.
+
+    Raises RunError for an image, since that shim would use the machine's files.
+    """
     if spec.root is not None:
         raise RunError('this pod was started by release 0.1.0, which runs no images of registries: recreate the pod')
     facts = replace(
@@ -29,7 +32,7 @@ def start_spec(spec: ContainerSpec, cgroups: Sequence[str]) -> dict[str, Any]:
 
 
 def exec_spec(record: Record, argv: Sequence[str]) -> dict[str, Any]:
-    """A command with the surroundings that the container was started with (they outlive an agent in /proc)."""
+    """The exec request for an old shim, with the container's settings. Those outlive an agent in /proc."""
     pairs = (p.partition(b'=') for p in host.environ(record.pid).split(b'\0') if p)
     facts = record.facts
     return {

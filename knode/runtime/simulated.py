@@ -45,7 +45,7 @@ class _Pod:
     sandbox: Sandbox
     handle: Handle
     changed: Callable[[], None] | None
-    """None after `load`, until the agent recovers the pod."""
+    """The callback for changes; None after `load`, until the agent recovers the pod."""
     attempts: dict[str, Attempt] = field(default_factory=dict)
     alive: bool = True
 
@@ -64,7 +64,7 @@ class SimulatedDriver:
     capabilities = Capabilities(exec=False, attach=False, change_user=True, simulated=True)
 
     def __init__(self, env: Env, programs: Mapping[str, scripts.Program] | None = None) -> None:
-        """programs:  by image."""
+        """programs: the behaviour of containers, by image."""
         self._env, self._programs = env, {} if programs is None else programs
         self._pods: dict[str, _Pod] = {}
         self._serial = 0
@@ -135,7 +135,7 @@ class SimulatedDriver:
         return scripts.program_of(self._programs, spec.facts.image)
 
     def rescript(self, uid: str, annotations: Mapping[str, str]) -> None:
-        """Running containers follow the pod's new annotations."""
+        """Make the pod's running containers follow the script in its new annotations."""
         if (pod := self._pods.get(uid)) is None:
             return
         pod.sandbox = replace(pod.sandbox, annotations=annotations)

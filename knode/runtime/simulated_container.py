@@ -21,7 +21,7 @@ from knode.runtime.driver import NS, ContainerSpec, Record, Sandbox, Stats
 
 @dataclass(slots=True)
 class State:
-    """What a snapshot keeps. Fields are replaced, never changed in place."""
+    """The state of an attempt, as a snapshot keeps it. Fields are replaced, never changed in place."""
 
     spec: ContainerSpec
     record: Record
@@ -49,7 +49,7 @@ class Attempt:
         self._container: scripts.Container | None = None
         self._timers: list[asyncio.TimerHandle] = []
         self._warm = False
-        """`ready-after` has passed."""
+        """Whether the script's `ready-after` has passed."""
 
     def setting(self, key: str, default: Any = 0) -> Any:
         return self.state.own.get(key, self.state.script.get(key, default))
@@ -103,7 +103,7 @@ class Attempt:
         self.state.record = replace(self.state.record, facts=replace(self.state.record.facts, **changes))
 
     def stop(self, grace_s: float, *, kill: bool = False) -> None:
-        """A repeated call can only bring the end forward."""
+        """Stop the container. A repeated call can only bring the end forward."""
         state, wanted = self.state, self.setting('stop-for')
         in_time = not kill and self._container is None and wanted <= grace_s
         after_s, number = (wanted, signal.SIGTERM) if in_time else (grace_s, signal.SIGKILL)
@@ -156,7 +156,7 @@ class Attempt:
         self._changed()
 
     def _log(self, text: str, stream: str = 'stdout', at_ns: int = 0) -> None:
-        """Append in the CRI's format."""
+        """Append text to the container's log, in the CRI format."""
         if not (at_ns or self.state.record.running):
             return
         path, moment = Path(self.state.record.log), datetime.fromtimestamp((at_ns or self._now()) / NS, UTC)

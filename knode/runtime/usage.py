@@ -19,7 +19,7 @@ _PAGE_BYTES = os.sysconf('SC_PAGE_SIZE')
 
 
 def by_container(shim: int, running: Mapping[str, Record]) -> dict[str, Stats]:
-    """Container id → use.
+    """The resource usage of each container, by container id.
 
     shim:     pid of the pod's shim.
     running:  by container id.
@@ -43,7 +43,7 @@ def _proportional_bytes(pid: int) -> int:
 
 
 def _roots(shim: int, running: Mapping[str, Record]) -> dict[str, list[int]]:
-    """Container id → its processes whose parent is none of its own."""
+    """The top processes of each container, by container id: those whose parent is outside the container."""
     families = {i: [r.pid, *(host.children(r.keeper) if r.keeper else ())] for i, r in running.items()}
     known = {pid for r in running.values() for pid in (r.pid, r.keeper)}
     for pid in host.children(shim):
@@ -76,7 +76,7 @@ def _family(pid: int) -> Iterator[int]:
 
 
 def of_process(pid: int) -> Stats | None:
-    """One process, with the CPU time of children that it has waited for; None when it has ended."""
+    """One process's usage, with the CPU time of children that it has reaped; None if it has ended."""
     try:
         text = host.read_file(f'/proc/{pid}/stat')
     except OSError:

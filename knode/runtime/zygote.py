@@ -30,16 +30,19 @@ log = structlog.get_logger('knode.zygote')
 
 FORK_TIMEOUT_S = 10.0
 FORKS_AT_ONCE = 64
-"""Questions that wait in the zygote's socket; the kernel holds some hundred for it."""
+"""Most requests that wait in the zygote's socket. The kernel buffers a few hundred."""
 SHIM_MAIN = Path(__file__).parent / 'shim' / '__main__.py'
 
 
 class Zygote:
-    """Started at the first question; ends when `close` or the agent's death closes its socket."""
+    """The zygote process.
+
+    It starts at the first request, and ends when `close` or the agent's death closes its socket.
+    """
 
     def __init__(self, env: Env) -> None:
         self.ids: Ids | None = None
-        """What containers get, from the next start of the zygote; None: no namespaces."""
+        """The user ids of containers, from the zygote's next start on; None for no namespaces."""
         self.keeps: tuple[Sequence[str], Sequence[int]] = (), ()
         """Further arguments of the zygote, and descriptors that it and its shims keep open."""
         self._env = env
@@ -121,7 +124,7 @@ class Zygote:
         return ours
 
     async def _drop(self, control: socket.socket | None) -> None:
-        """Let a new one be started in the place of that which `control` belongs to, unless that has been done."""
+        """End the zygote that `control` belongs to, so that a new one starts, unless it has been replaced already."""
         async with self._changing:
             if control is not None and control is self._control:
                 await self._end()
@@ -140,6 +143,6 @@ class Zygote:
                 await reaper
 
     async def close(self) -> None:
-        """Shims stay."""
+        """End the zygote. The shims keep running."""
         async with self._changing:
             await self._end()

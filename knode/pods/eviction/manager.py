@@ -33,7 +33,7 @@ from knode.runtime import disk
 log = structlog.get_logger('knode.eviction')
 
 CLEANUP_S = 30.0
-"""How long the next look waits for an evicted pod to be gone."""
+"""How long the next eviction check waits for an evicted pod to be gone."""
 EVICTED = 'Evicted'
 DISRUPTION = 'TerminationByKubelet'
 
@@ -42,14 +42,14 @@ DISRUPTION = 'TerminationByKubelet'
 class _Seen:
     levels: Mapping[str, Level]
     used: Mapping[str, Used]
-    """By uid."""
+    """The usage of each pod, by uid."""
 
 
 class EvictionManager:
-    """
-    set_conditions: called with the conditions when they have changed.
-    emit: called with the reason and text of an event about the node.
-    free_images:  removes unused images; returns how many bytes that freed.
+    """Evicts pods under node pressure.
+
+    set_conditions: called with the conditions when they have changed. emit: called with the reason and text of an event
+    about the node. free_images: removes unused images, and returns how many bytes that freed.
     """
 
     def __init__(
@@ -84,7 +84,7 @@ class EvictionManager:
                 await (asyncio.sleep(period_s) if self.conditions else routine.sleep(period_s, period_s))
 
     async def look(self) -> bool:
-        """One look at everything. True: a pod had to go, so look again soon."""
+        """Check all signals and pods once. Returns True if a pod was evicted, so that the next check comes soon."""
         await self._collector.sampled.wait()
         snapshot = self._collector.snapshot
         assert snapshot is not None
@@ -129,7 +129,7 @@ class EvictionManager:
         return True
 
     async def _images_freed(self) -> int:
-        """How many bytes; 0 also when they could not be removed: then a pod has to go."""
+        """Remove unused images and return the bytes freed. A failure returns 0, so that a pod is evicted instead."""
         try:
             return await self._free_images()
         except ImageGcFailed as e:
@@ -144,7 +144,7 @@ class EvictionManager:
         worker.fail(Verdict(EVICTED, text, grace_s, DISRUPTION))
 
     def verdict(self, pod: Obj) -> Verdict | None:
-        """Of a pod that has just been bound here; None: welcome."""
+        """The refusal of a newly bound pod because of node pressure; None if the pod is admitted."""
         text = refusal(pod, sorted(self.conditions))
         return Verdict(EVICTED, f'Pod was rejected: {text}') if text else None
 

@@ -26,12 +26,12 @@ MEMORY_PRESSURE_TAINT = {'key': 'node.kubernetes.io/memory-pressure', 'effect': 
 
 @dataclass(frozen=True, slots=True)
 class State:
-    """What one look has to tell the next."""
+    """The state that one eviction check passes to the next."""
 
     met: frozenset[Threshold] = frozenset()
-    """Met and past their grace."""
+    """The thresholds that are met and past their grace period."""
     since: Mapping[Threshold, float] = field(default_factory=dict)
-    """When each threshold that is met now was first seen so. Seconds, monotonic."""
+    """When each threshold that is met now was first met, in monotonic seconds."""
     seen: Mapping[str, float] = field(default_factory=dict)
     """When each condition was last observed."""
 
@@ -41,7 +41,7 @@ class Step:
     state: State
     conditions: frozenset[str]
     due: Threshold | None
-    """Pods have to go for this one."""
+    """The threshold for which pods have to be evicted, if any."""
 
 
 def step(
@@ -71,12 +71,12 @@ def _is_met(t: Threshold, levels: Mapping[str, Level], *, with_reclaim: bool) ->
 
 @dataclass(frozen=True, slots=True)
 class Used:
-    """What one pod uses, in all and by container name."""
+    """The resources that one pod uses, in total and by container name."""
 
     pod: Obj
     memory: Mapping[str, int] = field(default_factory=dict)
     disk: Mapping[str, int] = field(default_factory=dict)
-    """Logs and own files of each container."""
+    """Bytes of logs and of the writable layer, by container."""
     volumes: Mapping[str, int] = field(default_factory=dict)
     """Bytes in each emptyDir that is on disk."""
     inodes: int = 0
@@ -94,7 +94,7 @@ class Used:
 
 
 def ranked(pods: Iterable[Used], signal: str) -> list[Used]:
-    """Whom to evict, first one first. Critical pods are never evicted."""
+    """The pods in the order of eviction. Critical pods are never evicted."""
     resource = RESOURCES[signal]
 
     def key(used: Used) -> tuple[bool, int, int]:
@@ -127,7 +127,7 @@ def _shown(amount: int, resource: str) -> str:
 
 
 def over_own_limit(used: Used) -> tuple[str, str]:
-    """(signal, why) of a pod that has to go for what it wrote itself; both empty: it has not."""
+    """The signal and message for a pod that exceeds its own storage limits; both are empty if it does not."""
     spec = used.pod['spec']
     for v in spec.get('volumes') or ():
         source = v.get('emptyDir') or {}
@@ -150,7 +150,7 @@ def over_own_limit(used: Used) -> tuple[str, str]:
 
 
 def refusal(pod: Obj, conditions: Sequence[str]) -> str:
-    """Why a node in this condition takes no such pod; empty: it does."""
+    """Why a node with these conditions refuses the pod; empty if it admits it."""
     if not conditions or is_critical(pod):
         return ''
     if list(conditions) == ['MemoryPressure'] and (

@@ -19,7 +19,7 @@ from kcore.network import http
 from knode.node.errors import os_text
 
 Outcome = tuple[bool, str]
-"""Whether it passed, and why not; a text beside one that passed is a warning."""
+"""Whether a check passed, and a message. The message of a check that passed is a warning."""
 
 BODY_BYTES_MAX = 10 * 1024
 REDIRECTS = frozenset({301, 302, 303, 307, 308})
@@ -56,7 +56,7 @@ async def tcp_connect(env: Env, host: str, port: int, timeout_s: float) -> Outco
 
 
 async def http_get(env: Env, get: Obj, host: str, port: int, timeout_s: float) -> Outcome:
-    """Passes on 200 to 399. TLS is not verified, as probes never do; a redirect to another host passes unfollowed."""
+    """Run an HTTP check, which passes on 200 to 399 and on a redirect to another host. TLS is not verified."""
     scheme = (get.get('scheme') or 'HTTP').lower()
     path = get.get('path') or '/'
     url = f'{scheme}://{host}:{port}{path if path.startswith("/") else "/" + path}'
@@ -75,7 +75,7 @@ async def http_get(env: Env, get: Obj, host: str, port: int, timeout_s: float) -
 
 
 def _headers(get: Obj) -> CIMultiDict[str]:
-    """Repeated names are all sent. An empty value removes a default header."""
+    """The request headers of an HTTP check. Repeated names are all sent, and an empty value removes a default."""
     headers = CIMultiDict((h['name'].title(), h.get('value') or '') for h in get.get('httpHeaders') or ())
     for name, value in _DEFAULT_HEADERS.items():
         if not headers.setdefault(name, value):
@@ -84,7 +84,7 @@ def _headers(get: Obj) -> CIMultiDict[str]:
 
 
 async def _follow(session: aiohttp.ClientSession, url: URL, headers: Mapping[str, str]) -> tuple[int, str]:
-    """The last status and body on the way; never asks another host than the first."""
+    """Follow redirects within the first host, and return the last status and body."""
     host = url.host
     for _ in range(REDIRECTS_MAX):
         async with session.get(url, headers=headers, ssl=False, timeout=_NO_TIMEOUT, allow_redirects=False) as response:

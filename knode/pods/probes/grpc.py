@@ -21,7 +21,7 @@ FRAME_BYTES_MAX = 1 << 14
 
 
 async def grpc_health(env: Env, host: str, port: int, service: str, timeout_s: float) -> tuple[bool, str]:
-    """Passes when the service answers SERVING. Says what upstream says, which calls no server at all a timeout, too."""
+    """Run a gRPC check, which passes on SERVING. As upstream does, it reports a missing server as a timeout."""
     where, met = f'{host}:{port}', False
     try:
         async with asyncio.timeout(timeout_s):
@@ -47,7 +47,7 @@ async def grpc_health(env: Env, host: str, port: int, service: str, timeout_s: f
 
 
 async def _meet(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-    """Raises OSError and IncompleteReadError: the server does not speak HTTP/2."""
+    """Do the HTTP/2 handshake. Raises OSError or IncompleteReadError if the server does not speak HTTP/2."""
     writer.write(PREFACE + _frame(SETTINGS, 0, 0, b''))
     kind, flags, _, _ = await _read_frame(reader)
     if kind != SETTINGS or flags & 1:
@@ -84,7 +84,7 @@ async def _check(
 
 
 def _judge(answer: bytes, service: str) -> tuple[bool, str]:
-    """`answer` is a length-prefixed HealthCheckResponse; an empty one is an error status in the trailers."""
+    """Judge a length-prefixed HealthCheckResponse. An empty answer means an error status in the trailers."""
     if len(answer) < 5:
         return False, f'error: health rpc probe failed: the server does not know the health of service "{service}"'
     body = answer[5:]
@@ -95,7 +95,7 @@ def _judge(answer: bytes, service: str) -> tuple[bool, str]:
 
 
 def _text(value: str) -> bytes:
-    """A header string, plain; lengths from 127 on take a continuation (RFC 7541 §5.1)."""
+    """Encode an HPACK string without Huffman coding. Lengths from 127 on take more bytes (RFC 7541 §5.1)."""
     raw = value.encode()
     return (bytes([len(raw)]) if len(raw) < 127 else b'\x7f' + varint(len(raw) - 127)) + raw
 

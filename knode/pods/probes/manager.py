@@ -61,7 +61,7 @@ class Prober:
         return found
 
     def adjust(self, view: View) -> None:
-        """Probe what runs, and only that."""
+        """Start the probes of running containers, and stop all others."""
         running: dict[str, tuple[Obj, Record]] = {}
         for c, kind in containers_of(view.spec):
             r = view.latest(c['name'])
@@ -89,7 +89,7 @@ class Prober:
                 state.tasks.append(start_detached(f'{key} {r.name}', self._probe(key, c, r, state)))
 
     def _was(self, r: Record, what: Literal['ready', 'started']) -> bool:
-        """What was last known of this very container."""
+        """The last known probe result of this attempt of the container."""
         known = r.facts.ready if what == 'ready' else r.facts.started
         if known is not None:
             return known
@@ -128,13 +128,13 @@ class Prober:
             await (routine.sleep if steady else asyncio.sleep)(float(probe.get('periodSeconds') or 10))
 
     def _scripted(self, key: str, r: Record) -> Outcome | None:
-        """None for a real container."""
+        """The scripted probe result of a simulated container; None for a real container."""
         if not isinstance(driver := self._pod.driver, SimulatedDriver):
             return None
         return (True, '') if driver.passes(self._pod.uid, r.id, key) else (False, 'simulated failure')
 
     def _is_over(self, key: str, state: _State) -> bool:
-        """Nothing more to find out: a pod that ends, or a condemned container, is asked for its readiness alone."""
+        """Whether a probe can stop. In a pod that ends or a container that failed, only the readiness probe goes on."""
         if key == 'readinessProbe':
             return False
         return self._pod.ending or bool(state.failed) or (key == 'startupProbe' and state.started)
@@ -163,14 +163,14 @@ class Prober:
             await self._remember(r, state)
 
     async def _remember(self, r: Record, state: _State) -> None:
-        """In the container's record, where the next agent finds it: a restart must not unready what is ready."""
+        """Save the probe results in the container's record, so that it stays ready when the agent restarts."""
         try:
             await self._pod.annotate(r, {'ready': state.ready, 'started': state.started})
         except ShimError as e:
             log.info('probe verdict not kept', container=r.name, err=str(e))
 
     async def _once(self, probe: Obj, c: Obj, r: Record) -> Outcome:
-        """Raises ProbeError when the container could not be asked."""
+        """Run a probe once. Raises ProbeError if the probe could not be run."""
         timeout_s = float(probe.get('timeoutSeconds') or 1)
         address, env = self._pod.address, toward(self._pod, self._host.env)
         try:

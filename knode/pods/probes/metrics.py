@@ -22,14 +22,14 @@ class ProbeMetrics:
         )  # fmt: skip
 
     def observe(self, kind: str, container: tuple[str, str, str, str], took_s: float, *, passed: bool) -> None:
-        """container:  its name, its pod's name, namespace and uid."""
+        """Record a probe's result. container: its name, and its pod's name, namespace and uid."""
         name, pod, namespace, uid = container
         result = 'successful' if passed else 'failed'
         self._total.labels(kind, result, name, pod, namespace, uid).inc()
         self._duration.labels(kind, name, pod, namespace).observe(took_s)
 
     def forget(self, container: tuple[str, str, str, str]) -> None:
-        """Its probes have ended: the series must not outlive it."""
+        """Remove the series of a container whose probes have ended."""
         name, pod, namespace, uid = container
         where = {'container': name, 'pod': pod, 'namespace': namespace}
         self._total.remove_by_labels({**where, 'pod_uid': uid})

@@ -35,5 +35,5 @@ class _PodNetwork(RealNetwork):
         return await loop.create_connection(factory, sock=sock, ssl=tls, server_hostname=host if tls else None)
 
     def connector(self, connections: int, idle_s: float) -> aiohttp.BaseConnector:
-        """One connection for each request. Certificates are not verified, as by the kubelet's probes."""
+        """A connector with one connection per request. Like the kubelet's probes, it verifies no certificates."""
         return NetworkConnector(self, tls=partial(foreign_client, insecure=True), force_close=True)

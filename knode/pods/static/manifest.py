@@ -101,7 +101,7 @@ def _decode(data: bytes) -> dict[str, Any]:
 
 
 def _check(spec: Obj) -> None:
-    """What the node's own code relies on; the API server has not validated the manifest."""
+    """Check the fields that the node's code relies on, since the API server has not validated the manifest."""
     containers = spec.get('containers')
     if not isinstance(containers, list) or not containers:
         raise ManifestError('spec.containers: there has to be one')
@@ -134,7 +134,7 @@ def mirror_of(pod: Obj, node: Obj) -> dict[str, Any]:
 
 
 def retired(pod: Obj, now: datetime) -> Obj:
-    """The pod once its manifest is gone: deleted, with its own grace."""
+    """The pod marked as deleted with its own grace period, for when its manifest is gone."""
     grace = int(pod['spec'].get('terminationGracePeriodSeconds', 30))
     meta = {**pod['metadata'], 'deletionTimestamp': format_time(now), 'deletionGracePeriodSeconds': grace}
     return {**pod, 'metadata': meta}

@@ -28,7 +28,7 @@ RETRY_CAP_S = 20.0
 
 
 class Mirrors:
-    """node: the Node object, or None while it is not known."""
+    """Keeps the mirror pods of this node's static pods. node: returns the Node object, or None while it is unknown."""
 
     def __init__(
         self, client: Client, env: Env, informer: Informer, statuses: Statuses, node: Callable[[], Obj | None]
@@ -48,7 +48,7 @@ class Mirrors:
         self._queue.add(key_of(pod))
 
     def drop(self, pod: Obj) -> None:
-        """The static pod has ended for good: its mirror goes, unless another of its name is here already."""
+        """Delete the mirror of a static pod that has ended for good, unless another of that name has replaced it."""
         key = key_of(pod)
         if (kept := self._pods.get(key)) is not None and kept['metadata']['uid'] == pod['metadata']['uid']:
             del self._pods[key]
@@ -56,13 +56,13 @@ class Mirrors:
             self._queue.add(key)
 
     def settle(self) -> None:
-        """All static pods have been named by now: every other mirror is an orphan."""
+        """Declare that all static pods are known, so that every other mirror is deleted as an orphan."""
         self._settled = True
         for key in self._informer.store:
             self._queue.add(key)
 
     def push(self, pod: Obj, status: Mapping[str, Any], *, finished: bool) -> None:
-        """A `StatusSink` for all pods."""
+        """Queue the status of any pod, as a `StatusSink`. A static pod's status goes to its mirror."""
         if not is_static(pod):
             self._statuses.push(pod, status, finished=finished)
             return
@@ -86,7 +86,7 @@ class Mirrors:
             self._statuses.push(mirror, self._words[key], finished=False)
 
     def _true(self, key: str, mirror: Obj) -> bool:
-        """Whether the mirror shows the pod that is here."""
+        """Whether the mirror matches the static pod that runs here."""
         pod = self._pods.get(key)
         notes = mirror['metadata'].get('annotations') or {}
         dying = mirror['metadata'].get('deletionTimestamp')

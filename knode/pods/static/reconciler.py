@@ -14,12 +14,12 @@ class StaticPods:
     def __init__(self, workers: Workers, mirrors: Mirrors, admit: Callable[[Obj], None]) -> None:
         self._workers, self._mirrors, self._admit = workers, mirrors, admit
         self._wanted: dict[str, Obj] | None = None
-        """By uid; None while the manifests have not been read."""
+        """The pods in the manifests, by uid; None until the manifests have been read."""
         self.following = False
-        """False until the pods of an earlier agent are known, and again when the node shuts down."""
+        """Whether manifests are acted on: not until the previous agent's pods are known, and not during a shutdown."""
 
     def set(self, pods: Sequence[Obj]) -> None:
-        """These are all the static pods that there should be."""
+        """Replace the set of static pods that the node should run."""
         self._wanted = {p['metadata']['uid']: p for p in pods}
         self.follow()
 
@@ -27,7 +27,7 @@ class StaticPods:
         return (self._wanted or {}).get(uid)
 
     def follow(self) -> None:
-        """End pods without a manifest, begin those without a worker; of one name there is one at a time."""
+        """End pods without a manifest, and start those without a worker. Only one pod of a name runs at a time."""
         if self._wanted is None or not self.following:
             return
         workers = {w.state.key: w for w in self._workers.values() if is_static(w.state.pod)}

@@ -37,13 +37,13 @@ class StaticSource:
         """
         self._env, self._path, self._node, self._changed, self._warn = env, path, node, changed, warn
         self._pods: dict[str, Obj] = {}
-        """By file name."""
+        """The pods, by the name of their manifest file."""
         self._errors: dict[str, str] = {}
         """Why files are ignored, by file name."""
         self._published: list[str] | None = None
 
     async def run(self) -> NoReturn:
-        """Raises OSError when there is no such directory."""
+        """Watch the directory until cancelled. Raises OSError if it does not exist."""
         with DirectoryWatch(self._path) as watch:
             while True:
                 watch.changed.clear()

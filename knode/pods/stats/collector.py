@@ -45,7 +45,7 @@ class _Target:
 
 @dataclass(frozen=True, slots=True)
 class _Found:
-    """What one pass saw."""
+    """The readings of one sampling pass."""
 
     machine: Reading
     agent: Reading
@@ -73,7 +73,7 @@ class Collector:
         self._pods: dict[str, _Meters] = {}
         self.snapshot: Snapshot | None = None
         self.sampled = asyncio.Event()
-        """There is a snapshot."""
+        """Set once the first snapshot exists."""
 
     @property
     def available_bytes(self) -> int:
@@ -115,7 +115,10 @@ class Collector:
         return Snapshot(self._node(machine, agent, pods), agent, pods)
 
     def _node(self, machine: Use, agent: Use, pods: Iterable[PodUse]) -> Use:
-        """A node with a configured capacity is a share of the machine: only its own processes count as its usage."""
+        """The node's usage.
+
+        With a configured capacity it is a share of the machine, and only its own processes count.
+        """
         return together([agent, *(p.use for p in pods)], machine.at) if self._budget else machine
 
     def _pod(self, target: _Target, readings: Mapping[str, Reading], now: Reading) -> PodUse:
@@ -142,7 +145,7 @@ class Collector:
 
 
 def _read(clock: Clock, host: ReadHost, targets: Iterable[_Target]) -> _Found:
-    """Blocking."""
+    """Read the usage of the machine, the agent and the pods. Blocks."""
     pods = []
     for target in targets:
         found = target.driver.stats(target.handle)

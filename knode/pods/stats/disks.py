@@ -1,4 +1,4 @@
-"""What is on the node's disk: of the node, and of each pod by container, log and volume.
+"""Disk usage of the node, and of each pod by container, log and volume.
 
 Measuring pods walks their directories, which is slow. The result is cached for a minute.
 """
@@ -26,7 +26,7 @@ KEPT_S = 60.0
 
 @dataclass(frozen=True, slots=True)
 class Space:
-    """Of one file system, or of a part of it: then what is free is the file system's."""
+    """The space and inodes of a file system, or of a part of one. A part reports the file system's free space."""
 
     available: int
     capacity: int
@@ -42,7 +42,7 @@ class Space:
 @dataclass(frozen=True, slots=True)
 class PodSpace:
     rootfs: Mapping[str, Space] = field(default_factory=dict)
-    """By container: what it wrote outside of volumes."""
+    """What each container has written outside of volumes, by container name."""
     logs: Mapping[str, Space] = field(default_factory=dict)
     volumes: Mapping[str, Space] = field(default_factory=dict)
     on_disk: frozenset[str] = frozenset()
@@ -57,7 +57,7 @@ class Found:
     node: Space
     device: str
     pods: Mapping[str, PodSpace]
-    """By uid."""
+    """The disk usage of each pod, by uid."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,7 +69,7 @@ class _Target:
     """Pid of the process that sees the pod's volumes in memory; 0: there are none."""
     memory: frozenset[str]
     claims: Mapping[str, str]
-    """By volume: its claim's name."""
+    """The name of each volume's claim, by volume name."""
 
 
 def space(path: Path | str) -> Space:
@@ -88,7 +88,7 @@ class Disks:
         self._until = float('-inf')
 
     async def look(self) -> Found:
-        """At most a minute old."""
+        """The disk usage, measured at most a minute ago."""
         if self.latest is None or self._env.clock.monotonic() >= self._until:
             targets = [_target(s) for s in self._states() if s.handle is not None]
             self.latest = await self._env.disk.offload(_look, self._env.clock.wall(), self._data_dir, targets)
@@ -106,13 +106,13 @@ def _target(state: PodState) -> _Target:
 
 
 def _look(at: datetime, data_dir: Path, targets: Iterable[_Target]) -> Found:
-    """Blocking."""
+    """Measure the disk usage of the node and the pods. Blocks."""
     node, number = space(data_dir), os.stat(data_dir).st_dev
     return Found(at, node, _device(f'{os.major(number)}:{os.minor(number)}'), {t.uid: _pod(node, t) for t in targets})
 
 
 def _device(number: str) -> str:
-    """Of the mount table, by its major and minor number; empty: not there."""
+    """The name of the device with this `major:minor` number in the mount table; empty if it is not listed."""
     lines = (line.split() for line in host.read_file('/proc/self/mountinfo').decode().splitlines())
     return next((row[row.index('-') + 2] for row in lines if row[2] == number), '')
 

@@ -130,7 +130,7 @@ _WAYS = (
 
 
 def _network(snapshot: Snapshot) -> Iterator[Family]:
-    """Of the node, and of pods with their own network."""
+    """The network metrics of the node, and of pods with their own network."""
     moment, found = snapshot.node.at.timestamp(), [(('', '/', '', '', '', ''), i) for i in interfaces()]
     for p in snapshot.pods:
         found += [(('', f'/kubepods/pod{p.uid}', '', '', p.namespace, p.name), i) for i in of_pod(p.network_pid)]
@@ -166,7 +166,7 @@ def _disk(snapshot: Snapshot, found: Found) -> Iterator[Family]:
 
 
 class SpaceMetrics(Exposed):
-    """What claims and logs take. A claim has what its file system has, as a kubelet reports of local volumes."""
+    """Disk metrics of claims and logs. A claim reports its file system's figures, as a kubelet's local volumes do."""
 
     def __init__(self, latest: Latest, disks: Callable[[], Found | None]) -> None:
         self._latest, self._disks = latest, disks
@@ -213,9 +213,9 @@ class Counts:
     sandboxes: int
     running: int
     exited: int
-    """Containers."""
+    """The number of exited containers."""
     ephemeral: int
-    """Containers that are asked for."""
+    """The number of ephemeral containers that the pods ask for."""
     working: Mapping[tuple[str, str, str], int]
     """Pods by lifecycle, origin and whether they are static."""
 

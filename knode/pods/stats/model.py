@@ -8,7 +8,7 @@ from datetime import datetime
 
 NS = 1_000_000_000
 WINDOW_MIN_S = 1.0
-"""A rate over less would be noise: the kernel counts CPU time in hundredths of a second."""
+"""The shortest window for a rate. A shorter one is noise: the kernel counts CPU time in hundredths of a second."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -28,13 +28,13 @@ class Use:
 
     at: datetime
     cpu_ns: int
-    """Since the beginning; never less than before."""
+    """Total CPU time. It never decreases."""
     memory_bytes: int
     processes: int
     nano_cores: int | None = None
-    """None until there are two readings."""
+    """The rate of CPU usage; None until there are two readings."""
     window_s: float = 0.0
-    """What `nano_cores` is the average of."""
+    """The window over which `nano_cores` is averaged."""
 
 
 class Meter:
@@ -76,14 +76,14 @@ class PodUse:
     start_time: str
     containers: Sequence[ContainerUse]
     use: Use
-    """Its containers together, with those that have ended."""
+    """The total usage of the pod's containers, including those that have ended."""
     network_pid: int = 0
     """A process in the pod's own network namespace; 0: the pod has none."""
 
 
 @dataclass(frozen=True, slots=True)
 class Snapshot:
-    """Everything, from one pass."""
+    """The usage of the node, the agent and all pods, from one sampling pass."""
 
     node: Use
     agent: Use
@@ -91,7 +91,7 @@ class Snapshot:
 
 
 def together(uses: Sequence[Use], at: datetime, retired_ns: int = 0) -> Use:
-    """The sum. It has a rate as soon as one part has."""
+    """The sum of several usages. It has a rate as soon as one of them has."""
     rates = [u.nano_cores for u in uses if u.nano_cores is not None]
     return Use(
         at, retired_ns + sum(u.cpu_ns for u in uses), sum(u.memory_bytes for u in uses),

@@ -9,7 +9,7 @@ from knode.node.linux import host
 
 @dataclass(frozen=True, slots=True)
 class Interface:
-    """Since boot."""
+    """The counters of one network interface since boot."""
 
     name: str
     rx_bytes: int = 0
@@ -23,14 +23,17 @@ class Interface:
 
 
 def interfaces() -> list[Interface]:
-    """All but the loopback; the one with the default route first. Source: cadvisor lib/container/libcontainer."""
+    """The machine's interfaces but the loopback, the default route's first.
+
+    Source: cadvisor lib/container/libcontainer.
+    """
     found = parse(host.read_file('/proc/net/dev').decode())
     default = default_route(host.read_file('/proc/net/route').decode())
     return sorted(found, key=lambda i: i.name != default)
 
 
 def of_pod(pid: int) -> list[Interface]:
-    """pid: `PodUse.network_pid`."""
+    """The interfaces of a pod with its own network. pid: `PodUse.network_pid`."""
     try:
         return [i for i in parse(host.read_file(f'/proc/{pid}/net/dev').decode()) if i.name == 'eth0'] if pid else []
     except OSError:  # the pod has just ended
@@ -48,6 +51,6 @@ def parse(text: str) -> list[Interface]:
 
 
 def default_route(text: str) -> str:
-    """Name of its interface; empty: there is none."""
+    """The name of the default route's interface; empty if there is no default route."""
     rows = (line.split() for line in text.splitlines()[1:])
     return next((row[0] for row in rows if row[1] == '00000000'), '')

@@ -19,7 +19,7 @@ from knode.pods.stats.network import Interface, interfaces, of_pod
 
 
 def summary(snapshot: Snapshot, node_name: str, capacity_bytes: int) -> Obj:
-    """What is known of processor and memory."""
+    """The summary document with the CPU and memory figures."""
     agent: Obj = {'name': 'kubelet', 'startTime': _boot(), **_use(snapshot.agent)}
     node = snapshot.node
     memory = {**_memory(node), 'availableBytes': max(0, capacity_bytes - node.memory_bytes)}
@@ -33,7 +33,7 @@ def summary(snapshot: Snapshot, node_name: str, capacity_bytes: int) -> Obj:
 
 
 def with_disks(document: Obj, found: Found, pods: Sequence[PodUse] = ()) -> Obj:
-    """The document with file systems, network and process ids."""
+    """The summary document, extended by file systems, network and process ids."""
     disk = _space(found.node, found.at)
     node = {
         **document['node'], 'fs': disk, 'runtime': {'imageFs': disk, 'containerFs': disk},

@@ -36,7 +36,7 @@ def _expanded(words: Iterable[str], env: Mapping[str, str]) -> Iterator[str]:
 
 
 def arguments(c: Obj, image: Image, env: Mapping[str, str]) -> list[str]:
-    """Raises RunError when neither the pod nor the image names a command."""
+    """The container's argv. Raises RunError when neither the pod nor the image names a command."""
     command, args = ([*_expanded(c.get(key) or (), env)] for key in ('command', 'args'))
     argv = command + args if command else [*image.entrypoint, *(args or image.cmd)]
     if not argv:

@@ -36,7 +36,7 @@ class FromImage:
 
 
 def signal_number(text: str) -> int:
-    """Of `SIGQUIT`, `QUIT`, `3` or `SIGRTMIN+3`; 0 for an empty text. Raises RunError."""
+    """The number of a signal written as `SIGQUIT`, `QUIT`, `3` or `SIGRTMIN+3`; 0 if empty. Raises RunError."""
     name, _, offset = text.upper().removeprefix('SIG').replace('-', '+-').partition('+')
     try:
         number = int(text or 0) if text.isdecimal() or not text else signal.Signals[f'SIG{name}'] + int(offset or 0)

@@ -40,7 +40,10 @@ class Names:
         return spec, notes
 
     def _files(self, state: PodState, cluster_dns: str, *, own_root: bool) -> Iterator[Mount]:
-        """Written anew for each container, as upstream does."""
+        """Write the container's files for name resolution.
+
+        They are written anew for each container, as upstream does.
+        """
         contents = {'hosts': etc.hosts(state.pod, state.address, self._of_machine('hosts'))}
         of_machine = self._of_machine('resolv.conf')
         inherited = etc.without_local_servers(of_machine, cluster_dns) if state.own_network else of_machine

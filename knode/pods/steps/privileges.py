@@ -46,7 +46,10 @@ def _of_program(state: PodState, c: Obj, wishes: Obj, spec: ContainerSpec) -> De
 
 
 def _of_image(state: PodState, c: Obj, wishes: Obj, spec: ContainerSpec, root: Root) -> Described:
-    """In the node's user namespace the shim is root, also under an ordinary user."""
+    """Apply the securityContext to a container with an image.
+
+    The shim is root in the node's user namespace, even under an ordinary user.
+    """
     can = replace(state.driver.capabilities, change_user=True)
     privileged, groups = bool(wishes.get('privileged')), security.groups(wishes)
     if can.ids is Ids.RANGE and 'fsGroup' in wishes:

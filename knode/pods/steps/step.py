@@ -22,7 +22,7 @@ class Container:
     """A container of a pod that is to be started now."""
 
     spec: Obj
-    """As it stands in the pod."""
+    """The container's entry in the pod spec."""
     kind: Kind
     image: Image
 
@@ -41,7 +41,7 @@ Described = tuple[ContainerSpec, Sequence[Note]]
 
 class Step(Protocol):
     async def __call__(self, state: PodState, container: Container, spec: ContainerSpec) -> Described:
-        """The container waits, and is tried again, if this raises.
+        """Return the description with this step's part filled in. After an error the container waits and is retried.
 
         Raises:  ContainerConfigError when the pod or an object that it refers to has to change; other errors of
                  `NodeError` when this node cannot do what is asked; ClientError when the API cannot be asked.

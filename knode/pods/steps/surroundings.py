@@ -20,7 +20,7 @@ async def surroundings(state: PodState, container: Container, spec: ContainerSpe
 
 
 def _directories(state: PodState, spec: ContainerSpec) -> dict[str, str]:
-    """Of a program of the machine. The pod's directory is closed to other users than the agent's."""
+    """Directory variables for a program of the machine. Only the agent's user can enter the pod's directory."""
     paths = state.paths
     home = paths.work(spec.name)
     home.mkdir(mode=0o755, parents=True, exist_ok=True)

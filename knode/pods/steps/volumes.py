@@ -66,7 +66,7 @@ def _is_read_only(m: Obj, volume: Obj) -> bool:
 
 
 def sub_path(m: Obj, env: Mapping[str, str]) -> str:
-    """What of its volume a mount shows; empty: all. Raises ContainerConfigError in Kubernetes' words."""
+    """The mount's subPath; empty for the whole volume. Raises ContainerConfigError, worded as upstream."""
     if expression := m.get('subPathExpr'):
         missing = sorted({n for n in names(expression) if not env.get(n)})
         if missing:

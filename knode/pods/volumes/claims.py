@@ -12,7 +12,7 @@ from knode.pods.host import Objects
 
 
 def name_of(pod: Obj, volume: Obj) -> str | None:
-    """Of the claim that a volume stands for; None: for none."""
+    """The name of the claim that a pod's volume refers to; None if it refers to none."""
     if 'persistentVolumeClaim' in volume:
         return str(volume['persistentVolumeClaim']['claimName'])
     return f'{pod["metadata"]["name"]}-{volume["name"]}' if 'ephemeral' in volume else None

@@ -12,7 +12,7 @@ from kcore.meta.objects import Obj
 
 HOSTNAME_CHARS_MAX = 63
 SERVERS_MAX, SEARCHES_MAX = 3, 32
-"""What resolvers read; the rest is left out."""
+"""The most name servers and search domains that resolvers read. The rest is left out."""
 NDOTS = {'ndots': '5'}
 MANAGED = '# Kubernetes-managed hosts file'
 LOCAL = (
@@ -22,7 +22,7 @@ LOCAL = (
 
 
 def hostname(pod: Obj) -> str:
-    """What a pod calls itself; empty: as its machine."""
+    """A pod's host name; empty if it uses the machine's."""
     if pod['spec'].get('hostNetwork'):
         return ''
     name = str(pod['spec'].get('hostname') or pod['metadata']['name'])[:HOSTNAME_CHARS_MAX].rstrip('-.')
@@ -30,7 +30,7 @@ def hostname(pod: Obj) -> str:
 
 
 def domain_name(pod: Obj) -> str:
-    """Its full name below its headless Service; empty when it names none."""
+    """A pod's full DNS name below its headless Service; empty if it has no subdomain."""
     spec = pod['spec']
     if not spec.get('subdomain'):
         return ''
@@ -39,7 +39,7 @@ def domain_name(pod: Obj) -> str:
 
 
 def hosts(pod: Obj, address: str, of_machine: str) -> str:
-    """of_machine: the node's own file, which pods of the host's network build on."""
+    """A pod's /etc/hosts. of_machine: the node's own file, on which that of a hostNetwork pod is based."""
     if pod['spec'].get('hostNetwork'):
         lines = [f'{MANAGED} (host network).', of_machine.rstrip('\n')]
     else:
@@ -53,15 +53,15 @@ def hosts(pod: Obj, address: str, of_machine: str) -> str:
 
 
 def asks_cluster(pod: Obj) -> bool:
-    """Whether its DNS policy brings the cluster's name server."""
+    """Whether the pod's DNS policy uses the cluster's name server."""
     policy = pod['spec'].get('dnsPolicy') or 'ClusterFirst'
     return policy == 'ClusterFirstWithHostNet' or (policy == 'ClusterFirst' and not pod['spec'].get('hostNetwork'))
 
 
 def resolver(pod: Obj, of_machine: str, cluster: str = '') -> str:
-    """resolv.conf of a pod; empty: the machine's serves.
+    """A pod's resolv.conf; empty if it uses the machine's.
 
-    cluster:  address of the cluster's name server; empty: there is none, and its policies mean Default.
+    cluster: the address of the cluster's name server. If it is empty, the policies that use it mean Default.
     """
     spec = pod['spec']
     wanted, alone = spec.get('dnsConfig') or {}, spec.get('dnsPolicy') == 'None'

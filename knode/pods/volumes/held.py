@@ -15,9 +15,9 @@ from knode.pods.host import Host
 from knode.pods.state import PodState
 
 KINDS = frozenset(('secret', 'downwardAPI', 'projected'))
-"""Of the volumes that upstream puts on a tmpfs."""
+"""The volume types that upstream puts on a tmpfs."""
 OWN = '.memory'
-"""In the pod's directory: for what is no volume."""
+"""The subdirectory of a pod for files in memory that belong to no volume."""
 
 
 def volume_paths(state: PodState) -> list[Path]:
@@ -29,7 +29,7 @@ def is_possible(host: Host, state: PodState) -> bool:
 
 
 def mount_points(host: Host, state: PodState) -> list[Path]:
-    """The directories that a new sandbox has to hold, made empty. Raises OSError."""
+    """Create, empty, the directories that a new sandbox has to hold in memory, and return them. Raises OSError."""
     paths = [state.paths.root / OWN, *volume_paths(state)] if is_possible(host, state) else []
     for path in paths:
         if path.is_symlink():  # an older agent kept it elsewhere
@@ -41,7 +41,7 @@ def mount_points(host: Host, state: PodState) -> list[Path]:
 
 
 def reach(state: PodState, path: Path) -> Path | None:
-    """The agent's way to what the sandbox holds at `path`. None: it holds nothing there, or it has ended."""
+    """The path by which the agent reaches `path` in the sandbox's memory; None if it is not held there or has ended."""
     if state.handle is None or not state.driver.capabilities.isolates_fs:
         return None
     inside = Path(f'/proc/{state.handle.pid}/cwd') / path.relative_to(state.paths.root)
@@ -52,7 +52,7 @@ def reach(state: PodState, path: Path) -> Path | None:
 
 
 def own_directory(host: Host, state: PodState) -> tuple[Path, Path]:
-    """For files of the pod that are no volume: where the agent writes them, and where containers mount them from."""
+    """The directory for a pod's files outside volumes: its path for the agent to write, and for containers to mount."""
     if inside := reach(state, state.paths.root / OWN):
         return inside, state.paths.root / OWN
     directory = host.memory.directory(state.uid) or state.paths.root

@@ -46,7 +46,7 @@ class Volumes:
         self._made = False
         self._writing = asyncio.Lock()
         self._read: dict[Ref, Obj | None] = {}
-        """Of what is mounted: metadata, and whether it can change; None: there is no such object."""
+        """The metadata and mutability of each mounted object; None for an object that does not exist."""
         self._tokens = Tokens(host)
         self._unwritten: dict[Path, Callable[[Path], object]] = {}
         self._sizes: dict[str, int] = {}
@@ -55,7 +55,7 @@ class Volumes:
         return self._paths.volumes / name
 
     async def set_up(self, pod: Obj) -> None:
-        """Idempotent. Raises VolumeError with the FailedMount event's text."""
+        """Set up the pod's volumes; idempotent. Raises VolumeError with the FailedMount event's text."""
         mounted, devices = (_used(pod, field) for field in ('volumeMounts', 'volumeDevices'))
         async with self._writing:
             for volume in pod['spec'].get('volumes') or ():
@@ -84,12 +84,12 @@ class Volumes:
                     raise VolumeError(f'MountVolume.SetUp failed for volume "{path.name}" : {os_text(e)}') from e
 
     def resume(self) -> None:
-        """An earlier agent has set them up; their sources may have changed since."""
+        """Take over the volumes that a previous agent set up. Their sources may have changed since."""
         self._made = True
         self.stale.set()
 
     def release(self) -> None:
-        """No container reads them any more."""
+        """Stop following the volumes' sources, because no container reads them any more."""
         self._made = False
         self._read.clear()
         self._unwritten.clear()
@@ -137,7 +137,7 @@ class Volumes:
                 await self._after_loss()
 
     async def _after_loss(self) -> None:
-        """The volumes in the machine's memory were deleted and are back. Mounts still lead to the deleted ones."""
+        """Restart the containers whose volumes in memory were deleted: their mounts still lead to the old files."""
         state = self._state
         stale = [r for attempts in state.records().values() for r in attempts if r.running and r.facts.mounts]
         text = "The pod's Secrets and tokens were deleted from the machine's memory, as systemd does at a logout"
@@ -154,7 +154,10 @@ class Volumes:
                 await state.driver.stop(state.handle, record.id, grace_s=grace_s)
 
     async def refresh(self, pod: Obj) -> bool:
-        """False: a volume failed and keeps its old files. A mounted subPath never changes, as upstream."""
+        """Rewrite the volumes.
+
+        False if one failed and keeps its old files. As upstream, a mounted subPath never changes.
+        """
         complete = True
         async with self._writing:
             for volume in pod['spec'].get('volumes') or ():
@@ -170,7 +173,7 @@ class Volumes:
         return complete
 
     async def remove(self) -> None:
-        """Unlinks host paths first, so that nothing outside the pod's directory can be reached by the removal."""
+        """Remove the pod's volumes. Host paths are unlinked first, so that nothing outside its directory is deleted."""
         for name in self._host.env.disk.listdir(self._paths.volumes):
             path = self.path(name)
             if path.is_symlink():

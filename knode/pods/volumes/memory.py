@@ -22,19 +22,19 @@ log = structlog.get_logger('knode.volumes')
 
 SYSTEMS = frozenset(('tmpfs', 'ramfs'))
 LINK = 'memory'
-"""In the node's data directory: leads to its directory in memory."""
+"""The symlink in the node's data directory that leads to its directory in memory."""
 
 
 class Memory:
-    """Directories of pods in memory; without a tmpfs, or without trust in what is there, none."""
+    """The pods' directories on a tmpfs. There are none if the tmpfs is missing or cannot be trusted."""
 
     def __init__(self, root: Path | None = None, *, declined: bool = False) -> None:
-        """declined: nothing is to lie in memory, also where a sandbox could hold it."""
+        """declined: keep no volumes in memory, even where a sandbox could hold them."""
         self._root, self.declined = root, declined
 
     @classmethod
     def open(cls, parent: str, data_dir: Path) -> Memory:
-        """parent: a directory on a tmpfs; empty: nothing is to lie in memory."""
+        """Open the node's directory below `parent`, which is on a tmpfs. An empty `parent` keeps nothing in memory."""
         if not parent:
             return cls(declined=True)
         root = Path(parent) / f'kubeling-{short_hash(str(data_dir))}'
@@ -48,7 +48,7 @@ class Memory:
         return cls(root)
 
     def directory(self, uid: str) -> Path | None:
-        """Of one pod; made when it is missing. None: its volumes lie on disk."""
+        """A pod's directory in memory, created if missing; None if its volumes are kept on disk."""
         if self._root is None:
             return None
         try:

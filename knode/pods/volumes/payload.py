@@ -21,19 +21,19 @@ class File:
     content: bytes
     mode: int
     uid: int | None = None
-    """Its owner; None: the agent."""
+    """The file's owner; None for the agent's user."""
 
     def shared(self) -> File:
-        """As a group may read it."""
+        """The same file, made readable by its group."""
         return replace(self, mode=self.mode | 0o040)
 
 
 Payload = Mapping[str, File]
-"""By relative path."""
+"""The files of a volume, by relative path."""
 
 
 def check_path(path: str) -> str:
-    """A relative path that stays inside. Raises VolumeError."""
+    """Check that a path is relative and stays inside the volume. Raises VolumeError."""
     parts = PurePosixPath(path).parts
     if not path or PurePosixPath(path).is_absolute() or '..' in parts or parts[0].startswith('..'):
         raise VolumeError(f'invalid path in volume: {path!r}')
@@ -89,7 +89,7 @@ def _write(path: str, file: File, gid: int | None) -> None:
 
 
 def _link(directory: Path, names: set[str], there: Sequence[str]) -> None:
-    """there: what is in the directory."""
+    """Make the visible symlinks match `names`. there: the directory's current entries."""
     for name in there:
         if not name.startswith('..') and name not in names and (directory / name).is_symlink():
             os.unlink(directory / name)

@@ -32,7 +32,7 @@ class Tokens:
         self._tokens: dict[tuple[str, int], _Token] = {}
 
     async def get(self, pod: Obj, audience: str, expires_s: int) -> str:
-        """Raises ClientError."""
+        """The pod's token for an audience, requested anew when it is due. Raises ClientError."""
         now, token = self._now(), self._tokens.get((audience, expires_s))
         if token is None or not token.due_in_s(now):
             text = await self._host.objects.token(pod, audience, expires_s)

@@ -32,7 +32,7 @@ from knode.runtime.shim.core import Shim
 
 REQUEST_BYTES_MAX = 1 << 16
 SHIM_LOG_FILE = 'shim.log'
-"""Created when a shim crashes. A shim writes nothing else to its own streams."""
+"""The file that is created when a shim crashes. A shim writes nothing else to its own streams."""
 
 
 def main() -> None:
@@ -83,7 +83,7 @@ def _join(kept: dict[str, str]) -> None:
 
 
 def _namespaces(request: dict[str, Any]) -> int:
-    """Of the pod, as flags."""
+    """The clone flags for the namespaces that the pod has for itself."""
     return (
         (kernel.CLONE_NEWPID if request.get('own_pids') else 0)
         | (kernel.CLONE_NEWIPC if request.get('own_ipc') else 0)
@@ -92,7 +92,7 @@ def _namespaces(request: dict[str, Any]) -> int:
 
 
 def _answer(request: dict[str, Any], agent: Client) -> None:
-    """The fork's side; never returns."""
+    """Serve a request in the forked child. Never returns."""
     try:
         if 'probe' in request:
             from knode.runtime.shim import probe  # noqa: PLC0415 — needed once, in this fork alone

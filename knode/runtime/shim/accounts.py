@@ -21,7 +21,7 @@ class Account(NamedTuple):
 
 
 def resolve(text: str) -> Account:
-    """A number needs no entry; its group then is 0. Raises LookupError for an unknown name."""
+    """Resolve `USER[:GROUP]`. A numeric user without an entry gets group 0. Raises LookupError for an unknown name."""
     user, _, group = text.partition(':')
     user = user or '0'
     users = (row for row in _rows('/etc/passwd', 6) if row[3].isdecimal())
@@ -38,7 +38,7 @@ def resolve(text: str) -> Account:
 
 
 def _rows(path: str, columns: int) -> list[list[str]]:
-    """Well-formed lines. An image may lack the file, or have a FIFO in its place."""
+    """The well-formed lines of an account file. An image may lack the file, or have a FIFO in its place."""
     if not os.path.isfile(path):
         return []
     fd = os.open(path, os.O_RDONLY | os.O_NONBLOCK | os.O_CLOEXEC)

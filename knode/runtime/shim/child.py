@@ -34,13 +34,13 @@ class Started(NamedTuple):
     """A child of the shim."""
 
     pid: int
-    """As the shim knows it."""
+    """The pid in the shim's PID namespace."""
     host_pid: int
-    """As the machine knows it."""
+    """The pid in the machine's PID namespace."""
     resolved: dict[str, Any]
     """Fields of the spec that only the image's files could tell: see `identity.of_image`."""
     listener: int
-    """See `single_user.emulate`."""
+    """The descriptor of seccomp notifications that `single_user.emulate` returned, or -1."""
 
 
 def spawn(spec: Mapping[str, Any], stdio: Sequence[int], *, tty: bool, beside: int = -1) -> Started:
@@ -78,7 +78,7 @@ def spawn(spec: Mapping[str, Any], stdio: Sequence[int], *, tty: bool, beside: i
 def _become(
     spec: Mapping[str, Any], stdio: Sequence[int], *, report: socket.socket, parent: int, tty: bool, beside: int
 ) -> None:
-    """The child's side; never returns. It reports one line of JSON, and after a line end why it failed."""
+    """Set up the forked child and exec; never returns. It reports one line of JSON, then the reason of any failure."""
     try:
         host_pid = int(os.readlink('/proc/self'))
         os.setsid()
@@ -115,9 +115,9 @@ def _fail(report: socket.socket, why: str) -> None:
 
 
 def _end_with(parent: int) -> None:
-    """If the shim dies, the container dies with it: the kernel sees to that where the shim leads a PID namespace.
+    """Make the container die with the shim. If the shim leads a PID namespace, the kernel does so anyway.
 
-    Called last: a change of user clears it.
+    Call it last, because a change of user clears the setting.
     """
     host.prctl(host.PR_SET_PDEATHSIG, signal.SIGKILL)
     if os.getppid() != parent:
@@ -177,7 +177,7 @@ def _arrange_mounts(spec: Mapping[str, Any], beside: int, *, tty: bool) -> None:
 
 
 def _take_identity(spec: Mapping[str, Any], beside: int) -> tuple[dict[str, Any], int]:
-    """Returns the last two fields of `Started`."""
+    """Switch to the container's user, and return the last two fields of `Started`."""
     try:
         resolved = identity.of_image(spec) if spec.get('root') and beside < 0 else {}
         return resolved, identity.take({**spec, **resolved}, beside)

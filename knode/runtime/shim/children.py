@@ -1,4 +1,4 @@
-"""Everything that runs in a pod: containers, commands beside them, and what either leaves behind."""
+"""The processes of a pod: containers, exec commands, and the orphans of both."""
 
 from __future__ import annotations
 
@@ -15,11 +15,11 @@ from knode.runtime.shim.single_user import UserSwitch
 
 
 class Session(NamedTuple):
-    """A command beside a container."""
+    """A command that was started in a container by exec."""
 
     client: Client
     request: int
-    """Its number, which the exit code is sent with."""
+    """The id of the request, with which the exit code is sent."""
     container: Container
     host_pid: int
 
@@ -28,11 +28,11 @@ class Children:
     def __init__(self, containers: Mapping[str, Container]) -> None:
         self.pids = Pids()
         self.sessions: dict[int, Session] = {}
-        """By pid."""
+        """The running exec sessions, by pid."""
         self._containers = containers
 
     def start(self, c: Container, spec: dict[str, Any], stdio: Sequence[int], *, tty: bool) -> None:
-        """Raises StartError."""
+        """Start a container's process. Raises StartError."""
         spec['own_proc'] = self.pids.own
         spec['own_mounts'] = bool(self.pids.own or spec['root'] or spec['mounts'] or spec['read_only_root'])
         try:
@@ -51,7 +51,7 @@ class Children:
             c.switch = UserSwitch(started.listener, spec, stdio)
 
     def _spawn(self, c: Container, spec: dict[str, Any], stdio: Sequence[int], *, tty: bool) -> Started:
-        """In the PID namespace that the spec asks for."""
+        """Start the container in the PID namespace that its spec asks for."""
         if (target := self._containers.get(spec['pids_of'])) and target.running:
             with self.pids.beside(target.pid):
                 return spawn(spec, stdio, tty=tty)
@@ -68,7 +68,7 @@ class Children:
                 raise
 
     def run_beside(self, session: Session, spec: Mapping[str, Any], stdio: Sequence[int], *, tty: bool) -> int:
-        """Returns the pid. Raises StartError."""
+        """Start an exec command in a container's namespaces, and return its pid. Raises StartError."""
         c = session.container
         try:
             with self.pids.beside(c.pid) as process:
@@ -79,7 +79,7 @@ class Children:
         return started.pid
 
     def ended(self) -> Iterator[tuple[int, int]]:
-        """(pid, exit code or minus the signal's number) of those that have ended since."""
+        """Reap the children that have ended: the pid of each, and its exit code or its negated signal number."""
         while True:
             try:
                 pid, status = os.waitpid(-1, os.WNOHANG)
@@ -91,12 +91,12 @@ class Children:
 
     @property
     def left(self) -> bool:
-        """Whether the shim has to wait for any before it ends; those of its own namespace end with it."""
+        """Whether the shim has children to wait for before it exits. Those in its own PID namespace end with it."""
         running = any(c.running for c in self._containers.values())
         return running or (not self.pids.own and bool(host.children(self.pids.shim)))
 
     def sweep(self, *, closing: bool) -> None:
-        """Kill what ended containers left behind. closing: commands beside the others, too."""
+        """Kill what ended containers left behind. closing: also kill the exec commands of the other containers."""
         for c in self._containers.values():
             if not c.running and not c.swept:
                 c.swept = True
@@ -113,7 +113,7 @@ class Children:
             self._sweep_orphans(alive)
 
     def _sweep_orphans(self, alive: Sequence[Container]) -> None:
-        """Orphans of all containers that share a PID namespace with the shim have become its children."""
+        """Kill orphans of ended containers. Those that share the shim's PID namespace have become its children."""
         known = {c.record['pid'] for c in alive} | {s.host_pid for s in self.sessions.values()}
         for pid in self.pids.orphans(known):
             # Without a mark its container is unknown: it lives as long as any container does.

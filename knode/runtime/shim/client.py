@@ -10,27 +10,27 @@ from collections.abc import Callable
 from typing import Any
 
 REQUEST_BYTES_MAX = 16 * 1024 * 1024
-"""One request (a container's environment included); a longer one breaks the connection."""
+"""Size limit of one request, including a container's environment. A longer one breaks the connection."""
 RECEIVE_BYTES = 1 << 15
-"""At once: all of a usual request; much more would be mapped afresh for every read."""
+"""Bytes read at once: enough for a usual request. A much larger buffer would be mapped anew for every read."""
 BACKLOG_BYTES_MAX = 4 * 1024 * 1024
-"""Unread answers; a client that falls further behind is disconnected and reads the state again when it returns."""
+"""Limit of unread answers. A client that falls further behind is disconnected, and rereads the state later."""
 
 
 _FDS_SPACE = socket.CMSG_SPACE(8 * 4)
 
 
 def receive(sock: socket.socket, most_bytes: int) -> tuple[bytes, list[int]]:
-    """What came, and the descriptors with it, close-on-exec: `socket.recv_fds` drops the flag that makes them so.
+    """Receive data and close-on-exec descriptors. Raises OSError.
 
-    Raises OSError.
+    `socket.recv_fds` cannot be used, because it drops the close-on-exec flag.
     """
     data, beside, _, _ = sock.recvmsg(most_bytes, _FDS_SPACE, socket.MSG_CMSG_CLOEXEC)
     return data, [fd for _, _, fds in beside for fd in memoryview(fds).cast('i')]
 
 
 def send(sock: socket.socket, data: bytes, fd: int) -> int:
-    """With a descriptor unless it is -1. `socket.send_fds` imports a module, which fails inside an image."""
+    """Send data, with `fd` unless it is -1. `socket.send_fds` imports a module, which fails inside an image."""
     rights = [(socket.SOL_SOCKET, socket.SCM_RIGHTS, fd.to_bytes(4, sys.byteorder))] if fd >= 0 else []
     return sock.sendmsg([data], rights)
 
@@ -103,7 +103,7 @@ class Client:
         self.on_backlog(bool(self._out))
 
     def flush_blocking(self) -> None:
-        """Last words before the shim ends; a client that does not read for a second loses them."""
+        """Send the pending output before the shim exits. A client that does not read for a second loses it."""
         try:
             self._sock.settimeout(1.0)
             self._sock.sendall(self._out)

@@ -17,11 +17,11 @@ SURROUNDINGS = (
     'env', 'cwd', 'uid', 'gid', 'groups', 'one_id', 'no_new_privs', 'capabilities', 'cgroups', 'own_mounts', 'root',
     'seccomp', 'default_env',
 )  # fmt: skip
-"""What a command beside a container has in common with it, of its spec."""
+"""The fields of a container's spec that its exec commands inherit."""
 
 Record = dict[str, Any]
-"""id, name, attempt, pid, start_ticks, keeper (0 = none), created_ns, started_ns, finished_ns (0 = not yet),
-exit_code, signal, reason, message, log, stopping, meta (the agent's own facts)."""
+"""A container's record: id, name, attempt, pid, start_ticks, keeper (0 = none), created_ns, started_ns, finished_ns (0
+= not yet), exit_code, signal, reason, message, log, stopping, meta (the agent's own facts)."""
 
 ATTACH_PIPE_BYTES = 1 << 20
 """The size to which the pipe of an attached client grows for the last output of a container that has ended."""
@@ -32,11 +32,11 @@ class Container:
     def __init__(self, record: Record) -> None:
         self.record = record
         self.pid = 0
-        """Of the first process, as the shim knows it; the record has what the machine calls it."""
+        """The pid of the first process in the shim's PID namespace. The record has its pid on the machine."""
         self.keeper = 0
-        """Like `pid`, of the process that holds the container's PID namespace, where that is not the first one."""
+        """Like `pid`, for a helper that leads the container's PID namespace in place of its first process."""
         self.surroundings: dict[str, Any] = {}
-        """In memory alone: an environment may hold Secrets."""
+        """What exec commands inherit. It is never written to disk, because an environment may hold Secrets."""
         self.switch: UserSwitch | None = None
         self.deadline: float | None = None
         """Monotonic time of the SIGKILL."""
@@ -55,7 +55,7 @@ class Container:
         return cls(record | {'created_ns': now_ns, 'reason': '', 'message': '', 'stopping': False})
 
     def remember(self, spec: Mapping[str, Any]) -> None:
-        """For commands beside it."""
+        """Keep the fields of the spec that exec commands inherit."""
         self.surroundings = {k: spec[k] for k in SURROUNDINGS if k in spec}
 
     @property
@@ -134,7 +134,7 @@ class Container:
         return None
 
     def make_room(self) -> None:
-        """The container has ended, and its last output cannot wait for a slow client."""
+        """Enlarge the pipes of attached clients: the last output of an ended container cannot wait for them."""
         for reader in self._attached:
             with contextlib.suppress(OSError):  # an unprivileged user's budget for pipes may be spent
                 fcntl.fcntl(reader, F_SETPIPE_SZ, ATTACH_PIPE_BYTES)

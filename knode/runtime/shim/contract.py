@@ -4,4 +4,4 @@ SOCKET_FILE = 'shim.sock'
 MARK = 'KUBELING_CONTAINER'
 """Environment variable that tells to which container a process belongs, wherever it ends up in the process tree."""
 TERM_GRACE_S = 5.0
-"""What the containers get when the shim itself is asked to end by SIGTERM."""
+"""The containers' grace period when the shim itself gets SIGTERM."""

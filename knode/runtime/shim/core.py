@@ -35,7 +35,7 @@ SAVE_AGAIN_S = 1.0
 """Pause before records that could not be written are tried again: a disk that is full ends no container."""
 
 PROTOCOL = 2
-"""Of requests and answers. 1: a command beside a container has to bring its surroundings (up to commit 7cb9d41)."""
+"""The version of the shim's protocol. In version 1 (up to commit 7cb9d41) an exec request brings its settings."""
 
 
 class Shim:
@@ -55,7 +55,7 @@ class Shim:
     # --- start and end
 
     def run(self, agent: Client) -> None:
-        """agent: who had the shim made, and gets its state unasked as the answer to question 0."""
+        """Run the shim. `agent` requested it, and gets its state as the answer to request 0."""
         signals = host.hold_signals()
         self._loop.watch(signals, lambda _: self._on_signal(signals))
         self._save(sync=False)
@@ -79,7 +79,7 @@ class Shim:
             self._close(0.0)
 
     def _adopt_state(self) -> None:
-        """Records of a shim that died: whatever it ran died with it."""
+        """Load the records of a previous shim that died. Its containers died with it."""
         if not os.access(STATE_FILE, os.R_OK):  # as nearly always; an exception in a fresh fork costs 50 µs
             return
         try:
@@ -278,7 +278,7 @@ class Shim:
             kill_group(c.pid, int(request['signal']))
 
     def op_annotate(self, client: Client, request: dict[str, Any], fds: list[int]) -> Record:
-        """Merge facts of the agent's into a record, so that they outlive the agent (a probe's verdict, a hook's)."""
+        """Merge the agent's facts, such as probe and hook results, into a record, so that they outlive the agent."""
         c = self._container(request)
         c.record['meta'].update(request['meta'])
         self._save(sync=False)
@@ -286,7 +286,7 @@ class Shim:
         return c.record
 
     def op_exec(self, client: Client, request: dict[str, Any], fds: list[int]) -> dict[str, int]:
-        """Run a command beside a container, on descriptors that came with the request."""
+        """Run an exec command in a container, on the descriptors that came with the request."""
         if self._closing:
             raise BadRequest('the pod is closing')
         c = self._container(request)

@@ -28,7 +28,7 @@ def of_image(spec: Mapping[str, Any]) -> dict[str, Any]:
 def take(spec: Mapping[str, Any], beside: int) -> int:
     """Become the user that `spec` names. Returns what `single_user.emulate` does, or -1. Raises OSError.
 
-    beside:  descriptor of the container's process that the caller joins; -1: it is the first.
+    beside:  descriptor of the container's process that the caller joins; -1: the caller is the first.
     """
     uid, gid = spec.get('uid'), spec.get('gid')
     if spec.get('one_id') and (uid or gid):

@@ -18,7 +18,7 @@ from knode.runtime.shim.syscalls import NUMBERS
 CLONE_NEWNS, CLONE_NEWCGROUP, CLONE_NEWUTS, CLONE_NEWIPC = 0x00020000, 0x02000000, 0x04000000, 0x08000000
 CLONE_NEWUSER, CLONE_NEWPID, CLONE_NEWNET = 0x10000000, 0x20000000, 0x40000000
 MS_RDONLY, MS_NOSUID, MS_NODEV, MS_NOEXEC = 1, 2, 4, 8
-"""The MOUNT_ATTR flags have the same values."""
+"""Flags of mount(2). The MOUNT_ATTR flags have the same values."""
 MS_BIND, MS_REC, MS_PRIVATE, MS_SLAVE = 4096, 16384, 1 << 18, 1 << 19
 RESOLVE_BENEATH = 8
 AT_FDCWD, AT_EMPTY_PATH, AT_RECURSIVE = -100, 0x1000, 0x8000
@@ -62,7 +62,7 @@ def _done(result: int, what: str = '') -> int:
 
 
 def _bytes(path: str) -> bytes:
-    """As `os.fsencode` has it where the file system's encoding is UTF-8, as it is without a locale."""
+    """Encode a path as `os.fsencode` does for UTF-8, which is the file system's encoding without a locale."""
     return path.encode(errors='surrogateescape')
 
 
@@ -81,12 +81,12 @@ def fork_into(namespaces: int) -> int:
 
 
 def unshare(namespaces: int) -> None:
-    """Raises OSError."""
+    """Call unshare(2). Raises OSError."""
     _done(_unshare(namespaces))
 
 
 def join(descriptor: int, namespaces: int) -> None:
-    """Enter the namespace that `descriptor` names, or these of the process that it names. Raises OSError."""
+    """Enter the namespace that `descriptor` names, or, for a process descriptor, its `namespaces`. Raises OSError."""
     _done(_setns(descriptor, namespaces))
 
 
@@ -96,22 +96,22 @@ def open_process(pid: int) -> int:
 
 
 def set_hostname(name: str) -> None:
-    """Raises OSError."""
+    """Call sethostname(2). Raises OSError."""
     _done(_sethostname(name.encode(), len(name.encode())), name)
 
 
 def mount(source: str, target: str, kind: str = '', flags: int = 0, options: str = '') -> None:
-    """Raises OSError with the target."""
+    """Call mount(2). Raises OSError with the target."""
     _done(_mount(_bytes(source), _bytes(target), kind.encode() or None, flags, options.encode() or None), target)
 
 
 def detach(target: str) -> None:
-    """Unmount with all below it, now or when nothing uses it any more. Raises OSError."""
+    """Unmount lazily, with all mounts below the target. Raises OSError."""
     _done(_umount2(_bytes(target), _MNT_DETACH), target)
 
 
 def pivot_root(new: str, old: str) -> None:
-    """Raises OSError."""
+    """Call pivot_root(2). Raises OSError."""
     _done(_syscall(NUMBERS['pivot_root'], _bytes(new), _bytes(old)), new)
 
 
@@ -145,7 +145,7 @@ def attach_tree(tree: int, target: str) -> None:
 
 
 def set_read_only(path: str, *, value: bool, recursive: bool) -> None:
-    """Of a mount, or of everything mounted below it, too. Raises OSError (before Linux 5.12 always).
+    """Make a mount read-only or writable, with those below it if `recursive`. Raises OSError, always before Linux 5.12.
 
     An older remount would have to name every other flag of the mount: without privilege none may be taken off it.
     """
@@ -167,7 +167,7 @@ def filter_calls(program: bytes, *, listen: bool = False) -> int:
 
 
 def close_descriptors(*, but: Iterable[int]) -> None:
-    """All above standard error. Raises OSError."""
+    """Close all descriptors above standard error, except `but`. Raises OSError."""
     first = 3
     for kept in (*sorted(fd for fd in but if fd >= first), 1 << 30):
         if kept > first:
@@ -176,7 +176,7 @@ def close_descriptors(*, but: Iterable[int]) -> None:
 
 
 def open_path(directory: int, path: str, resolve: int) -> int:
-    """A descriptor (O_PATH), or -1 where there is nothing. Raises OSError."""
+    """Open a path with O_PATH; -1 if it does not exist. Raises OSError."""
     how = _OpenHow(flags=os.O_PATH | os.O_CLOEXEC, mode=0, resolve=resolve)
     fd = int(_syscall(NUMBERS['openat2'], directory, _bytes(path), ctypes.byref(how), ctypes.sizeof(how)))
     return fd if fd < 0 and ctypes.get_errno() == errno.ENOENT else _done(fd, path)

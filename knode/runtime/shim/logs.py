@@ -25,7 +25,7 @@ BACKLOG_FILES_MAX = 100
 BACKLOG_FREE_BYTES_MIN = 1 << 30
 """No backlog is kept on a disk with less free space."""
 BACKLOG_SUFFIX = '.unread'
-"""Of files that are kept only for a reader. They do not count as the pod's use of storage."""
+"""The suffix of log files that are kept only for a reader. They do not count as the pod's use of storage."""
 _SECOND_NS = 1_000_000_000
 
 
@@ -44,7 +44,7 @@ def drop_backlog(path: str) -> None:
 
 @contextlib.contextmanager
 def _locked(path: str) -> Iterator[None]:
-    """Raises BlockingIOError."""
+    """Hold an exclusive lock on a log file. Raises BlockingIOError if it has a reader."""
     fd = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
     try:
         fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
@@ -121,14 +121,17 @@ class LogFile:
 
 
 class LineSplitter:
-    """Bytes of one stream in, CRI records out; the unfinished line waits inside (at most `LINE_BYTES_MAX`)."""
+    """Turns the bytes of one stream into CRI log records. It buffers an unfinished line, up to `LINE_BYTES_MAX`."""
 
     def __init__(self, stream: bytes) -> None:
         self._stream = stream
         self._rest = b''
 
     def feed(self, data: bytes, ns: int) -> bytes:
-        """Each record is one nanosecond later than the one before: clients tell lines apart by their time."""
+        """The records of the complete lines.
+
+        Their times differ by a nanosecond, since clients tell lines apart by time.
+        """
         data = self._rest + data
         second, nano = divmod(ns, _SECOND_NS)
         if (

@@ -21,13 +21,13 @@ from knode.runtime.shim import kernel
 from knode.runtime.shim.kernel import MS_BIND, MS_NODEV, MS_NOEXEC, MS_NOSUID, MS_PRIVATE, MS_REC, MS_SLAVE
 
 UNDER = '.host'
-"""In a covered directory: what it covers."""
+"""The entry of a covering tmpfs under which the covered directory is mounted."""
 DEVICES = frozenset(('null', 'zero', 'full', 'random', 'urandom', 'tty'))
-"""Found also by programs that look at the entry itself. Not ptmx: it looks for `pts` beside it, where it is mounted."""
+"""Devices that are bind-mounted, for programs that follow no link. Not ptmx, which looks for `pts` beside its mount."""
 
 
 class MountError(Exception):
-    """The text is for the container's StartError."""
+    """A mount failed. The message is for the container's StartError."""
 
 
 def mount_all(mounts: Sequence[Mapping[str, Any]], staging: str, *, read_only_root: bool, own_proc: bool) -> None:
@@ -61,10 +61,10 @@ def mount_all(mounts: Sequence[Mapping[str, Any]], staging: str, *, read_only_ro
 
 
 def _find(target: str) -> tuple[str, list[str]]:
-    """What of the way to `target` is there, without links, and the names below it. Raises MountError, as runc, where a
-    mount would not be seen or break /proc.
+    """Split `target` into its existing part, with links resolved, and the missing names below that.
 
-    Asked of `access`, for which what is not there is no exception: the first one in a fork costs 60 µs, `realpath` 250.
+    Like runc, it raises MountError if a mount would be hidden or break /proc. It uses `access`, which raises nothing
+    for a missing path: the first exception in a fork costs 60 µs, and `realpath` 250.
     """
     path = os.path.realpath(target) if '..' in target else target
     names = [name for name in path.split('/') if name not in {'', '.'}]
@@ -88,7 +88,7 @@ def _find(target: str) -> tuple[str, list[str]]:
 
 
 def _find_led(target: str) -> tuple[str, list[str]]:
-    """Like `_find` by a link to what is not there, which is where it has to be made."""
+    """`_find` for a dangling link: the mount point has to be created where the link leads."""
     led = os.path.realpath(target)
     if led == target:
         raise MountError(f'mount path "{target}": {os.strerror(errno.ELOOP).lower()}')
@@ -124,7 +124,7 @@ def open_beneath(root: str, sub: str) -> int:
 
 
 def _make_like(root: int, parent: int, name: str) -> None:
-    """The directory `name` in `parent`, open to whom `root` is open to."""
+    """Create the directory `name` in `parent`, with the mode and owner of `root`."""
     like = os.fstat(root)
     try:
         os.mkdir(name, 0o700, dir_fd=parent)
@@ -155,7 +155,7 @@ def hold_in_memory(volumes: Mapping[str, int]) -> None:
 
 
 def _make_room(there: str, missing: Sequence[str], directory: bool, staging: str, covers: set[int]) -> None:
-    """Make `missing` exist below `there` in this namespace. `covers`: device numbers of those so far."""
+    """Create `missing` below `there`, in this namespace only. covers: the device numbers of the covers so far."""
     if not missing:
         if stat.S_ISDIR(os.stat(there).st_mode) != directory:
             raise MountError(f'mount path "{there}" is {"a file" if directory else "a directory"} on this host')
@@ -172,7 +172,7 @@ def _make_room(there: str, missing: Sequence[str], directory: bool, staging: str
 
 
 def _cover(ancestor: str, staging: str) -> int:
-    """Returns the device number of the cover."""
+    """Cover a directory with a tmpfs that shows the same entries, and return the cover's device number."""
     covered = os.open(ancestor, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     mode = os.fstat(covered).st_mode & 0o7777
     if ancestor == '/':
@@ -203,7 +203,7 @@ def _cover(ancestor: str, staging: str) -> int:
 
 
 def _begin_root(staging: str, mode: int) -> None:
-    """What is mounted over the root is not seen by who is in it: the cover becomes the root."""
+    """Make a cover the new root, because a process does not see a mount over its own root."""
     if not os.access(staging, os.F_OK):
         os.makedirs(staging)
     kernel.mount('tmpfs', staging, 'tmpfs', options=f'mode={mode:o}')
@@ -214,5 +214,5 @@ def _begin_root(staging: str, mode: int) -> None:
 
 
 def _is_console(name: str) -> bool:
-    """A virtual console of the machine: two of three entries of /dev, 0.3 ms of links to what no container is given."""
+    """Whether a device is a virtual console. No container needs these two thirds of /dev, whose links cost 0.3 ms."""
     return name.startswith('vcs') or (name.startswith('tty') and name[3:].isdigit())

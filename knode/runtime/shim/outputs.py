@@ -19,7 +19,7 @@ class Outputs:
         self._loop.watch(fd, lambda _: self._on_output(c, fd))
 
     def _on_output(self, c: Container, fd: int) -> None:
-        """The output waits while an attached client is behind, as with containerd."""
+        """Read a container's output, but pause while an attached client is behind, as containerd does."""
         if (full := c.full_reader(fd)) is None:
             self.read(c, fd, drain=False)
             return
@@ -35,7 +35,7 @@ class Outputs:
         self._loop.watch(pipe, resume, select.POLLOUT)
 
     def read(self, c: Container, fd: int, *, drain: bool) -> None:
-        """One read, or all there is; at the end of the stream the descriptor goes."""
+        """Read once, or with `drain` all that is there. The descriptor is closed at the end of the stream."""
         lost = c.lost_bytes
         while True:
             try:

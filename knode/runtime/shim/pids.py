@@ -25,14 +25,14 @@ class Pids:
         self.own = os.getpid() == 1
         """The shim leads a namespace: its pids are not those of the machine."""
         self.shim = int(os.readlink('/proc/self'))
-        """As the machine knows it; /proc is the machine's."""
+        """The shim's pid on the machine, read from /proc, which is still the machine's."""
         self._ours = os.open('/proc/self/ns/pid', os.O_RDONLY | os.O_CLOEXEC) if self.own else -1
         if not self.own:
             host.prctl(host.PR_SET_CHILD_SUBREAPER, 1)
 
     @contextlib.contextmanager
     def new(self) -> Iterator[None]:
-        """Children go into a new namespace, of which the next one is the first process. Raises OSError."""
+        """Put new children into a new PID namespace, whose first process is the next child. Raises OSError."""
         kernel.unshare(kernel.CLONE_NEWPID)
         try:
             yield
@@ -41,7 +41,7 @@ class Pids:
 
     @contextlib.contextmanager
     def beside(self, pid: int) -> Iterator[int]:
-        """Children go into the namespace of our child `pid`, of which this is a descriptor. Raises OSError."""
+        """Put new children into the PID namespace of our child `pid`, and yield its descriptor. Raises OSError."""
         process = kernel.open_process(pid)
         try:
             if self.own:
@@ -53,11 +53,11 @@ class Pids:
                 kernel.join(self._ours, kernel.CLONE_NEWPID)
 
     def orphans(self, known: set[int]) -> list[int]:
-        """The shim's children but for `known`, as the machine knows them."""
+        """The machine's pids of the shim's children, except `known`."""
         return [pid for pid in host.children(self.shim) if pid not in known]
 
     def kill_orphan(self, pid: int) -> None:
-        """pid:  as the machine knows it."""
+        """Kill an orphan by the pid that it has on the machine."""
         if inner := host.inner_pid(pid) if self.own else pid:
             kill(inner, KILL)
 
@@ -84,7 +84,7 @@ def kill(pid: int, number: int) -> None:
 
 
 def kill_group(pid: int, number: int) -> None:
-    """Every process of the group that `pid` leads; 0 would be our own group and is no container's."""
+    """Signal the process group that `pid` leads. A pid of 0 is ignored, since it would mean our own group."""
     if pid <= 1:
         return
     # Gone, or changed its user beyond us: the sweep finds what is left.

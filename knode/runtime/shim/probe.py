@@ -9,7 +9,7 @@ from knode.runtime.shim import kernel
 
 
 def look() -> dict[str, str]:
-    """What was tried → why it failed; empty: it works. Each attempt needs those before it."""
+    """Try each feature, and return why it failed or an empty string. Each attempt depends on those before it."""
     found, failed = {}, ''
     for name, attempt in ATTEMPTS.items():
         if not failed:
@@ -27,7 +27,7 @@ def _mounts() -> None:
 
 
 def _own_proc() -> None:
-    """Refused where /proc is covered in part, as in a container of an engine: what is covered would show."""
+    """Try to mount a new /proc. The kernel refuses that where /proc is partly masked, as inside a container."""
     if os.getpid() != 1:
         raise OSError('no PID namespace')
     kernel.mount('proc', '/proc', 'proc', kernel.MS_NOSUID | kernel.MS_NODEV | kernel.MS_NOEXEC)

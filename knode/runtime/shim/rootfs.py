@@ -83,7 +83,7 @@ def _sysfs(*, writable: bool) -> int:
 
 
 def _control_groups(entries: Sequence[str]) -> Iterator[Tree]:
-    """The container's groups in the place of the hierarchies' roots: the JVM and Go read their limits there."""
+    """Mount the container's groups as the roots of the hierarchies, where the JVM and Go read their limits."""
     for group in map(os.path.dirname, entries):
         top = group
         while not os.path.ismount(top):
@@ -100,7 +100,7 @@ def _devices(*, tty: bool, privileged: bool) -> Iterator[Tree]:
 
 
 def _volume(mount: Mapping[str, Any], *, privileged: bool) -> Tree:
-    """Without device access: root may make device nodes, and no device controller keeps it from opening them."""
+    """A volume's mount, with nodev unless privileged: root may create device nodes, and nothing else blocks them."""
     source = open_beneath(mount['source'], mount['sub_path'])
     tree = kernel.copy_tree(f'/proc/self/fd/{source}')
     os.close(source)
@@ -112,7 +112,7 @@ def _volume(mount: Mapping[str, Any], *, privileged: bool) -> Tree:
 
 
 def _mount_overlay(root: Mapping[str, Any], flags: int) -> None:
-    """On its own upper directory.
+    """Mount the overlay on its own upper directory.
 
     Mount options take one page and no comma, so layers are named relative to their store and the rest by descriptor.
     `volatile`: the writable layer ends with the container, and unmounting would otherwise sync the host's whole disk.

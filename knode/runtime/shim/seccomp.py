@@ -44,12 +44,12 @@ NEW_NAMESPACES = 0x7E020000
 
 
 def answer(calls: Iterable[str], action: int) -> bytes:
-    """A rule for `program`."""
+    """A rule for `program` that answers these system calls with `action`."""
     return b''.join(_op(_EQUAL, 0, 1, NUMBERS[c]) + _op(_RETURN, 0, 0, action) for c in calls if c in NUMBERS)
 
 
 def program(*rules: bytes, foreign: int) -> bytes:
-    """Allows what no rule answers. foreign: the action for calls of a 32-bit ABI, whose numbers differ."""
+    """Build a filter that allows every call without a rule. foreign: the action for calls of a 32-bit ABI."""
     native = _op(_LOAD, 0, 0, _ARCH) + _op(_EQUAL, 1, 0, AUDIT_ARCH) + _op(_RETURN, 0, 0, foreign)
     return b''.join((native, _op(_LOAD, 0, 0, _NUMBER), *rules, _op(_RETURN, 0, 0, ALLOW)))
 

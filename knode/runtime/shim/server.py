@@ -17,7 +17,7 @@ from knode.runtime.shim.container import Record
 from knode.runtime.shim.loop import Loop
 
 CLIENTS_MAX = 64
-"""Connections at once; one more is closed at once (each exec session holds one)."""
+"""Most simultaneous connections; further ones are closed. Each exec session holds one."""
 
 
 class BadRequest(Exception):

@@ -29,12 +29,12 @@ _FILTERS = {
 }
 _RECEIVE, _SEND = 0xC0502100, 0xC0182101
 _NOTIFICATION, _RESPONSE = struct.Struct('=QI20xI44x'), struct.Struct('=Q16x')
-"""struct seccomp_notif: id, thread, first argument (the real uid in all three calls). struct seccomp_notif_resp."""
+"""The layouts of struct seccomp_notif (id, thread, and first argument: the real uid) and seccomp_notif_resp."""
 _UNCHANGED = 0xFFFFFFFF
 REPEATS = 5
 """A process that asks this often is an entry point in a loop, below an init such as tini."""
 THREADS_MAX = 1024
-"""Whose requests are counted at once."""
+"""Most threads whose `setuid` calls are counted at once."""
 APT_CONFIG = '/dev/.apt.conf'
 
 
@@ -62,7 +62,7 @@ class UserSwitch:
         self.listener, self.spec = listener, spec
         self.stdio = [os.dup(fd) for fd in stdio]
         self.uid = 0
-        """As whom the container has to start again; 0: it goes on."""
+        """The uid with which the container has to be restarted; 0 if it needs no restart."""
         self._requests: dict[int, int] = {}
 
     def answer(self, first: int) -> None:

@@ -22,7 +22,7 @@ State = dict[str, Any]
 
 
 def latest(content: bytes) -> State:
-    """The last whole state: of the one after it only a part may have been written. Raises ValueError: there is none."""
+    """The last intact state in the log; a later one may be only partly written. Raises ValueError if there is none."""
     for line in reversed(content.splitlines()):
         try:
             return unseal(line)
@@ -32,14 +32,14 @@ def latest(content: bytes) -> State:
 
 
 class StateLog:
-    """Writes states; begun anew by each shim. In the working directory."""
+    """Writes the shim's states to the log in the working directory. Each shim starts the log anew."""
 
     def __init__(self) -> None:
         self._fd = -1
         self._size = 0
 
     def write(self, state: State, *, sync: bool) -> None:
-        """A reader finds the old or the new state, never a mixture. `sync`: also after a power cut. Raises OSError."""
+        """Write a state atomically. With `sync` it also survives a power cut. Raises OSError."""
         line = (seal(json.dumps(state).encode()) + b'\n\n') * 2
         if self._fd < 0 or self._size + len(line) > STATE_BYTES_MAX:
             self._begin(line, sync=sync)

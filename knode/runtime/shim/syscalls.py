@@ -34,4 +34,4 @@ AUDIT_ARCHES = (0xC000003E, 0xC00000B7)
 _COLUMN = int(os.uname().machine == 'aarch64')
 AUDIT_ARCH = AUDIT_ARCHES[_COLUMN]
 NUMBERS = {name: number for name, row in TABLE.items() if (number := row[_COLUMN]) is not None}
-"""Of this machine."""
+"""The system call numbers of this machine's architecture, by name."""

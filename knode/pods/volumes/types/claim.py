@@ -39,7 +39,10 @@ async def claim(volume: Volume) -> None:
 
 
 async def _apply_group(volume: Volume, path: str) -> None:
-    """Upstream leaves a volume alone that another pod has mounted (pkg/volume/local). Here only if its root matches."""
+    """Apply `fsGroup`.
+
+    Upstream skips a volume that another pod has mounted (pkg/volume/local); we do only if its root matches.
+    """
     wishes = get_path(volume.pod, 'spec.securityContext') or {}
     if 'fsGroup' not in wishes or volume.source.get('readOnly'):
         return

@@ -22,7 +22,8 @@ from knode.pods.volumes.types.volume import Volume
 DEFAULT_MODE = 0o644
 CONTENT_KINDS = ('configMap', 'secret', 'downwardAPI', 'projected')
 POD_BYTES_MAX, FILE_BYTES_MIN = 64 << 20, 4096
-"""Of all such volumes of a pod, in which a file counts as a page or more. A small spec can name one key many times."""
+"""Size limit of all such volumes of a pod, counting each file as at least a page.
+A small spec can name one key many times."""
 
 
 async def content(volume: Volume) -> None:
@@ -45,7 +46,7 @@ async def content(volume: Volume) -> None:
 
 
 def _in_memory(volume: Volume, path: Path) -> Path | None:
-    """What `path` leads to: a directory in memory, if there is one for it. None: the next sandbox will hold it."""
+    """The directory to write to for `path`, in memory if possible; None if the next sandbox will hold the volume."""
     if inside := held.reach(volume.state, path):
         return inside
     if held.is_possible(volume.host, volume.state) and not (path.is_symlink() or (path / '..data').exists()):
@@ -103,7 +104,10 @@ def _downward(volume: Volume, source: Obj, mode: int) -> dict[str, File]:
 
 
 def _token_file(pod: Obj, token: str, mode: int, ids: Ids | None) -> File:
-    """Readable by its container alone where one user or group is named. Source: pkg/volume/projected/projected.go."""
+    """A token's file, readable only by the pod's user or group if it names one.
+
+    Source: pkg/volume/projected/projected.go.
+    """
     users = {security.merged(pod, c).get('runAsUser') for c, _ in containers_of(pod['spec'])}
     user = users.pop() if len(users) == 1 and ids is not Ids.RANGE else None  # there the file stays root's
     grouped = 'fsGroup' in (pod['spec'].get('securityContext') or {})

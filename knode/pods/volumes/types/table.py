@@ -17,4 +17,4 @@ TYPES: dict[str, Callable[[Volume], Awaitable[None]]] = {
     'persistentVolumeClaim': claim,
     'ephemeral': claim,
 }
-"""Each function is idempotent, and raises VolumeError or OSError with the text for the pod's FailedMount event."""
+"""The set-up function of each type. Each is idempotent, and raises VolumeError or OSError with the FailedMount text."""

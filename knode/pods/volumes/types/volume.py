@@ -21,12 +21,12 @@ class Volume:
     state: PodState
     pod: Obj
     spec: Obj
-    """Its entry in the pod's `volumes`."""
+    """The volume's entry in the pod's `volumes`."""
     read: Callable[[Resource, str, str], Awaitable[Obj | None]]
     """Reads an object by name and namespace, and refreshes the pod's volumes whenever that object changes."""
     tokens: Tokens
     unwritten: dict[Path, Callable[[Path], object]]
-    """By the path of each volume that waits for a sandbox to hold it: what writes its files to a directory."""
+    """For each volume that waits for a sandbox to hold it, by path: a function that writes its files to a directory."""
     sizes: dict[str, int]
     """Bytes of the pod's volumes that are made of API objects, by name."""
 
@@ -36,7 +36,7 @@ class Volume:
 
     @property
     def source(self) -> Obj:
-        """The settings below the name of its type."""
+        """The settings of the volume's type, such as the value of `configMap`."""
         return self.spec.get(self.type) or {}
 
     @property
