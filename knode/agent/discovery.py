@@ -38,7 +38,7 @@ NEW_TOKEN = '`kctl token create` on a server prints a new one'  # noqa: S105 —
 
 
 class JoinError(Exception):
-    """One sentence for the person who wants to join."""
+    """Joining failed. The message is one sentence for the user."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,13 +52,13 @@ class Discovery:
     token: JoinToken
     authority: bytes
     access: ClientConfig
-    """With the token as credential."""
+    """A client configuration with the join token as its credential."""
     data: dict[str, str]
-    """Of cluster-info. The token vouches only for its entry `kubeconfig`."""
+    """The data of the ConfigMap cluster-info. The token's signature covers only its entry `kubeconfig`."""
 
 
 async def discover(invitation: Invitation, env: Env) -> Discovery:
-    """Raises JoinError."""
+    """Find and authenticate the cluster of an invitation. Raises JoinError."""
     token = JoinToken.parse(invitation.token)
     if token is None:
         raise JoinError('a token looks like abcdef.0123456789abcdef[:…]; `kctl token create` prints one')
@@ -86,7 +86,7 @@ def _rejection(token: JoinToken, where: str, authority: bytes, now: datetime) ->
 
 
 async def cluster_info(servers: tuple[str, ...], env: Env) -> tuple[dict[str, str], datetime]:
-    """Its data and the server's time. No credential is sent, because the server is not authenticated yet."""
+    """Fetch cluster-info's data and the server's time. No credential is sent to the unauthenticated server."""
     where = ', '.join(servers)
     try:
         async with (
@@ -119,7 +119,7 @@ def unreachable(where: str, error: BaseException) -> str:
 
 
 def fingerprints(authorities: bytes) -> list[str]:
-    """Of the keys of these certificates (PEM)."""
+    """The fingerprints of the public keys in these PEM certificates."""
     keys = (c.public_key() for c in x509.load_pem_x509_certificates(authorities))
     encoded = (key.public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo) for key in keys)
     return [hashlib.sha256(der).hexdigest()[:16] for der in encoded]
@@ -133,12 +133,12 @@ def _clusters(content: str) -> list[dict[str, Any]]:
 
 
 def servers_of(content: str) -> tuple[str, ...]:
-    """Raises JoinError."""
+    """The API server URLs in cluster-info's kubeconfig. Raises JoinError."""
     return tuple(str(c['server']) for c in _clusters(content) if c.get('server'))
 
 
 def authority_of(content: str) -> bytes:
-    """Raises JoinError."""
+    """The certificate authority in cluster-info's kubeconfig. Raises JoinError."""
     clusters = _clusters(content)
     if not clusters or not clusters[0].get('certificate-authority-data'):
         raise JoinError('cluster-info names no certificate-authority')

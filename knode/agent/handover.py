@@ -24,7 +24,7 @@ log = structlog.get_logger('knode.handover')
 
 NAME = 'handover.sock'
 BATCH = 250
-"""Descriptors in one message. Linux allows 253 (unix(7), SCM_MAX_FD)."""
+"""Most descriptors in one message. Linux allows 253 (unix(7), SCM_MAX_FD)."""
 ANSWER_S = 60.0
 
 
@@ -41,7 +41,7 @@ class Handover:
         self._open.close()
 
     def _endpoint(self) -> tuple[socket.socket, str]:
-        """A new socket and the path. The directory's own path may exceed the 107 bytes of a socket address."""
+        """A new socket and a short path for it. The directory's own path may exceed a socket address's 107 bytes."""
         folder = os.open(self._data_dir, os.O_RDONLY | os.O_DIRECTORY)
         self._open.callback(os.close, folder)
         sock = self._open.enter_context(socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET))

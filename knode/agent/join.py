@@ -38,11 +38,11 @@ ISSUED_WITHIN_S = 60.0
 RENEW_AT = 0.7
 """Part of a certificate's life after which a new one is asked for; a random tenth is added."""
 LOOK_S, LOOK_S_MIN, LOOKS_LEFT = 600.0, 1.0, 0.05
-"""How often certificates and authority are looked at: after a twentieth of the time left, within these bounds."""
+"""Certificates and the authority are checked after a twentieth of the time left, within these bounds."""
 
 
 class Credentials:
-    """Who this node is, on disk."""
+    """This node's certificates and keys on disk."""
 
     def __init__(self, env: Env, data_dir: Path, name: str, address: str) -> None:
         self._env = env
@@ -55,18 +55,18 @@ class Credentials:
         return self._pki / 'ca.crt'
 
     def pair(self, what: str) -> tuple[Path, Path]:
-        """Certificate and key: `client` or `serving`."""
+        """The certificate and key for `client` or `serving`."""
         file = self._pki / f'{what}.pem'
         return file, file
 
     def good(self) -> bool:
-        """Whether there are credentials that have not ended, so that no token is needed."""
+        """Whether there are unexpired credentials, so that no token is needed."""
         return self._env.disk.exists(self.kubeconfig) and all(
             self._left(w) > timedelta(0) for w in ('client', 'serving')
         )
 
     def _certificate(self, what: str) -> x509.Certificate:
-        """Raises FileNotFoundError, ValueError."""
+        """Load the `client` or `serving` certificate. Raises FileNotFoundError, ValueError."""
         return x509.load_pem_x509_certificate(self._env.disk.read(self.pair(what)[0]))
 
     def _left(self, what: str) -> timedelta:
@@ -76,7 +76,7 @@ class Credentials:
             return timedelta(0)
 
     async def join(self, invitation: Invitation) -> None:
-        """Raises JoinError."""
+        """Discover the cluster and obtain the node's credentials. Raises JoinError."""
         await self.request(await discover(invitation, self._env))
 
     async def request(self, found: Discovery) -> None:
@@ -101,7 +101,7 @@ class Credentials:
             await self._obtain(client, 'serving', user, NODE_SERVING_SIGNER, (self._name, self._address))
 
     async def _obtain(self, client: Client, what: str, user: str, signer: str, serves: Sequence[str]) -> None:
-        """Raises ClientError, JoinError."""
+        """Obtain one certificate by a CertificateSigningRequest. Raises ClientError, JoinError."""
         key = certificates.new_key()
         csr = await client.create(
             REQUESTS, certificates.request(key, user, (NODES_GROUP,), signer=signer, serves=serves)
@@ -134,7 +134,7 @@ class Credentials:
         self._env.disk.replace(self.kubeconfig, yaml.safe_dump(document, sort_keys=False).encode())
 
     async def keep(self) -> NoReturn:
-        """Renew what grows old and follow the cluster's authority, for ever."""
+        """Renew ageing certificates and follow the cluster's authority, until cancelled."""
         while True:
             try:
                 await self.renew()
@@ -143,12 +143,12 @@ class Credentials:
             await asyncio.sleep(self.pause_s())
 
     def pause_s(self) -> float:
-        """Until the next look: less while certificates that were not renewed come to their end."""
+        """Seconds until the next check. The pause shrinks as certificates that were not renewed near their expiry."""
         left_s = min(self._left(w).total_seconds() for w in ('client', 'serving'))
         return min(LOOK_S, max(left_s * LOOKS_LEFT, LOOK_S_MIN))
 
     async def renew(self) -> None:
-        """Ask for what is due. Raises ClientError, JoinError."""
+        """Renew the certificates that are due. Raises ClientError, JoinError."""
         await self._follow_authority(kubeconfig.load(self.kubeconfig, self._env))
         await self.replace(self.due())
 
@@ -164,7 +164,7 @@ class Credentials:
         return [what for what in ('client', 'serving') if self._due(what)]
 
     def _due(self, what: str) -> bool:
-        """Old, for an earlier address, or signed by an authority that is not the cluster's newest."""
+        """Whether a certificate is old, is for an earlier address, or is not from the cluster's newest authority."""
         certificate = self._certificate(what)
         if what == 'serving':
             served = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
@@ -180,7 +180,7 @@ class Credentials:
         return passed > lasts * (RENEW_AT + 0.1 * self._env.rng.random())
 
     async def _follow_authority(self, config: ClientConfig) -> None:
-        """Take over a rotated authority; the one that we trust so far vouches for it by the connection."""
+        """Adopt a rotated authority. It is fetched over a connection that the current authority has verified."""
         async with Client(ClientConfig(config.servers, config.ca_data), self._env, user_agent='knode/join') as client:
             info = await client.get(CONFIGMAPS, 'cluster-info', 'kube-public')
         authority = authority_of(str((info.get('data') or {}).get('kubeconfig') or ''))
@@ -190,7 +190,7 @@ class Credentials:
 
 
 async def _issued(client: Client, name: str) -> bytes:
-    """The certificate, once it is there. Raises NotIssued."""
+    """Wait until the request's certificate is issued, and return it. Raises NotIssued."""
     while True:
         page = await client.list(REQUESTS, field_selector=f'metadata.name={name}')
         for csr in page.items:

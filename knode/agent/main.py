@@ -80,7 +80,7 @@ async def run(config: NodeConfig, env: Env, ready: Ready) -> None:
 
 
 def joined(credentials: Credentials) -> Run[NodeConfig]:
-    """`run`, with credentials that are kept fresh beside it."""
+    """Like `run`, and keeps the credentials renewed meanwhile."""
 
     async def both(config: NodeConfig, env: Env, ready: Ready) -> None:
         async with asyncio.TaskGroup() as group:
@@ -95,9 +95,9 @@ async def serve(
     config: NodeConfig, env: Env, client: Client, ready: Callable[[], None], *, metrics: KubeletMetrics | None = None,
     handover: Handover | None = None,
 ) -> None:  # fmt: skip
-    """`run` with a client of the caller's.
+    """Like `run`, with a client that the caller provides.
 
-    ready:  called once the API has the node's status and lease, and the truth about pods that were running before.
+    ready: called once the API has the node's status and lease, and the true status of the pods that were running.
     """
     data_dir = config.data_dir.absolute()
     env.disk.mkdir(data_dir, 0o700)
@@ -107,7 +107,7 @@ async def serve(
 
 
 def _pod_networks(config: NodeConfig, env: Env, client: Client) -> PodNetworks | None:
-    """Agents of one machine that use the same API servers share a router. Without a proxy no pod could leave it."""
+    """The pod networks, shared by a machine's agents with the same API servers; None without a proxy to lead out."""
     if config.proxy_mode == 'none':
         return None
     return PodNetworks(env, short_hash(min(client.config.servers)), userns.available())
@@ -127,7 +127,7 @@ def _this_machine(config: NodeConfig, env: Env, networks: PodNetworks | None) ->
 
 
 class Agent:
-    """The parts of one node agent, joined."""
+    """Builds and runs the parts of one node agent."""
 
     def __init__(
         self, config: NodeConfig, env: Env, client: Client, metrics: KubeletMetrics, handover: Handover | None = None,
@@ -205,7 +205,7 @@ class Agent:
                 await self._network.close()
 
     async def _run_pods(self, ready: Callable[[], None]) -> None:
-        """Return when a new agent asks to take over."""
+        """Run the pods until a new agent asks to take over."""
         config, keeper, server = self._config, self._keeper, self._server
         try:
             await self._images.prepare()
@@ -251,7 +251,7 @@ class Agent:
             start(group, 'ready', self._known(ready))
 
     def _tasks(self) -> dict[str, Callable[[], Awaitable[object]]]:
-        """What runs for ever, and again when it fails."""
+        """The agent's permanent tasks, each of which is restarted when it fails."""
         tasks: dict[str, Callable[[], Awaitable[object]]] = {
             'watch node': self._keeper.informer.run,
             'node status': self._keeper.run_status,

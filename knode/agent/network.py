@@ -97,7 +97,7 @@ class ServiceNetwork:
         services: Informer, pods: Informer, registry: CollectorRegistry, networks: PodNetworks | None = None,
         listeners: Listeners, workers: Workers,
     ) -> None:  # fmt: skip
-        """networks: of pods that have their own; None: there are none."""
+        """networks: the pods' own networks; None if no pod has one."""
         self._networks, self._listeners = networks, listeners
         self._config, self._env, self._keeper = config, env, keeper
         self._known = known = Known(client, config.data_dir, restores=not listeners.shared)
@@ -151,7 +151,10 @@ class ServiceNetwork:
     def _side(
         self, client: Client, pool: AddressPool, workers: Workers, *, pods: Informer, slices: Informer
     ) -> PodSide | None:
-        """pods, slices: as the API has them, since the kernel's rules are newer than anything saved."""
+        """Build the proxy's side for pod networks.
+
+        `pods` and `slices` must be live: the kernel's rules are newer than saved objects.
+        """
         if self._networks is None:
             return None
 
@@ -171,7 +174,7 @@ class ServiceNetwork:
         return PodSide(self._env, self._networks, enforcer.covered, named, enforcer.allows)
 
     def tasks(self) -> Tasks:
-        """What talks to the API. It ends with a hand-over, while the servers go on with what they know."""
+        """The tasks that talk to the API. They end at a hand-over, while the servers go on with what they know."""
         return self._tasks
 
     def start(self) -> None:
@@ -208,7 +211,7 @@ class ServiceNetwork:
             self._networks.close()
 
     def name_server(self) -> tuple[str, str]:
-        """(address for pods' resolv.conf, which has no room for a port; HOST:PORT), empty where there is none."""
+        """The name server's address for resolv.conf, which allows no port, and its HOST:PORT. Each may be empty."""
         address = self._config.cluster_dns
         if not address:
             return '', ''
@@ -236,7 +239,7 @@ class ServiceNetwork:
         server = DnsServer(self._env, zone, Forwarder(self._servers_of_machine), registry)
 
         async def serve() -> None:
-            """Nothing is denied before it could be known."""
+            """Serve only once the caches have synced, so that no existing name is denied."""
             await self._synced()
             await server.run(host, port, self._listeners)
 
@@ -248,7 +251,10 @@ class ServiceNetwork:
         return tasks
 
     async def _serve_names(self, networks: PodNetworks, server: DnsServer) -> NoReturn:
-        """To pods with networks of their own, where port 53 takes no privilege. What comes by TCP is the proxy's."""
+        """Serve DNS over UDP to pods with their own networks, where port 53 needs no privilege.
+
+        The proxy relays TCP.
+        """
         await self._synced()
         router = 0
         while True:

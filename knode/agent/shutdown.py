@@ -20,16 +20,16 @@ from knode.pods.resources import SYSTEM_CRITICAL_PRIORITY
 log = structlog.get_logger('knode.shutdown')
 
 AVOIDED_S = 4.0
-"""How long the pods are kept until no new ones are sent here."""
+"""The longest wait for the scheduler to stop sending new pods here, before the pods are terminated."""
 REPORT_S = 4.0
-"""Beyond the pods' grace, for the last words to the API."""
+"""Time for the final reports to the API, in addition to the pods' grace periods."""
 REASON = 'Terminated'
 MESSAGE = 'Pod was terminated in response to imminent node shutdown.'
 DISRUPTION = 'TerminationByKubelet'
 
 
 def phases_of(config: NodeConfig) -> dict[int, float]:
-    """Seconds by the priority from which on pods have them; empty: the pods go on without the agent."""
+    """The shutdown's seconds by minimum pod priority; empty if the pods keep running without the agent."""
     if phases := shutdown_phases(config.shutdown_grace_period_by_pod_priority):
         return phases
     whole, critical = config.shutdown_grace_period_s, config.shutdown_grace_period_critical_pods_s
@@ -39,7 +39,7 @@ def phases_of(config: NodeConfig) -> dict[int, float]:
 
 
 async def shut_down(keeper: NodeKeeper, manager: PodManager, phases: Mapping[int, float]) -> None:
-    """phases: as of `phases_of`.
+    """Mark the node as not Ready and terminate its pods, in the phases of `phases_of`.
 
     Returns when the API knows, or AVOIDED_S + REPORT_S after the grace. Raises nothing but cancellation.
     """

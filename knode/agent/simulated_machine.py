@@ -33,7 +33,7 @@ SETTINGS: Mapping[str, Any] = {
     'cpu': '16', 'memory': '64Gi', 'proxy_mode': 'none', 'memory_dir': '', 'log_store_size': '0',
     'image_gc_high_threshold': 100, 'image_sources': ('catalogue',), 'labels': {STORE: SIMULATED},
 }  # fmt: skip
-"""Of the `NodeConfig` of such a machine."""
+"""The `NodeConfig` settings of a simulated machine."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,7 +44,7 @@ class Saved:
 
 
 class SimulatedMachine:
-    """Keeps its pods' records when its agent ends, as a disk would."""
+    """A simulated machine. It keeps its pods' records when its agent ends, as a disk would."""
 
     def __init__(self, config: NodeConfig, env: Env, programs: Mapping[str, Program], saved: Saved) -> None:
         self._config, self._env, self._programs = config, env, programs
@@ -55,7 +55,7 @@ class SimulatedMachine:
         self.disk_full = False
 
     def save(self, stored_status: Callable[[Obj], Obj]) -> Saved:
-        """With each pod's status in the API, so that the next agent has no change to report."""
+        """Take a snapshot. It includes each pod's status in the API, so that the next agent has no change to report."""
         kept = {
             uid: replace(c, pod={**c.pod, 'status': stored_status(c.pod)}) for uid, c in self._checkpoints.kept.items()
         }
@@ -82,7 +82,7 @@ def _idle_host(clock: Clock) -> tuple[Reading, Reading]:
 
 
 class _Checkpoints(Checkpoints):
-    """In memory, so that a snapshot copies no files."""
+    """Pod checkpoints kept in memory, so that a snapshot copies no files."""
 
     def __init__(self, env: Env, data_dir: Path, kept: Mapping[str, Checkpoint]) -> None:
         super().__init__(env, data_dir)

@@ -27,7 +27,7 @@ _NO_PROCESS = ContainerSpec(id='', name='', attempt=0, argv=(), env={}, cwd='', 
 
 class Container:
     def __init__(self, pod: Obj, spec: Obj, kind: Kind, env: Env, changed: Callable[[], None]) -> None:
-        """Continues from the pod's status."""
+        """The container continues from the state in the pod's status."""
         self._spec, self._kind, self._env, self._changed = spec, kind, env, changed
         self._script = scripts.for_start(annotations_of(pod), spec['name'], kind)
         self._attempt: Attempt | None = None
@@ -36,7 +36,7 @@ class Container:
         self._start_at: float | None = None
         self._signal_at: float | None = None
         self._failing_since: float | None = None
-        """All three in wall seconds."""
+        """These three times are wall seconds."""
         for known in status_of(pod).get(f'{WHERE[kind][:-1]}Statuses') or ():
             if known['name'] == spec['name']:
                 self._resume(known)
@@ -45,7 +45,10 @@ class Container:
         return (*self._previous, self._attempt.state.record) if self._attempt else ()
 
     def update(self, spec: Obj, annotations: Mapping[str, str]) -> None:
-        """An invalid script leaves the running attempt as it is, and fails the next start."""
+        """Take a new spec and script.
+
+        An invalid script leaves the running attempt as it is, and fails the next start.
+        """
         before, self._spec = self._script, spec
         self._script = scripts.for_start(annotations, spec['name'], self._kind)
         if self._script != before and 'start-error' not in self._script and self._attempt:
@@ -59,7 +62,7 @@ class Container:
     # --- actions
 
     def start(self, action: Start, now: float) -> bool:
-        """False while the start is delayed."""
+        """Start an attempt. Returns False while the script delays the start."""
         self._start_at = self._start_at or now + self._script.get('start-delay', 0.0)
         if now < self._start_at:
             return False
@@ -69,7 +72,10 @@ class Container:
         return True
 
     def stop(self, action: Stop, since: float, now: float) -> None:
-        """since: when the grace period began. Repeated calls can only bring the end forward."""
+        """Stop the attempt, with a grace period that began at `since`.
+
+        Repeated calls can only bring the end forward.
+        """
         assert self._attempt is not None
         if action.replaces:
             self._note(replaced=True)
@@ -102,13 +108,13 @@ class Container:
         self._attempt.annotate(facts)
 
     def _facts(self, source: Obj, backoff_s: float) -> Facts:
-        """source: the container's spec or status."""
+        """The facts of an attempt, built from the container's spec or status."""
         image = source.get('image', '')
         image_id = f'sha256:{hashlib.sha256(image.encode()).hexdigest()}'
         return Facts(image, image_id, self._kind, SANDBOX, backoff_s, source.get('resources') or {})
 
     def _resume(self, known: Obj) -> None:
-        """The status shows the last two attempts. The back-off is estimated from the number of restarts."""
+        """Restore the last two attempts from the status. The back-off is estimated from the number of restarts."""
         restarts = known.get('restartCount', 0)
         facts = self._facts(known, min(BACKOFF_BASE_S * 2 ** min(restarts - 1, 10), BACKOFF_CAP_S) if restarts else 0.0)
         for path in ('lastState.terminated', 'state.terminated', 'state.running'):
@@ -125,7 +131,7 @@ class Container:
     # --- probes and hooks
 
     def checks(self, now: float) -> Checks:
-        """Of the running attempt."""
+        """The probe results of the running attempt."""
         assert self._attempt is not None
         live = self._attempt.passes('livenessProbe')
         self._failing_since = None if live else self._failing_since or now
@@ -156,7 +162,7 @@ class Container:
         return self._after_start(self._spec.get(key, {}).get('initialDelaySeconds', 0))
 
     def _after_start(self, delay_s: float) -> float:
-        """Wall seconds; 0 without a delay."""
+        """The wall time `delay_s` after the attempt's start; 0 without a delay."""
         return self.records()[-1].started_ns / NS + delay_s if delay_s else 0.0
 
     def _sleep_s(self, hook: str) -> float:

@@ -42,7 +42,7 @@ class Site:
 
 class Life:
     def __init__(self, site: Site, pod: Obj) -> None:
-        """Continues from the pod's status."""
+        """The pod continues from the state in its status."""
         self.pod, self._site, known = pod, site, status_of(pod)
         self._address: str = known.get('podIP', '')
         self._sandbox = SANDBOX if self._address else ''
@@ -132,7 +132,7 @@ class Life:
         )  # fmt: skip
 
     def _perform(self, action: Action, view: View) -> bool:
-        """Whether the view is outdated now."""
+        """Carry out an action. Returns whether the view is now outdated."""
         site = self._site
         match action:
             case OpenSandbox():

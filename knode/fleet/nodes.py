@@ -132,7 +132,7 @@ class Nodes:
         self._remember(lease)
 
     def _remember(self, lease: Obj) -> None:
-        """The jitter spreads the renewals of nodes that were registered together."""
+        """Schedule the lease's next renewal. Jitter spreads the renewals of nodes that were registered together."""
         spec = spec_of(lease)
         if (renewed := spec.get('renewTime')) and (duration_s := spec.get('leaseDurationSeconds')):
             period_s = duration_s / 4 * (0.5 + self._env.rng.random())

@@ -21,14 +21,14 @@ def state_of(node: Obj) -> str:
 
 
 def new_node(name: str, config: FleetConfig, now: datetime) -> Obj:
-    """Complete, so that one write registers it and no controller has anything to add."""
+    """Build a complete Node, so that one write registers it and no controller has anything to add."""
     node: Obj = {'metadata': {'name': name, 'labels': _labels(name, config)}}
     spec = {'podCIDR': f'{address(node_number(name), 0)}/24', 'taints': [TAINT] if config.taint else []}
     return node | {'spec': spec, 'status': _status(node, config, now)}
 
 
 def settings_patch(node: Obj, config: FleetConfig) -> Obj | None:
-    """Gives a Node of an earlier start the current labels and taint; None if it has them."""
+    """The patch that gives a Node of an earlier start the current labels and taint; None if it has them."""
     wanted, taints = _labels(name_of(node), config), spec_of(node).get('taints') or []
     if wanted.items() <= labels_of(node).items() and (TAINT in taints) == config.taint:
         return None

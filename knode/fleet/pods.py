@@ -38,7 +38,7 @@ class _Node:
             self._site.statuses.finish_unknown(pod)
 
     def _admit(self, life: Life) -> None:
-        """A critical pod that does not fit is refused like any other: only the scheduler preempts."""
+        """Admit a pod or refuse it. A critical pod that does not fit is refused too: only the scheduler preempts."""
         others = (other.pod for other in self._lives.values() if other.holds_resources)
         found = judge(life.pod, others, status_of(self.obj).get('allocatable') or {}, self.obj)
         if verdict := found.verdict or next((shortage.verdict for shortage in found.shortages), None):

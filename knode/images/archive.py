@@ -119,7 +119,7 @@ class _Contents:
     documents_bytes: int = 0
 
     def images(self) -> list[ArchivedImage]:
-        """Docker 25 and later write both formats. Only the OCI layout has digests and several platforms."""
+        """The archive's images. Docker 25 and later write both formats; only OCI has digests and several platforms."""
         images: list[ArchivedImage] = []
         if self.lookup('index.json'):
             for entry in manifests.entries(manifests.decode(self._read('index.json'), 'index')):
@@ -141,7 +141,7 @@ class _Contents:
         return [self._image(names, '', self._read(config), layers) for names, config, layers in listed]
 
     def _oci(self, entry: Obj, names: tuple[str, ...], digest: str, depth: int) -> Iterator[ArchivedImage]:
-        """Skips artifacts such as signatures, and the platforms of an index that were not saved."""
+        """The images below an OCI index entry, without artifacts such as signatures, and unsaved platforms."""
         if depth > manifests.INDEX_DEPTH_MAX:
             raise ImageError(f'indexes are nested more than {manifests.INDEX_DEPTH_MAX} deep')
         if depth and not self.lookup(_path(Descriptor.of(entry))):
@@ -187,7 +187,7 @@ def _path(blob: Descriptor) -> str:
 
 
 def _names(entry: Obj) -> tuple[str, ...]:
-    """The standard annotation often holds only a tag, which is not a usable name."""
+    """The names of an index entry. The standard annotation often holds only a tag, which is not a usable name."""
     annotations = manifests.section(entry, 'annotations')
     name = str(annotations.get('io.containerd.image.name') or annotations.get('org.opencontainers.image.ref.name'))
     return (name,) if ':' in name or '/' in name else ()

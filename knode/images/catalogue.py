@@ -20,7 +20,7 @@ DEFAULT_PATH = '/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin'
 RUN_PY = str(Path(__file__).with_name('run.py'))
 
 _TAG = r'(?::\w[\w.-]{0,127})?(?:@sha256:[0-9a-f]{64})?'
-"""Charts append a tag or a digest to every image."""
+"""Matches the tag or digest that charts append to every image."""
 _PYTHON = re.compile(rf'py://([A-Za-z_][\w.]*):([A-Za-z_]\w*){_TAG}')
 _WELL_KNOWN_REPOS = frozenset({
     'docker.io/library', 'public.ecr.aws/docker/library', 'registry.k8s.io', 'registry.k8s.io/e2e-test-images',
@@ -40,9 +40,9 @@ class Image:
     cmd: tuple[str, ...] = ()
     env: Mapping[str, str] = field(default_factory=dict)
     size_bytes: int = 0
-    """0 for host programs and stand-ins."""
+    """The image's size; 0 for host programs and stand-ins."""
     layers: tuple[str, ...] = ()
-    """Directories that make up its root file system, the topmost first; none: it sees the machine's own files."""
+    """The directories of the root file system, topmost first; empty if containers see the machine's files."""
     user: str = ''
     """`USER[:GROUP]`, names or numbers of the image's own /etc/passwd and /etc/group."""
     cwd: str = ''
@@ -82,7 +82,7 @@ def is_program(reference: str) -> bool:
 
 
 def program(reference: str) -> Image:
-    """Raises InvalidImageName, and ImageError if the file does not exist."""
+    """The image for a `host:` or `py://` reference. Raises InvalidImageName, or ImageError for a missing file."""
     if reference.startswith('host:'):
         if not reference.startswith('host:/'):
             raise InvalidImageName(f'Failed to apply default image tag "{reference}": host: needs an absolute path')

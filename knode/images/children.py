@@ -34,7 +34,7 @@ class Finished:
 
 
 async def run(env: Env, argv: Sequence[str], *, stdin: bytes = b'', pass_fds: Sequence[int] = ()) -> Finished:
-    """Cancelling kills the program and its children. Raises OSError."""
+    """Run a program to its end. Cancelling kills it and its children. Raises OSError."""
     with _buffer() as source, _buffer() as stdout, _buffer() as stderr:
         os.pwrite(source.fileno(), stdin, 0)
         process = await env.processes.spawn(

@@ -32,7 +32,7 @@ class GcPolicy:
     high_percent: int
     """Disk usage at which collection starts; 100 turns it off."""
     low_percent: int
-    """Disk usage at which it stops."""
+    """Disk usage at which collection stops."""
     minimum_age_s: float
     """An image that was in use more recently stays."""
     maximum_age_s: float = 0.0
@@ -58,7 +58,7 @@ class Counters(Protocol):
 
 
 class ImageCollector:
-    """warn: emits a Warning event for the node, given a reason and a message."""
+    """Removes unused images. warn: emits a Warning event for the node, given a reason and a message."""
 
     def __init__(
         self,
@@ -96,7 +96,7 @@ class ImageCollector:
             self._failed = False
 
     async def _collect(self) -> None:
-        """A full disk without collectable images is not reported: something else has filled it."""
+        """Free space as the policy demands. A full disk without collectable images is not reported as our failure."""
         collectable = any(not image.pinned for image in self._store.kept())
         available, capacity = self.disk(self._store.directory)
         if not capacity:

@@ -22,17 +22,17 @@ _SYSTEM = (
     *(f'/usr/share/{name}' for name in ('ca-certificates', 'perl', 'perl5', 'terminfo', 'zoneinfo')),
     '/etc/alternatives', '/etc/ld.so.cache', '/etc/pki/ca-trust/extracted', '/etc/pki/tls/certs', '/etc/ssl/certs',
 )  # fmt: skip
-"""Not all of /usr/share: pods mount volumes there, which needs room for a mount point."""
+"""The machine's directories that a stand-in sees. Not all of /usr/share, where pods need to create mount points."""
 _FILES = {
     'etc/passwd': b'root:x:0:0:root:/root:/bin/sh\nnobody:x:65534:65534:nobody:/:/bin/false\n',
     'etc/group': b'root:x:0:\nnobody:x:65534:\n',
 }
 _USERS = {'catalogue://pause': '65535', 'catalogue://nginx-unprivileged': '101'}
-"""As in the real images. The others run as root."""
+"""The users of the stand-ins whose real images do not run as root."""
 
 
 def installed() -> list[str]:
-    """All that such a container sees of the machine."""
+    """The paths of the machine that a confined stand-in sees."""
     libraries = (
         f'{prefix}/{name}' for prefix in {sys.base_prefix, Path(PYTHON).parents[1]} for name in ('lib', 'lib64')
     )
@@ -40,7 +40,7 @@ def installed() -> list[str]:
 
 
 def confined(image: Image, layer: Path, disk: Disk) -> Image:
-    """layer: a directory of the pod, which is filled if it is not complete. Raises OSError."""
+    """The stand-in with its own root. layer: a directory of the pod, which is filled if incomplete. Raises OSError."""
     if not disk.exists(layer / 'etc/group'):
         _fill(layer, disk)
     entrypoint, cmd = (

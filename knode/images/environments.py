@@ -45,7 +45,10 @@ class Environments:
         """Environments whose removal failed part-way."""
 
     def find(self, reference: str) -> Image | None:
-        """None if it has to be built first. Raises InvalidImageName and ImageError."""
+        """The image of a built environment; None if it has to be built first.
+
+        Raises InvalidImageName and ImageError.
+        """
         name = self._name(_requirements(reference))
         if not self._env.disk.exists(self._root / name / READY):
             return None
@@ -55,7 +58,7 @@ class Environments:
         return Image(reference, f'{ID_PREFIX}{name}', entrypoint, env=variables, size_bytes=self._size(name))
 
     def built(self) -> dict[str, int]:
-        """Size in bytes by name."""
+        """The size in bytes of each built environment, by name."""
         disk = self._env.disk
         ready = [name for name in disk.listdir(self._root) if disk.exists(self._root / name / READY)]
         return dict.fromkeys(self._broken, 0) | {name: self._size(name) for name in ready}
@@ -100,7 +103,7 @@ class Environments:
         return freed
 
     async def _build(self, requirements: Path, home: Path, lock: int, capabilities: Capabilities) -> None:
-        """pip inherits the lock: if the agent is killed, the next build waits until that pip has exited."""
+        """Run the build. pip inherits the lock, so after the agent is killed the next build waits for that pip."""
         disk = self._env.disk
         log.info('building environment', requirements=str(requirements), directory=home.name)
         await disk.offload(_remove, home)
@@ -121,7 +124,7 @@ class Environments:
                 await disk.offload(_remove, home)
 
     def _name(self, requirements: Path) -> str:
-        """The path is part of the name, because requirements can refer to files beside them."""
+        """The environment's name. It depends on the path too, because requirements can refer to files beside them."""
         try:
             content = self._env.disk.read(requirements)
         except OSError as e:
@@ -140,7 +143,7 @@ def _requirements(reference: str) -> Path:
 
 
 def _commands(requirements: Path, home: Path) -> list[list[str]]:
-    """The agent's pip is used if there is one: installing pip into the environment takes seconds."""
+    """The commands that build an environment. They use the agent's pip if it has one, which saves seconds."""
     python = str(home / 'bin' / 'python')
     install = ['install', '--no-input', '--disable-pip-version-check', '--requirement', str(requirements)]
     if importlib.util.find_spec('pip') is None:

@@ -32,7 +32,7 @@ Source = Literal['registry', 'catalogue']
 InUse = Callable[[], Collection[str] | None]
 """Returns the `Image.id`s that the node's pods use, or None while a restarted agent is still recovering its pods."""
 LISTED_MAX = 50
-"""Images in the node's status. This is the kubelet's default."""
+"""Most images listed in the node's status. This is the kubelet's default."""
 
 
 async def _no_logins() -> Keyring:
@@ -57,11 +57,11 @@ class Kept:
     tags: tuple[str, ...] = ()
     digests: tuple[str, ...] = ()
     pinned: bool = False
-    """Garbage collection skips it."""
+    """Whether garbage collection skips the image."""
 
     @property
     def ids(self) -> set[str]:
-        """Every `Image.id` that refers to it."""
+        """Every `Image.id` that refers to this image."""
         return {self.id, *self.digests}
 
 
@@ -72,7 +72,7 @@ class Pull:
     reference: str
     asked_s: float
     began_s: float = 0.0
-    """0 while it waits for another pull."""
+    """When the pull began; 0 while it waits for another pull."""
     ended_s: float = 0.0
     progress: Progress = field(default_factory=Progress)
     notice: str = ''
@@ -132,7 +132,7 @@ class ImageStore:
             await self.registry.close()
 
     def find(self, reference: str) -> Image | None:
-        """None if it has to be pulled first. Raises InvalidImageName and ImageError."""
+        """The image, if it is here; None if it has to be pulled first. Raises InvalidImageName and ImageError."""
         if catalogue.is_program(reference):
             return catalogue.program(reference)
         if reference.startswith(SCHEME):
@@ -150,7 +150,7 @@ class ImageStore:
         )
 
     async def verify(self, reference: str) -> str:
-        """Call it before `find`. See `RegistryImages.verify`. Raises ImageError, OSError."""
+        """Check the image's files before `find`; see `RegistryImages.verify`. Raises ImageError, OSError."""
         if self.registry is None or catalogue.is_program(reference) or reference.startswith(SCHEME):
             return ''
         try:
@@ -212,7 +212,10 @@ class ImageStore:
         self._used[image_id] = self._env.clock.monotonic()
 
     def last_used(self, image: Kept) -> float:
-        """In monotonic seconds. An image from before the agent's start counts as used when it is first seen."""
+        """The monotonic time of the image's last use.
+
+        One from before the agent's start counts as used when first seen.
+        """
         if image.ids.isdisjoint(self._used):
             self.touch(image.id)
         return max(self._used[image_id] for image_id in image.ids & self._used.keys())

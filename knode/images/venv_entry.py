@@ -9,7 +9,7 @@ import sys
 
 
 def is_command(name: str) -> bool:
-    """False for Python's options and for everything that Python can run: a script, a zip file, a package directory."""
+    """Whether an argument names a command, and not an option of Python or a script, zip file or package for it."""
     if name.startswith('-') or os.path.isfile(f'{name}/__main__.py'):
         return False
     if not os.path.isfile(name):

@@ -25,7 +25,7 @@ DIRECTORY = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW
 
 
 def pack(root: str, out: BinaryIO) -> None:
-    """A file that changes meanwhile keeps the size that it had when it was found. Raises OSError."""
+    """Write a tree to the stream. A file that changes meanwhile keeps the size it had when found. Raises OSError."""
     linked: dict[tuple[int, int], str] = {}
     for entry in trees.walk(root):
         s, path = entry.stat, entry.path

@@ -25,11 +25,11 @@ from knode.localvolumes.store import Store, converse
 log = structlog.get_logger('knode.storage')
 
 FRAME = struct.Struct('>cI')
-"""Kind and length."""
+"""The header of a response frame: its kind and length."""
 DATA, RESULT = b'D', b'R'
 BEAT_S = 5.0
 NAME = '[a-z0-9][-a-z0-9.]*'
-"""Of a volume. The store's own directories begin with a dot."""
+"""The pattern of a volume's name. The store's own directories begin with a dot."""
 
 
 class VolumeHandlers:

@@ -52,7 +52,7 @@ class VolumeKeeper:
         self._announce({STORE: self._id}, {CAPACITY: str(quantity.value(self._config.volume_capacity or size))})
 
     async def run(self) -> None:
-        """Raises OSError while the store cannot be opened."""
+        """Reconcile the node's volumes until cancelled. Raises OSError if the store cannot be opened."""
         if not self._id:
             self.open()
         async with asyncio.TaskGroup() as group:
@@ -96,7 +96,7 @@ class VolumeKeeper:
                 self._queue.forget(name)
 
     async def _sync(self, name: str) -> str:
-        """Returns the error, if any."""
+        """Reconcile one LocalVolume, and return the error, if any."""
         if self._informer.store.get(name) is None:
             return ''
         volume = await self._client.get(LOCALVOLUMES, name)  # not the cache's: a recycling must not run twice
@@ -133,5 +133,5 @@ class VolumeKeeper:
 
 
 def _summary(status: Obj) -> object:
-    """What is worth a write when it changes."""
+    """The part of a volume's status whose change is worth a write to the API."""
     return status.get('error') or (shown(status['used']), status['enforced'])

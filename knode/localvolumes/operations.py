@@ -1,4 +1,4 @@
-"""What is done to the volumes of a store. Each operation blocks, raises OSError, and can be repeated after a crash.
+"""The operations on a store's volumes. Each blocks, raises OSError, and can be repeated after a crash.
 
 A volume's home is `<store>/<name>`. Containers see only `data` in it, which appears and disappears by a rename. The
 home carries the quota, and a lock against other agents of the store.
@@ -24,12 +24,13 @@ COPY_ATTEMPTS = 3
 SCRATCH = '.scratch'
 """The directory of a store for copies that are being sent or received."""
 FREE_SHARE_MIN = 0.2
-"""Of the disk, after a copy for a backup. With less, the node would soon remove images and evict pods."""
+"""The share of the disk that a backup's copy must leave free.
+With less, the node would soon remove images and evict pods."""
 Status = dict[str, Any]
 
 
 def create(home: str, size: int, source: str) -> Status:
-    """source: the home of a volume to copy, or empty."""
+    """Create a volume: as a copy of the volume at `source`, or empty if there is no source."""
     with contextlib.suppress(FileExistsError):
         os.mkdir(home, 0o700)
     data, draft, torn = f'{home}/{DATA}', f'{home}/{DRAFT}', False
@@ -51,7 +52,7 @@ def create(home: str, size: int, source: str) -> Status:
 
 
 def _copy(source: str, draft: str) -> bool:
-    """Returns whether the copy is torn."""
+    """Copy a volume. Returns whether the copy is torn, because the source kept changing."""
     data = f'{source}/{DATA}'
     with _locked(source, fcntl.LOCK_SH):
         # A copy that cannot fit would fill the disk of running pods at each retry.
@@ -178,7 +179,7 @@ def recycle(path: str, keep: list[str]) -> Status:
 
 
 def give_to_group(path: str, gid: int, always: bool) -> Status:
-    """A group outside of the user namespace is replaced by the agent's, which such a pod also gets."""
+    """Apply `fsGroup`. A group outside the user namespace is replaced by the agent's, which such a pod also gets."""
     with trees.opened('/proc/self/gid_map') as fd:
         ranges = [map(int, line.split()) for line in os.read(fd, 1 << 16).splitlines()]
     mapped = os.geteuid() == 0 and any(first <= gid < first + count for first, _, count in ranges)

@@ -18,11 +18,11 @@ QIF_BLIMITS, BLOCK_BYTES = 1, 1024
 FS_QUOTA_PDQ_ENFD = 1 << 5
 FS_IOC_FSGETXATTR, FS_IOC_FSSETXATTR, FS_XFLAG_PROJINHERIT = 0x801C581F, 0x401C5820, 0x200
 FSXATTR = struct.Struct('5I8x')
-"""Flags, extent size, extents, project, copy-on-write extent size."""
+"""The layout of struct fsxattr: flags, extent size, extents, project, copy-on-write extent size."""
 DQBLK = struct.Struct('8QI4x')
-"""Hard limit, soft limit, bytes used, two limits of inodes, inodes used, two grace times, valid fields."""
+"""The kernel's quota record: hard and soft limit, bytes used, inode limits, inodes used, grace times, valid fields."""
 FIRST_PROJECT = 1 << 30
-"""Lower ids are left to the administrator."""
+"""The lowest project id that the store uses. Lower ids are left to the administrator."""
 
 _libc = ctypes.CDLL(None, use_errno=True)
 
@@ -55,7 +55,7 @@ def limit(directory: int, size: int) -> None:
 
 
 def used_bytes(directory: int) -> int | None:
-    """None if no quota applies."""
+    """The bytes that the directory's project uses; None if no quota applies."""
     return _read(directory, project)[2] if works(directory) and (project := _project(directory)) else None
 
 

@@ -37,7 +37,7 @@ class Store:
         return self.id(), shutil.disk_usage(self.root).total
 
     def id(self) -> str:
-        """Empty for a store that was never opened."""
+        """The store's id; empty if the store was never opened."""
         return os.readlink(self.root / '.id') if (self.root / '.id').is_symlink() else ''
 
     def home(self, name: str) -> str:

@@ -21,9 +21,9 @@ CHUNK_BYTES = 1 << 30
 
 class Entry(NamedTuple):
     path: str
-    """Relative to the root, which is `.`."""
+    """The path relative to the tree's root, which is `.`."""
     fd: int
-    """O_PATH; open until the walk continues."""
+    """An O_PATH descriptor of the file, open until the walk continues."""
     stat: os.stat_result
 
     @property
@@ -61,18 +61,18 @@ def walk(name: str, parent: int | None = None, path: str = '.') -> Iterator[Entr
 
 
 def used_bytes(root: str) -> int:
-    """A file with several hard links counts once."""
+    """The disk usage of a tree. A file with several hard links counts once."""
     stats = (entry.stat for entry in walk(root))
     return sum(s.st_blocks * 512 // (1 if stat.S_ISDIR(s.st_mode) else s.st_nlink or 1) for s in stats)
 
 
 def fingerprint(root: str) -> int:
-    """Changes when a file is written, added, renamed or removed. Comparable only within one process."""
+    """A value that changes when a file is written, added, renamed or removed. Comparable only within one process."""
     return sum(hash((e.path, e.stat.st_ino, e.stat.st_ctime_ns, e.stat.st_size)) for e in walk(root))
 
 
 def copy(root: str, target: str) -> None:
-    """With owners, modes, times, extended attributes, hard links and holes; without sockets and devices."""
+    """Copy a tree with owners, modes, times, extended attributes, hard links and holes, but no sockets or devices."""
     linked: dict[int, str] = {}
     for entry in walk(root):
         mode, new = entry.stat.st_mode, os.path.normpath(f'{target}/{entry.path}')
@@ -132,7 +132,7 @@ def attributes_of(entry: Entry) -> Attributes:
 
 
 def set_attributes(new: str, wanted: Attributes) -> bool:
-    """Returns False if this user cannot give the file that owner."""
+    """Set a file's owner and other attributes. Returns False if this user cannot give it that owner."""
     owned = False
     with _ignoring(errno.EINVAL, errno.EPERM):
         os.chown(new, wanted.uid, wanted.gid, follow_symlinks=False)
@@ -147,7 +147,7 @@ def set_attributes(new: str, wanted: Attributes) -> bool:
 
 
 def give_to_group(root: str, gid: int, *, always: bool) -> None:
-    """What `fsGroup` means. The root is changed last, so that it tells whether the whole tree was.
+    """Apply `fsGroup` to a tree. The root is changed last, so that it shows whether the whole tree is done.
 
     Source: pkg/volume/volume_linux.go. There, too, a file that cannot be changed does not stop the pod.
     """

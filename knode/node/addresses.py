@@ -10,14 +10,17 @@ from knode.node.errors import NoAddress
 
 
 class AddressPool:
-    """Each pod uid has one address until it is released. Addresses are reused as late as possible."""
+    """The pod addresses of a node.
+
+    Each pod keeps its address until it is released, and reuse is as late as possible.
+    """
 
     def __init__(self) -> None:
         self._network: ipaddress.IPv4Network | None = None
         self._by_uid: dict[str, str] = {}
         self._taken: set[str] = set()
         self._reserved: dict[str, str] = {}
-        """By uid: what the API records for pods that have no address here yet."""
+        """The addresses that the API records for pods that have none here yet, by uid."""
         self._next = 0
         self._known = asyncio.Event()
 
@@ -34,7 +37,7 @@ class AddressPool:
         return self._network.prefixlen if self._network else 0
 
     def set_cidr(self, cidr: str) -> None:
-        """Raises ValueError. Addresses already given stay."""
+        """Set the podCIDR. Addresses that are already assigned stay. Raises ValueError."""
         network = ipaddress.IPv4Network(cidr)
         if network != self._network:
             self._network, self._next = network, 0
@@ -46,11 +49,11 @@ class AddressPool:
         return self.cidr
 
     def has(self, address: str) -> bool:
-        """Whether a pod of this node has it."""
+        """Whether a pod of this node has the address."""
         return address in self._taken
 
     def adopt(self, uid: str, address: str) -> None:
-        """An address given in an earlier life of the agent."""
+        """Record an address that a previous agent assigned."""
         if address:
             self._by_uid[uid] = address
             self._taken.add(address)
@@ -61,7 +64,10 @@ class AddressPool:
             self._reserved[uid] = address
 
     def take(self, uid: str) -> str:
-        """Idempotent. Raises NoAddress when there is no podCIDR yet or none is left in it."""
+        """Assign an address to the pod, or return the one it has.
+
+        Raises NoAddress if the podCIDR is missing or full.
+        """
         if uid in self._by_uid:
             return self._by_uid[uid]
         if self._network is None:

@@ -17,7 +17,7 @@ class User:
 
 
 def subject(transport: asyncio.BaseTransport | None) -> User | None:
-    """Of the client certificate; None: it showed none."""
+    """The user in the client certificate; None if the client showed none."""
     cert: Mapping[str, Any] = (transport.get_extra_info('peercert') if transport else None) or {}
     pairs = [(k, v) for part in cert.get('subject', ()) for k, v in part]
     name = next((v for k, v in pairs if k == 'commonName'), '')

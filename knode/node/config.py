@@ -16,7 +16,7 @@ from knode.node.thresholds import thresholds
 
 
 def shutdown_phases(text: str) -> dict[int, float]:
-    """Seconds by the priority from which on pods have them, in the order of their ends. Raises ValueError."""
+    """Parse the shutdown's seconds by minimum pod priority, in the order in which pods end. Raises ValueError."""
     phases: dict[int, float] = {}
     for part in filter(None, text.split(',')):
         priority, equals, seconds = part.partition('=')

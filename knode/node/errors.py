@@ -7,7 +7,7 @@ from collections.abc import Sequence
 
 
 def os_text(e: OSError) -> str:
-    """As other runtimes print it: `/path: permission denied`."""
+    """Format an OSError as other runtimes do: `/path: permission denied`."""
     text = os.strerror(e.errno).lower() if e.errno else str(e)
     return f'{e.filename}: {text}' if e.filename else text
 
@@ -33,17 +33,15 @@ class RegistryUnreachable(ImageError):
 
 
 class RegistryRefused(ImageError):
-    """A registry answered, and not with what was asked for."""
+    """A registry answered with an error, or with something other than what was requested."""
 
     def __init__(self, message: str, *, status: int = 0, retry_after_s: float = 0.0) -> None:
-        """status:         of HTTP; 0: the answer made no sense.
-        retry_after_s:  the registry wants no further request before.
-        """
+        """status: the HTTP status; 0 for a malformed answer. retry_after_s: the pause that the registry asks for."""
         super().__init__(message)
         self.status, self.retry_after_s = status, retry_after_s
 
     def within(self, what: str) -> RegistryRefused:
-        """The same with a longer text."""
+        """The same error with `what` before its message."""
         return RegistryRefused(f'{what}{self}', status=self.status, retry_after_s=self.retry_after_s)
 
 
@@ -52,7 +50,7 @@ class ImageGcFailed(NodeError):
 
 
 class InvalidImageName(ImageError):
-    """Not an image reference at all."""
+    """The image name is not a valid reference."""
 
 
 class ContainerConfigError(NodeError):
@@ -64,7 +62,7 @@ class RunError(NodeError):
 
 
 class ProbeError(NodeError):
-    """A probe that could not be made: what it was to find out is not known."""
+    """A probe could not be run, so its result is unknown."""
 
 
 class NoAddress(NodeError):
@@ -72,7 +70,7 @@ class NoAddress(NodeError):
 
 
 class NetworkError(NodeError):
-    """A pod cannot have a network of its own, or is not reached in it."""
+    """A pod's own network cannot be set up, or the pod cannot be reached in it."""
 
 
 class VolumeError(NodeError):
@@ -80,7 +78,7 @@ class VolumeError(NodeError):
 
 
 class ClaimError(VolumeError):
-    """What a volume claims is not there, or not yet."""
+    """A volume's claim or its PersistentVolume is missing, or not ready yet."""
 
 
 class NotFoundError(NodeError):
@@ -92,9 +90,9 @@ class BadRequestError(NodeError):
 
 
 class ProtocolRefused(NodeError):
-    """A client and we speak no common streaming protocol. HTTP 403."""
+    """The client offers no streaming protocol that this server supports. HTTP 403."""
 
     def __init__(self, message: str, headers: Sequence[tuple[str, str]]) -> None:
-        """headers:  what we speak."""
+        """headers: response headers that list the supported protocols."""
         super().__init__(message)
         self.headers = headers

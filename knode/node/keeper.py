@@ -39,14 +39,14 @@ RETRY_BASE_S = 0.2
 RETRY_CAP_S = 5.0
 CHECK_PERIOD_S = 10.0
 SETTLE_S = 100.0
-"""Heartbeats follow a change for longer than the node controller checks them; see `kcore.routine`."""
+"""How long heartbeats go on after a change: longer than the node controller checks them. See `kcore.routine`."""
 NOT_READY_TAINT = 'node.kubernetes.io/not-ready'
 CIDR_FILE = 'pod-cidr'
-"""In the data directory: the node's podCIDR, with a checksum. Releases up to 0.2.0 wrote the bare text."""
+"""The file in the data directory with the node's podCIDR and a checksum. Releases up to 0.2.0 wrote bare text."""
 ESSENTIAL = (
     'capacity', 'allocatable', 'addresses', 'daemonEndpoints', 'nodeInfo', 'images', 'runtimeHandlers', 'features',
 )  # fmt: skip
-"""What of a status does not change by itself."""
+"""The fields of a node's status that do not change by themselves."""
 SHUTTING_DOWN = 'node is shutting down'
 
 
@@ -56,16 +56,16 @@ class NodeKeeper:
         emit: Callable[[EventType, str, str], None], details: Callable[[], dict[str, Any]],
         machine: Machine | None = None,
     ) -> None:  # fmt: skip
-        """
-        emit:     takes an event about the node.
-        details:  fields of its status that others know: images, and what the runtimes can do.
+        """emit: emits an event about the node.
+
+        details: returns the status fields of other parts: images and runtime features.
         """
         self._config, self._client, self._env, self._pool = config, client, env, pool
         self._emit, self._details, self._machine = emit, details, machine or describe(config, env)
         self.address = config.listen.rpartition(':')[0]
         self.port = 0
         self.annotations: dict[str, str | None] = {'volumes.kubernetes.io/controller-managed-attach-detach': 'true'}
-        """The Node's own; None: to be taken off."""
+        """The annotations that the agent keeps on its Node. A value of None removes one."""
         self._own_labels: dict[str, str] = {}
         self.informer = Informer(client, NODES, field_selector=f'metadata.name={config.name}')
         self.informer.on_change(self._on_node)
@@ -83,13 +83,13 @@ class NodeKeeper:
         self._sent_at = float('-inf')
         self._lease: Obj | None = None
         self._leases = client.within(config.lease_duration_s / 4)
-        """Gives up on a silent server in time to ask the others."""
+        """The client for leases. It gives up on a silent server in time to ask the others."""
         self._pressure: Collection[str] = ()
         self._saved_cidr = ''
         self._remember_addresses()
 
     def _remember_addresses(self) -> None:
-        """What the node was given before: static pods need addresses also while the API is away."""
+        """Load the podCIDR that the node had before: static pods need addresses even while the API is away."""
         try:
             data = self._env.disk.read(self._config.data_dir / CIDR_FILE)
             if data[:1].isdigit():
@@ -133,12 +133,12 @@ class NodeKeeper:
         self._changed.set()
 
     def set_pressure(self, conditions: Collection[str]) -> None:
-        """The pressure conditions that hold from now on."""
+        """Set the node's current pressure conditions."""
         self._pressure = conditions
         self._changed.set()
 
     async def close(self) -> None:
-        """Say that the node is not Ready any more, and return once the API knows."""
+        """Report the node as not Ready, and return once the API has that status."""
         self._closing = True
         if self._deleted:
             return
@@ -147,7 +147,7 @@ class NodeKeeper:
         await self._reported.wait()
 
     async def run_status(self) -> NoReturn:
-        """Register and report, for ever."""
+        """Register the node and keep its status current, until cancelled."""
         self._emit('Normal', 'Starting', 'Starting kubelet.')
         backoff = Backoff(RETRY_BASE_S, RETRY_CAP_S, self._env.rng)
         while True:
@@ -203,7 +203,7 @@ class NodeKeeper:
             self._node = await self._client.patch(NODES, self._config.name, {'metadata': missing})
 
     def _announce(self, before: dict[str, Any], status: dict[str, Any]) -> None:
-        """What a new status changes, as events. before: the node's status in the API."""
+        """Emit events for what a new status changes. before: the node's status in the API."""
         boot_id, known = status['nodeInfo']['bootID'], (before.get('nodeInfo') or {}).get('bootID')
         if self._sent_at == float('-inf') and known not in {None, '', boot_id}:
             self._emit('Warning', 'Rebooted', f'Node {self._config.name} has been rebooted, boot id: {boot_id}')
@@ -211,7 +211,7 @@ class NodeKeeper:
             self._emit('Normal', reason, f'Node {self._config.name} status is now: {reason}')
 
     def _status(self, before: Obj) -> dict[str, Any]:
-        """before: the status in the API. Extended resources are allocatable while its capacity has them."""
+        """The node's new status, given the API's. Extended resources stay allocatable while its capacity lists them."""
         status = node_status(self._machine, self.address, self.port) | self._details()
         status['allocatable'] |= dict.fromkeys(extended(before.get('allocatable'))) | extended(before.get('capacity'))
         ready = '' if self._pool.cidr else 'container runtime network not ready: the node has no podCIDR yet'
@@ -248,7 +248,7 @@ class NodeKeeper:
             self._reported.set()
 
     async def run_lease(self) -> NoReturn:
-        """Renew every `heartbeat_s`; after a failure sooner."""
+        """Renew the node's lease every `heartbeat_s`, and sooner after a failure."""
         backoff = Backoff(RETRY_BASE_S, RETRY_CAP_S, self._env.rng)
         while True:
             try:
@@ -321,7 +321,7 @@ def _essence(status: dict[str, Any]) -> dict[str, Any]:
 
 
 def _agrees(field: str, found: Any, wanted: Any) -> bool:
-    """Resources count by their amounts, and those of other writers do not count."""
+    """Whether a status field already has the wanted value. Resources compare by amount, ignoring other writers'."""
     if field not in {'capacity', 'allocatable'}:
         return bool(found == wanted)
     return all(_amount((found or {}).get(name)) == _amount(text) for name, text in wanted.items())

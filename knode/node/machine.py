@@ -1,4 +1,4 @@
-"""What this machine is: read once at the start."""
+"""Facts about this machine, read once at the start."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def describe(config: NodeConfig, env: Env) -> Machine:
 
 
 def architecture() -> str:
-    """As Go names it."""
+    """The processor architecture, as Go names it."""
     return _ARCHITECTURES.get(platform.machine(), platform.machine())
 
 
@@ -55,5 +55,5 @@ def _os_image(env: Env) -> str:
 
 
 def short_hash(text: str) -> str:
-    """For names of what a node or a cluster has on this machine, outside of its own directory."""
+    """A short hash for naming things that a node or a cluster keeps on this machine outside its own directory."""
     return hashlib.sha256(os.fsencode(text)).hexdigest()[:16]

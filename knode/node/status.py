@@ -38,7 +38,7 @@ class Machine:
     cpu: str
     memory: str
     storage: str
-    """Quantities."""
+    """`cpu`, `memory` and `storage` are Kubernetes quantities."""
     pods: int
     machine_id: str
     boot_id: str
@@ -78,7 +78,7 @@ def resources(machine: Machine) -> dict[str, str]:
 
 
 def is_extended(name: str) -> bool:
-    """A resource that others advertise for the node."""
+    """Whether this is an extended resource, which others advertise for the node."""
     return '/' in name and 'kubernetes.io/' not in name and not name.startswith('requests.')
 
 
@@ -87,7 +87,7 @@ def extended(listed: Mapping[str, str] | None) -> dict[str, str]:
 
 
 def node_status(machine: Machine, address: str, port: int) -> dict[str, Any]:
-    """What the machine is and where its agent serves."""
+    """The status fields that describe the machine and the agent's address."""
     return {
         'capacity': resources(machine),
         'allocatable': resources(machine),
@@ -111,7 +111,7 @@ def node_status(machine: Machine, address: str, port: int) -> dict[str, Any]:
 def conditions(
     pressure: Collection[str], ready: str, before: list[dict[str, Any]], now: datetime
 ) -> list[dict[str, Any]]:
-    """pressure: the conditions that hold. ready: why the node is not, empty when it is.
+    """The node's conditions. pressure: those that hold. ready: why the node is not Ready; empty if it is.
 
     Transition times are kept while a status stays the same.
     """
@@ -138,7 +138,7 @@ def conditions(
 
 
 def transitions(before: Iterable[Mapping[str, Any]], now: Iterable[Mapping[str, Any]]) -> Iterator[str]:
-    """Reasons of the events that tell of changed conditions. That a new node is not ready yet is no change."""
+    """The event reasons for the conditions that have changed. A new node that is not yet Ready is no change."""
     old = {c['type']: c['status'] for c in before}
     for c in now:
         kind, holds = c['type'], c['status'] == 'True'

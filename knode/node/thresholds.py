@@ -34,7 +34,7 @@ _SECONDS = {'ms': 0.001, 's': 1.0, 'm': 60.0, 'h': 3600.0}
 
 @dataclass(frozen=True, slots=True)
 class Amount:
-    """A number of bytes, inodes or processes, or a share of what there is."""
+    """A number of bytes, inodes or processes, or a fraction of the capacity."""
 
     absolute: int = 0
     share: float = 0.0
@@ -45,19 +45,19 @@ class Amount:
 
 @dataclass(frozen=True, slots=True)
 class Threshold:
-    """Met while the signal is below `least`."""
+    """An eviction threshold, which is met while the signal is below `least`."""
 
     signal: str
     least: Amount
     reclaim: Amount = Amount()
-    """How far beyond `least` the signal has to come before the threshold is left."""
+    """How far above `least` the signal must rise before the threshold is no longer met."""
     grace_s: float = 0.0
-    """0: a hard threshold; else how long it has to be met before pods are evicted."""
+    """How long a soft threshold must be met before pods are evicted; 0 for a hard threshold."""
 
 
 @dataclass(frozen=True, slots=True)
 class Level:
-    """A signal at one moment."""
+    """The value of an eviction signal at one moment."""
 
     available: int
     capacity: int
@@ -83,14 +83,14 @@ def _pairs(text: str, sign: str) -> dict[str, str]:
 
 
 def duration(text: str) -> float:
-    """Seconds, from Go's `1m30s`. Raises ValueError."""
+    """Parse a Go duration such as `1m30s` into seconds. Raises ValueError."""
     if not text or _DURATION.sub('', text):
         raise ValueError(f'{text!r} is no duration such as 1m30s')
     return sum(float(n) * _SECONDS[unit] for n, unit in _DURATION.findall(text))
 
 
 def thresholds(hard: str, soft: str, soft_grace: str, reclaim: str) -> tuple[Threshold, ...]:
-    """From the kubelet's four flags. Raises ValueError."""
+    """Parse the kubelet's four eviction flags. Raises ValueError."""
     back = {s: _amount(v) for s, v in _pairs(reclaim, '=').items()}
     graces = {s: duration(v) for s, v in _pairs(soft_grace, '=').items()}
     found = [Threshold(s, _amount(v), back.get(s, Amount())) for s, v in _pairs(hard, '<').items()]

@@ -37,7 +37,7 @@ SUBRESOURCES: Mapping[str, tuple[str, ...]] = {
     'pods': ('pods', 'proxy'), 'runningpods': ('pods', 'proxy'), 'configz': ('configz', 'proxy'),
     'healthz': ('healthz', 'proxy'),
 }  # fmt: skip
-"""First part of the path → subresources of the node, any of which lets in; every other path is `proxy`."""
+"""The node subresources that authorize a path, by its first segment. Any one suffices; other paths need `proxy`."""
 
 
 def subresources(path: str) -> tuple[str, ...]:
@@ -45,7 +45,7 @@ def subresources(path: str) -> tuple[str, ...]:
 
 
 class _Answers(Generic[T]):
-    """Verdicts with an end to their validity; the oldest goes when there are too many."""
+    """A cache of review results that expire. The oldest entry is dropped when it is full."""
 
     def __init__(self, env: Env) -> None:
         self._env = env
@@ -70,7 +70,7 @@ class Access:
         self._verdicts: _Answers[bool] = _Answers(env)
 
     async def refusal(self, request: web.Request) -> web.Response | None:
-        """None: let in."""
+        """The error response for a request that is not allowed; None if it is allowed."""
         if self._config.client_ca is None or request.path in OPEN_PATHS:
             return None
         try:

@@ -46,7 +46,7 @@ STREAM_PATHS = (
 SHUTDOWN_S = 0.1
 """How long open requests may delay the end of the agent. Streams never end by themselves."""
 HEAD_LINE_BYTES_MAX = 1 << 20
-"""Of the request line, which holds the command of an exec, and of a header. Source: the kubelet's MaxHeaderBytes."""
+"""Limit of a header, and of the request line, which holds an exec's command. Source: the kubelet's MaxHeaderBytes."""
 
 Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
 
@@ -59,7 +59,10 @@ class NodeServer:
         self.port = 0
 
     async def start(self, *routes: web.RouteDef) -> None:
-        """routes: more authorized routes. Raises OSError when the address is taken or a certificate is unreadable."""
+        """Start listening, also for these further authorized routes.
+
+        Raises OSError for a taken address or a bad certificate.
+        """
         config = self._config
         if config.healthz_listen:
             health = web.Application()
@@ -128,7 +131,7 @@ class NodeServer:
         return _pod_list([{**s.pod, 'status': s.status} for s in self._workers.states()])
 
     async def _running_pods(self, request: web.Request) -> web.Response:
-        """What the runtime knows, whatever the API says."""
+        """List the pods that the runtime knows, whatever the API says."""
         items = []
         for state in self._workers.states():
             running = [r for records in state.records().values() for r in records if r.running]
@@ -139,7 +142,7 @@ class NodeServer:
         return _pod_list(items)
 
     async def _checkpoint(self, request: web.Request) -> web.Response:
-        """Processes of a host cannot be frozen to disk; the answer is that of a runtime without this ability."""
+        """Answer a checkpoint request as a runtime does that cannot checkpoint containers."""
         where = request.match_info
         worker, container = self._workers.find(where['namespace'], where['pod']), where['container']
         if worker is None:
@@ -203,7 +206,7 @@ def _flag(query: Mapping[str, str], name: str) -> bool:
 
 
 def log_options(query: Mapping[str, str], env: Env) -> LogOptions:
-    """Raises BadRequestError naming the parameter."""
+    """Parse the query of a log request. Raises BadRequestError naming the parameter."""
     numbers: dict[str, int | None] = {}
     for name in ('tailLines', 'limitBytes', 'sinceSeconds'):
         try:

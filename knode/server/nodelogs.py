@@ -28,7 +28,7 @@ QUERY_BYTES_MAX = 16 << 20
 TAIL_LINES_MAX = 100_000
 TEXT = {'Content-Type': 'text/plain; charset=utf-8'}
 _TIME = re.compile(rb'(?:^|"ts": ")(\d{4}-\d\d-\d\dT[\d:.]+Z)')
-"""Of a CRI record or of a line of the agent's log."""
+"""Matches the time in a CRI record or in a line of the agent's log."""
 
 
 class NodeLogs:

@@ -86,7 +86,7 @@ class StatsHandlers:
 
 
 def _sort(state: PodState) -> tuple[str, str, str]:
-    """Lifecycle, origin, and whether it is static."""
+    """The labels under which a pod is counted: its lifecycle, its origin, and whether it is static."""
     cycle = 'terminated' if state.ended else 'terminating' if state.ending else 'sync'
     return cycle, 'orphan' if state.removed else 'desired', 'true' if is_static(state.pod) else ''
 
@@ -128,7 +128,7 @@ def configz(config: NodeConfig) -> Obj:
 
 
 def _port(address: str | None) -> int:
-    """0: there is no such door."""
+    """The port of a listen address; 0 if the listener is turned off."""
     return int(address.rpartition(':')[2]) if address else 0
 
 

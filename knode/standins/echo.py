@@ -1,4 +1,4 @@
-"""Servers that say one thing, which tutorials use to show Services: stand-ins for `http-echo` and `hello-app`."""
+"""Stand-ins for `http-echo` and `hello-app`: servers with a fixed answer, which tutorials use to show Services."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from knode.standins.ending import end_at
 
 
 def http_echo() -> int:
-    """hashicorp/http-echo: `-text=…` on `-listen=:5678`."""
+    """The stand-in for hashicorp/http-echo: serves `-text=…` on `-listen=:5678`."""
     end_at(signal.SIGTERM)
     args = [f'-{a}' if a.startswith('-') and not a.startswith('--') else a for a in sys.argv[1:]]
     text = flag(args, 'text', os.environ.get('ECHO_TEXT', ''))
@@ -24,7 +24,7 @@ def http_echo() -> int:
 
 
 def hello_app() -> int:
-    """google-samples/hello-app: who answers, on `$PORT` (8080)."""
+    """The stand-in for google-samples/hello-app: answers with its host name on `$PORT` (8080)."""
     end_at(signal.SIGTERM)
     said = f'Hello, world!\nVersion: 1.0.0\nHostname: {hostname().decode()}\n'.encode()
     return serve(int(os.environ.get('PORT', '8080')), lambda path, peer, headers: (200, said))

@@ -15,7 +15,7 @@ from threading import Thread
 from knode.standins.ending import end_at
 
 HEAD_LINES_MAX = 100
-"""Header lines of one request; one more ends the connection."""
+"""Most header lines of one request. More end the connection."""
 LINE_BYTES_MAX = 16 * 1024
 IDLE_S = 60.0
 """How long a silent connection is kept."""

@@ -1,4 +1,4 @@
-"""Does nothing until it is told to stop: the `pause` image."""
+"""The `pause` image: does nothing until it gets a stop signal."""
 
 from __future__ import annotations
 

@@ -25,7 +25,7 @@ class Files(SimpleHTTPRequestHandler):
 
 
 def pages() -> Path:
-    """What to serve."""
+    """The directory to serve."""
     given = os.environ.get('WEB_ROOT') or next((r for r in ROOTS if os.path.isdir(r)), '')
     if given:
         return Path(given)
@@ -50,7 +50,7 @@ def unprivileged() -> int:
 
 
 def serve(port: int) -> int:
-    """Raises PermissionError."""
+    """Serve the pages at this port. Raises PermissionError."""
     end_at(signal.SIGTERM, signal.SIGQUIT)
     address = os.environ.get('POD_IP', '127.0.0.1'), port
     with ThreadingHTTPServer(address, partial(Files, directory=str(pages()))) as server:

@@ -18,7 +18,7 @@ WHITEOUT, OPAQUE, AUFS = b'.wh.', b'.wh..wh..opq', b'.wh..wh.'
 BLOCK_BYTES = 4096
 KEPT_XATTRS = (b'user.', b'security.capability')
 OVERLAY_XATTRS = b'user.overlay.'
-"""Dropped, because they control overlayfs itself."""
+"""Extended attributes with this prefix are dropped, because they control overlayfs itself."""
 
 
 @dataclass(slots=True)
@@ -36,7 +36,7 @@ class Applied:
 
 @dataclass(slots=True)
 class Applier:
-    """`own`: give files their owners, which takes more than one user id."""
+    """Writes a layer's entries. With `own` it gives files their owners, which needs more than one user id."""
 
     own: bool
     entries_max: int
@@ -45,12 +45,12 @@ class Applier:
     """Paths of this layer, with their parents."""
     _emptied: set[bytes] = field(default_factory=set)
     _directories: dict[bytes, float] = field(default_factory=dict)
-    """Modification times. They are set last, because every new entry changes them."""
+    """The directories' modification times. They are set last, because every new entry changes them."""
     _parent: bytes = b''
     """The most recent parent directory, which is known to exist."""
 
     def apply(self, reader: tar.TarReader) -> Applied:
-        """Raises LayerError, OSError."""
+        """Apply all entries of a layer. Raises LayerError, OSError."""
         for entry in reader:
             self._count(entry.size)
             path = os.path.normpath(b'/' + entry.name).replace(b'//', b'/')
@@ -76,7 +76,7 @@ class Applier:
             raise LayerError(f'the layer has more than {self.entries_max} entries, the limit for its packed size')
 
     def _make_parents(self, directory: bytes) -> None:
-        """Directories that the archive does not list count as entries, too."""
+        """Create missing parent directories. They count as entries even if the archive does not list them."""
         self._parent = path = directory
         while path not in self._made:
             self._made.add(path)
@@ -123,7 +123,7 @@ class Applier:
             self._set_metadata(path, entry)
 
     def _create(self, path: bytes, entry: tar.Entry, reader: tar.TarReader) -> None:
-        """Raises FileExistsError before anything of the entry is read."""
+        """Create the file for an entry. Raises FileExistsError before any of its content is read."""
         match entry.kind:
             case tar.FILE:
                 file = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600)
@@ -146,7 +146,7 @@ class Applier:
                 raise LayerError(f'the layer has an entry of unknown kind {entry.kind!r}')
 
     def _set_metadata(self, path: bytes, entry: tar.Entry) -> None:
-        """The owner comes first, because chown clears set-uid bits and file capabilities."""
+        """Set the owner first, then the rest, because chown clears set-uid bits and file capabilities."""
         if self.own:
             try:
                 os.chown(path, entry.uid, entry.gid, follow_symlinks=False)
@@ -171,7 +171,7 @@ def _write(file: int, data: bytes) -> None:
 
 
 def _set_xattr(path: bytes, name: bytes, value: bytes) -> None:
-    """Unsupported attributes are skipped, as in other runtimes."""
+    """Set an extended attribute. Unsupported ones are skipped, as in other runtimes."""
     try:
         os.setxattr(path, name, value, follow_symlinks=False)
     except OSError as e:

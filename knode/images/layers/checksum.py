@@ -8,11 +8,11 @@ import zlib
 
 CHUNK_BYTES = 1 << 20
 OWN_ATTRIBUTES = ('user.', 'security.capability')
-"""Others, such as the labels of SELinux, belong to the machine."""
+"""The extended attributes that the checksum covers. Others, such as SELinux labels, belong to the machine."""
 
 
 def checksum(root: str) -> int:
-    """What cannot be read counts with its error, so it differs from what could."""
+    """The checksum of a tree. An unreadable file counts with its error, so it differs from a readable one."""
     total, waiting = 0, [root]
     while waiting:
         path = waiting.pop()

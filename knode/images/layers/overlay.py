@@ -12,13 +12,13 @@ CLONE_NEWNS, MS_REC, MS_PRIVATE = 0x00020000, 16384, 1 << 18
 FILES, WORK, ROOT = 'fs', 'work', 'root'
 """Directories of a draft: the new layer, overlayfs's work directory, the mount point."""
 OPTIONS_BYTES_MAX = 4095
-"""The kernel takes one page; relative names leave room for 127 layers, the most that any builder makes."""
+"""Limit of mount options: one page. With relative names it fits 127 layers, the most that any builder makes."""
 
 _libc = ctypes.CDLL(None, use_errno=True)
 
 
 def enter(draft: str, below: Sequence[str]) -> None:
-    """below: layer directories relative to the working directory, the topmost first. Raises OSError."""
+    """Chroot into a draft over the layers `below` (relative directories, topmost first). Raises OSError."""
     os.umask(0)
     os.mkdir(f'{draft}/{FILES}', 0o755)
     if below:
@@ -34,7 +34,7 @@ def sync(directory: int) -> None:
 
 
 def _stack(draft: str, below: Sequence[str]) -> None:
-    """`userxattr` lets unprivileged mounts read the layer. `volatile` omits syncs, which the caller does once."""
+    """Mount the overlay. `userxattr` lets unprivileged mounts read the layer; `volatile` leaves syncs to the caller."""
     for name in (WORK, ROOT):
         os.mkdir(f'{draft}/{name}', 0o700)
     _check(_libc.unshare(CLONE_NEWNS), 'mount namespace')

@@ -15,7 +15,7 @@ PROGRAM = str(Path(__file__).with_name('__main__.py'))
 
 
 def remove_tree(path: Path) -> None:
-    """Blocking. A missing tree is fine. Raises OSError.
+    """Remove a directory tree, if it exists. Blocks, and raises OSError.
 
     Containers leave files of subordinate users, directories without permissions and trees of any depth. The program
     that removes layers takes care of those, as root of a user namespace.

@@ -42,16 +42,16 @@ RECORDS = 'records'
 
 @dataclass(frozen=True, slots=True)
 class Layer:
-    """chain: digest of the layer together with all below it. diff_id: digest of its own uncompressed tar archive."""
+    """A layer. chain: its digest together with all layers below. diff_id: the digest of its uncompressed archive."""
 
     chain: str
     diff_id: str
     below: tuple[str, ...] = ()
-    """Chain ids, the topmost first."""
+    """The chain ids of the layers below, topmost first."""
 
 
 class LayerStore:
-    """Methods raise ImageError and OSError."""
+    """The unpacked layers that the nodes of a machine share. Methods raise ImageError and OSError."""
 
     def __init__(self, env: Env, root: Path, owner: str, ids: Ids) -> None:
         """owner: name of the node, unique among those that share the store."""
@@ -69,7 +69,7 @@ class LayerStore:
             await unpacker.call(self._env, self._ids, 'probe', draft=str(draft))
 
     def lock(self, name: str) -> AbstractAsyncContextManager[int]:
-        """name: RECORDS or a chain id."""
+        """The lock between agents for RECORDS or for a chain id."""
         return held(self.root / 'lock', name)
 
     def path(self, chain: str) -> Path:
@@ -129,7 +129,7 @@ class LayerStore:
             await self.remove([draft])
 
     async def unpack(self, layer: Layer, blob: Path) -> None:
-        """The caller holds the layer's lock."""
+        """Unpack a blob into the store. The caller holds the layer's lock."""
         packed = os.stat(blob).st_size
         async with self.draft() as draft:
             applied = await unpacker.call(
@@ -164,7 +164,7 @@ class LayerStore:
         return freed + await self.remove(unused)
 
     async def remove(self, paths: Sequence[Path]) -> int:
-        """Returns the bytes freed."""
+        """Delete these directories, and return the bytes freed."""
         return await unpacker.remove_trees(self._env, self._ids, paths)
 
     def _draft_name(self) -> Path:

@@ -17,7 +17,7 @@ INPUT_BYTES = 1 << 16
 MAGIC_BYTES = 4
 _GZIP = re.compile(rb'\x1f\x8b\x08')
 _ZSTD = re.compile(rb'\x28\xb5\x2f\xfd|[\x50-\x5f]\x2a\x4d\x18')
-"""A data frame or a skippable frame (RFC 8878)."""
+"""Matches the start of a zstd data frame or skippable frame (RFC 8878)."""
 
 
 class Decompressor(Protocol):
@@ -36,7 +36,10 @@ class Decompressor(Protocol):
 
 
 class LayerStream:
-    """Detects the compression from the first bytes, because media types are often wrong about it."""
+    """A layer's decompressed stream.
+
+    The first bytes tell the compression, since media types are often wrong about it.
+    """
 
     def __init__(self, packed: IO[bytes], bytes_max: int) -> None:
         """bytes_max: limit of the decompressed size."""
@@ -86,7 +89,7 @@ class LayerStream:
         return b''
 
     def _next_member(self) -> Decompressor | None:
-        """eStargz and zstd:chunked layers have one member per file. Padding may follow the last one."""
+        """Go on to the next member. eStargz and zstd:chunked layers have one per file. Padding may follow the last."""
         if len(self._input) < MAGIC_BYTES:
             self._input += self._packed.read(INPUT_BYTES)
         self._member = self._new() if self._magic.match(self._input) else None

@@ -17,7 +17,7 @@ BLOCK = 512
 HEADER_BYTES_MAX = 1 << 20
 """Limit of a PAX header or a long name, which are held in memory."""
 HEADERS_MAX = 8
-"""Limit of such headers before one entry."""
+"""Most PAX headers and long names before one entry."""
 RECORDS_MAX, RECORDS_PER_ENTRY = 10_000, 32
 """An archive may have so many PAX records, and so many more for each entry."""
 PATH_BYTES_MAX = 4095
@@ -44,7 +44,7 @@ class Entry:
 
 
 class TarReader:
-    """`for entry in reader: …reader.content()…`; content that is not read is skipped. Raises LayerError."""
+    """Iterates over the entries of a tar stream. Content that `content` has not read is skipped. Raises LayerError."""
 
     def __init__(self, stream: LayerStream) -> None:
         self._stream = stream
@@ -122,7 +122,7 @@ class TarReader:
         return b''.join(self.content())
 
     def _exactly(self, size: int, *, at_end: bool = False) -> bytes:
-        """at_end: the stream may end here."""
+        """Read exactly `size` bytes. at_end: the stream may end here instead."""
         if len(self._buffer) - self._at >= size:  # nearly always
             piece = self._buffer[self._at : self._at + size]
             self._at += size
@@ -188,7 +188,7 @@ def _validate(entry: Entry) -> None:
 
 
 def _records(text: bytes) -> Iterator[tuple[bytes, bytes]]:
-    """Lines of `LENGTH KEY=VALUE`, where the length counts the whole line."""
+    """Parse PAX records: lines of `LENGTH KEY=VALUE`, where the length counts the whole line."""
     at = 0
     while at < len(text) and text[at]:
         digits = text[at : at + 8].partition(b' ')[0]
@@ -205,7 +205,7 @@ def _text_of(field_: bytes) -> bytes:
 
 
 def _number(field_: bytes) -> int:
-    """Octal text, or base 256 for large values."""
+    """Parse a numeric header field: octal text, or base 256 for large values."""
     if field_[0] & 0x80:
         return int.from_bytes(bytes((field_[0] & 0x7F, *field_[1:])), signed=False) if field_[0] == 0x80 else -1
     text = field_.strip(b' \0')

@@ -8,7 +8,7 @@ MOVED = '.removed-'
 
 
 def remove(root: str) -> int:
-    """Returns the bytes freed. A missing root is ignored.
+    """Remove a tree and return the bytes freed. A missing root is ignored.
 
     Directories are first moved to the top: paths can exceed PATH_MAX, and the depth can exceed the recursion limit.
     """

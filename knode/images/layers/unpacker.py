@@ -18,7 +18,7 @@ PROGRAM = str(Path(__file__).with_name('__main__.py'))
 
 
 async def call(env: Env, ids: Ids, operation: str, **arguments: Any) -> dict[str, Any]:
-    """Raises ImageError for a bad layer, and OSError for a failed system call."""
+    """Run an operation of the unpacker. Raises ImageError for a bad layer, and OSError for a failed system call."""
     request = {'operation': operation, 'ids': ids, 'import_path': list(map(str, sys.path)), **arguments}
     done = await run(env, [sys.executable, '-I', '-S', PROGRAM], stdin=orjson.dumps(request))
     if done.code:

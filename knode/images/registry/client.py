@@ -37,7 +37,7 @@ USER_AGENT = 'kubeling'
 _HEADERS = {'User-Agent': USER_AGENT, 'Accept-Encoding': 'identity'}
 _TIMEOUT = aiohttp.ClientTimeout(total=None, sock_connect=CONNECT_S, sock_read=SILENCE_S)
 BUSY = frozenset((408, 429, 500, 502, 503, 504))
-"""The same request may succeed later."""
+"""HTTP statuses after which the same request may succeed later."""
 _MOVED = frozenset((301, 302, 303, 307, 308))
 
 
@@ -54,11 +54,11 @@ class Repository:
     """One repository at one endpoint, with one login."""
 
     def __init__(self, web: Web, endpoint: Endpoint, name: str, login: Login | None, keyring: Keyring) -> None:
-        """keyring: for the hosts that the endpoint redirects to."""
+        """keyring: the credentials for hosts that the endpoint redirects to."""
         self._web, self.endpoint, self._login, self._keyring = web, endpoint, login, keyring
         self._name = f'{endpoint.url.path}/{name}'.strip('/')
         self._authorizations: dict[URL, str] = {}
-        """By origin."""
+        """The Authorization header for each origin."""
         self._authorizing = asyncio.Lock()
 
     async def request(self, method: str, path: str, headers: Mapping[str, str]) -> aiohttp.ClientResponse:
@@ -102,7 +102,7 @@ class Repository:
         return await send()
 
     async def _authorize(self, asker: URL, asked: list[Challenge]) -> bool:
-        """Whether there are new credentials to try."""
+        """Answer a host's challenge. Returns whether there are new credentials to try."""
         origin, login = asker.origin(), self._login_at(asker)
         for challenge in asked:
             if challenge.scheme == 'bearer' and challenge.realm:
@@ -122,7 +122,7 @@ class Repository:
         return next(iter(self._keyring.logins(f'{host}{url.path.removeprefix("/v2")}')), None)
 
     async def _token(self, asker: URL, challenge: Challenge, login: Login | None) -> str:
-        """Raises RegistryRefused if the login is wrong."""
+        """Fetch a bearer token from the token service. Raises RegistryRefused if the login is wrong."""
         url = URL(challenge.realm)
         self._check_target(url)
         if login is not None and (asker.scheme, url.scheme) == ('https', 'http'):
@@ -155,7 +155,7 @@ class Repository:
         raise RegistryRefused(f'{origin} redirected more than {REDIRECTS_MAX} times')
 
     def _check_target(self, url: URL) -> None:
-        """Of a redirect or a token service. A tenant's registry must not lead the agent to the node's own ports."""
+        """Check the URL of a redirect or token service: a tenant's registry must not lead to the node's own ports."""
         trusted = _is_inner(self.endpoint.url) or url.authority in self._web.hosts.insecure
         if _is_inner(url) and not trusted:
             raise RegistryRefused(f'{self.endpoint.url} leads to {url.origin()}, which is an address of the node')
@@ -215,7 +215,7 @@ async def _short_body(answer: aiohttp.ClientResponse) -> bytes:
 
 
 def _error_text(body: bytes) -> str:
-    """`TOOMANYREQUESTS: You have reached your pull rate limit.`"""
+    """The message in a registry's error body, such as `TOOMANYREQUESTS: You have reached your pull rate limit.`"""
     try:
         errors = orjson.loads(body)['errors']
         return '; '.join(f'{e["code"].lower()}: {e["message"]}' for e in errors)[:1000]

@@ -28,7 +28,10 @@ NOT_FOUND = 'credentials not found in native keychain'
 
 
 async def docker_logins(env: Env, directory: Path, hosts: Iterable[str]) -> Keyring:
-    """A broken file or helper is logged and skipped, because public images need no login."""
+    """Docker's stored logins for these hosts.
+
+    A broken file or helper is logged and skipped: public images need none.
+    """
     try:
         config = decode(env.disk.read(directory / 'config.json'), 'file')
     except FileNotFoundError:

@@ -20,7 +20,7 @@ log = structlog.get_logger('knode.images')
 
 CHUNK_BYTES = 1 << 20
 INTERRUPTIONS_MAX = 5
-"""Consecutive interruptions without progress."""
+"""Most consecutive interruptions of a download without progress."""
 
 
 class Partial:
@@ -57,7 +57,7 @@ class Partial:
 async def download(
     env: Env, repository: Repository, blob: Descriptor, path: Path, report: Callable[[int], None]
 ) -> None:
-    """report: called with the size of each chunk. Raises ImageError, OSError."""
+    """Download a blob to `path`. report: called with the size of each chunk. Raises ImageError, OSError."""
     partial: Partial = await env.disk.offload(Partial, path)
     report(min(partial.size, blob.size))
     stalls, furthest = 0, partial.size

@@ -17,9 +17,9 @@ HUB_ADDRESS = 'registry-1.docker.io'
 @dataclass(frozen=True, slots=True)
 class Endpoint:
     url: URL
-    """A mirror's path comes before the repository's name."""
+    """The endpoint's base URL. A mirror's path comes before the repository's name."""
     host: str
-    """Selects the credentials. A mirror never receives those of the mirrored registry."""
+    """The host whose credentials are used. A mirror never receives those of the mirrored registry."""
     stands_for: str = ''
     """The mirrored registry."""
 
@@ -34,7 +34,7 @@ class Hosts:
 
     @classmethod
     def of(cls, mirrors: Mapping[str, str], insecure: Iterable[str]) -> Hosts:
-        """mirrors: several URLs of one host are separated by blanks."""
+        """Build the settings from flags, in which several mirror URLs of one host are separated by blanks."""
         return cls({host: tuple(urls.split()) for host, urls in mirrors.items()}, frozenset(insecure))
 
     def endpoints(self, host: str) -> tuple[Endpoint, ...]:

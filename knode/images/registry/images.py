@@ -30,7 +30,7 @@ READ_BYTES = 1 << 20
 
 @dataclass(frozen=True, slots=True)
 class Place:
-    """root: the store, which the nodes of one machine may share. node: a name that is unique among them."""
+    """Where a node stores and pulls images. root: the store, which nodes may share. node: a name unique among them."""
 
     root: Path
     node: str
@@ -72,7 +72,7 @@ class RegistryImages:
             self._installer = Installer(store, self.records)
 
     async def installer(self) -> Installer:
-        """Raises ImageError if this node cannot run OCI images."""
+        """The image installer. Raises ImageError if this node cannot run OCI images."""
         await self.prepare()
         if self._installer is None or self.refusal:
             raise ImageError(f'this node runs no images from registries: {self.refusal}')
@@ -103,7 +103,7 @@ class RegistryImages:
         return f'The files of image "{reference}" on this node were damaged. {repair}'
 
     async def pull(self, reference: Reference, keyring: Keyring, progress: Progress) -> Image:
-        """Raises ImageError."""
+        """Pull an image from its registry. Raises ImageError."""
         installer, place = await self.installer(), self.place
         hosts = [endpoint.host for endpoint in place.hosts.endpoints(reference.host)]
         keyring += await docker_logins(self._env, place.docker_config, hosts)

@@ -55,7 +55,10 @@ class Installer:
     records: Records
 
     async def install(self, incoming: Incoming, progress: Progress) -> StoredImage:
-        """Raises ImageError and OSError. Partial work stays for the next attempt, unless it has filled the disk."""
+        """Add an image to the store. Raises ImageError and OSError.
+
+        Partial work stays for the next attempt, unless it has filled the disk.
+        """
         try:
             async with self.store.lock(RECORDS):
                 lease = self.records.lease(incoming.image)

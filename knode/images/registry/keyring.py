@@ -42,7 +42,7 @@ class Keyring:
         return Keyring(self.entries + other.entries)
 
     def logins(self, name: str) -> tuple[Login, ...]:
-        """For an image name without tag. The most specific entry comes first; several allow for rotation."""
+        """The logins for an image name without tag, most specific first. Several allow for rotation."""
         found = [login for key, login in self.entries if _matches(key, name)]
         if not found and name.startswith(f'{DOCKER_HUB}/'):
             found = [login for key, login in self.entries if key == HUB_KEY]
@@ -94,13 +94,16 @@ def _padded(text: str) -> str:
 
 
 def _key(where: str) -> str:
-    """`https://index.docker.io/v1/` is the host alone."""
+    """Normalize a registry key, so that `https://index.docker.io/v1/` becomes the host alone."""
     key = re.sub(r'^https?://', '', where)
     return re.sub(r'^([^/]*)/v[12]/', r'\1/', key).rstrip('/')
 
 
 def _matches(key: str, name: str) -> bool:
-    """Globs apply to parts of the host; port and path are literal, and the path is a prefix."""
+    """Whether a keyring entry matches an image.
+
+    Globs apply to parts of the host; the path is a literal prefix, the port literal.
+    """
     (key_host, _, key_path), (host, _, path) = key.partition('/'), name.partition('/')
     (key_host, _, key_port), (host, _, port) = key_host.partition(':'), host.partition(':')
     patterns, parts = key_host.split('.'), host.split('.')

@@ -33,7 +33,7 @@ class Descriptor:
 
     @classmethod
     def of(cls, found: Any) -> Descriptor:
-        """Raises ImageError."""
+        """Parse a descriptor from a manifest. Raises ImageError."""
         if not isinstance(found, Mapping) or not _DIGEST.fullmatch(str(found.get('digest'))):
             raise ImageError('the manifest names a blob without a sha256 digest')
         size = found.get('size')
@@ -75,7 +75,7 @@ def digest_of(data: bytes) -> str:
 
 
 def decode(data: bytes, what: str) -> Obj:
-    """Raises ImageError."""
+    """Decode a JSON document. Raises ImageError."""
     try:
         found = orjson.loads(data)
     except ValueError as e:
@@ -99,7 +99,7 @@ def entries(index: Obj) -> list[Obj]:
 
 
 def is_index(document: Obj) -> bool:
-    """Decided by the fields, because the media type is optional."""
+    """Whether a document is an image index, judged by its fields because the media type is optional."""
     return 'manifests' in document and 'layers' not in document
 
 
@@ -115,7 +115,7 @@ def choose(index: Obj, architecture: str) -> Descriptor:
 
 
 def check_runnable(image: ImageConfig, layers: int, architecture: str) -> None:
-    """layers: the number of layers in the manifest. Raises ImageError."""
+    """Raise ImageError if the image's platform or its number of layers is not supported here."""
     if image.platform != f'linux/{architecture}':
         raise wrong_platform([image.platform], architecture)
     if not 1 <= layers <= LAYERS_MAX:
@@ -131,7 +131,7 @@ def wrong_platform(platforms: Iterable[str], architecture: str) -> ImageError:
 
 
 def manifest(document: Obj) -> Manifest:
-    """Raises ImageError."""
+    """Parse an image manifest. Raises ImageError."""
     if document.get('schemaVersion') == 1:
         raise ImageError('the image has a manifest of schema 1, which is no longer supported: please rebuild it')
     layers = document.get('layers')
@@ -141,7 +141,7 @@ def manifest(document: Obj) -> Manifest:
 
 
 def config(text: bytes) -> ImageConfig:
-    """Raises ImageError."""
+    """Parse an image configuration. Raises ImageError."""
     document = decode(text, 'configuration')
     diff_ids = section(document, 'rootfs').get('diff_ids')
     if not isinstance(diff_ids, list) or not all(_DIGEST.fullmatch(str(d)) for d in diff_ids):
@@ -173,5 +173,5 @@ def _platform(document: Obj) -> str:
 
 
 def _texts(found: Any) -> tuple[str, ...]:
-    """Go writes an empty list as null."""
+    """A JSON list of strings as a tuple. Go writes an empty list as null."""
     return tuple(map(str, found)) if isinstance(found, list) else ()

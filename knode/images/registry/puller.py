@@ -26,10 +26,10 @@ class Puller:
     web: Web
     installer: Installer
     architecture: str
-    """Go's name: amd64, arm64."""
+    """The processor architecture by Go's name: amd64, arm64."""
 
     async def pull(self, reference: Reference, keyring: Keyring, progress: Progress) -> StoredImage:
-        """Raises ImageError with containerd's wording."""
+        """Pull an image. Raises ImageError with containerd's wording."""
         prefix = f'failed to pull and unpack image "{reference}": '
         try:
             return await self._pull(reference, keyring, progress)
@@ -41,7 +41,7 @@ class Puller:
             raise ImageError(f'{prefix}{e.strerror}') from e
 
     async def _pull(self, reference: Reference, keyring: Keyring, progress: Progress) -> StoredImage:
-        """If every endpoint fails, the last refusal is reported: it says more than a failed connection."""
+        """Try each endpoint. If all fail, report the last refusal, which says more than a failed connection."""
         prefix = f'failed to resolve reference "{reference}": '
         refused, unreachable = None, ''
         for repository in self._repositories(reference, keyring):

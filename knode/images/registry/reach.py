@@ -20,7 +20,7 @@ class Reach:
         """Expiry and reason of the last failure, by host."""
 
     async def why_not(self, host: str) -> str:
-        """Empty if a mirror, the registry or its proxy accepts a connection. They are tried in this order."""
+        """Why a registry is unreachable; empty if a mirror, the registry or its proxy, tried in this order, answers."""
         until, why = self._unreachable.get(host, (0.0, ''))
         if self._env.clock.monotonic() < until:
             return why

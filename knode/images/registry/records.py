@@ -37,11 +37,11 @@ class StoredImage:
     size_bytes: int
     """Size in the registry or the archive."""
     tags: tuple[str, ...] = ()
-    """`docker.io/library/nginx:1.27`."""
+    """The image's names with a tag, such as `docker.io/library/nginx:1.27`."""
     digests: tuple[str, ...] = ()
-    """`docker.io/library/nginx@sha256:…`. Never removed: containers refer to their image by these."""
+    """Names like `docker.io/library/nginx@sha256:…`. They are never removed, since containers refer to them."""
     loaded: bool = False
-    """It came from an archive, so it may not be possible to pull it again."""
+    """Whether the image came from an archive, so that it may not be possible to pull it again."""
 
 
 @dataclass
@@ -50,7 +50,7 @@ class Records:
     root: Path
     node: str
     damage: list[str] = field(default_factory=list)
-    """What `load` has found, for events."""
+    """The damage that `load` has found, to be reported in events."""
     _images: dict[str, StoredImage] = field(default_factory=dict)
 
     @property

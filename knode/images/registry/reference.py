@@ -35,7 +35,7 @@ class Reference:
 
     @property
     def name(self) -> str:
-        """Without tag and digest."""
+        """The image's name without tag and digest."""
         return f'{self.host}/{self.repository}'
 
     @property
@@ -53,7 +53,7 @@ class Reference:
 
 
 def parse(text: str) -> Reference:
-    """Raises InvalidImageName."""
+    """Parse an image reference and complete it. Raises InvalidImageName."""
     if _IDENTIFIER.fullmatch(text):
         raise _invalid(text, f'invalid repository name ({text}), cannot specify 64-byte hexadecimal strings')
     host, rest = _split(text)
@@ -70,7 +70,7 @@ def parse(text: str) -> Reference:
 
 
 def _split(text: str) -> tuple[str, str]:
-    """Host and the rest; a first part without dot or port is a user of Docker Hub."""
+    """Split a reference into host and the rest. A first part without dot or port is a user of Docker Hub."""
     first, slash, rest = text.partition('/')
     if not slash or (not any(c in first for c in '.:') and first != 'localhost' and first == first.lower()):
         first, rest = DOCKER_HUB, text

@@ -24,7 +24,7 @@ class Resolved:
 
 
 async def resolve(repository: Repository, reference: Reference, architecture: str) -> Resolved:
-    """Raises ImageError."""
+    """Read an image's manifest and configuration for this architecture. Raises ImageError."""
     document, digest = await _document(repository, reference.target)
     for _ in range(manifests.INDEX_DEPTH_MAX):
         if manifests.is_index(document):

@@ -19,7 +19,7 @@ _PARAMETER = re.compile(r'([A-Za-z_]+)\s*=\s*(?:"([^"]*)"|([^\s,"]+))')
 @dataclass(frozen=True, slots=True)
 class Challenge:
     scheme: str
-    """Lower case: `bearer`, `basic`."""
+    """The scheme in lower case: `bearer`, `basic`."""
     realm: str = ''
     service: str = ''
     scope: str = ''

@@ -17,7 +17,7 @@ class OpenFile:
     """One open file of the log at `path`. Its age is the number of rotations since it was the live file."""
 
     def __init__(self, path: Path, age: int = 0) -> None:
-        """Raises FileNotFoundError."""
+        """Open the file of this age. Raises FileNotFoundError."""
         self._path, self._age, self._rest = path, age, b''
         self._fd = os.open(rotated(str(path), age), os.O_RDONLY | os.O_CLOEXEC)
         with contextlib.suppress(BlockingIOError):  # the shim is deleting it, which `deleted` will report
@@ -64,7 +64,7 @@ class OpenFile:
         return os.fstat(self._fd).st_size >= FILE_BYTES_MAX
 
     def successor(self) -> OpenFile | None:
-        """The next newer file; None: it has no name at this moment, or this file is deleted.
+        """The next newer file; None if that file has no name at this moment, or this one is deleted.
 
         The shim may rotate meanwhile. It renames the oldest file first, so the neighbour is the right one if this file
         has the same age before and after the neighbour is opened.

@@ -17,11 +17,11 @@ class LogOptions:
     follow: bool = False
     timestamps: bool = False
     tail_lines: int | None = None
-    """Counts records, as upstream does: a line over 16 KiB counts more than once."""
+    """How many lines from the end to show. As upstream it counts records, so a line over 16 KiB counts repeatedly."""
     limit_bytes: int | None = None
     since: datetime | None = None
     stream: str = 'All'
-    """`All`, `Stdout` or `Stderr`."""
+    """Which stream to show: `All`, `Stdout` or `Stderr`."""
 
 
 class Formatter:
@@ -41,7 +41,7 @@ class Formatter:
         return self._left is not None and self._left <= 0
 
     def text(self, records: bytes) -> bytes:
-        """records: whole lines of the file. Lines that are no records are skipped."""
+        """Format whole lines of the log file as text. Lines that are not CRI records are skipped."""
         out = []
         for record in records.split(b'\n'):
             try:

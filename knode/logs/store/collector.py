@@ -38,7 +38,7 @@ WARNING_PERIOD_S = 300.0
 
 
 class LogCollector:
-    """warn:  called with the reason and text of an event about the node."""
+    """Copies container logs into the store. warn: called with the reason and text of an event about the node."""
 
     def __init__(
         self, env: Env, data_dir: Path, retention: Retention, metrics: Metrics, warn: Callable[[str, str], None]
@@ -47,7 +47,7 @@ class LogCollector:
         self._env, self._warn = env, warn
         self._directory, self._pods = data_dir / 'logstore', data_dir / 'pods'
         self._sources: dict[Path, dict[Path, Source]] = {}
-        """By the directory of their container, then by path."""
+        """The logs that are being collected, by their container's directory and then by path."""
         self._changed: set[Source] = set()
         self._alarms = DirectoryAlarms(lambda folder: self._mark(self._sources.get(folder, {}).values()))
         self._writer: Writer | None = None
@@ -100,12 +100,12 @@ class LogCollector:
 
     @property
     def pending(self) -> bool:
-        """Some output may not be stored yet."""
+        """Whether some output may not be stored yet."""
         return bool(self._changed)
 
     @property
     def behind(self) -> bool:
-        """Containers have written more than the last copy took."""
+        """Whether containers have written more than the last copy took."""
         return not self.failure and any(source.behind for source in self._changed)
 
     async def run(self) -> NoReturn:

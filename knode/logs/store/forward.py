@@ -17,7 +17,7 @@ from knode.logs.store.targets import TARGETS, Retry, Run
 from knode.node.config import NodeConfig
 
 BATCH_BYTES = 512 << 10
-"""Of lines and their labels in one request. A proxy in front of a target often allows 1 MiB."""
+"""Most bytes of lines and labels in one request. A proxy in front of a target often allows 1 MiB."""
 LINE_OVERHEAD_BYTES = 200
 BATCH_STREAMS = 500
 REQUEST_S = 30.0
@@ -51,7 +51,7 @@ class Forwarder:
                 await asyncio.sleep(BATCH_S)
 
     async def _send(self, session: aiohttp.ClientSession, store: Store) -> bool:
-        """One request. False: nothing was left to send."""
+        """Send one batch. Returns False if nothing was left to send."""
         offload = self._env.disk.offload
         runs, positions = await offload(self._batch, store)
         if lines := sum(len(run.lines) for run in runs):
@@ -67,7 +67,7 @@ class Forwarder:
         return bool(positions)
 
     def _headers(self) -> dict[str, str]:
-        """The file is read for each request, so that a token can be replaced."""
+        """The request headers. Their file is read for each request, so that a token can be replaced."""
         path = self._config.log_forward_headers_file
         pairs = [line.partition(':') for line in self._env.disk.read(path).decode().splitlines()] if path else []
         if any(name.strip() and not colon for name, colon, _ in pairs):

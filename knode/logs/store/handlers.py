@@ -23,7 +23,7 @@ from knode.logs.store.threads import to_the_end
 from knode.node.errors import BadRequestError
 
 SEARCHES_AT_ONCE = 2
-"""The agent has four threads for the disk. One stays free for the collector, and one for pods."""
+"""Most concurrent searches. Of the agent's four disk threads, one stays free for the collector and one for pods."""
 REQUESTS_MAX = 100
 REQUEST_BYTES_MAX = 4 << 20
 HEARTBEAT_S = 1.0

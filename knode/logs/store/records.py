@@ -1,4 +1,4 @@
-"""From CRI records to whole lines with their time stamps. Pure.
+"""Turns CRI records into whole lines with their time stamps. Pure.
 
 A stamp stays text (`2026-01-02T03:04:05.000000006`): it sorts like the time, and few are ever converted.
 """
@@ -60,7 +60,10 @@ def _shape(heads: bytes) -> bytes:
 
 
 def _joined(parts: Lines, partials: list[bool]) -> tuple[Lines, bool]:
-    """Also whether the last line continues. A short partial record is the end of the container's output."""
+    """Join partial records into lines, and tell whether the last line continues.
+
+    A short partial record ends the output.
+    """
     lines, continues = Lines([], []), False
     for stamp, text, partial in zip(*parts, partials, strict=True):
         if continues and len(lines.texts[-1]) + len(text) <= LINE_BYTES_MAX:
@@ -78,7 +81,7 @@ def time_of(stamp: bytes) -> int:
 
 @lru_cache(256)
 def _minute(text: bytes) -> int:
-    """An impossible date, which only a damaged file has, counts as 1970."""
+    """Parse the minute of a stamp. An impossible date, which only a damaged file has, counts as 1970."""
     year, month, *rest = map(int, re.split(rb'[-T:]', text))
     return calendar.timegm((year, month, *rest, 0)) * SECOND if 1970 <= year < 2200 and 1 <= month <= 12 else 0
 
@@ -88,7 +91,7 @@ def stamp_of(time: int) -> bytes:
 
 
 def by_columns(stamps: list[bytes]) -> bytes:
-    """The first character of each stamp, then the second, and so on. This compresses a third smaller."""
+    """Transpose the stamps: all first characters, then all second ones, and so on. This compresses a third smaller."""
     rows = b''.join(stamps)
     return b''.join(rows[column::STAMP_BYTES] for column in range(STAMP_BYTES))
 

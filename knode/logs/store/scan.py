@@ -30,7 +30,7 @@ class Scan:
         """check:  called often; raises to end the scan."""
         self._store, self._query, self._grants, self._check = store, query, grants, check
         self.start, self.end = (min(max(time, 0), TIME_MAX) for time in (times.start, times.stop))
-        """The caller may narrow them while it reads."""
+        """The time range, which the caller may narrow while it reads."""
         self._required = required = query.required()
         self._word_test = word_test(required)
         self._find = next(filter(None, map(_finder, required)), None)
@@ -47,7 +47,7 @@ class Scan:
         return self._store.spans(stream, self._readable_since(stream.labels), self.end, line=line)
 
     def lines(self, span: Span, *, backward: bool = False, levels: bool = True) -> Iterator[tuple[int, bytes, Labels]]:
-        """In the order of their times. levels: add the label `detected_level`."""
+        """The span's lines that pass the query, ordered by time. levels: add the label `detected_level`."""
         self._check()
         try:
             candidates = self._candidates(span)

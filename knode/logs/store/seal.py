@@ -1,4 +1,4 @@
-"""The checksum of all in the database but the compressed lines, which have their own.
+"""A checksum over the whole database, except the compressed lines, which have their own.
 
 It is the sum of the rows' checksums. Triggers keep it up to date, in the transaction that changes a row. They are
 temporary ones, so the file stays open to releases that do not know the function.

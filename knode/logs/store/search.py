@@ -33,7 +33,7 @@ from knode.logs.store.settings import LOSSES
 from knode.logs.store.store import Store, Stream
 
 CHANGES_MAX = 200_000
-"""Points of a metric query at which a series changes its value."""
+"""Most points of a metric query at which a series changes its value."""
 TAIL_BYTES = 512 << 10
 TAIL_PIECES, TAIL_LINES = 256, 2000
 """A tail answers when it has this much to send, or has read this many pieces of this many lines."""
@@ -48,7 +48,7 @@ class Searcher:
         self._changes = 0
 
     def answer(self) -> Obj:
-        """Raises QueryError."""
+        """Run the search and return its result. Raises QueryError."""
         try:
             return self._answer()
         except sqlite3.Error as e:

@@ -1,4 +1,4 @@
-"""The parts of the log store, joined for the agent."""
+"""Assembles the parts of the log store for the agent."""
 
 from __future__ import annotations
 

@@ -17,9 +17,9 @@ LOSSES = {
 
 class Retention(NamedTuple):
     size: int
-    """In bytes; 0: nothing is stored."""
+    """The size limit in bytes; 0 stores nothing."""
     age: int
-    """In nanoseconds."""
+    """The age limit in nanoseconds."""
 
 
 class Metrics:

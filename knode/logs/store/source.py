@@ -31,7 +31,7 @@ class Cursor(NamedTuple):
 
 
 class Chunk(NamedTuple):
-    """The store commits the lines together with the cursor behind them."""
+    """Lines read from a log, and the cursor after them. The store commits both together."""
 
     path: Path
     cursor: Cursor
@@ -41,7 +41,7 @@ class Chunk(NamedTuple):
 
 class Source:
     def __init__(self, path: Path, labels: Callable[[], Labels]) -> None:
-        """Raises OSError."""
+        """Open a container's log for collection. Raises OSError."""
         self.path, self._labels = path, labels
         oldest = open_first(path, *reversed(_AGES)) if self._exists(0) or self._exists(1) else None
         if oldest is None:
@@ -52,11 +52,11 @@ class Source:
         self.behind = False
         """The last read did not reach the end of the log."""
         self.ended = False
-        """The container writes no more."""
+        """Whether the container has stopped writing."""
 
     @property
     def empty(self) -> bool:
-        """Does not use the open file, which a reading thread may replace."""
+        """Whether the log is empty. This avoids the open file, which a reading thread may replace."""
         try:
             return not self.path.stat().st_size and not self._exists(1)
         except FileNotFoundError:

@@ -34,7 +34,7 @@ PAGE_BYTES = 4096
 MERGED_BLOCKS, SMALL_BYTES = 8, 64 << 10
 """Eight small blocks of one tier become one of the next tier. Slow output then compresses as well as a burst."""
 DROP_BYTES = 1 << 20
-"""Dropped in one transaction, whose journal must fit on a full disk."""
+"""Most bytes dropped in one transaction, whose journal must fit on a full disk."""
 _ZSTD = {zstd.CompressionParameter.compression_level: 1, zstd.CompressionParameter.checksum_flag: 1}
 _SCHEMA = f"""
 PRAGMA locking_mode = EXCLUSIVE; PRAGMA page_size = {PAGE_BYTES}; PRAGMA auto_vacuum = FULL;
@@ -60,7 +60,7 @@ _AT_LINE = 'FROM blocks WHERE stream = ? AND line <= ? ORDER BY line DESC LIMIT 
 
 
 class DamagedBlock(Exception):
-    """Its checksum is wrong."""
+    """A stored block has a wrong checksum."""
 
 
 class Stream(NamedTuple):
@@ -86,7 +86,7 @@ class Span(NamedTuple):
 
 class Store:
     def __init__(self, path: Path, merge_span: int, running: RunningTime) -> None:
-        """merge_span:  merging makes no block that covers more time, because a block expires as a whole."""
+        """merge_span: the longest time that a merged block may cover, because a block expires as a whole."""
         self._merge_span, self._running, self._lock = merge_span, running, threading.RLock()
         self._db = sqlite3.connect(path, timeout=0, check_same_thread=False)
         try:
@@ -145,7 +145,7 @@ class Store:
             pass
 
     def _insert(self, stream: int, line: int, tier: int, stamps: list[bytes], text: bytes) -> int:
-        """Returns the time of the newest line."""
+        """Insert a block, and return the time of its newest line."""
         ordered = sorted(stamps)  # they nearly always are, so this is one pass
         first, last = time_of(ordered[0]), time_of(ordered[-1])
         parts = word_list(text), by_columns(stamps), text
@@ -180,7 +180,7 @@ class Store:
     # --- reading
 
     def streams(self, start: int) -> list[Stream]:
-        """Those with a line at or after `start`, the most recent first."""
+        """The streams with a line at or after `start`, the most recent first."""
         rows = self._sql('SELECT id, labels, lines FROM streams WHERE last >= ? ORDER BY last DESC', start)
         return [Stream(*row) for row in rows]
 
@@ -194,12 +194,15 @@ class Store:
         return [Span(stream, *row) for row in rows if row[0] < row[1]]
 
     def may_match(self, span: Span, test: Callable[[bytes], bool]) -> bool:
-        """test: of the block's word list. Raises DamagedBlock."""
+        """Whether the block's word list passes `test`. Raises DamagedBlock."""
         rows = self._sql(f'SELECT words {_AT_LINE}', span.stream.id, span.line)
         return any(words is None or test(_unpack(words)) for (words,) in rows)
 
     def read(self, span: Span) -> tuple[bytes, Callable[[], list[bytes]]] | None:
-        """The lines, joined by line feeds, and a function for their stamps. None: dropped. Raises DamagedBlock."""
+        """A span's lines, joined by line feeds, and a function for their stamps; None if dropped.
+
+        Raises DamagedBlock.
+        """
         rows = self._sql(f'SELECT line, lines, stamps, text {_AT_LINE}', span.stream.id, span.line)
         if not rows or rows[0][0] + rows[0][1] <= span.line:
             return None
@@ -262,7 +265,7 @@ class Store:
         return dict(self._sql('SELECT reason, last FROM losses'))
 
     def drop_cursors(self, pods: Path) -> None:
-        """Of logs that are no longer in the directory of pods."""
+        """Delete the cursors of logs that are no longer in the directory of pods."""
         with self._transaction():
             for (key,) in self._sql('SELECT path FROM cursors'):
                 if not any((pods / f'{key}{suffix}').exists() for suffix in ('', '.1', '.2')):  # it may be rotating
@@ -274,7 +277,7 @@ class Store:
 
 
 def _cursor_key(path: Path) -> str:
-    """`UID/logs/CONTAINER/ATTEMPT.log`, which stays valid when the data directory moves."""
+    """A log's key, `UID/logs/CONTAINER/ATTEMPT.log`, which stays valid when the data directory moves."""
     return '/'.join(path.parts[-4:])
 
 

@@ -19,7 +19,7 @@ class Run(NamedTuple):
     stream: Stream
     line: int
     lines: list[tuple[bytes, bytes]]
-    """Stamp and text."""
+    """The time stamp and text of each line."""
 
 
 class Retry(Exception):
@@ -72,7 +72,7 @@ class Loki:
 
     content_type = 'application/json'
     LABELS_MAX = 14
-    """Loki accepts 15 by default (`max_label_names_per_series`), and adds `service_name` itself."""
+    """Most labels of a stream. Loki accepts 15 by default (`max_label_names_per_series`), and adds `service_name`."""
 
     def encode(self, runs: Sequence[Run]) -> bytes:
         streams = []
@@ -83,7 +83,7 @@ class Loki:
         return orjson.dumps({'streams': streams})
 
     def rejections(self, status: int, body: bytes, lines: int) -> list[str]:
-        """With 400, Loki has stored the valid lines of the request, but it does not count them."""
+        """A 400 counts as a rejection of all lines: Loki has stored the valid ones, but does not say how many."""
         if status not in (200, 204, 400):
             raise Retry(_text(status, body))
         return [_text(status, body)] * lines if status == 400 else []

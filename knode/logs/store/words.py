@@ -20,11 +20,11 @@ _DELETED = bytes(set(range(256)) - set(_LETTERS + _LETTERS.upper() + _SEPARATORS
 _PHRASES = re.compile(r'(?:\(\?i\))?((?:[\w |.,:;=/"\'@#%&<>!~-]|(?<=\.)[*+]|\\[^\w|])*)', re.ASCII)
 """A regular expression of only literal text, wildcards and alternatives."""
 _FOLDED = ('\N{KELVIN SIGN}'.encode(), '\N{LATIN SMALL LETTER LONG S}'.encode())
-"""`(?i)k` and `(?i)s` match these."""
+"""The non-ASCII letters that `(?i)k` and `(?i)s` match."""
 
 
 def word_list(text: bytes) -> bytes | None:
-    """None: the text has no useful list."""
+    """Build the word list of a block's text; None if the text has no useful list."""
     if not text.isascii() and any(letter in text for letter in _FOLDED):
         return None
     lines = set(io.BytesIO(text.translate(_TABLE, _DELETED)))
@@ -39,7 +39,7 @@ def word_test(filters: Iterable[LineFilter]) -> Callable[[bytes], bool]:
 
 
 def _phrases(line_filter: LineFilter) -> Iterable[str]:
-    """A matching line has the words of one of these."""
+    """The filter's alternative phrases. A matching line has all words of one of them."""
     for text in line_filter.texts:
         if not line_filter.is_regex:
             yield text

@@ -20,13 +20,13 @@ STREAMS_MAX = 50_000
 FREE_BYTES_MIN = 256 << 20
 """The store shrinks to leave this much free: twice the default threshold at which pods are evicted."""
 SIZE_MIN = 1 << 20
-"""It keeps this much even then, so that recent lines can be searched and followed."""
+"""The store keeps this much even on a full disk, so that recent lines can be searched and followed."""
 RESERVE_BYTES = 4 << 20
-"""Of a file that is deleted when the disk is full, because SQLite needs space to delete."""
+"""The size of a reserve file that is deleted when the disk is full, because SQLite needs space to delete."""
 
 
 class Writer:
-    """Its methods block and raise OSError. One thread at a time may call them."""
+    """Writes to the log store. Its methods block and raise OSError, and only one thread at a time may call them."""
 
     def __init__(self, env: Env, directory: Path, retention: Retention, metrics: Metrics) -> None:
         self._env, self._directory, self._retention, self._metrics = env, directory, retention, metrics
@@ -36,7 +36,7 @@ class Writer:
         """Reason and text of events for the caller to emit."""
 
     def copy(self, sources: Iterable[Source]) -> None:
-        """One chunk of each source. Small chunks share a transaction."""
+        """Copy one chunk of each source into the store. Small chunks share a transaction."""
         with self._opened() as store:
             batch: list[Chunk] = []
             size = 0
@@ -107,7 +107,10 @@ class Writer:
 
     @contextlib.contextmanager
     def _opened(self) -> Iterator[Store]:
-        """A damaged database is set aside. The next call starts a new one from the log files that still exist."""
+        """Yield the open store.
+
+        A damaged one is set aside, and the next call starts anew from the remaining log files.
+        """
         path = self._directory / DATABASE
         try:
             if self.store is None:

@@ -28,9 +28,9 @@ _prctl, _signalfd = getattr(_libc, 'prctl', None), getattr(_libc, 'signalfd', No
 _SIG_DFL, _SIG_IGN = None, ctypes.c_void_p(1)
 _SIGCHLD, _SIGTERM = int(signal.SIGCHLD), int(signal.SIGTERM)
 _SIGNALFD_BYTES = 128
-"""One record of a signalfd; it begins with the signal's number."""
+"""The size of one record of a signalfd, which begins with the signal's number."""
 _SENDER = 12
-"""Where the sender's pid is in it."""
+"""The offset of the sender's pid in a signalfd record."""
 
 
 def _signal_set(numbers: Iterable[int]) -> ctypes.Array[ctypes.c_uint64]:
@@ -41,7 +41,7 @@ def _signal_set(numbers: Iterable[int]) -> ctypes.Array[ctypes.c_uint64]:
 HELD = tuple(map(int, (signal.SIGCHLD, signal.SIGTERM, signal.SIGIO)))
 _INHERITED = {number for number in signal.valid_signals() if signal.getsignal(number) == signal.SIG_IGN}
 _IGNORED = tuple(map(int, {*_INHERITED, signal.SIGINT, signal.SIGHUP}))
-"""By Python, by the shell of a background job (SIGQUIT), and by the zygote."""
+"""The signals that may be ignored here: by Python, by the shell of a background job (SIGQUIT), or by the zygote."""
 _HELD_SET, _NO_SIGNALS = _signal_set(HELD), _signal_set(())
 _SIG_BLOCK, _SIG_SETMASK = int(signal.SIG_BLOCK), int(signal.SIG_SETMASK)
 
@@ -63,14 +63,14 @@ def close_all_but(*kept: int) -> None:
 
 
 def rfc3339_nano(ns: int) -> str:
-    """`2026-01-02T03:04:05.000000006Z`: nine digits always, as container runtimes write them."""
+    """Format a time as `2026-01-02T03:04:05.000000006Z`, always with nine digits, as container runtimes do."""
     seconds, rest = divmod(ns, 1_000_000_000)
     t = time.gmtime(seconds)
     return f'{t[0]:04}-{t[1]:02}-{t[2]:02}T{t[3]:02}:{t[4]:02}:{t[5]:02}.{rest:09}Z'
 
 
 def hold_signals() -> int:
-    """From now on the signals `HELD` wait to be read by `read_signals` from this descriptor, which never blocks.
+    """Block the signals `HELD`, and return a non-blocking descriptor from which `read_signals` reads them.
 
     No handlers: `signal.signal` makes enums of all it handles, which in a fresh fork costs 50 µs a call.
     """
@@ -82,7 +82,7 @@ def hold_signals() -> int:
 
 
 def read_signals(fd: int, *, from_outside: bool) -> set[int]:
-    """The signals that have come since.
+    """The signals that have arrived since the last call.
 
     from_outside:  SIGTERM counts only from outside of our PID namespace, where its sender has no pid.
     """
@@ -99,24 +99,24 @@ def read_signals(fd: int, *, from_outside: bool) -> set[int]:
 
 
 def default_signals() -> None:
-    """For a child that will exec: no signal is ignored or held back."""
+    """Reset all signals to their defaults and unblock them, in a child that will exec."""
     for number in _IGNORED:
         _signal(number, _SIG_DFL)
     _sigprocmask(_SIG_SETMASK, _NO_SIGNALS, None)
 
 
 def reap_nobody() -> None:
-    """Children that end leave no zombie, from now on."""
+    """Let the kernel reap this process's children from now on, so that they leave no zombies."""
     _signal(_SIGCHLD, _SIG_IGN)
 
 
 def prctl(option: int, value: int, answer: int = 0) -> bool:
-    """Whether the kernel gave this answer; elsewhere than on Linux False."""
+    """Call prctl(2), and return whether its result is `answer`. False on other systems than Linux."""
     return bool(_prctl is not None and _prctl(option, value, 0, 0, 0) == answer)
 
 
 _CAPABILITIES = [n for n in range(64) if prctl(PR_CAPBSET_READ, n, 1) or prctl(PR_CAPBSET_READ, n, 0)]
-"""All that the kernel knows: a new user namespace also brings those that the agent lacks."""
+"""All capabilities that the kernel knows. A new user namespace also grants those that the agent lacks."""
 
 
 def bound_capabilities(kept: list[int]) -> None:
@@ -132,7 +132,7 @@ def read_file(path: str) -> bytes:
 
 
 def read_all(fd: int) -> bytes:
-    """All until the end of the stream; closes `fd`. Raises OSError."""
+    """Read to the end of the stream, and close `fd`. Raises OSError."""
     try:
         parts = []
         while part := os.read(fd, 1 << 16):
@@ -143,7 +143,7 @@ def read_all(fd: int) -> bytes:
 
 
 def write_all(fd: int, data: bytes) -> None:
-    """Raises OSError."""
+    """Write all of `data` to a descriptor. Raises OSError."""
     view = memoryview(data)
     while view:
         view = view[os.write(fd, view) :]
@@ -161,14 +161,14 @@ def write_file(path: str, text: str) -> None:
 
 
 def make_file(path: str, mode: int) -> None:
-    """An empty file where there is none; `mode` whatever the umask says."""
+    """Create an empty file if there is none, with `mode` regardless of the umask."""
     fd = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC, mode)
     os.fchmod(fd, mode)
     os.close(fd)
 
 
 def replace_file(path: str, data: bytes, *, mode: int = 0o600, sync: bool) -> None:
-    """Old or new content, never a mixture. `sync` also makes it survive a power cut."""
+    """Replace a file atomically. With `sync` the new content also survives a power cut."""
     draft = path + '.tmp'
     fd = os.open(draft, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o600)
     try:
@@ -183,8 +183,9 @@ def replace_file(path: str, data: bytes, *, mode: int = 0o600, sync: bool) -> No
 
 
 def watch_removals(directory: str) -> None:
-    """SIGIO whenever an entry of `directory` goes, where the kernel tells. Other than with inotify, of which a user has
-    128, any number of processes can ask.
+    """Ask for SIGIO whenever an entry of `directory` is removed, if the kernel supports that.
+
+    Any number of processes can do so, whereas a user has only 128 inotify instances.
     """
     fd = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     with contextlib.suppress(OSError):
@@ -206,7 +207,7 @@ def start_ticks(pid: int) -> int:
 
 
 def inner_pid(pid: int) -> int:
-    """What the machine's process `pid` is called one PID namespace further in; 0: it is not there."""
+    """The pid that a process of the machine has one PID namespace further in; 0 if it is not in one."""
     try:
         lines = read_file(f'/proc/{pid}/status').splitlines()
     except OSError:

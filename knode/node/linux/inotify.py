@@ -21,7 +21,7 @@ _libc = ctypes.CDLL(None, use_errno=True)
 
 
 class DirectoryWatch:
-    """`with DirectoryWatch(path) as w: w.changed.clear(); …; await w.changed.wait()`. Raises OSError."""
+    """Sets the event `changed` when a directory changes. Use it in a `with` block. Raises OSError."""
 
     def __init__(self, path: Path, events: int = _EVENTS) -> None:
         self.changed = asyncio.Event()
@@ -62,7 +62,10 @@ class DirectoryAlarms:
         self._armed: dict[int, Path] = {}
 
     def arm(self, path: Path) -> bool:
-        """False: the directory cannot be watched. A user has 128 inotify instances by default."""
+        """Watch for the directory's next change.
+
+        False if that is impossible: a user has 128 inotify instances by default.
+        """
         if self._fd < 0:
             self._fd = _libc.inotify_init1(_FLAGS)
             if self._fd < 0:

@@ -19,7 +19,7 @@ from enum import StrEnum
 CLONE_NEWNS, CLONE_NEWUSER = 0x00020000, 0x10000000
 MS_REC, MS_PRIVATE = 16384, 1 << 18
 MAP_LINES_MAX = 340
-"""Of a `uid_map`; the kernel refuses more."""
+"""The kernel's limit on the lines of a `uid_map`."""
 _DONE = b'done'
 _NOTHING = 'none'
 
@@ -30,12 +30,12 @@ class Ids(StrEnum):
     RANGE = 'range'
     """`newuidmap` and a subordinate range: ids 0 to some 65,536, of which 0 is the user."""
     SINGLE = 'single'
-    """One id only: 0 is the user."""
+    """The user namespace has one id: 0, which maps to the user."""
 
 
 @functools.cache
 def available() -> Ids | None:
-    """The best that works, by a real mount in a child process (20 ms). None: this user gets no user namespace.
+    """The best `Ids` that works, tested by a mount in a child process (20 ms); None if no user namespace is allowed.
 
     A successful `unshare` proves nothing: AppArmor may allow the namespace and deny every privilege in it.
     """
@@ -110,7 +110,7 @@ def _enter_range(commands: Sequence[tuple[str, ...]]) -> None:
 
 
 def _map_from_outside(commands: Sequence[tuple[str, ...]], ready: int, answer: int) -> None:
-    """Never returns. What the tools complain of is the answer."""
+    """Run the mapping tools in the forked child, and write their errors to `answer`. Never returns."""
     try:
         signal.signal(signal.SIGCHLD, signal.SIG_DFL)
         if os.read(ready, len(_DONE)) != _DONE:
@@ -129,7 +129,7 @@ def _map_from_outside(commands: Sequence[tuple[str, ...]], ready: int, answer: i
 
 
 def _finish(pid: int, answer: int) -> bytes:
-    """All that the child writes, after its end."""
+    """Wait for the child to exit, and return all that it wrote."""
     text = _read(answer)
     with contextlib.suppress(ChildProcessError):  # SIGCHLD is ignored: the kernel has reaped it
         os.waitpid(pid, 0)
@@ -159,7 +159,7 @@ def _write(path: str, text: str) -> None:
 
 
 def _works(ids: Ids) -> bool:
-    """Whether a mount succeeds with it. Only for a process that ends afterwards."""
+    """Whether a mount succeeds with these ids. Call it only in a process that exits afterwards."""
     try:
         enter(ids)
         _check(_libc.unshare(CLONE_NEWNS), 'unshare')

@@ -24,7 +24,7 @@ PROTOCOLS = (
     'channel.k8s.io', 'base64.channel.k8s.io',
 )  # fmt: skip
 MESSAGE_BYTES_MAX = 32 * 1024 * 1024
-"""As upstream. Some clients send all of a command's input in one message."""
+"""The size limit of a message, as upstream. Some clients send all of a command's input in one message."""
 HEARTBEAT_S = 30.0
 
 
@@ -41,7 +41,7 @@ class Socket:
         return self.response.ws_protocol or 'channel.k8s.io'
 
     async def send(self, channel: int, data: bytes) -> None:
-        """Raises ConnectionError."""
+        """Send data on a channel. Raises ConnectionError."""
         if self.response.closed:
             raise ConnectionResetError('the WebSocket is closed')
         if 'base64' in self.protocol:
@@ -50,7 +50,7 @@ class Socket:
             await self.response.send_bytes(bytes([channel]) + data)
 
     async def receive(self) -> tuple[int, bytes] | None:
-        """(channel, data); None at the end. What is no message of the protocol is skipped, as upstream does."""
+        """The next (channel, data); None at the end. Malformed messages are skipped, as upstream does."""
         async for message in self.response:
             if message.type not in {aiohttp.WSMsgType.BINARY, aiohttp.WSMsgType.TEXT} or not message.data:
                 continue

@@ -28,7 +28,7 @@ def _resolve(future: asyncio.Future[None]) -> None:
 
 
 async def read(fd: int) -> bytes:
-    """Some bytes of a non-blocking descriptor; empty at its end (for a terminal: when its last process is gone)."""
+    """Read from a non-blocking descriptor. Empty at its end, which for a terminal is when its last process is gone."""
     while True:
         try:
             return os.read(fd, READ_BYTES)
@@ -39,7 +39,7 @@ async def read(fd: int) -> bytes:
 
 
 async def write(fd: int, data: bytes) -> bool:
-    """All of `data` to a non-blocking descriptor. False: the reader is gone."""
+    """Write all of `data` to a non-blocking descriptor. Returns False if the reader is gone."""
     view = memoryview(data)
     while view:
         try:

@@ -1,4 +1,4 @@
-"""`/exec` and `/attach`: a command beside a container, or the container itself, joined to a client's streams."""
+"""`/exec` and `/attach`: connects a client's streams to a new command in a container, or to the container itself."""
 
 from __future__ import annotations
 
@@ -102,7 +102,7 @@ class StreamHandlers:
         return streams.response
 
     async def _attach(self, request: web.Request) -> web.StreamResponse:
-        """The end of the client's input closes the container's input with `stdinOnce`, and otherwise detaches.
+        """Attach a client. The end of its input closes the container's input with `stdinOnce`, and otherwise detaches.
 
         Source: containerd internal/cri/io/container_io.go, Attach.
         """
@@ -163,7 +163,7 @@ def _wants(request: web.Request) -> set[str]:
 
 
 def _open_streams(streams: RemoteStreams, wants: set[str], terminal: Callable[[], tuple[int, int]]) -> Streams:
-    """The command's side of the streams; our side is the channels' from now on."""
+    """Create the command's pipes or terminal and return its ends. `streams` takes over the other ends."""
     if 'tty' in wants:
         master, slave = terminal()
         streams.carry(

@@ -31,7 +31,7 @@ class PodPorts:
         return f'error forwarding port {port} to pod {self._state.uid}, uid : {reason}'
 
     async def connect(self, port: int) -> Connection:
-        """Raises OSError with the text for the client."""
+        """Connect to a port of the pod. Raises OSError with the text for the client."""
         try:
             async with asyncio.timeout(CONNECT_TIMEOUT_S):
                 return await self._connect(port)
@@ -43,14 +43,17 @@ class PodPorts:
         raise OSError(self.error(port, f'failed to connect to {target} inside the pod: dial tcp {target}: {reason}'))
 
     async def _connect(self, port: int) -> Connection:
-        """To the pod's localhost if it has one of its own, otherwise to its IP address."""
+        """Connect to the pod's localhost if it has its own, and otherwise to its IP address."""
         if self._state.own_network:
             with contextlib.suppress(ConnectionRefusedError):  # the program may listen on the pod's IP address alone
                 return await asyncio.open_connection(sock=await self._dial(port, LOCALHOST))
         return await asyncio.open_connection(sock=await self._dial(port))
 
     async def _dial(self, port: int, client: str = '') -> socket.socket:
-        """Never to a program of the machine in the place of a confined pod."""
+        """Connect to a pod.
+
+        A confined pod without its own network is refused: a program of the machine might answer.
+        """
         state = self._state
         if state.has_forbidden_network or (state.confined and not state.sandbox):
             raise OSError('the pod has no network of its own')

@@ -23,11 +23,11 @@ from knode.server.streams.portforward import Relay
 log = structlog.get_logger('knode.portforward')
 
 PORTS_MAX = 64
-"""Channel numbers are one byte, and two channels belong to a port."""
+"""Most ports of one request. Channel numbers are one byte, and each port takes two channels."""
 
 
 def ports_of(request: web.Request) -> list[int]:
-    """Raises BadRequestError."""
+    """The ports that the request's query names. Raises BadRequestError."""
     texts = [p for value in request.query.getall('ports', []) for p in value.split(',')]
     if not texts:
         raise BadRequestError('query parameter "ports" is required')
@@ -40,7 +40,7 @@ def ports_of(request: web.Request) -> list[int]:
 
 
 async def serve(request: web.Request, pod: PodPorts) -> web.StreamResponse:
-    """Raises BadRequestError."""
+    """Serve a port-forward request over WebSocket channels. Raises BadRequestError."""
     ports = ports_of(request)
     socket = Socket()
     await socket.response.prepare(request)

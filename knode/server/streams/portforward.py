@@ -27,9 +27,9 @@ log = structlog.get_logger('knode.portforward')
 PROTOCOL = 'portforward.k8s.io'
 TUNNELLED = f'SPDY/3.1+{PROTOCOL}'
 CONNECTIONS_MAX = 2048
-"""Open connections of one forwarder. The error stream of one more names this limit."""
+"""Most open connections of one forwarder. A further one gets an error that names this limit."""
 WAITING_FRAMES_MAX = 4
-"""Frames that a pod has not taken yet, per connection; then the forwarder reads no further."""
+"""Most frames per connection that the pod has not taken yet. Then the forwarder stops reading."""
 READ_BYTES = 32 * 1024
 
 
@@ -55,7 +55,7 @@ class WebSocketCarrier:
 
 
 async def serve(request: web.Request, pod: PodPorts) -> web.StreamResponse:
-    """Raises BadRequestError, ProtocolRefused: no protocol of ours is offered."""
+    """Serve a port-forward request. Raises BadRequestError, or ProtocolRefused if no supported protocol is offered."""
     if asks_for_spdy(request):
         duplex = await accept(request, negotiate(request.headers, (PROTOCOL,)))
         try:
@@ -80,12 +80,15 @@ class Relay:
         self._over = False
 
     async def put(self, data: bytes | None) -> None:
-        """None is the end of the client's bytes. Waits while the pod does not take them."""
+        """Queue the client's bytes, or None for their end. Waits while the pod does not take them."""
         if not self._over:
             await self._waiting.put(data)
 
     async def run(self, connection: Awaitable[Connection], send: Callable[[bytes], Awaitable[None]]) -> str:
-        """Returns what went wrong with the pod; empty: nothing. Raises ConnectionError: the client is gone."""
+        """Relay, and return the error on the pod's side or an empty string.
+
+        Raises ConnectionError if the client is gone.
+        """
         try:
             return await self._run(connection, send)
         finally:
@@ -111,7 +114,7 @@ class Relay:
         return ''
 
     async def _feed(self, writer: asyncio.StreamWriter) -> None:
-        """Empties the queue even after the pod has closed the connection."""
+        """Write the client's bytes to the pod. It empties the queue even after the pod has closed the connection."""
         listening = True
         while (data := await self._waiting.get()) is not None:
             if listening:
@@ -126,7 +129,7 @@ class Relay:
 
 
 async def _read(reader: asyncio.StreamReader) -> bytes:
-    """Empty at the end, and when the pod has reset the connection."""
+    """Read from the pod. The result is empty at the end, and after a reset."""
     try:
         return await reader.read(READ_BYTES)
     except ConnectionError:
@@ -151,7 +154,7 @@ class Forwarder:
         self._pairs: dict[int, _Pair] = {}
 
     async def run(self) -> None:
-        """Until the client leaves."""
+        """Forward connections until the client leaves."""
         try:
             async for frame in self._spdy.frames():
                 await self._take(frame)

@@ -44,7 +44,7 @@ def failure(message: str) -> dict[str, Any]:
 
 
 class RemoteStreams(ABC):
-    """Owns the descriptors it is given and closes them."""
+    """Carries a command's streams to and from a client. It owns the descriptors that it is given, and closes them."""
 
     def __init__(self) -> None:
         self._stdin = -1
@@ -69,15 +69,18 @@ class RemoteStreams(ABC):
 
     @abstractmethod
     async def open(self, request: web.Request) -> None:
-        """Agree with the client. Raises NodeError when the carrier refuses, ConnectionError when the client left."""
+        """Do the handshake with the client.
+
+        Raises NodeError if it is refused, and ConnectionError if the client left.
+        """
 
     @abstractmethod
     async def _write(self, stream: int, data: bytes) -> None:
-        """Raises ConnectionError."""
+        """Send output to the client on this stream. Raises ConnectionError."""
 
     @abstractmethod
     async def _end(self, stream: int) -> None:
-        """No more output on this stream. Raises ConnectionError."""
+        """Tell the client that this stream has no more output. Raises ConnectionError."""
 
     @abstractmethod
     async def _take_all(self) -> None:
@@ -131,7 +134,7 @@ class RemoteStreams(ABC):
             self.close_stdin()
 
     async def _watch(self) -> None:
-        """A command that takes no input must not keep `_receive` from seeing that the client is gone."""
+        """Notice that the client is gone, even while `_receive` is blocked by a command that takes no input."""
         await self._lost()
         self.left.set()
 

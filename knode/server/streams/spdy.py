@@ -62,7 +62,7 @@ class Spdy:
         self._rest = b''
 
     def receive(self, data: bytes) -> Iterator[Frame]:
-        """Complete frames. Raises SpdyError."""
+        """Feed received bytes, and yield the frames that are now complete. Raises SpdyError."""
         data, at = self._rest + data, 0
         while len(data) - at >= 8:
             first, second = struct.unpack_from('>II', data, at)
@@ -108,7 +108,7 @@ class Spdy:
         return found
 
     def syn(self, kind: int, stream: int, headers: Mapping[str, str]) -> bytes:
-        """SYN_STREAM or SYN_REPLY."""
+        """Encode a SYN_STREAM or SYN_REPLY frame."""
         pairs = b''.join(_text(k) + _text(v) for k, v in headers.items())
         block = self._deflate.compress(struct.pack('>I', len(headers)) + pairs)
         block += self._deflate.flush(zlib.Z_SYNC_FLUSH)

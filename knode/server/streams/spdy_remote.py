@@ -31,11 +31,11 @@ LINGER_S = 2.0
 """How long a client may take to close after it has received the outcome."""
 HEARTBEAT_S = 30.0
 SIZES_BYTES_MAX = 4096
-"""Terminal sizes that have not been understood yet."""
+"""Most buffered bytes of terminal sizes that have not been parsed yet."""
 
 
 class StreamsMissing(ConnectionError):
-    """The client did not open what it had asked for."""
+    """The client did not open all the streams that it had asked for."""
 
 
 class SpdyStreams(RemoteStreams):
@@ -69,7 +69,7 @@ class SpdyStreams(RemoteStreams):
         return expected
 
     async def open(self, request: web.Request) -> None:
-        """Raises ProtocolRefused, BadRequestError; StreamsMissing after the upgrade."""
+        """Upgrade and wait for the streams. Raises ProtocolRefused, BadRequestError, and later StreamsMissing."""
         if not self._wants & {'stdin', 'stdout', 'stderr'}:
             raise BadRequestError('you must specify at least 1 of stdin, stdout, stderr')
         self._protocol = negotiate(request.headers, PROTOCOLS)

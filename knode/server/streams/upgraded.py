@@ -28,7 +28,7 @@ def asks_for_spdy(request: web.BaseRequest) -> bool:
 
 
 def negotiate(headers: CIMultiDictProxy[str], spoken: Sequence[str]) -> str:
-    """Empty when the client offers nothing: the oldest clients did not. Raises ProtocolRefused."""
+    """Choose the stream protocol; empty if the client offers none, as the oldest did. Raises ProtocolRefused."""
     offered = [p.strip() for value in headers.getall(OFFER, []) for p in value.split(',') if p.strip()]
     if not offered:
         return ''
@@ -43,7 +43,7 @@ def negotiate(headers: CIMultiDictProxy[str], spoken: Sequence[str]) -> str:
 
 
 async def accept(request: web.BaseRequest, protocol: str) -> Duplex:
-    """Raises ConnectionResetError."""
+    """Upgrade the connection to SPDY with this protocol. Raises ConnectionResetError."""
     headers = [('Connection', 'Upgrade'), ('Upgrade', UPGRADE)]
     return await take_over(request, [*headers, (OFFER, protocol)] if protocol else headers)
 
@@ -52,10 +52,10 @@ class Carrier(Protocol):
     """What SPDY's bytes travel on."""
 
     async def receive(self) -> bytes:
-        """Empty at the end."""
+        """Receive some bytes; empty at the end of the connection."""
 
     async def send(self, data: bytes) -> None:
-        """Waits while too much is under way. Raises ConnectionError."""
+        """Send data, and wait while too much is unsent. Raises ConnectionError."""
 
 
 class SpdyConnection:
@@ -67,7 +67,7 @@ class SpdyConnection:
         self._pings = 0
 
     async def frames(self) -> AsyncIterator[Frame]:
-        """Until the client closes. Raises SpdyError."""
+        """Yield the client's frames until it closes the connection. Raises SpdyError."""
         while data := await self._carrier.receive():
             for frame in self._spdy.receive(data):
                 if frame.kind == PING:
@@ -77,7 +77,7 @@ class SpdyConnection:
                     yield frame
 
     async def ping(self) -> None:
-        """Raises ConnectionError, sooner or later, when the client is gone."""
+        """Send a ping. If the client is gone, this or a later call raises ConnectionError."""
         self._pings += 2
         await self._carrier.send(control(PING, 0, struct.pack('>I', self._pings)))
 
@@ -88,7 +88,7 @@ class SpdyConnection:
         await self._carrier.send(control(RST_STREAM, 0, struct.pack('>II', stream, REFUSED_STREAM)))
 
     async def send(self, stream: int, data: bytes, *, fin: bool = False) -> None:
-        """Raises ConnectionResetError."""
+        """Send data on a stream. Raises ConnectionResetError."""
         for at in range(0, len(data), DATA_BYTES) or (0,):
             part = data[at : at + DATA_BYTES]
             await self._carrier.send(data_frame(stream, part, fin=fin and at + DATA_BYTES >= len(data)))

@@ -1,4 +1,4 @@
-"""agnhost subcommands that connect to somebody and say whether they got through."""
+"""agnhost subcommands that connect to a server and report whether they got through."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ ACCOUNT = Path('/var/run/secrets/kubernetes.io/serviceaccount')
 
 
 def connect(args: list[str]) -> int:
-    """`connect HOST:PORT [--timeout=5s]`; the word for what went wrong goes to stderr, as upstream's."""
+    """Run `connect HOST:PORT [--timeout=5s]`. As upstream, it names a failure with one word on stderr."""
     where = next((a for a in args if not a.startswith('-')), '')
     address, _, port = where.rpartition(':')
     try:

@@ -13,7 +13,7 @@ from knode.standins import pause as pausing
 from knode.standins.agnhost import flag, flags
 
 LOOK_S = 1.0
-"""Between two looks at a file that may change."""
+"""The pause between two reads of a file that may change."""
 
 
 def pause(args: list[str]) -> int:
@@ -47,7 +47,7 @@ def dns_server_list(args: list[str]) -> int:
 
 
 def mount_test(args: list[str]) -> int:
-    """Make the files asked for, then tell about those asked about; the texts are what upstream's tests look for."""
+    """Create the requested files, then report on the requested ones, in the words that upstream's tests look for."""
     os.umask(0)
     try:
         for wanted, mode in (('new_file_0644', 0o644), ('new_file_0666', 0o666), ('new_file_0660', 0o660),
@@ -71,7 +71,7 @@ def mount_test(args: list[str]) -> int:
 
 
 def _follow(args: list[str]) -> int:
-    """`--file_content_in_loop`: tell a file's content again and again while the files of a volume change."""
+    """Implements `--file_content_in_loop`: prints a file's content repeatedly while the files of a volume change."""
     paths = flags(args, 'file_content_in_loop')
     until = time.monotonic() + float(flag(args, 'retry_time', '180')) if paths else 0.0
     while time.monotonic() < until:
@@ -93,7 +93,7 @@ def _make(path: str, mode: int) -> None:
 
 
 def _mode(mode: int) -> str:
-    """As Go's os.FileMode prints it."""
+    """Format a file mode as Go's os.FileMode does."""
     text = stat.filemode(mode)
     return ('-' if stat.S_ISREG(mode) else {'l': 'L'}.get(text[0], text[0])) + text[1:]
 
@@ -109,7 +109,7 @@ def _filesystem(path: str) -> str:
 
 
 def logs_generator(args: list[str]) -> int:
-    """`--log-lines-total` lines of an invented API server, spread over `--run-duration`."""
+    """Print `--log-lines-total` lines of an invented API server, spread over `--run-duration`."""
     total, duration = int(flag(args, 'log-lines-total', '0')), _seconds(flag(args, 'run-duration', '0s'))
     rng = random.Random()  # noqa: S311 — invented log lines
     for n in range(total):
@@ -121,7 +121,7 @@ def logs_generator(args: list[str]) -> int:
 
 
 def _seconds(text: str) -> float:
-    """Of a Go duration of one unit: 500ms, 20s, 2m."""
+    """Parse a Go duration with one unit, such as 500ms, 20s or 2m."""
     for unit, factor in (('ms', 0.001), ('s', 1.0), ('m', 60.0), ('h', 3600.0)):
         if text.endswith(unit):
             return float(text.removesuffix(unit)) * factor

@@ -14,7 +14,7 @@ DATA, HEADERS, SETTINGS, PING = 0, 1, 4, 6
 
 
 def serve(args: list[str]) -> int:
-    """`grpc.health.v1.Health`: SERVING, and NOT_SERVING after `--delay-unhealthy-sec` (-1: never)."""
+    """Serve `grpc.health.v1.Health`: SERVING, and NOT_SERVING after `--delay-unhealthy-sec` (-1 for never)."""
     healthy = Event()
     healthy.set()
     delay = float(flag(args, 'delay-unhealthy-sec', '-1'))
@@ -24,7 +24,7 @@ def serve(args: list[str]) -> int:
 
 
 def _answer(connection: socket.socket, healthy: Event) -> None:
-    """Whatever is called is taken for Health/Check."""
+    """Answer one connection. Every call is treated as Health/Check."""
     try:
         with connection, connection.makefile('rb') as frames:
             frames.read(PREFACE_BYTES)

@@ -1,4 +1,4 @@
-"""`agnhost guestbook`: a page that keeps entries in a primary, which tells its replicas; all find each other by name.
+"""`agnhost guestbook`: a frontend, a primary that stores entries, and its replicas. They find each other by DNS.
 
 Source: test/images/agnhost/guestbook.
 """
@@ -18,7 +18,7 @@ from knode.standins.agnhost.http import Answer, host, serve
 PRIMARY, REPLICA = 'agnhost-primary', 'agnhost-replica'
 REQUEST_S = 5.0
 REGISTER_S = 1.0
-"""Between tries to reach a primary that is not there yet."""
+"""The pause between attempts to reach a primary that is not up yet."""
 ENTRIES_MAX, REPLICAS_MAX = 1000, 100
 
 
@@ -45,7 +45,7 @@ class Guestbook:
         return 404, b'not found'
 
     def _proxy(self, query: dict[str, str]) -> Answer:
-        """What the page asks: writes go to the primary, reads to a replica."""
+        """Forward a request of the page: writes go to the primary, reads to a replica."""
         command = query.get('cmd', '')
         if command not in {'get', 'set'}:
             return 400, b'cmd must be get or set'
@@ -67,7 +67,7 @@ class Guestbook:
         return _said('Updated')
 
     def follow(self, primary: str) -> None:
-        """Register, and take over what the primary has."""
+        """Register as a replica, and copy the primary's entries."""
         while True:
             try:
                 known = json.loads(_ask(primary, self._backend_port, 'register', {'host': host()}))['data']
@@ -78,7 +78,7 @@ class Guestbook:
 
 
 def guestbook(args: list[str]) -> int:
-    """`--http-port` (80), `--backend-port` (6379), `--replicaof NAME` of a primary."""
+    """Run the guestbook: `--http-port` (80), `--backend-port` (6379), and `--replicaof NAME` for a replica."""
     port, primary = int(flag(args, 'http-port', '80')), flag(args, 'replicaof', '')
     book = Guestbook(int(flag(args, 'backend-port', '6379')))
     if primary:

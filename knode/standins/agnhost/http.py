@@ -56,7 +56,10 @@ def _saying(text: str) -> Callable[[str, str, dict[str, str]], Answer]:
 
 
 def serve(port: int, answer: Callable[[str, str, dict[str, str]], Answer]) -> int:
-    """HTTP/1.1, one request a connection. answer: (path with query, peer as ip:port, headers in lower case)."""
+    """Serve HTTP/1.1, one request per connection.
+
+    `answer` gets the target, the peer's ip:port and lower-case headers.
+    """
 
     def one(connection: socket.socket, peer: str) -> None:
         try:

@@ -1,4 +1,4 @@
-"""`agnhost netexec`: a server that says who it is and does over HTTP and UDP what tests of networks ask of it."""
+"""`agnhost netexec`: a server that reports its identity and runs the HTTP and UDP commands of network tests."""
 
 from __future__ import annotations
 
@@ -15,13 +15,13 @@ from knode.standins.agnhost import flag
 from knode.standins.agnhost.http import Answer, host, hostname, serve
 
 DIAL_S = 5.0
-"""What a dialled peer may take."""
+"""The timeout for a peer that `/dial` calls."""
 SHELL_S = 30.0
 DATAGRAM_BYTES_MAX = 2048
 
 
 def netexec(args: list[str]) -> int:
-    """`--http-port` (8080), `--udp-port` (8081; -1: none), `--delay-shutdown` is ignored."""
+    """Run agnhost's netexec: `--http-port` (8080), `--udp-port` (8081; -1 for none). `--delay-shutdown` is ignored."""
     udp = int(flag(args, 'udp-port', '-1' if 'test-webserver' in args else '8081'))
     if udp > 0:
         Thread(target=_serve_datagrams, args=(udp,), daemon=True).start()
