@@ -336,7 +336,7 @@ async def test_configurations_are_listed_updated_and_deleted_together(api, hook,
         conformance(f'{SUITE} should reject mutating webhook configurations with invalid match conditions'),
     ]),
 ])  # fmt: skip
-async def test_match_conditions_are_kept_and_bad_ones_refused(api, hook, kind):
+async def test_valid_match_conditions_are_stored_and_invalid_ones_refused(api, hook, kind):
     path = f'/apis/{GROUP}/{kind}webhookconfigurations'
     one = [{'name': 'expression-1', 'expression': "object.metadata.namespace == 'production'"}]
     two = [*one, {'name': 'expression-2', 'expression': "object.metadata.namespace == 'staging'"}]

@@ -51,7 +51,7 @@ async def test_an_object_that_leaves_the_selector_is_a_deleted_event(api):
 
 
 @conformance('Watchers should receive events on concurrent watches in same order')
-async def test_all_watchers_see_one_order(api):
+async def test_all_watchers_see_events_in_the_same_order(api):
     orders = []
     start = (await api.get(MAPS)).json['metadata']['resourceVersion']
     for i in range(10):
@@ -63,7 +63,7 @@ async def test_all_watchers_see_one_order(api):
 
 
 @conformance('Servers with support for API chunking should return chunks of results for list calls')
-async def test_pages_have_one_version_and_no_gaps(api):
+async def test_list_pages_share_one_resource_version_and_have_no_gaps(api):
     for i in range(23):
         await api.post('/api/v1/namespaces/default/podtemplates', {
             'metadata': {'name': f't{i:02}'}, 'template': {'spec': {'containers': [{'name': 'c', 'image': 'i'}]}},

@@ -179,7 +179,7 @@ async def test_command_and_args_replace_what_the_image_would_run(world: World) -
 
 @conformance('[sig-node] Pods should contain environment variables for services [NodeConformance] [Conformance]')
 @together
-async def test_services_are_announced_in_the_environment(world: World) -> None:
+async def test_services_appear_as_environment_variables(world: World) -> None:
     service = await world.make(SERVICES, 'foo-svc', spec={'ports': [{'port': 8765, 'targetPort': 8080}]})
     ip = service['spec']['clusterIP']
     text = ''
@@ -259,7 +259,7 @@ async def test_restart_policies_lead_to_their_phases(world: World, policy: str, 
     '[sig-node] Kubelet when scheduling a busybox command in a pod should print the output to logs [NodeConformance] [Conformance]'
 )
 @together
-async def test_output_is_in_the_log(world: World) -> None:
+async def test_the_output_of_a_container_is_in_its_log(world: World) -> None:
     assert await world.output('p', 'echo', 'Hello World') == 'Hello World\n'
 
 
@@ -507,7 +507,7 @@ async def test_a_passing_liveness_probe_restarts_nothing(world: World, kind: str
 
 @conformance(PROBING + 'should have monotonically increasing restart count [NodeConformance] [Conformance]')
 @together
-async def test_restarts_are_counted_upwards(world: World) -> None:
+async def test_the_restart_count_only_increases(world: World) -> None:
     await world.create(
         'p', 'sleep', '1000', container={'livenessProbe': {'exec': {'command': ['false']}, **QUICK}}, restartPolicy='Always'
     )  # fmt: skip

@@ -31,7 +31,7 @@ while True:
 """
 
 
-async def test_stand_ins_serve_without_the_files_of_the_machine(pods, tmp_path):
+async def test_stand_in_images_serve_without_seeing_the_files_of_the_machine(pods, tmp_path):
     await pods.client.patch(NAMESPACES, pods.namespace, {'metadata': {'labels': {ENFORCE: 'restricted'}}})
     leaf = pki.Authority(tmp_path / 'pki', Env.real()).ensure(pki.Leaf('pod', 'pod'))
     pair = ''.join(file.read_text() for file in leaf)

@@ -143,7 +143,7 @@ async def test_a_privileged_container_may_mount(pods):
     assert await pods.script('mount -t tmpfs x /home && echo mounted', **secured(privileged=True)) == ['mounted']
 
 
-async def test_host_namespaces_are_the_machines_when_the_pod_asks(pods):
+async def test_a_pod_shares_the_machines_namespaces_when_it_asks_for_them(pods):
     kinds = ('net', 'pid', 'ipc')
     script = '; '.join(f'readlink /proc/self/ns/{kind}' for kind in kinds)
     ours = [os.readlink(f'/proc/self/ns/{kind}') for kind in kinds]

@@ -47,7 +47,7 @@ for patience_s, thread in threads:
     thread.join(began + patience_s - time.monotonic())
 os._exit(0)
 """
-"""Prints which of a pod, the API and the name server answer in time. The errors of the others go to the log."""
+"""A program that prints which of a pod, the API and the name server answer in time. Errors go to the log."""
 
 
 def peer(space=None, pod=None):

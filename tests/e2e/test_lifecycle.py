@@ -109,7 +109,7 @@ def test_pods_get_their_grace_period_and_inherit_no_descriptor_of_the_callers_sh
     assert set((tmp_path / 'fds').read_text().split()) <= {'0', '1', '2', '10'}  # 10: the shell's own
 
 
-def test_a_cluster_ends_with_its_owner(new_cluster: Callable[[], LocalCluster]) -> None:
+def test_a_cluster_ends_when_its_owner_process_ends(new_cluster: Callable[[], LocalCluster]) -> None:
     cluster = new_cluster()
     owner = f'import subprocess, sys; sys.exit(subprocess.run({command(cluster, "--with-parent")!r}).returncode)'
     cluster.run(sys.executable, '-c', owner)

@@ -202,7 +202,7 @@ async def test_prometheus_scrapes_all_targets_and_every_panel_has_data(cluster: 
             (tmp_path / 'token').unlink()
 
 
-async def test_a_killed_agent_is_reported_and_no_line_is_lost_or_repeated(cluster: LocalCluster, loki):
+async def test_a_killed_agent_is_reported_and_no_log_line_is_lost_or_repeated(cluster: LocalCluster, loki):
     """The pod writes 12 MB, so its log rotates."""
     script = 'for i in $(seq 0 59); do seq -f %02000g ${i}00 ${i}99; sleep 0.05; done'
     followed, warnings, killed = [], [], False

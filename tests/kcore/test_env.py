@@ -68,7 +68,7 @@ async def test_a_quick_disk_is_synced_inline_until_its_first_slow_sync(
     assert await disk.sync_soon(threading.get_ident) != loop_thread
 
 
-async def test_a_quick_disk_may_take_long_once_in_a_while_but_not_twice_in_a_row(
+async def test_a_disk_stays_quick_after_one_slow_sync_but_not_after_two_in_a_row(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     took, now = 0.001, 0.0

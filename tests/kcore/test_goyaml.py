@@ -45,5 +45,5 @@ def test_json_is_read_by_json_rules_even_with_several_documents_in_a_row():
     assert list(goyaml.load_all(b'\xef\xbb\xbf{"a": "\\ud83d\\ude00"}\n {"b": 1}\n')) == [{'a': '\U0001f600'}, {'b': 1}]
 
 
-def test_what_only_begins_like_json_is_yaml():
+def test_text_that_only_begins_like_json_is_read_as_yaml():
     assert list(goyaml.load_all('{a: b}\n---\n{c: 1}')) == [{'a': 'b'}, {'c': 1}]

@@ -71,7 +71,7 @@ def test_the_authorities_of_the_system_are_read_at_the_first_connection(tmp_path
     assert context.get_ca_certs() == ssl.create_default_context().get_ca_certs() != []
 
 
-def test_a_failed_import_restores_everything():
+def test_a_failed_import_restores_all_that_was_patched():
     before = dict(vars(dataclasses)), ssl.SSLContext.set_default_verify_paths, gc.isenabled()
     with pytest.raises(ImportError), imports.quickly(), imports.quickly():
         raise ImportError

@@ -39,7 +39,7 @@ def test_a_seed_fixes_the_interleaving_and_seeds_differ() -> None:
     assert len({order(seed) for seed in range(30)}) > 5
 
 
-def test_callbacks_keep_their_order() -> None:
+def test_plain_callbacks_keep_their_order_in_the_simulation() -> None:
     """asyncio promises first in, first out for `call_soon`; only tasks are shuffled."""
 
     async def main() -> list[int]:
@@ -254,7 +254,7 @@ def test_a_paused_host_keeps_its_connections_and_reads_what_came_meanwhile() -> 
     world.run(main())
 
 
-def test_what_a_callback_raises_fails_the_run() -> None:
+def test_an_exception_in_a_callback_fails_the_simulation() -> None:
     async def main() -> None:
         asyncio.get_running_loop().call_soon(lambda: 1 // 0)
         await asyncio.sleep(1)
@@ -280,7 +280,7 @@ def test_sending_to_an_end_that_is_gone_resets_the_connection() -> None:
     world.run(main())
 
 
-def test_timers_go_off_after_years_too():
+def test_timers_fire_even_after_years_of_virtual_time():
     world = World(1)
 
     async def main() -> list[float]:

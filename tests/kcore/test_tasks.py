@@ -71,7 +71,7 @@ async def test_a_main_task_that_dies_is_exit_code_one() -> None:
     assert await until_signalled(die()) == 1
 
 
-def test_the_leaves_of_nested_groups_are_the_plain_exceptions() -> None:
+def test_leaves_returns_the_plain_exceptions_of_nested_groups() -> None:
     a, b = ValueError('a'), KeyError('b')
     assert leaves(ExceptionGroup('o', [ExceptionGroup('i', [a]), b])) == [a, b]
 

@@ -73,7 +73,7 @@ def test_a_long_queue_that_moves_keeps_its_limit_and_its_order():
     World(1).run(scenario())
 
 
-def test_a_queue_that_stalls_is_released_as_a_whole():
+def test_a_queue_that_stalls_releases_all_its_waiting_tasks():
     async def scenario() -> None:
         clock, turns = asyncio.get_running_loop().time, Turns(at_once=1, patience_s=1.0)
         began = clock()

@@ -35,7 +35,7 @@ def outcomes(*urls: str) -> list:
     return [fetch(url).outcome for url in urls]
 
 
-def test_a_protection_that_cannot_be_applied_closes_its_paths_and_no_others(lab: Lab):
+def test_an_unsupported_protection_makes_its_paths_answer_503_and_no_others(lab: Lab):
     for number, note in enumerate(CLOSING.items()):
         lab.put(INGRESSES, f'i{number}', {'rules': rules(f'/{number}/ b')}, annotations=dict([note]))
     lab.put(INGRESSES, 'harmless', {'rules': rules('/harmless c')}, annotations=HARMLESS)
@@ -45,7 +45,7 @@ def test_a_protection_that_cannot_be_applied_closes_its_paths_and_no_others(lab:
     assert lab.warned('InvalidAnnotation', 'configuration-snippet: the built-in ingress cannot apply it')
 
 
-def test_a_protection_of_a_whole_host_closes_the_host_for_its_namespace(lab: Lab):
+def test_an_unsupported_protection_of_a_whole_host_blocks_the_host_for_its_namespace(lab: Lab):
     lab.ingress('x.test/open a', 'y.test/ a', '/ a', name='open')
     lab.ingress('x.test/theirs b', name='other/theirs')
     for name in ('server-snippet', 'auth-tls-secret', 'ssl-passthrough'):

@@ -141,7 +141,7 @@ def test_the_source_ranges_of_the_service_are_enforced(lab: Lab):
     assert lab.get(SERVICES, OWN_SERVICE)['spec']['loadBalancerSourceRanges']
 
 
-def test_mistakes_become_events_and_spare_the_other_rules(lab: Lab):
+def test_invalid_rules_become_events_and_spare_the_other_rules(lab: Lab):
     lab.ingress('/one a', '/late late', defaultBackend=to('a', 81), nginx={'proxy-body-size': 'big', 'limit-rps': '1'})
     lab.ingress('/one b', '/x(?=x) b ImplementationSpecific', name='second', nginx={'use-regex': 'true'})
     assert outcomes({'/one': 0, '/late': 0}) == {'/one': 'a', '/late': 503}
@@ -296,7 +296,7 @@ def test_basic_auth_guards_every_spelling_of_its_path(lab: Lab):
     assert login('md5:x').status == 401
 
 
-def test_access_control_that_cannot_be_applied_closes_the_ingress(lab: Lab):
+def test_access_control_that_cannot_be_applied_blocks_the_ingress(lab: Lab):
     lab.secret('other/users', {'auth': HTPASSWD})
     lab.secret('dear', {'auth': HTPASSWD.replace(b'$04$', b'$31$')})
     for nginx, expected in (

@@ -42,7 +42,7 @@ def test_a_long_list_of_origins_works(lab: Lab):
     assert [o for o in good + bad if fetch('/', {'Origin': o}).headers['access-control-allow-origin']] == good
 
 
-def test_placeholders_are_limited(lab: Lab):
+def test_the_number_of_variables_in_an_annotation_is_limited(lab: Lab):
     lab.ingress('/ a', nginx=dict.fromkeys(('app-root', 'permanent-redirect'), '$request_uri' * 17))
     lab.ingress('/x(.*) b ImplementationSpecific', name='second', nginx={'rewrite-target': '$1' * 9 + '?' + '$1' * 8})
     assert [fetch(url).outcome for url in ('/', '/xy')] == [503, 503]
@@ -139,7 +139,7 @@ def test_a_change_during_a_plan_is_not_missed(lab: Lab, monkeypatch):
 
 
 @pytest.mark.needs('minutes')
-def test_patterns_beyond_the_limits_of_an_ingress_and_a_namespace_are_closed(lab: Lab):
+def test_patterns_beyond_the_limits_of_an_ingress_or_a_namespace_are_refused(lab: Lab):
     lab.ingress('/ a', name='open')
     for number in range(3):
         lab.put(INGRESSES, f'p{number}', {'rules': rules(*costly('', range(300 * number, 300 * number + 300)))},
@@ -168,7 +168,7 @@ def test_the_outline_of_an_expression_has_all_paths_that_it_matches():
             assert not [path for path in paths if not path.lower().startswith(start) and compiled.match(path)], text
 
 
-def test_paths_and_ports_beyond_the_limits_are_closed(lab: Lab, monkeypatch):
+def test_paths_and_ports_beyond_the_limits_are_refused(lab: Lab, monkeypatch):
     monkeypatch.setitem(LIMITS, 'paths', (3, 4))
     monkeypatch.setitem(LIMITS, 'ports', (1, 1))
     lab.ingress('/ a', name='other/open')

@@ -33,7 +33,7 @@ def message(rng: random.Random) -> tuple[bytes, Sent]:
 
 
 def parsed(data: bytes, rng: random.Random | None = None) -> list[Sent]:
-    """The complete requests. With `rng` the data arrive in pieces."""
+    """The complete requests that the parser finds in the data. With `rng` the data arrive in pieces."""
     client, at = Http1Client(Session(Door(Site(), None, random.Random(0)), '', False, b'', []), Tape()), 0
     with patch.object(Http1Client, '_advance'), patch.object(client._shortcut, 'send', lambda data: False):
         while at < len(data):

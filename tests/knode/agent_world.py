@@ -21,7 +21,7 @@ from tests.support.ports import free_port
 ROOT = Path(__file__).parents[2]
 NODE = 'n1'
 CIDR = f'127.64.{200 + os.getpid() % 50}.0/24'
-"""The machine's network sees these addresses, so two test workers must not have the same."""
+"""The node's podCIDR. The machine's network sees these addresses, so each test worker needs its own."""
 START_S = 90.0
 
 

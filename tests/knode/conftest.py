@@ -1,4 +1,4 @@
-"""Pods, records and views for tables; a process driver that must leave nothing behind."""
+"""Fixtures that build pods, records and views, and a process driver that must leave nothing behind."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ def make_pod() -> Callable[..., dict[str, Any]]:
 
 @pytest.fixture
 def make_record() -> Callable[..., Record]:
-    """`running`, `ended=code`; times relative to NOW: `age` since the end, `ran` seconds long."""
+    """A builder of records: running, or `ended=code`. `age` is the time since the end, and `ran` the duration."""
 
     def make(name: str = 'c', attempt: int = 0, **given: Any) -> Record:
         age, ran = given.pop('age', 0.0), given.pop('ran', 1.0)
@@ -120,9 +120,10 @@ class Rig:
 
 @pytest.fixture
 async def rig(env: Env, tmp_path: Path, request: pytest.FixtureRequest) -> AsyncIterator[Rig]:
-    """At the end no process may carry a mark of this test's containers; the last of a shim to go is its directory.
+    """A sandbox of the process driver. At the end no process may carry a mark of this test's containers.
 
-    With the parameter `machine` its pods have no namespaces, as where the kernel gives none.
+    The last thing of a shim to go is its directory. With the parameter `machine` the pods have no namespaces, as where
+    the kernel gives none.
     """
     driver = ProcessDriver(env)
     if getattr(request, 'param', 'own') == 'own':

@@ -45,12 +45,12 @@ SOURCES = ('--image-sources', 'catalogue,registry')
 PODS_AT_ONCE = 6
 CENSUS_STEPS = 25
 STEADY_STEPS = 6
-"""Between two counts of the agent's descriptors."""
+"""The number of steps between two counts of the agent's descriptors."""
 WARM_ROUNDS = 3
-"""An agent that has just started still opens its watches and connections."""
+"""Rounds before the first count: an agent that has just started still opens its watches and connections."""
 AGREE_WITHIN_S = 240.0
 FILES_MAX = 60
-"""Of one pod's directory, whatever has happened to it."""
+"""Most files in one pod's directory, whatever has happened to it."""
 SHIM_FDS_MAX = 40
 AGENT_FDS_SPARE = 12
 """How much the agent's descriptors may vary with the moment (connections to the API, probes)."""
@@ -68,7 +68,7 @@ while True:
     client.getresponse().read()
 """
 BUSY = ('sh', '-c', '"$0" -Sc "$1" & while sleep 0.05; do :; done', PYTHON, SERVE)
-"""Connections and processes come and go all the time."""
+"""A workload whose connections and processes come and go all the time."""
 FETCH = 'import sys, urllib.request; urllib.request.urlopen(sys.argv[1]).read()'
 OURS = 'STORM'
 """Variable by which the containers of one run are told from those of others."""
@@ -101,7 +101,7 @@ def _with(made: dict[str, Any], **container: Any) -> dict[str, Any]:
 
 
 class Found(Exception):
-    """What should not be."""
+    """A check has found a disagreement or a leftover."""
 
 
 class Storm:
@@ -128,7 +128,7 @@ class Storm:
         return found
 
     def shims(self) -> dict[str, int]:
-        """Pod uid → pid, from the shims' own books."""
+        """The pid of each pod's shim by pod uid, from the shims' state files."""
         found = {}
         for path in (self.world.root / 'n1' / 'pods').glob('*/shim.json'):
             try:
@@ -140,7 +140,10 @@ class Storm:
         return found
 
     def homed(self) -> list[int]:
-        """Processes in pods' directories, also removed ones: a shim of which nobody has a book is one."""
+        """The processes that work in a pod's directory, even a removed one.
+
+        That includes shims without a state file.
+        """
         pods, found = f'{self.world.root / "n1" / "pods"}/', []
         for pid in psutil.pids():
             try:
@@ -151,7 +154,7 @@ class Storm:
         return found
 
     def in_memory(self) -> set[str]:
-        """Uids of pods with volumes there."""
+        """The uids of the pods that have volumes in the node's directory in memory."""
         memory = self.world.root / 'n1' / LINK
         return set(os.listdir(memory)) if memory.exists() else set()
 
@@ -166,7 +169,7 @@ class Storm:
         return [p.pid for p in psutil.process_iter(['cmdline']) if {name, str(HOLDER)} <= {*(p.info['cmdline'] or ())}]
 
     def links(self) -> list[str]:
-        """In the router: one for each pod's network namespace that the kernel still has."""
+        """The router's links: one for each pod's network namespace that the kernel still has."""
         return [
             link for pid in self.holders() for link in re.findall(r'pod\w+', Path(f'/proc/{pid}/net/dev').read_text())
         ]
@@ -194,7 +197,7 @@ class Storm:
         return status
 
     async def connected(self) -> None:
-        """The pod network works after all that has happened to it."""
+        """Check that the pod network still works after all the kills."""
         await self.add(pod('last-server', *BUSY), real=True)
         address = (await self.status('last-server', 'Running'))['podIP']
         ask = f'until python3 -Sc "{FETCH}" http://{address}:8080/hosts; do sleep 0.1; done'
@@ -254,7 +257,7 @@ class Storm:
     # --- judgement
 
     async def disagreement(self) -> str:
-        """Empty: what the API calls running runs, and nothing else does."""
+        """How the API and the process table disagree about what runs; empty if they agree."""
         listed = {p['metadata']['name']: p for p in (await self.client.list(PODS, 'default')).items}
         said = {i for p in listed.values() for i in running_ids(p)}
         marks = set(self.marked())
@@ -266,7 +269,10 @@ class Storm:
         return f'no status yet: {unborn}' if unborn else ''
 
     async def agreed(self) -> None:
-        """Raises Found. Twice in a row: the two sides are not looked at in the same instant."""
+        """Wait until API and processes agree twice in a row, since they are not read at the same instant.
+
+        Raises Found.
+        """
         try:
             async with asyncio.timeout(AGREE_WITHIN_S):
                 quiet = 0
@@ -278,7 +284,7 @@ class Storm:
             raise Found(text) from None
 
     def leftovers(self) -> str:
-        """What a node of living pods may not have; empty: nothing."""
+        """Describe what the node has but should not have; empty if there is nothing."""
         root, shims = self.world.root / 'n1', self.shims()
         uids = {p.name for p in (root / 'pods').iterdir()}
         if uids != set(shims) and len(uids) > len(self.names):
@@ -304,7 +310,7 @@ class Storm:
             raise Found(text)
 
     async def run(self, steps: int, report: Callable[[str], None] = lambda _: None) -> None:
-        """Raises Found with the number of the step."""
+        """Run the steps. A failure raises Found with the number of the step."""
         while len(self.names) < PODS_AT_ONCE:
             await self.create()
         await self.agreed()
@@ -322,7 +328,7 @@ class Storm:
         await self.end()
 
     async def steady(self) -> None:
-        """An agent that lives through kills keeps as many descriptors as it had once it was warm."""
+        """Check that an agent that lives through kills keeps as many descriptors as it had after warming up."""
         agent = self.world.processes['knode'].pid
         if text := await _until_empty(lambda: '' if _listens(agent) else 'the agent does not serve'):
             raise Found(text)  # one that still starts, among pods in back-off, would be counted with next to nothing
@@ -418,7 +424,7 @@ async def storm(root: Path, steps: int, seed: int, report: Callable[[str], None]
 
 
 def bury(root: Path) -> None:
-    """End what outlives its agent, which is everything: a storm that was cut short must leave nothing either."""
+    """Kill all that outlives its agent, so that even an interrupted run leaves nothing behind."""
     for path in (root / 'n1' / 'pods').glob('*/shim.json'):
         end_all([latest(path.read_bytes())])
     discard(root / 'n1')
@@ -429,7 +435,7 @@ def control_groups(root: Path) -> list[Path]:
 
 
 async def until_stopped(work: Coroutine[Any, Any, None]) -> bool:
-    """False: stopped by Ctrl-C or SIGTERM, which may have reached the API server first."""
+    """Run `work`; False if Ctrl-C or SIGTERM stopped it, which may have reached the API server first."""
     task, loop, stopped = asyncio.ensure_future(work), asyncio.get_running_loop(), asyncio.Event()
     for number in (signal.SIGINT, signal.SIGTERM):
         loop.add_signal_handler(number, lambda: stopped.set() or task.cancel())

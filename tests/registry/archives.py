@@ -14,7 +14,7 @@ def document(name: str, value: object) -> Entry:
 
 
 def docker_save(names: Sequence[str], layers: Sequence[Sequence[Entry]], **config: Any) -> list[Entry]:
-    """The form before Docker 25. A layer that occurs twice is a link."""
+    """An archive as `docker save` wrote it before Docker 25. A layer that occurs twice is a link."""
     archives = [tar(layer) for layer in layers]
     paths = [f'{n}/layer.tar' for n in range(len(archives))]
     files = [

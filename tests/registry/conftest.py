@@ -74,6 +74,6 @@ async def node(tmp_path):
 
 @pytest.fixture(params=KINDS)
 async def any_node(tmp_path, request):
-    """Once for each kind of user ids. Root may also take a single id, as a user has it."""
+    """A node for each kind of user ids. Root may also take a single id, as an ordinary user has."""
     async with Node(tmp_path / 'images', request.param) as made:
         yield made

@@ -91,7 +91,7 @@ class Content:
         return {'mediaType': media_type, 'digest': digest_of(data), 'size': len(data)}
 
     def document(self, repository: str, target: str, document: Mapping[str, Any]) -> dict[str, Any]:
-        """A manifest or index under a tag; an empty one: by its digest alone."""
+        """Store a manifest or index under a tag, or by its digest alone if the tag is empty."""
         text = json.dumps(document).encode()
         digest, media_type = digest_of(text), document['mediaType']
         for name in filter(None, (target, digest)):
@@ -116,7 +116,7 @@ class Content:
         return self.document(repository, tag, manifest)
 
     def index(self, repository: str, tag: str, images: Mapping[str, Mapping[str, Any]]) -> dict[str, Any]:
-        """images: `linux/arm64/v8` → descriptor."""
+        """Store an image index. images: a descriptor for each platform, such as `linux/arm64/v8`."""
         entries = []
         for platform, image in images.items():
             system, architecture, *variant = platform.split('/')

@@ -14,7 +14,7 @@ from tests.registry.server import RegistryServer
 
 class LocalRegistry(RegistryServer):
     def image(self, name: str, tag: str = 'latest') -> str:
-        """Its reference, `127.0.0.1:PORT/nginx:latest`; what there is says `tests.registry.recipes`."""
+        """The reference of a test image, such as `127.0.0.1:PORT/nginx:latest`. `tests.registry.recipes` lists them."""
         if (name, tag) not in self.content.manifests:
             layers, config = RECIPES[name]()
             image = self.content.image(name, '', layers, config=config, packing='zstd')

@@ -41,6 +41,6 @@ def _libraries(path: str) -> list[str]:
 
 
 def without(entries: Iterable[Entry], lower: Iterable[Entry]) -> list[Entry]:
-    """What a lower layer has not got."""
+    """The entries that a lower layer does not have already."""
     there = {(e.name, e.data) for e in lower}
     return [e for e in entries if (e.name, e.data) not in there]

@@ -25,7 +25,7 @@ ROOT = Path(__file__).parent.parent.parent
 PATH = 'PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin'
 POSTGRES = '/usr/lib/postgresql/15'
 PYTHON = os.path.realpath(sys._base_executable)
-"""Images have the interpreter where the machine has it, because it finds its library from there."""
+"""The interpreter's path. Images have it where the machine has it, because it finds its library from there."""
 TOOLS = (
     'cat', 'chmod', 'chown', 'dd', 'env', 'grep', 'head', 'id', 'ls', 'mkdir', 'mkfifo', 'mknod', 'readlink',
     'rm', 'setsid', 'sh', 'sleep', 'tar', 'test', 'touch', 'tr', 'true', 'tty', 'uname', 'unshare', 'wc',
@@ -36,7 +36,7 @@ for module in list(sys.modules.values()):
     print(getattr(module, '__file__', None) or '', getattr(module, '__cached__', None) or '', sep='\\n')
 print(*sys.modules['collections'].__path__)  # In 3.13, `collections.abc` puts another module in its own place.
 """
-"""Prints the part of the standard library that `small-python` has."""
+"""A program that prints which files of the standard library `small-python` has."""
 Layers = Sequence[Sequence[Entry]]
 Recipe = tuple[Layers, Mapping[str, Any]]
 
@@ -61,7 +61,7 @@ def _skeleton() -> tuple[Entry, ...]:
 
 @functools.cache
 def _tools() -> tuple[Entry, ...]:
-    """Several names may lead to one program, so each is a link."""
+    """The entries of the basic tools. Several names may lead to one program, so each is a link."""
     names = (*TOOLS, 'mount') if shutil.which('mount') else TOOLS  # its tests declare that need
     places = {f'bin/{name}': os.path.realpath(shutil.which(name) or name) for name in names}
     programs = (replace(entry, mode=0o755) for entry in files(*places.values()))

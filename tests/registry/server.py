@@ -1,4 +1,4 @@
-"""A small registry on loopback, in a thread, with the manners and the faults of real ones."""
+"""A small registry on loopback, in a thread, with the behaviour and the faults of real ones."""
 
 from __future__ import annotations
 
@@ -23,9 +23,9 @@ class Manners:
     """How the registry treats its clients."""
 
     login: tuple[str, str] = ('', '')
-    """User and password that it wants."""
+    """The user and password that the registry requires."""
     auth: str = ''
-    """`basic`, or `token`: from its own `/token`."""
+    """The authentication scheme: `basic`, or `token` with the registry's own `/token` service."""
     cut_after: int = 0
     """Bytes of a blob after which the connection breaks off, once for each request that begins at 0."""
     blobs_elsewhere: str = ''
@@ -37,12 +37,12 @@ class Manners:
 
 
 class RegistryServer:
-    """`with RegistryServer() as registry: registry.content.image(…)`."""
+    """A registry server on a thread. Use it in a `with` block, and add images with `content.image`."""
 
     def __init__(self, content: Content | None = None, port: int = 0) -> None:
         self.content, self.manners = content or Content(), Manners()
         self.requests: list[tuple[str, dict[str, str]]] = []
-        """Path and headers of each."""
+        """The path and headers of each request received."""
         self.serving_blob: Callable[[str], object] = lambda digest: None
         """Called before each blob is sent. A test can block in it."""
         self._http = ThreadingHTTPServer(('127.0.0.1', port), _Handler)
@@ -74,7 +74,7 @@ class _Handler(BaseHTTPRequestHandler):
         return self.server.registry  # type: ignore[attr-defined,no-any-return]
 
     def log_message(self, format: str, *args: object) -> None:
-        """Tests look at `requests`."""
+        """Log nothing. Tests look at `requests` instead."""
 
     def do_GET(self) -> None:
         registry, manners = self.registry, self.registry.manners

@@ -24,7 +24,7 @@ FILES = {'base': b'the lower layer', 'own': b'the upper layer'}
 
 
 async def files_of_a_container(images, name: str) -> dict[str, bytes]:
-    """What the agent does to start one."""
+    """Resolve an image as the agent does to start a container, and return its files."""
     store = ImageStore(images.records.env, images.place.root, registry=images, sources=('registry',))
     await store.verify(name)
     image = store.find(name) or await store.pull(name).task

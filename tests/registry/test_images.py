@@ -37,7 +37,7 @@ BASE, OWN = [Entry('base', os.urandom(300_000))], [Entry('own', os.urandom(200_0
 
 @pytest.fixture
 async def open_images(tmp_path):
-    """Of several nodes with one root."""
+    """A function that opens the image stores of several nodes with one root."""
     opened = []
 
     async def make(node='a', hosts=None):
@@ -55,7 +55,7 @@ async def pull(images, registry, name):
     return await images.pull(parse(f'{registry.address}/{name}'), Keyring(), Progress())
 
 
-async def test_an_image_has_what_a_container_needs(open_images, served):
+async def test_a_pulled_image_has_the_settings_that_a_container_needs(open_images, served):
     config = {
         'Entrypoint': ['/run'],
         'Cmd': ['x'],
@@ -90,7 +90,7 @@ async def test_a_tag_moves_to_the_image_that_was_pulled_last(open_images, served
     assert images.find(parse(old.id)).layers == old.layers
 
 
-async def test_layers_go_with_the_last_image_of_all_nodes_that_has_them(open_images, served):
+async def test_a_layer_is_removed_with_the_last_image_of_any_node_that_uses_it(open_images, served):
     served.content.image('small', '1', [BASE])
     served.content.image('app', '1', [BASE, OWN])
     a, b = await open_images('a'), await open_images('b')
@@ -105,7 +105,7 @@ async def test_layers_go_with_the_last_image_of_all_nodes_that_has_them(open_ima
     assert await b.remove(small.id) > 300_000
 
 
-async def test_a_stand_in_may_run_only_where_the_real_image_never_was(open_images, served):
+async def test_a_stand_in_may_run_only_if_the_node_never_had_the_real_image(open_images, served):
     served.content.image('library/nginx', '1', [BASE])
     mirror = await open_images(hosts=Hosts.of({'docker.io': f'http://{served.address}'}, []))
     away = Hosts.of({'ghcr.io': 'http://127.0.0.1:9'}, ['127.0.0.1:9'])
@@ -118,7 +118,7 @@ async def test_a_stand_in_may_run_only_where_the_real_image_never_was(open_image
     assert await silent.why_not(parse('nginx:2')) == ''
 
 
-async def test_a_kernel_without_user_namespaces_is_told(open_images, served, monkeypatch):
+async def test_a_pull_without_user_namespaces_fails_with_a_clear_error(open_images, served, monkeypatch):
     monkeypatch.setattr('knode.node.linux.userns.available', lambda: None)
     images = await open_images()
     with pytest.raises(ImageError, match=r'the kernel gives user \d+ no user namespace'):

@@ -51,7 +51,7 @@ def test_a_short_name_is_completed(text, whole):
         ('1' * 64, f'invalid repository name ({"1" * 64}), cannot specify 64-byte hexadecimal strings'),
     ],
 )
-def test_what_is_no_reference_is_refused_in_the_words_of_kubernetes(text, why):
+def test_an_invalid_reference_is_refused_in_the_words_of_kubernetes(text, why):
     with pytest.raises(InvalidImageName) as e:
         parse(text)
     assert str(e.value) == f'Failed to apply default image tag "{text}": couldn\'t parse image name "{text}": {why}'
@@ -119,7 +119,7 @@ def test_mirrors_come_first_and_only_local_and_named_hosts_do_without_tls():
     }
 
 
-def test_proxies_of_the_environment_are_used_but_for_this_machine(monkeypatch):
+def test_proxies_of_the_environment_are_used_except_for_this_machine(monkeypatch):
     monkeypatch.setenv('HTTPS_PROXY', 'http://proxy.lan:3128')
     monkeypatch.setenv('NO_PROXY', 'inside.lan')
     found = [proxy_of(e.url) for host in ('ghcr.io', 'x.inside.lan') for e in Hosts().endpoints(host)]

@@ -57,7 +57,7 @@ async def test_docker_manifests_and_pinned_digests_work(node, served):
     assert pulled.tags == ()
 
 
-async def test_the_image_of_this_platform_is_chosen_of_an_index(node, served):
+async def test_the_image_of_this_platform_is_chosen_from_an_index(node, served):
     here = served.content.image('app', '', FILES)
     there = served.content.image('app', '', FILES[:1], architecture='arm64')
     platforms = {'linux/arm64/v8': there, 'linux/amd64/v3': there, 'linux/amd64': here, 'unknown/unknown': there}
@@ -122,7 +122,7 @@ async def test_public_images_of_a_registry_with_tokens_need_no_login(node, serve
     assert len([path for path, _ in served.requests if path.startswith('/token')]) == 1
 
 
-async def test_where_blobs_are_kept_elsewhere_nobody_there_sees_the_token(node, served):
+async def test_a_redirect_to_another_blob_host_does_not_leak_the_token(node, served):
     served.content.image('app', '1', FILES)
     with RegistryServer(served.content) as storage:
         served.manners.auth, served.manners.blobs_elsewhere = 'token', f'http://{storage.address}'
@@ -147,7 +147,7 @@ async def test_a_registry_that_redirects_to_another_one_keeps_its_login_to_itsel
     ('insecure', 'why'),
     [((), 'which is an address of the node'), (('127.0.0.1:1',), 'wants the login sent to .*, which is not HTTPS')],
 )
-async def test_a_registry_gets_no_login_sent_without_tls_or_to_the_node(insecure, why):
+async def test_a_login_is_not_sent_without_tls_or_to_the_nodes_own_ports(insecure, why):
     challenge = CIMultiDict({'WWW-Authenticate': 'Bearer realm="http://127.0.0.1:1/token"'})
     http = SimpleNamespace(request=AsyncMock(return_value=Mock(status=401, headers=challenge)))
     web, endpoint = Web(Env.real(), Hosts.of({}, insecure), http), Endpoint(URL('https://r.test'), 'r.test')
@@ -156,7 +156,7 @@ async def test_a_registry_gets_no_login_sent_without_tls_or_to_the_node(insecure
     assert http.request.await_count == 1
 
 
-async def test_a_busy_registry_is_asked_again_when_it_says(node, served):
+async def test_a_busy_registry_is_retried_after_its_retry_after_time(node, served):
     served.content.image('app', '1', FILES)
     served.manners.answers = [(429, {'Retry-After': '1'}), (503, {})]
     began = time.monotonic()
@@ -165,7 +165,7 @@ async def test_a_busy_registry_is_asked_again_when_it_says(node, served):
     assert served.asked('manifests') == ['1', '1', '1']
 
 
-async def test_a_long_pause_is_left_to_the_back_off_of_the_pod(node, served):
+async def test_a_long_retry_after_is_left_to_the_back_off_of_the_pod(node, served):
     served.manners.answers = [(429, {'Retry-After': '3600'})]
     with pytest.raises(RegistryRefused, match='429 Too Many Requests: busy: not now') as e:
         await node.pull(f'{served.address}/app:1')
@@ -173,7 +173,7 @@ async def test_a_long_pause_is_left_to_the_back_off_of_the_pod(node, served):
     assert len(served.requests) == 1
 
 
-async def test_what_a_registry_does_not_have_is_not_found(node, served):
+async def test_an_image_that_the_registry_lacks_is_reported_as_not_found(node, served):
     with pytest.raises(RegistryRefused) as e:
         await node.pull(f'{served.address}/none:1')
     name = f'{served.address}/none:1'
@@ -183,12 +183,12 @@ async def test_what_a_registry_does_not_have_is_not_found(node, served):
     )
 
 
-async def test_a_silent_address_is_told_from_a_registry_that_refuses(node):
+async def test_an_unreachable_registry_is_distinguished_from_one_that_refuses(node):
     with pytest.raises(RegistryUnreachable, match=r'Get "http://127\.0\.0\.1:9/v2/app/manifests/1"'):
         await node.pull('127.0.0.1:9/app:1')
 
 
-async def test_a_mirror_is_asked_first_and_the_registry_where_it_fails(tmp_path, served):
+async def test_a_mirror_is_asked_first_and_the_registry_only_if_the_mirror_fails(tmp_path, served):
     image = served.content.image('proxy/library/app', '1', FILES)
     async with Node(
         tmp_path, hosts=Hosts.of({'docker.io': f'http://127.0.0.1:9 http://{served.address}/proxy'}, [])
@@ -214,7 +214,7 @@ async def test_a_mirror_is_asked_first_and_the_registry_where_it_fails(tmp_path,
         (lambda m: m.pop('layers'), 'not a container image'),
     ],
 )
-async def test_a_manifest_that_lies_is_refused(node, served, change, why):
+async def test_an_invalid_manifest_is_refused(node, served, change, why):
     served.content.image('app', '1', FILES)
     served.content.blobs[digest_of(b'')] = b'x'
     media_type, text = served.content.manifests['app', '1']

@@ -31,11 +31,11 @@ async def unpacked(node, served, *layers, **more):
 
 
 def kinds(root):
-    """What an overlay's layer has: removed things are devices 0:0."""
+    """Whether each file of an overlay's layer is a character device, which marks a removed file."""
     return {str(p.relative_to(root)): stat.S_ISCHR(p.lstat().st_mode) for p in root.rglob('*')}
 
 
-async def test_a_layer_sees_those_below_it(any_node, served):
+async def test_a_layer_is_unpacked_on_top_of_the_layers_below_it(any_node, served):
     low = [directory('etc'), Entry('etc/a', b'low'), link('out', '/etc'), directory('d'), Entry('d/old', b'o'),
            Entry('gone', b'g'), directory('whole/tree')]  # fmt: skip
     high = [Entry('out/new', b'!'), hard('hard', 'etc/a'), Entry('.wh.gone'), Entry('.wh.whole'), Entry('.wh.never'),
@@ -108,7 +108,7 @@ async def test_device_nodes_are_left_out(any_node, served):
     assert sorted(p.name for p in root.rglob('*')) == ['a', 'dev']
 
 
-async def test_marks_of_the_overlay_itself_are_not_taken_over(any_node, served):
+async def test_extended_attributes_of_overlayfs_in_a_layer_are_dropped(any_node, served):
     entry = directory('d', pax={'SCHILY.xattr.user.overlay.opaque': 'y', 'SCHILY.xattr.trusted.overlay.opaque': 'y'})
     _, [root] = await unpacked(any_node, served, [entry])
     assert os.listxattr(root / 'd') == []

@@ -22,7 +22,7 @@ def packed(root):
 
 
 def descriptor(path, flags=os.O_RDONLY):
-    """The operation closes it."""
+    """Open a descriptor for an operation, which closes it."""
     return os.open(path, flags)
 
 

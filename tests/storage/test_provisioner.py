@@ -86,7 +86,7 @@ class Site:
         return Path((await self.get(LOCALVOLUMES, await self.volume(claim)))['status']['path'])
 
     async def filled(self, on='a1', **claim):
-        """The claim `c`, without a pod. Returns its one file."""
+        """Provision the claim `c` with data, leave it without a pod, and return its one file."""
         await self.claim('c', **claim)
         assert await self.use('c', on) == on
         await self.delete(PODS, 'c')
@@ -126,7 +126,7 @@ def play(tmp_path, monkeypatch):
     return lambda scenario: run_virtually(lambda plane: given(plane, scenario), addons=True)
 
 
-def test_a_volume_is_made_for_the_first_pod_keeps_pods_near_it_and_goes_with_its_claim(play):
+def test_a_volume_is_created_for_the_first_pod_pins_pods_to_its_node_and_is_deleted_with_its_claim(play):
     @play
     async def _(site):
         await site.claim('once')

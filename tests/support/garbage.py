@@ -38,7 +38,7 @@ def pytest_runtest_teardown(item: pytest.Item) -> Generator[None, object, object
 
 
 def _freeze() -> None:
-    """Later collections skip what is alive now, and so take a millisecond instead of a second."""
+    """Freeze what is alive now, so that later collections take a millisecond instead of a second."""
     gc.collect()
     gc.freeze()
 

@@ -241,7 +241,7 @@ class Nodes(Agent):
             group.create_task(self._loop())
 
     async def start(self, *names: str, zone: str = '') -> Self:
-        """Nodes of one zone join, and live from now on."""
+        """Add nodes of one zone, which send heartbeats from now on."""
         for name in names:
             labels = {'topology.kubernetes.io/zone': zone} if zone else {}
             await self.client.create(NODES, {'metadata': {'name': name, 'labels': labels}})

@@ -14,7 +14,7 @@ Server = TypeVar('Server', bound=socketserver.BaseServer)
 
 @contextmanager
 def serving(server: Server) -> Iterator[Server]:
-    """Closes the server at the end, and then raises the errors of its handlers, which `socketserver` only prints."""
+    """Run a server during the block. At its end, raise the errors of its handlers, which `socketserver` only prints."""
     errors: list[Exception] = []
 
     def remember(*_: object) -> None:

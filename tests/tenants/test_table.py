@@ -70,7 +70,7 @@ async def verdicts(site, rows):
 @pytest.mark.needs('minutes')
 @pytest.mark.timeout(400)
 @pytest.mark.parametrize('user', USERS)
-async def test_a_tenant_gets_what_the_table_says(site, user, registry):
+async def test_a_tenant_gets_exactly_the_access_that_the_security_table_lists(site, user, registry):
     cluster = site.cluster
     cluster.prefix = ORDINARY if user == 'ordinary' and os.geteuid() == 0 else ()
     cluster.settings['PATH'] = f'{cluster.environment["PATH"]}:/{MARKER}'

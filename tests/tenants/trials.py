@@ -35,7 +35,7 @@ ELSEWHERE = {
         'tests/knode/network/proxy/test_ports.py::test_a_client_of_another_machine_does_not_arrive_as_localhost'
     ),
     'an Ingress with a snippet, on a shared host': (
-        'tests/kingress/test_guards.py::test_a_protection_of_a_whole_host_closes_the_host_for_its_namespace'
+        'tests/kingress/test_guards.py::test_an_unsupported_protection_of_a_whole_host_blocks_the_host_for_its_namespace'
     ),
     "an Ingress with another namespace's host in `tls.hosts`": (
         'tests/kingress/test_guards.py::test_a_namespace_without_a_rule_for_a_host_does_not_replace_its_certificate'

@@ -135,7 +135,7 @@ async def test_a_suspended_cron_job_starts_nothing(admin, controllers, until):
 
 @conformance('[sig-apps] Daemon set [Serial] should run and stop simple daemon [Conformance]')
 @conformance('[sig-apps] Daemon set [Serial] should retry creating failed daemon pods [Conformance]')
-async def test_a_daemon_pod_that_goes_or_fails_comes_back(admin, agent, controllers, until, count, field):
+async def test_a_daemon_set_replaces_a_pod_that_is_deleted_or_fails(admin, agent, controllers, until, count, field):
     await agent.join('node-2')
     await controllers('daemonset', 'gc')
     await admin.create(DAEMONSETS, workload())
@@ -154,7 +154,7 @@ async def test_a_daemon_pod_that_goes_or_fails_comes_back(admin, agent, controll
 
 
 @conformance('[sig-apps] ControllerRevision [Serial] should manage the lifecycle of a ControllerRevision [Conformance]')
-async def test_a_deleted_revision_is_written_again(admin, agent, controllers, until, count):
+async def test_a_deleted_controller_revision_is_written_again(admin, agent, controllers, until, count):
     await controllers('daemonset', 'gc')
     await admin.create(DAEMONSETS, workload())
     await until(count(CONTROLLERREVISIONS, 1))

@@ -48,7 +48,9 @@ async def test_pods_are_deleted_with_their_controller_which_waits_for_them_in_th
 @conformance(
     '[sig-api-machinery] Garbage collector should orphan pods created by rc if delete options say so [Conformance]'
 )
-async def test_pods_may_be_left_as_orphans(admin, agent, controllers, until, field, pods, exists):
+async def test_pods_are_orphaned_on_request_when_their_controller_is_deleted(
+    admin, agent, controllers, until, field, pods, exists
+):
     await controllers(*WORKLOADS)
     await admin.create(REPLICATIONCONTROLLERS, controller(replicas=3))
     await until(field(REPLICATIONCONTROLLERS, 'status.readyReplicas', 3))

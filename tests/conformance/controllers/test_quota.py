@@ -129,7 +129,7 @@ SOME = {'requests': {'cpu': '500m', 'memory': '200Mi'}, 'limits': {'cpu': '1', '
             'ResourceQuota should verify ResourceQuota with terminating scopes.')),
     ],
 )  # fmt: skip
-async def test_a_scope_counts_its_own_pods_only(admin, controllers, shows, inside, outside, given):
+async def test_a_scoped_quota_counts_only_the_pods_in_its_scope(admin, controllers, shows, inside, outside, given):
     await controllers('resourcequota')
     used = {'pods': '1'}
     if 'Terminating' in inside:

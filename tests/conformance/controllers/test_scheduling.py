@@ -22,7 +22,7 @@ NODE_NAMES = ('node-1', 'node-2')
 
 @pytest.fixture
 async def scheduler(admin, agent, plane):
-    """The scheduler at work on two nodes that hold ten things each."""
+    """A running scheduler with two nodes, each of which has ten of an extended resource."""
     agent.binds = False
     await agent.join('node-2')
     for name in NODE_NAMES:
@@ -96,7 +96,7 @@ async def test_a_pod_waits_where_its_requests_do_not_fit(admin, scheduler, until
 @conformance(
     '[sig-scheduling] SchedulerPredicates [Serial] validates that NodeSelector is respected if not matching [Conformance]'
 )
-async def test_a_pod_waits_for_a_node_that_it_selects(admin, scheduler, until, bound, refused):
+async def test_a_pod_stays_pending_until_a_node_matches_its_selector(admin, scheduler, until, bound, refused):
     await admin.create(PODS, wanting('choosy', nodeSelector={'label': 'nonempty'}))
     message = await until(refused('choosy'))
     assert message.startswith("0/2 nodes are available: 2 node(s) didn't match Pod's node affinity/selector.")

@@ -139,7 +139,7 @@ def test_an_item_in_which_another_owns_a_field_stays_with_its_key():
     assert after['spec']['containers'] == [{'name': 'c', 'image': 'y'}]
 
 
-def test_prune_takes_sets_of_paths():
+def test_pruning_accepts_sets_of_paths():
     x, y = (('f:metadata', 'f:labels', f'f:{key}') for key in 'xy')
     assert prune(thing(labels={'x': '1', 'y': '2'}), SCHEMA, {x, y}, {y}) == thing(labels={'y': '2'})
 
@@ -274,7 +274,7 @@ def written(live, managed, **spec):
     return new
 
 
-def test_a_client_may_give_fields_to_another_manager():
+def test_a_client_may_reassign_fields_to_another_manager_by_writing_managed_fields():
     live = applied(None, thing({'replicas': 1}))
     (entry,) = live['metadata']['managedFields']
     moved = written(live, [{**entry, 'manager': 'new'}])

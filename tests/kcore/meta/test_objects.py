@@ -8,7 +8,7 @@ NOW = datetime(2026, 1, 1, tzinfo=UTC)
 LATER = datetime(2026, 1, 2, tzinfo=UTC)
 
 
-def test_keys_join_and_split():
+def test_an_object_key_is_built_from_namespace_and_name_and_split_again():
     assert objects.key_of({'metadata': {'name': 'a', 'namespace': 'n'}}) == 'n/a'
     assert objects.split_key(objects.key_of({'metadata': {'name': 'a'}})) == ('', 'a')
 

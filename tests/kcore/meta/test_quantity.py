@@ -38,12 +38,12 @@ def test_what_is_no_quantity_is_refused(text):
         quantity.parse(text)
 
 
-def test_numbers_are_quantities_too():
+def test_plain_numbers_are_accepted_as_quantities():
     assert quantity.canonical(2) == '2'
     assert quantity.canonical(0.1) == '100m'
 
 
-def test_sums_keep_the_format_of_their_first_part():
+def test_a_sum_of_quantities_keeps_the_format_of_its_first_term():
     assert quantity.add('1Gi', '1Gi') == '2Gi'
     assert quantity.add('0', '512Mi') == '512Mi'
     assert quantity.subtract('1', '250m') == '750m'

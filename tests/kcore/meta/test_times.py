@@ -49,10 +49,10 @@ def test_malformed_times_are_refused(text):
         (86400 * 365 * 9, '9y'),
     ],
 )
-def test_ages_get_coarser_with_time(seconds, shown):
+def test_printed_ages_get_coarser_as_they_grow(seconds, shown):
     assert times.human_duration(seconds) == shown
 
 
-def test_an_age_needs_a_timestamp():
+def test_an_age_without_a_timestamp_is_unknown():
     assert times.age(None, MOMENT) == '<unknown>'
     assert times.age('2026-01-02T03:03:05Z', MOMENT) == '60s'

@@ -211,7 +211,7 @@ async def test_a_flood_ends_its_connection(name: str, monkeypatch: pytest.Monkey
     assert all(r.lost for r in server.requests)
 
 
-async def test_a_client_that_does_not_read_is_not_read_from() -> None:
+async def test_the_server_stops_reading_from_a_client_that_does_not_read() -> None:
     server = Server()
     server.pause_writing()
     server.data_received(request(1))

@@ -94,7 +94,7 @@ async def test_a_half_replaced_key_pair_keeps_the_old_certificate_in_service(tmp
         assert await handshake(port, client) != before
 
 
-async def test_a_server_of_another_authority_is_named_as_such(tmp_path: Path):
+async def test_a_server_of_an_unknown_authority_is_reported_as_such(tmp_path: Path):
     env, ours, theirs = Env.real(), made(tmp_path / 'ours'), made(tmp_path / 'theirs')
     server = Identity(env, theirs.ensure(SERVER), (theirs.file,))
     async with listening(server, env) as port:

@@ -108,7 +108,7 @@ def answered(*parts: bytes) -> Any:
     return simulate(main)
 
 
-def test_bytes_right_behind_the_answer_are_not_lost() -> None:
+def test_bytes_that_directly_follow_the_upgrade_response_are_not_lost() -> None:
     assert answered(SWITCH + b'first') == (101, ['a', 'b'], b'first')
 
 
@@ -135,6 +135,6 @@ def test_the_text_of_a_refusal_is_read() -> None:
 
 
 @pytest.mark.parametrize('nonsense', [b'', b'SSH-2.0-x\r\n\r\n', b'HTTP/1.1 101'])
-def test_nonsense_instead_of_an_answer_is_an_error(nonsense: bytes) -> None:
+def test_a_malformed_upgrade_response_is_an_error(nonsense: bytes) -> None:
     with pytest.raises(UpgradeError):
         answered(nonsense)

@@ -22,6 +22,6 @@ def test_nodes_with_equal_capabilities_share_a_table_and_one_that_reports_none_h
     assert table.endswith('apt install uidmap')
 
 
-def test_nodes_of_different_machines_are_named():
+def test_capability_tables_of_different_machines_name_their_nodes():
     found = tables([node('a', ROW), node('b', ('users', "the machine's", ''))])
     assert [table.splitlines()[0] for table in found] == ['a:', 'b:']

@@ -146,7 +146,7 @@ def test_delete_keeps_foreign_files_whose_names_look_like_those_of_a_cluster(kct
     assert not (data / 'node-1').exists()
 
 
-def test_the_cluster_file_of_another_program_deletes_nothing(kctl, data):
+def test_delete_removes_nothing_if_cluster_json_belongs_to_another_program(kctl, data):
     touch(data, 'kubeconfig')
     (data / 'cluster.json').write_text('{"name": "prod"}')
     assert 'there is no cluster' in kctl('cluster delete -y').err

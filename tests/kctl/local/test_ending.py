@@ -15,7 +15,7 @@ from kctl.local.removal import remove
 CLUSTER = ('.lock', 'cluster.json', 'kubeconfig', 'pki/ca.key', 'node-1/pods/x', 'store-2.4/wal', 'logs/api-1.log')
 
 
-def test_a_process_has_ended_before_its_parent_reaps_it() -> None:
+def test_a_zombie_process_counts_as_ended() -> None:
     with subprocess.Popen(['cat'], stdin=subprocess.PIPE) as child:
         process = psutil.Process(child.pid)
         assert survivors([process], 0) == [process]

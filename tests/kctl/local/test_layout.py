@@ -41,7 +41,7 @@ def test_no_two_components_share_an_address(tmp_path: Path) -> None:
     assert len(addresses) == len(set(addresses))
 
 
-def test_everything_listens_where_the_table_says(tmp_path: Path) -> None:
+def test_every_component_listens_where_the_address_table_says(tmp_path: Path) -> None:
     layout = start(tmp_path, stores=9, nodes=20)
     for component in Plan(layout, ENV).components():
         addresses = [layout.address(component.role, component.number)]
@@ -57,7 +57,7 @@ def test_the_address_ranges_and_ports_of_different_owners_do_not_overlap() -> No
     assert len(ports) == len(set(ports))
 
 
-def test_the_users_own_addresses_belong_to_no_cluster(tmp_path: Path) -> None:
+def test_loopback_addresses_reserved_for_the_user_belong_to_no_cluster(tmp_path: Path) -> None:
     layout = Layout(tmp_path)
     for address in (('127.0.0.1', 5432), ('127.0.0.1', layout.port_base), ('127.1.2.3', 80), ('192.0.2.1', 80)):
         assert not layout.owner(*address)
@@ -98,7 +98,7 @@ def test_api_processes_have_separate_audit_logs(tmp_path: Path, monkeypatch) -> 
     assert '--audit-log-path audit-2' in second
 
 
-def test_controllers_and_scheduler_stay_left_out_until_that_is_changed(tmp_path: Path) -> None:
+def test_omitted_controllers_and_scheduler_stay_omitted_until_the_option_changes(tmp_path: Path) -> None:
     def runs(**flags: str) -> tuple[bool, bool]:
         layout = start(tmp_path, **flags)
         manager = next(c for c in Plan(layout, ENV).components() if c.role == 'manager')

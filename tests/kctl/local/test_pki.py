@@ -152,7 +152,7 @@ def test_two_clusters_in_one_kubeconfig_stay_apart(authority: Authority, tmp_pat
     assert load_config(both, Env.real()).servers == ('https://one', 'https://one-too')
 
 
-def test_a_rotation_that_was_cut_short_leaves_the_old_authority_at_work(authority: Authority, tmp_path: Path) -> None:
+def test_an_interrupted_rotation_leaves_the_old_authority_in_use(authority: Authority, tmp_path: Path) -> None:
     key = tmp_path / 'pki' / 'ca.key'
     old = key.read_bytes()
     authority.rotate()

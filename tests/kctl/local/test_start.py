@@ -13,7 +13,7 @@ from kctl.local.layout import Layout
 from kctl.local.warm import Warm
 
 
-def test_every_role_has_one_stage():
+def test_every_role_belongs_to_exactly_one_start_stage():
     assert sorted(role for stage in START_STAGES for role in stage) == sorted(ENTRIES)
 
 

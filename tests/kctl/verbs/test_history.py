@@ -46,7 +46,7 @@ def test_the_verbs_show_past_states_changes_and_authors(space, monkeypatch):
         ('diff -f app.yaml', 'kubectl diff'),
     ],
 )
-def test_a_mistake_gets_a_message_that_names_it(kctl, command, error):
+def test_a_wrong_argument_gets_a_message_that_names_it(kctl, command, error):
     result = kctl(*command.split())
     assert (result.code, error in result.err) == (1, True), result.err
 

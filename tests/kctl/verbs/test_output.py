@@ -12,7 +12,7 @@ from kctl.verbs.lib.describers.generic import words
 from kctl.verbs.lib.describers.page import tabulate
 
 
-def test_columns_are_three_apart_and_at_least_six_wide():
+def test_columns_are_three_blanks_apart_and_at_least_six_wide():
     assert (
         printers.aligned([['A', 'LONGER', 'Z'], ['abcdefgh', 'x', '']]) == 'A          LONGER   Z\nabcdefgh   x        '
     )

@@ -22,7 +22,7 @@ def spec(*containers, **more):
     return {'spec': {'containers': [*containers], **more}}
 
 
-def test_nothing_to_do_is_an_empty_patch(pod):
+def test_an_unchanged_manifest_gives_an_empty_patch(pod):
     live = spec({'name': 'a', 'image': 'x', 'imagePullPolicy': 'Always'}, restartPolicy='Always')
     assert threeway.patch(spec({'name': 'a', 'image': 'x'}), spec({'name': 'a', 'image': 'x'}), live, pod) == {}
 

@@ -46,7 +46,7 @@ async def client(world: World) -> AsyncIterator[Client]:
 
 
 async def wait_for(client: Client, name: str, condition) -> dict | None:
-    """`condition` gets None while there is no such pod."""
+    """Wait until `condition` holds for a pod. It gets None while there is no such pod."""
 
     async def look() -> dict | None:
         try:
@@ -195,7 +195,7 @@ async def test_a_container_over_its_memory_limit_is_killed_and_says_so(world, cl
     await wait_for(client, 'hog', lambda p: p is None)
 
 
-async def test_a_node_short_of_its_budget_evicts_and_recovers(world, client):
+async def test_a_node_over_its_memory_budget_evicts_and_recovers(world, client):
     await world.kill('knode')
     await world.start_agent(
         '--memory', '300Mi', '--eviction-hard', 'memory.available<100Mi', '--stats-period-s', '0.2',
@@ -237,8 +237,8 @@ async def test_a_hook_that_hangs_keeps_its_pod_unready_but_not_from_being_delete
     await wait_for(client, 'hung', lambda p: p is None)
 
 
-async def test_what_a_pod_has_mounted_follows_the_api_within_one_round(world, client, eventually):
-    """A round is 60 s, so what arrives within 30 s was watched; also by an agent that found the pod running."""
+async def test_mounted_objects_follow_the_api_within_one_sync_period(world, client, eventually):
+    """The sync period is 60 s, so a change within 30 s came by a watch, even if the agent found the pod running."""
     await client.create(CONFIGMAPS, {'metadata': {'name': 'conf', 'namespace': 'default'}, 'data': {'k': '1'}})
     sources = [{'configMap': {'name': 'conf'}}, {'secret': {'name': 'later', 'optional': True}}]
     volume = {'name': 'v', 'projected': {'sources': sources}}

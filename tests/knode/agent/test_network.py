@@ -1,4 +1,4 @@
-"""An agent that serves Services and names, as a process, and one that has not the privilege for all of it."""
+"""An agent process that serves Services and DNS, with and without the privilege for low ports."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ def listens(ip: str, port: int) -> bool:
 
 
 async def lookup(host: str, port: int, name: str) -> list[str]:
-    """Addresses; empty while nobody answers."""
+    """Resolve a name to its addresses; empty while no server answers."""
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as client:
         client.setblocking(False)
         client.connect((host, port))
@@ -143,7 +143,7 @@ async def test_a_new_agent_takes_over_while_no_connection_is_refused_or_cut(env,
 @pytest.mark.e2e
 @pytest.mark.needs('root', 'low-ports')
 async def test_without_the_privilege_for_low_ports_services_and_pods_say_so(env, tmp_path):
-    """Root without its capabilities is nobody special."""
+    """Root without its capabilities has no more privilege than an ordinary user."""
     world = World(tmp_path, env)
     world.prefix = ('setpriv', '--bounding-set=-net_bind_service', '--inh-caps=-net_bind_service')
     try:

@@ -112,7 +112,7 @@ async def test_a_running_pod_goes_on_whichever_bit_of_its_checkpoint_is_flipped(
 
 
 @pytest.mark.needs('userns')
-async def test_a_logout_that_empties_dev_shm_leaves_a_running_pod_its_secrets(world, client):
+async def test_a_running_pod_keeps_its_secrets_when_a_logout_empties_dev_shm(world, client):
     secret = {'metadata': {'name': 's', 'namespace': 'default'}, 'stringData': {'k': hushed('one')}}
     await client.create(SECRETS, secret)
     seen = world.root / 'seen'

@@ -1,4 +1,4 @@
-"""Who has how long when the node shuts down, as it is configured."""
+"""The grace periods of a node's shutdown by pod priority, as the settings give them."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ def config(**given):
         ({'shutdown_grace_period_by_pod_priority': '1000=20,0=60'}, {0: 60.0, 1000: 20.0}),
     ],
 )
-def test_phases_follow_from_the_settings(given, phases):
+def test_shutdown_phases_follow_from_the_settings(given, phases):
     assert list(phases_of(config(**given)).items()) == list(phases.items())
 
 
@@ -36,6 +36,6 @@ def test_phases_follow_from_the_settings(given, phases):
         ({'shutdown_grace_period_s': 5, 'shutdown_grace_period_critical_pods_s': 6}, 'must not be greater'),
     ],
 )
-def test_settings_that_cannot_be_name_themselves(given, words):
+def test_invalid_shutdown_settings_are_named_in_the_error(given, words):
     with pytest.raises(ValidationError, match=words):
         config(**given)

@@ -1,4 +1,4 @@
-"""A pod that an agent of commit 7cb9d41 left running, as its checkpoint and its shim's book describe it."""
+"""A pod that an agent of commit 7cb9d41 left running, as its checkpoint and its shim's state file describe it."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def records():
 
 
 @pytest.mark.parametrize('normalised', [False, True])
-def test_nothing_of_it_is_started_or_stopped(checkpoint, records, normalised):
+def test_no_container_of_a_pod_from_an_older_release_is_started_or_stopped(checkpoint, records, normalised):
     if normalised:  # as the API server now serves it
         assert schema_for(PODS).sift(checkpoint.pod)
     handle = checkpoint.handle
@@ -44,13 +44,13 @@ def test_nothing_of_it_is_started_or_stopped(checkpoint, records, normalised):
     assert decide(view).actions == ()
 
 
-def test_a_command_beside_a_container_gets_its_user_and_mounts(records):
+def test_an_exec_in_a_container_of_an_older_release_gets_its_user_and_mounts(records):
     spec = exec_spec(records[-1], ['id'])
     assert (spec['uid'], spec['gid'], spec['no_new_privs'], spec['capabilities']) == (1000, 1000, True, ())
     assert (spec['mount_pid'], Path(spec['cwd']).name) == (records[-1].pid, 'crash')
 
 
-def test_its_facts_are_written_as_they_were(records):
+def test_the_records_of_an_older_release_survive_a_round_trip(records):
     raw = latest((FILES / 'shim.json').read_bytes())['containers']
     for record, before in zip(records, raw, strict=True):
         assert Record.from_json(record.to_json()) == record

@@ -42,7 +42,7 @@ class Fleet:
         self.own = plane.client('simulator', user=simulation.USER)
 
     async def start(self, nodes: int = 3, **settings) -> None:
-        """Replaces the running simulator."""
+        """Start a simulator, in place of the running one."""
         await tasks.stop(self._task)
         ready = asyncio.Event()
         self._task = self.plane.start(
@@ -76,7 +76,7 @@ class Fleet:
         return get_condition(await self.api.get(NODES, 'simulated-1'), kind)
 
     def writes(self, agent: str = 'simulator') -> list[str]:
-        """Since the last call."""
+        """The writes of one user agent since the last call."""
         written, self.plane.written = self.plane.written, []
         return [f'{method} {path.rpartition("/")[2]}' for who, method, path in written if who == agent]
 
@@ -96,7 +96,7 @@ def with_fleet(*, everything: bool = False):
 
 
 @with_fleet()
-async def test_a_node_costs_two_writes_and_a_pod_one_and_they_stay_ready_on_rare_heartbeats(fleet):
+async def test_a_simulated_node_costs_two_writes_and_a_pod_one_and_rare_heartbeats_keep_them_ready(fleet):
     assert not [path for agent, _, path in fleet.plane.written if agent == 'manager' and 'serviceaccounts' not in path]
     await fleet.run('p')
     assert await fleet.shown(1) == {'p': '1/1 Running 0'}
@@ -150,7 +150,7 @@ async def test_pods_follow_their_scripts_across_a_restart_that_writes_nothing(fl
 
 
 @with_fleet()
-async def test_a_running_pod_follows_its_gate_its_annotations_its_image_and_its_size(fleet):
+async def test_a_running_pod_follows_changes_of_its_readiness_gate_annotations_image_and_resources(fleet):
     await fleet.run('p', readinessGates=[{'conditionType': 'a.io/b'}])
     await asyncio.sleep(1)
     assert not is_pod_ready((await fleet.pods())['p'])
@@ -199,7 +199,7 @@ async def test_a_node_fails_and_recovers_by_its_annotation(fleet):
 
 
 @with_fleet()
-async def test_a_restart_applies_other_settings_and_another_count(fleet):
+async def test_a_restart_applies_changed_settings_and_a_changed_node_count(fleet):
     await fleet.start(2, taint=True, cpu='4000m')
     await delete_surplus(fleet.api, 2, Progress(fleet.plane.env))
     await fleet.run('p', nodeName='')
@@ -280,7 +280,7 @@ def test_the_api_server_has_no_address_for_a_simulated_node_or_pod():
 
 
 @with_fleet()
-async def test_the_simulator_has_no_rights_to_anything_real(fleet):
+async def test_the_simulator_has_no_rights_to_real_nodes_or_their_pods(fleet):
     await fleet.api.create(NODES, {'metadata': {'name': 'real'}})
     await fleet.run('p', nodeName='real')
     for request in (

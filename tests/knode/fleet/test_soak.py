@@ -22,7 +22,7 @@ def test_only_steady_growth_counts_as_a_leak(size, trend):
 
 
 @with_fleet()
-async def test_the_ledger_notices_writes_that_are_undone(fleet):
+async def test_the_soak_ledger_detects_lost_writes(fleet):
     ledger = soak_churn.Ledger(fleet.api)
     for _ in range(soak_churn.COUNTERS + 1):
         await ledger.write()

@@ -66,7 +66,7 @@ async def test_an_environment_is_built_once_and_has_what_was_required(store, tmp
 @pytest.mark.parametrize(
     ('reference', 'error'), [('venv:requirements.txt', InvalidImageName), ('venv:/no/such', ImageError)]
 )
-def test_requirements_have_to_be_there(store, reference, error):
+def test_a_missing_requirements_file_is_an_error(store, reference, error):
     with pytest.raises(error):
         store.find(reference)
 
@@ -145,7 +145,7 @@ def test_the_tag_that_a_chart_appends_to_a_program_is_ignored(store, name, suffi
     assert store.find(name + suffix).entrypoint == store.find(name).entrypoint
 
 
-def test_the_catalogue_is_listed_by_the_names_that_people_use(store):
+def test_the_catalogue_is_listed_by_its_well_known_image_names(store):
     names = {n for image in store.listed() for n in image['names']}
     assert {'busybox', 'docker.io/library/nginx:latest', 'agnhost'} <= names
 
@@ -160,7 +160,7 @@ def test_the_catalogue_is_listed_by_the_names_that_people_use(store):
         ('registry.k8s.io/e2e-test-images/agnhost:2.53', ['serve-hostname', '--port=8081'], 8081, 'p'),
     ],
 )
-async def test_a_named_server_answers_as_people_expect(store, env, tmp_path, *, reference, args, port, says):
+async def test_a_stand_in_server_answers_like_the_real_image(store, env, tmp_path, *, reference, args, port, says):
     (tmp_path / 'index.html').write_text('my page')
     address = f'127.{os.getpid() % 200 + 2}.7.{port % 200 + 2}'
     image = store.find(reference)
@@ -182,7 +182,7 @@ async def test_a_named_server_answers_as_people_expect(store, env, tmp_path, *, 
         assert await process.wait() == 0
 
 
-def test_a_named_server_ends_also_when_its_main_thread_never_comes_back_to_python():
+def test_a_stand_in_server_exits_on_a_signal_even_if_its_main_thread_is_blocked():
     code = (
         'import os, signal, threading; from knode.standins.ending import end_at; end_at(signal.SIGTERM);'
         'held = threading.Lock(); held.acquire();'
@@ -208,7 +208,7 @@ def test_images_are_removed_from_the_high_threshold_down_to_the_low_one(availabl
 
 
 class Garbage:
-    """Environments of 1 MiB each, in virtual time; `disk` is (available, capacity)."""
+    """An image collector in virtual time, with environments of 1 MiB each. `disk` is (available, capacity)."""
 
     def __init__(self, root, *names, maximum_age_s=0.0):
         self.world = SimWorld(1)
@@ -225,11 +225,11 @@ class Garbage:
         )  # fmt: skip
 
     def full(self, missing):
-        """So full that so many bytes are missing from the low threshold."""
+        """Make the disk so full that `missing` bytes must be freed to reach the low threshold."""
         self.collector.disk = lambda root: (20 * GIB - missing, 100 * GIB)
 
 
-def test_of_unused_images_those_unused_for_longest_go_until_there_is_room(tmp_path):
+def test_the_least_recently_used_images_are_removed_until_there_is_room(tmp_path):
     g = Garbage(tmp_path, 'a', 'b', 'c', 'd')
 
     async def script():
@@ -246,7 +246,7 @@ def test_of_unused_images_those_unused_for_longest_go_until_there_is_room(tmp_pa
     assert 'kubelet_image_garbage_collected_total{reason="space"} 1.0' in render(g.metrics.registry).decode()
 
 
-def test_an_image_that_was_in_use_a_moment_ago_stays_and_the_node_says_what_was_missing(tmp_path):
+def test_a_recently_used_image_stays_and_the_node_reports_the_shortfall(tmp_path):
     g = Garbage(tmp_path, 'a', 'b')
 
     async def script():
@@ -264,7 +264,7 @@ def test_an_image_that_was_in_use_a_moment_ago_stays_and_the_node_says_what_was_
     assert text.startswith(f'Failed to garbage collect required amount of images. Attempted to free {15 * GIB} bytes,')
 
 
-def test_an_image_that_nobody_has_used_for_too_long_goes_although_there_is_room(tmp_path):
+def test_an_image_past_the_maximum_age_is_removed_although_there_is_room(tmp_path):
     g = Garbage(tmp_path, 'a', 'b', maximum_age_s=1000)
     g.full(-50 * GIB)
     left = []
@@ -283,7 +283,7 @@ def test_an_image_that_nobody_has_used_for_too_long_goes_although_there_is_room(
     assert 'kubelet_image_garbage_collected_total{reason="age"} 1.0' in render(g.metrics.registry).decode()
 
 
-def test_from_the_second_in_a_row_on_a_failed_collection_is_an_event_of_its_own(tmp_path):
+def test_repeated_failures_of_image_collection_emit_their_own_event(tmp_path):
     g = Garbage(tmp_path, 'a')
     g.in_use = {'venv://a'}
     looks = []
@@ -302,7 +302,7 @@ def test_from_the_second_in_a_row_on_a_failed_collection_is_an_event_of_its_own(
     ]  # fmt: skip
 
 
-def test_an_image_that_cannot_be_removed_is_told_and_tried_again_and_the_others_go(tmp_path, monkeypatch):
+def test_an_image_that_cannot_be_removed_is_reported_and_retried_and_the_others_are_removed(tmp_path, monkeypatch):
     g = Garbage(tmp_path, 'a', 'b')
     rmtree = shutil.rmtree
 
@@ -328,7 +328,7 @@ def test_an_image_that_cannot_be_removed_is_told_and_tried_again_and_the_others_
     assert not list(tmp_path.iterdir())
 
 
-def test_a_full_disk_without_any_environment_is_not_the_fault_of_images(tmp_path):
+def test_a_full_disk_without_collectable_images_emits_no_image_event(tmp_path):
     g = Garbage(tmp_path)
     g.full(20 * GIB)
     g.world.run(g.collector.look())

@@ -77,11 +77,11 @@ def log(tmp_path):
         ({'tail_lines': 1, 'timestamps': True}, stamp(12) + b' c'),
     ],
 )
-async def test_options_choose_what_is_read_of_the_file_that_is_written(log, options, expected):
+async def test_log_options_select_what_is_read_from_the_live_file(log, options, expected):
     assert await text_of(log, **options) == expected
 
 
-async def test_who_follows_slowly_misses_no_file_that_is_still_there(log):
+async def test_a_slow_follower_misses_no_file_that_still_exists(log):
     pieces = read_log(log, LogOptions(follow=True), lambda: True, asyncio.Event())
     assert await anext(pieces) == b'a\nb\nc'
     writer = LogFile(str(log), file_bytes_max=40)
@@ -139,12 +139,12 @@ async def test_a_log_that_nobody_has_written_to_is_followed_from_its_first_line(
     assert got == [b'first\n']
 
 
-async def test_following_the_log_of_a_removed_pod_makes_nothing(tmp_path):
+async def test_following_the_log_of_a_removed_pod_creates_no_file(tmp_path):
     assert await text_of(tmp_path / 'gone' / 'logs' / 'c' / '0.log', ended=lambda: False, follow=True) == b''
     assert not list(tmp_path.iterdir())
 
 
-def test_a_log_is_made_by_its_first_line(tmp_path):
+def test_a_log_file_is_created_by_its_first_line(tmp_path):
     log = LogFile(str(tmp_path / 'logs' / 'c' / '0.log'))
     assert not list(tmp_path.iterdir())
     log.write(b'x')

@@ -12,7 +12,7 @@ from knode.node.addresses import AddressPool
 from knode.node.errors import ImageError, InvalidImageName, NoAddress
 
 find = ImageStore(Env.real(), Path('/no/such')).find
-"""Of a node that asks no registry."""
+"""The image look-up of a node that asks no registry."""
 
 
 def test_each_pod_has_one_address_of_the_range():
@@ -23,7 +23,7 @@ def test_each_pod_has_one_address_of_the_range():
     assert [pool.take(u) for u in 'abca'] == ['127.64.3.2', '127.64.3.3', '127.64.3.4', '127.64.3.2']
 
 
-def test_addresses_come_back_as_late_as_possible_and_adopted_ones_are_kept():
+def test_addresses_are_reused_as_late_as_possible_and_adopted_ones_are_kept():
     pool = AddressPool()
     pool.set_cidr('127.64.3.0/29')
     pool.adopt('old', '127.64.3.3')
@@ -49,11 +49,11 @@ def test_an_unknown_image_is_not_found(name):
 
 
 @pytest.mark.parametrize('name', ['UPPER', 'a b', 'py://nofunction', 'host:relative', ''])
-def test_what_is_no_reference_is_refused_as_such(name):
+def test_an_invalid_image_reference_is_refused_as_invalid(name):
     with pytest.raises(InvalidImageName):
         find(name)
 
 
-def test_programs_and_functions_resolve_to_what_runs_them():
+def test_host_programs_and_python_functions_resolve_to_their_commands():
     assert find('host:/bin/sh').entrypoint == ('/bin/sh',)
     assert find('py://a.b:c').entrypoint[-1] == 'a.b:c'

@@ -1,4 +1,4 @@
-"""What the node object says, and which events its changes are."""
+"""The status of the Node object, and the events that its changes cause."""
 
 from __future__ import annotations
 
@@ -41,12 +41,12 @@ def listed(conditions):
          ['NodeHasSufficientMemory', 'NodeHasNoDiskPressure', 'NodeHasSufficientPID', 'NodeReady']),
     ],
 )  # fmt: skip
-def test_a_changed_condition_is_an_event(before, now, reasons):
+def test_a_changed_node_condition_emits_an_event(before, now, reasons):
     assert list(transitions(listed(before), listed(now))) == reasons
 
 
 class Api:
-    """One Node object."""
+    """A fake API with one Node object."""
 
     def __init__(self) -> None:
         self.node = None
@@ -70,7 +70,7 @@ class Api:
 
 @pytest.fixture
 def node(env, tmp_path):
-    """Runs an agent's status loop until it has reported; returns the events of that life."""
+    """Runs an agent's status loop until it has reported, and returns the events of that run."""
     api = Api()
 
     async def live(*, ready=True, shuts_down=False):
@@ -92,7 +92,7 @@ def node(env, tmp_path):
     return SimpleNamespace(live=live, api=api)
 
 
-async def test_an_agent_tells_of_its_start_and_of_what_changed_since_it_was_last_heard(node):
+async def test_an_agent_emits_events_for_its_start_and_for_what_changed_while_it_was_away(node):
     first = await node.live(ready=False)
     assert [reason for _, reason, _ in first] == [
         'Starting', 'NodeHasSufficientMemory', 'NodeHasNoDiskPressure', 'NodeHasSufficientPID',
@@ -107,7 +107,7 @@ async def test_a_node_that_was_never_ready_reports_its_shutdown(node):
     assert 'node is shutting down' in [c['message'] for c in node.api.node['status']['conditions']]
 
 
-async def test_a_machine_that_was_started_anew_says_so(node):
+async def test_a_reboot_of_the_machine_is_reported(node):
     await node.live()
     info = node.api.node['status']['nodeInfo']
     new, info['bootID'] = info['bootID'], 'old'
@@ -116,7 +116,7 @@ async def test_a_machine_that_was_started_anew_says_so(node):
 
 @pytest.mark.kubeling
 @pytest.mark.whole
-async def test_an_address_that_the_node_does_not_have_leaves_its_status(cluster):
+async def test_an_address_that_the_node_no_longer_has_is_removed_from_its_status(cluster):
     node = (await cluster.client.list(NODES)).items[0]
     name, own = node['metadata']['name'], node['status']['addresses']
     stale = {'status': {'addresses': [*own, {'type': 'ExternalIP', 'address': '192.0.2.9'}]}}

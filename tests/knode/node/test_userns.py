@@ -43,13 +43,13 @@ def test_an_ordinary_user_without_a_range_gets_one_id() -> None:
 
 
 @pytest.mark.needs('userns')
-def test_the_one_id_is_root_inside() -> None:
+def test_a_single_user_id_is_root_inside_the_namespace() -> None:
     assert run(ORDINARY + 'userns.enter(userns.Ids.SINGLE); print(os.getuid(), os.getgid())') == '0 0'
 
 
 @pytest.mark.needs('userns')
-def test_no_namespace_is_no_error() -> None:
-    """A namespace whose limit of further ones is 0, and in which the user is not root."""
+def test_a_kernel_that_allows_no_user_namespace_causes_no_error() -> None:
+    """The test runs in a namespace that allows no further ones, as a user who is not root."""
     program = (
         ORDINARY
         + """
@@ -74,7 +74,7 @@ def test_ranges_are_found_by_name_and_by_number(tmp_path: Path, monkeypatch: pyt
 
 
 @pytest.mark.needs('userns')
-def test_what_newuidmap_complains_of_is_told(tmp_path: Path) -> None:
+def test_an_error_of_newuidmap_is_reported(tmp_path: Path) -> None:
     tool = tmp_path / 'newuidmap'
     tool.write_text('#!/bin/sh\necho "newuidmap: no range" >&2\nexit 1\n')
     tool.chmod(0o755)

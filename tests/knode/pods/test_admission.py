@@ -1,4 +1,4 @@
-"""What a node refuses, and in which words; whom a critical pod displaces."""
+"""Node admission: which pods a node refuses and with which message, and which pods a critical pod preempts."""
 
 from __future__ import annotations
 
@@ -86,7 +86,7 @@ def field(name):
         ({'containers': [asks(cpu='9')], **CRITICAL, **port(80)}, NODE, 'NodePorts', PORTS),
     ],
 )  # fmt: skip
-def test_what_a_node_refuses(make_pod, *, spec, node, reason, message):
+def test_a_node_refuses_pods_with_the_kubelets_reasons(make_pod, *, spec, node, reason, message):
     other = make_pod(**port(80))
     other['spec']['containers'].append(asks('d', cpu='1'))
     found = judge(make_pod(**spec), [other], ALLOCATABLE, node).verdict
@@ -102,7 +102,7 @@ def test_a_pod_for_another_operating_system_is_refused_by_its_label(make_pod):
     assert found.reason == 'PodOSSelectorNodeLabelDoesNotMatch'
 
 
-def test_a_node_that_changes_groups_takes_pods_that_are_strict_about_them(make_pod):
+def test_a_node_that_can_change_groups_admits_pods_with_a_strict_groups_policy(make_pod):
     pod = make_pod(securityContext={'supplementalGroupsPolicy': 'Strict'})
     able = {**NODE, 'status': {'features': {'supplementalGroupsPolicy': True}}}
     assert judge(pod, [], ALLOCATABLE, able).verdict is None
@@ -146,7 +146,7 @@ HELD = {
         ('6', None),
     ],
 )
-def test_as_few_and_as_unimportant_pods_as_possible_make_room(make_pod, *, asked, chosen):
+def test_preemption_picks_as_few_and_as_unimportant_pods_as_possible(make_pod, *, asked, chosen):
     others = []
     for name, resources in HELD.items():
         others.append(make_pod(containers=[{'name': 'c', 'image': 'x', 'resources': resources}]))

@@ -26,7 +26,7 @@ STATIC = {'annotations': {'kubernetes.io/config.source': 'file'}}
 @pytest.fixture
 def node(env, tmp_path):
     async def make(level, *, saved='', can=ISOLATING, own_network=True, programs='allow', meta=None):
-        """level: of the namespace; None: the API does not answer."""
+        """Build a `Confinement`. level: the namespace's; None if the API does not answer."""
 
         async def read(*_):
             if level is None:
@@ -49,7 +49,7 @@ def node(env, tmp_path):
     return make
 
 
-async def test_without_the_api_the_saved_level_holds_and_an_unknown_one_closes(node):
+async def test_without_the_api_the_saved_security_level_holds_and_an_unknown_one_blocks(node):
     (await node(None, saved='privileged')).check('host:/bin/sh')
     (await node('', saved='restricted')).check('host:/bin/sh')
     for confinement in (await node(None, saved='baseline'), await node('baseline', saved='privileged')):
@@ -74,7 +74,7 @@ async def test_a_confined_pod_never_shares_what_the_node_cannot_isolate(node):
     assert not simulated.image(stand_in('busybox')).layers
 
 
-async def test_a_node_that_refuses_programs_runs_only_those_of_static_pods(node):
+async def test_a_node_that_refuses_machine_programs_runs_only_those_of_static_pods(node):
     refusing = await node('', programs='refuse', meta={**STATIC, 'resourceVersion': '7'})
     with pytest.raises(ContainerConfigError, match='--machine-programs refuse'):
         refusing.check('host:/bin/sh')

@@ -60,7 +60,7 @@ def test_the_downward_api_knows_the_pod(make_pod, path, expected):
         ({'resource': 'limits.memory', 'divisor': '1Mi'}, '8192'),
     ],
 )  # fmt: skip
-def test_resources_are_divided_and_rounded_up(make_pod, ref, expected):
+def test_resource_field_references_are_divided_and_rounded_up(make_pod, ref, expected):
     got = env_of(
         make_pod, resources={'limits': {'cpu': '1500m'}}, env=[{'name': 'X', 'valueFrom': {'resourceFieldRef': ref}}]
     )
@@ -114,6 +114,6 @@ def test_variables_that_double_each_other_or_repeat_a_source_end_at_the_limit(ma
         env_of(make_pod, sources, envFrom=[{'prefix': f'p{n}', 'configMapRef': {'name': 'm'}} for n in range(5)])
 
 
-def test_references_that_never_close_are_not_searched_for_their_end():
+def test_unclosed_references_are_expanded_in_linear_time():
     """Each `$(` would scan the rest: an hour for this text."""
     assert expand('$(A)$$' + '$(' * 700_000, {'A': 'a'}) == 'a$' + '$(' * 700_000

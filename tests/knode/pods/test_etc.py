@@ -32,7 +32,7 @@ def test_a_pod_of_the_host_network_keeps_the_hosts_of_its_machine(make_pod):
         ({'hostname': 'x' * 62 + '-y'}, 'x' * 62),
     ],
 )
-def test_a_pod_has_a_name_of_its_own(make_pod, spec, name):
+def test_a_pod_has_its_own_host_name(make_pod, spec, name):
     assert etc.hostname(make_pod(**spec)) == name
 
 
@@ -72,5 +72,5 @@ DOMAINS = 'search default.svc.cluster.local svc.cluster.local cluster.local'
          f'{CLUSTER}nameserver 1.1.1.1\nnameserver 2.2.2.2\n{DOMAINS} home work\noptions ndots:2 edns0\n'),
     ],
 )  # fmt: skip
-def test_where_the_cluster_has_a_name_server_policies_bring_it_with_its_domains(make_pod, spec, text):
+def test_dns_policies_use_the_clusters_name_server_and_search_domains_if_it_has_one(make_pod, spec, text):
     assert etc.resolver(make_pod(**spec), OF_MACHINE, '127.96.0.10') == text

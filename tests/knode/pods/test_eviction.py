@@ -1,4 +1,4 @@
-"""Eviction: thresholds, conditions over virtual time, whom it hits and what it says."""
+"""Eviction: thresholds, conditions over virtual time, the choice of pods, and the messages."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def memory(mi: int) -> dict[str, Level]:
     return {'memory.available': Level(mi * MI, 2048 * MI)}
 
 
-def test_thresholds_are_written_as_for_the_kubelet():
+def test_thresholds_are_parsed_in_the_kubelets_syntax():
     found = thresholds(
         'memory.available<100Mi,nodefs.available<10%', 'memory.available<1.5Gi', 'memory.available=1m30s',
         'memory.available=50Mi',
@@ -50,7 +50,7 @@ def test_a_mistake_in_a_threshold_is_refused(flags):
         thresholds(*flags)
 
 
-def test_a_condition_lasts_five_minutes_beyond_the_shortage():
+def test_a_pressure_condition_lasts_five_minutes_after_the_shortage_ends():
     one = step(State(), HARD, memory(99), 1000.0)
     assert one.conditions == {'MemoryPressure'}
     assert one.due == HARD[0]
@@ -79,7 +79,7 @@ def test_a_threshold_is_left_only_with_the_minimum_reclaim():
     assert step(state, both, memory(150), 1.0).due is None
 
 
-def test_memory_comes_first_and_shares_are_of_the_capacity():
+def test_memory_is_handled_first_and_percentages_refer_to_the_capacity():
     both = thresholds('nodefs.available<10%,memory.available<100Mi', '', '', '')
     levels = memory(50) | {'nodefs.available': Level(9, 100)}
     assert step(State(), both, levels, 0.0).due.signal == 'memory.available'
@@ -95,7 +95,7 @@ def pod(name, priority=0, asked=None, **more):
     }
 
 
-def test_who_uses_more_than_he_asked_for_goes_first_then_the_less_important_then_the_largest():
+def test_eviction_ranks_pods_by_exceeded_requests_then_priority_then_usage():
     used = [
         Used(pod('modest', asked='500Mi'), {'c': 400 * MI}),
         Used(pod('modest-important', 9, asked='500Mi'), {'c': 499 * MI}),
@@ -109,12 +109,12 @@ def test_who_uses_more_than_he_asked_for_goes_first_then_the_less_important_then
     assert order == ['greedy-large', 'greedy-small', 'greedy-important', 'modest', 'modest-important']
 
 
-def test_process_ids_go_by_priority_and_number():
+def test_under_pid_pressure_pods_are_ranked_by_priority_and_number_of_processes():
     used = [Used(pod('a', 1), processes=90), Used(pod('b'), processes=3), Used(pod('c'), processes=5)]
     assert [u.pod['metadata']['name'] for u in ranked(used, 'pid.available')] == ['c', 'b', 'a']
 
 
-def test_the_message_says_what_was_short_and_who_used_it():
+def test_the_eviction_message_names_the_scarce_resource_and_its_users():
     used = Used(pod('greedy', asked='50Mi'), {'c': 60 * MI})
     assert message(used, HARD[0], memory(80)) == (
         'The node was low on resource: memory. Threshold quantity: 100Mi, available: 80Mi. '
@@ -147,7 +147,7 @@ LIMITED = {'resources': {'limits': {'ephemeral-storage': '10Mi'}}}
         ),
     ],
 )
-def test_a_pod_goes_for_what_it_wrote_beyond_its_own_limit(spec, used, expected):
+def test_a_pod_is_evicted_for_exceeding_its_own_storage_limit(spec, used, expected):
     assert over_own_limit(Used({'spec': {'containers': [{'name': 'c'}], **spec}}, **used))[1] == expected
 
 
@@ -173,7 +173,7 @@ def test_a_node_under_pressure_refuses_pods(given, conditions, refused):
         assert text == f'The node had condition: [{" ".join(conditions)}]. '
 
 
-def test_what_a_pod_wrote_is_counted_once(tmp_path):
+def test_the_disk_usage_of_a_pod_is_counted_once(tmp_path):
     for part in ('containers/c', 'logs/c', 'volumes/v/deep'):
         (tmp_path / part).mkdir(parents=True)
     (tmp_path / 'logs/c/0.log').write_bytes(b'x' * 100_000)
@@ -186,7 +186,7 @@ def test_what_a_pod_wrote_is_counted_once(tmp_path):
     assert inodes == 4
 
 
-def test_a_pod_goes_when_images_cannot_be_removed_and_how_old_the_figures_were_is_counted(tmp_path):
+def test_a_pod_is_evicted_when_images_cannot_be_removed_and_the_age_of_the_stats_is_measured(tmp_path):
     node = VirtualNode(tmp_path)
     emitted = []
 

@@ -31,7 +31,7 @@ MOUNT = {'volumeMounts': [{'name': 'v', 'mountPath': '/v'}]}
 class Row:
     what: str
     reason: str
-    """Of the container's waiting state, or of its termination."""
+    """The reason of the container's waiting state, or of its termination."""
     says: str
     """Part of that state's message, or of an event's when the state has none."""
     events: tuple[str, ...]
@@ -39,7 +39,7 @@ class Row:
     spec: dict[str, Any] = field(default_factory=dict)
     exit_code: int | None = None
     phase: str = ''
-    """Empty: Pending, or Running when a container has ended."""
+    """The expected phase. Empty means Pending, or Running when a container has ended."""
 
     @property
     def name(self) -> str:
@@ -47,7 +47,7 @@ class Row:
 
 
 def starts(what: str, says: str, **container: Any) -> Row:
-    """A process that cannot be made: StartError, exit code 128."""
+    """A row for a process that cannot be started: StartError, exit code 128."""
     return Row(what, 'StartError', says, ('Created', 'Failed', 'BackOff'), container, exit_code=128)
 
 
@@ -67,7 +67,7 @@ def ref(kind: str, name: str, key: str) -> dict[str, Any]:
 
 
 def runs(what: str, says: str, *events: str, **container: Any) -> Row:
-    """A pod that runs, and of which something is told all the same."""
+    """A row for a pod that runs, but gets an event all the same."""
     return Row(what, '', says, events, container, phase='Running')
 
 
@@ -152,7 +152,7 @@ ROWS = [
 ]  # fmt: skip
 
 AS_ROOT = {'root where it must not be'}
-"""Rows that say something else to an agent that is not root."""
+"""The rows whose outcome is different if the agent is not root."""
 
 
 def able() -> list[Row]:
@@ -177,7 +177,7 @@ def made(row: Row) -> dict[str, Any]:
 
 
 def state(p: dict[str, Any]) -> tuple[str, str, int | None]:
-    """(reason, message, exit code) of the last end when there was one, else of the wait."""
+    """The reason, message and exit code of the container's last termination, or else of its waiting state."""
     status = ((p.get('status') or {}).get('containerStatuses') or [{}])[0]
     ended = (status.get('lastState') or {}).get('terminated') or (status.get('state') or {}).get('terminated')
     shown = ended or (status.get('state') or {}).get('waiting') or {}
@@ -206,7 +206,7 @@ async def look(client: Client) -> dict[str, tuple[dict[str, Any], list[dict[str,
 
 
 def missing(row: Row, p: dict[str, Any], events: list[dict[str, Any]]) -> str:
-    """What is not as it should be; empty: nothing."""
+    """How the pod and its events differ from the row; empty if they match."""
     reason, message, code = state(p)
     told = ' '.join([message, *(e['message'] for e in events)])
     unheard = set(row.events) - {e['reason'] for e in events}

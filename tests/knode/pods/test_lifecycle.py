@@ -16,7 +16,7 @@ START = datetime(2026, 1, 1, tzinfo=UTC)
 
 
 class Worker:
-    """A pod whose time the test sets by hand; `graces` are what the driver was told."""
+    """A fake pod worker whose time the test sets. `graces` are the grace periods that the driver was given."""
 
     def __init__(self, make_pod, *, ending: bool) -> None:
         self.now, self.graces = START, []
@@ -35,7 +35,7 @@ class Worker:
             self.lifecycle.stop(Stop(record, grace_s, 'bye'))
 
 
-async def test_containers_of_a_pod_that_ends_share_one_grace(make_pod, make_record):
+async def test_the_containers_of_a_terminating_pod_share_one_grace_period(make_pod, make_record):
     worker = Worker(make_pod, ending=True)
     for name, after_s in (('main', 0), ('side2', 7), ('side1', 2), ('side0', 5)):
         await worker.stop(make_record(name), 10.0, after_s)
@@ -50,7 +50,7 @@ async def test_a_repeated_stop_can_only_shorten_the_grace(make_pod, make_record,
     assert [g for _, g in worker.graces] == told
 
 
-async def test_a_condemned_container_of_a_pod_that_goes_on_has_a_grace_of_its_own(make_pod, make_record):
+async def test_a_failed_container_of_a_running_pod_has_its_own_grace_period(make_pod, make_record):
     worker = Worker(make_pod, ending=False)
     await worker.stop(make_record('a'), 10.0)
     await worker.stop(make_record('b'), 10.0, after_s=8)

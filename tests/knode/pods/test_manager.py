@@ -123,7 +123,7 @@ def test_a_shutdown_ends_critical_pods_after_the_others(node):
     assert node.status('late')['reason'] == 'NodeShutdown'
 
 
-def test_pauses_between_restarts_double_to_five_minutes(node):
+def test_the_restart_back_off_doubles_up_to_five_minutes(node):
     async def script():
         node.create('p', {'run-for': '5', 'exit-code': '3'})
         await asyncio.sleep(1500)
@@ -182,7 +182,7 @@ def pv(uid='c1', **source):
     return {'metadata': {'name': 'pv'}, 'spec': {'claimRef': {'uid': uid}, **source}}
 
 
-def test_a_claim_is_the_directory_behind_its_volume(node, tmp_path):
+def test_a_claim_is_mounted_as_the_directory_of_its_persistent_volume(node, tmp_path):
     place = tmp_path / 'data'
     place.mkdir()
     owner = {'kind': 'Pod', 'uid': 'u2', 'controller': True}
@@ -257,7 +257,7 @@ def test_a_running_container_has_its_new_resources_without_a_restart(node):
     assert {'requests': {'cpu': '1'}} in told
 
 
-def test_hooks_of_sidecars_run_at_once_and_their_signals_wait_for_their_turn(node):
+def test_prestop_hooks_of_sidecars_run_at_once_and_their_signals_wait_for_their_turn(node):
     def lasting(name, seconds, hook_s, **more):
         hook = {'preStop': {'sleep': {'seconds': hook_s}}} if hook_s else {}
         return {'name': name, 'image': 'busybox', 'lifecycle': hook, **more}, {f'stop-for.{name}': str(seconds)}
@@ -336,7 +336,7 @@ def test_a_container_counts_as_running_when_its_post_start_hook_is_done_and_the_
     assert (told['phase'], [c['ready'] for c in told['containerStatuses']]) == ('Running', [True, True])
 
 
-def test_a_shutdown_ends_pods_by_their_priority_each_with_the_seconds_of_its_own(node):
+def test_a_shutdown_ends_pods_by_priority_with_the_grace_period_of_each_priority(node):
     async def script():
         for name, priority in (('least', -5), ('none', 0), ('some', 999), ('more', 1000), ('most', 2_000_000_000)):
             node.create(name, {'stop-for': '1000'}, priority=priority)
@@ -363,7 +363,7 @@ def test_a_pod_whose_sandbox_was_lost_gets_another_and_says_so(node):
     assert node.status('p')['containerStatuses'][0]['restartCount'] == 1
 
 
-def test_a_pod_that_somebody_else_has_declared_failed_ends(node):
+def test_a_pod_that_another_writer_has_marked_as_failed_is_terminated(node):
     async def script():
         pod = node.create('p', {'stop-for': '3'})
         await asyncio.sleep(5)
@@ -376,7 +376,7 @@ def test_a_pod_that_somebody_else_has_declared_failed_ends(node):
     assert 'terminated' in status['containerStatuses'][0]['state']
 
 
-def test_what_the_pods_of_a_node_went_through_is_counted_under_the_names_of_the_kubelet(node):
+def test_pod_lifecycle_metrics_have_the_kubelets_names(node):
     async def script():
         p = node.create('p', {'start-delay': '3'})
         born = {**p['metadata'], 'creationTimestamp': format_time(node.env.clock.wall())}

@@ -1,4 +1,4 @@
-"""What a container leaves behind as its last words."""
+"""Termination messages of containers."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ STAMP = b'2026-01-01T00:00:00.0Z'
 
 @pytest.fixture
 def words(tmp_path, make_record):
-    """Takes what is in the file and in the log; the message of a container of a pod with so many containers."""
+    """A function that returns a termination message, given the file, the log and the number of containers."""
     paths = Paths(tmp_path)
     file, log = paths.termination('c', 0), tmp_path / '0.log'
     file.parent.mkdir(parents=True)
@@ -30,11 +30,11 @@ def words(tmp_path, make_record):
     return say
 
 
-def test_of_a_long_message_the_end_is_kept(words):
+def test_a_long_termination_message_is_cut_to_its_end(words):
     assert words(b'a' * 5000 + b'b' * 4096) == 'b' * 4096
 
 
-def test_the_containers_of_a_pod_share_twelve_kibibytes(words):
+def test_the_termination_messages_of_a_pod_share_twelve_kibibytes(words):
     assert [len(words(b'x' * 4096, of=n)) for n in (1, 3, 6, 60)] == [4096, 4096, 2048, 204]
 
 
@@ -53,11 +53,11 @@ LONG = b''.join(b'%s stdout P %s\n' % (STAMP, b'y' * 16_000) for _ in range(9))
     ],
     ids=['the last 80 lines', 'the last 2 KiB', 'it ended well', 'it has spoken itself', 'not asked for'],
 )
-def test_the_end_of_the_log_stands_for_a_message_where_that_is_asked_for(words, logged, given, expected):
+def test_the_end_of_the_log_replaces_a_missing_message_if_the_policy_asks_for_it(words, logged, given, expected):
     assert words(logged=logged, **{'policy': 'FallbackToLogsOnError', **given}) == expected
 
 
 @pytest.mark.parametrize('put', [os.mkfifo, os.mkdir, lambda path: path.symlink_to('/etc/passwd')])
-def test_what_is_no_file_is_no_message_and_holds_nobody_up(words, put):
+def test_a_message_path_that_is_no_regular_file_gives_no_message_and_does_not_block(words, put):
     put(words.file)
     assert words() == ''

@@ -1,4 +1,4 @@
-"""What the plan decides, as tables."""
+"""Tables of the actions that `decide` plans for a pod."""
 
 from __future__ import annotations
 
@@ -34,7 +34,9 @@ def test_containers_start_together_once_there_is_a_sandbox(make_pod, make_view):
         ('Never', 1, False),
     ],
 )
-def test_the_restart_policy_decides_about_ended_containers(make_pod, make_view, make_record, *, policy, code, again):
+def test_the_restart_policy_decides_whether_ended_containers_restart(
+    make_pod, make_view, make_record, *, policy, code, again
+):
     view = make_view(make_pod(restartPolicy=policy), make_record(ended=code))
     assert bool(names(decide(view))) is again
     assert finished(view) is not again
@@ -49,13 +51,13 @@ def test_the_pause_before_a_restart_doubles_up_to_five_minutes(make_record):
     assert pauses == [0, 10, 20, 40, 80, 160, 300, 300, 300]
 
 
-def test_a_run_of_ten_minutes_is_forgiven_what_came_before(make_record):
+def test_a_run_of_ten_minutes_resets_the_back_off(make_record):
     record = make_record(ended=1, backoff_s=300.0, ran=600.0)
     assert resume_at(record) == 0.0
     assert next_backoff(record) == 10.0
 
 
-def test_a_crashed_container_waits_out_its_pause(make_pod, make_view, make_record):
+def test_a_crashed_container_waits_for_its_back_off(make_pod, make_view, make_record):
     view = make_view(make_pod(), make_record(ended=1, backoff_s=20.0, age=5.0))
     decision = decide(view)
     assert decision.actions == ()
@@ -77,7 +79,7 @@ def test_a_failed_init_container_ends_a_pod_that_never_restarts(make_pod, make_v
     assert decide(view).actions == (CloseSandbox(),)
 
 
-def test_a_sidecar_holds_the_others_back_only_until_it_has_started(make_pod, make_view, make_record):
+def test_a_sidecar_delays_the_main_containers_only_until_it_has_started(make_pod, make_view, make_record):
     pod = make_pod(initContainers=[{'name': 's', 'image': 'busybox', 'restartPolicy': 'Always'}])
     assert names(decide(make_view(pod))) == ['s']
     running = make_record('s')
@@ -101,7 +103,7 @@ def test_a_lost_sandbox_is_opened_again_and_init_containers_run_again(make_pod, 
     assert names(decide(make_view(pod, *records, sandbox='new'))) == ['i']
 
 
-def test_a_deleted_pod_is_stopped_closed_and_done(make_pod, make_view, make_record):
+def test_a_deleted_pod_has_its_containers_stopped_and_its_sandbox_closed(make_pod, make_view, make_record):
     pod = make_pod()
     (stop,) = decide(make_view(pod, make_record(), grace_s=7.0)).actions
     assert isinstance(stop, Stop)
@@ -110,7 +112,7 @@ def test_a_deleted_pod_is_stopped_closed_and_done(make_pod, make_view, make_reco
     assert decide(make_view(pod, make_record(ended=0), grace_s=7.0, sandbox='')).done
 
 
-def test_a_verdict_ends_the_containers_but_not_the_pod(make_pod, make_view, make_record):
+def test_a_verdict_such_as_eviction_stops_the_containers_but_keeps_the_pod(make_pod, make_view, make_record):
     view = make_view(make_pod(), make_record(ended=0), verdict=Verdict('Evicted', 'x'), sandbox='')
     decision = decide(view)
     assert decision.actions == ()
@@ -123,13 +125,15 @@ def test_a_container_that_failed_its_probe_is_stopped(make_pod, make_view, make_
     assert stop.message == 'why'
 
 
-def test_a_container_whose_post_start_hook_has_failed_is_stopped_by_whichever_agent(make_pod, make_view, make_record):
+def test_a_container_whose_post_start_hook_has_failed_is_stopped_even_by_a_later_agent(
+    make_pod, make_view, make_record
+):
     record = make_record(facts={'post_start_error': 'exited with 9'})
     (stop,) = decide(make_view(make_pod(), record)).actions
     assert (stop.record, stop.message, stop.prestop) == (record, 'FailedPostStartHook', False)
 
 
-def test_a_container_with_a_failed_image_waits_for_its_time(make_pod, make_view):
+def test_a_container_whose_image_failed_waits_until_its_retry_time(make_pod, make_view):
     decision = decide(make_view(make_pod(), waits={'c': Wait('ErrImagePull', '', NOW + 3)}))
     assert decision.actions == ()
     assert decision.wake_at == NOW + 3
@@ -170,7 +174,7 @@ def test_ephemeral_containers_start_whatever_the_others_wait_for(make_pod, make_
          {'limits': {'memory': '64Mi'}, 'requests': {'cpu': '1'}}, [Stop]),
     ],
 )  # fmt: skip
-def test_a_resized_container_is_held_to_other_limits_or_restarted(
+def test_a_resized_container_gets_new_limits_or_is_restarted(
     make_pod, make_view, make_record, *, policy, wanted, expected
 ):
     pod = make_pod(containers=[{'name': 'c', 'image': 'busybox', 'resources': wanted, 'resizePolicy': policy}])

@@ -1,4 +1,4 @@
-"""Probes in virtual time: when they ask, what they conclude, what they tell."""
+"""Probes in virtual time: when they run, their results, and their events."""
 
 from __future__ import annotations
 
@@ -83,7 +83,7 @@ def probe(name, **more):
     return {'exec': {'command': [name]}, **more}
 
 
-def test_a_condemned_container_is_not_asked_whether_it_lives_again(subject):
+def test_liveness_is_not_probed_again_after_it_has_failed(subject):
     s = subject(livenessProbe=probe('alive', initialDelaySeconds=5, periodSeconds=2, failureThreshold=3))
     s.answer = lambda argv: 1
 
@@ -96,7 +96,7 @@ def test_a_condemned_container_is_not_asked_whether_it_lives_again(subject):
     assert s.events == [(t, 'Liveness probe failed: ') for t in (5.0, 7.0, 9.0)]
 
 
-def test_a_pod_that_ends_is_only_asked_for_its_readiness(subject):
+def test_a_terminating_pod_is_probed_only_for_readiness(subject):
     s = subject(
         livenessProbe=probe('alive', periodSeconds=2),
         readinessProbe=probe('ready', periodSeconds=2, failureThreshold=2),
@@ -123,7 +123,7 @@ def test_a_pod_that_ends_is_only_asked_for_its_readiness(subject):
     ],
     ids=['no such command', 'no such port'],
 )
-def test_a_probe_that_cannot_be_made_is_told_and_not_counted(subject, broken, text):
+def test_a_probe_that_cannot_be_run_is_reported_and_not_counted(subject, broken, text):
     s = subject(livenessProbe=broken, readinessProbe=broken)
     s.answer = lambda argv: ShimError('no such program')
 
@@ -138,7 +138,7 @@ def test_a_probe_that_cannot_be_made_is_told_and_not_counted(subject, broken, te
     assert len(s.events) == 20
 
 
-def test_the_startup_probe_holds_the_others_back(subject):
+def test_the_startup_probe_delays_the_other_probes(subject):
     s = subject(
         startupProbe=probe('up', periodSeconds=3, failureThreshold=5),
         livenessProbe=probe('alive', periodSeconds=10),
@@ -154,7 +154,7 @@ def test_the_startup_probe_holds_the_others_back(subject):
     assert s.asked == [(0.0, 'up'), (3.0, 'up'), (6.0, 'up'), (6.0, 'alive'), (16.0, 'alive')]
 
 
-def test_readiness_changes_after_as_many_answers_in_a_row_as_it_takes(subject):
+def test_readiness_changes_only_at_the_success_or_failure_threshold(subject):
     s = subject(readinessProbe=probe('ready', periodSeconds=1, successThreshold=2, failureThreshold=3))
     seen = []
     answers = [0, 1, 0, 0, 1, 1, 0, 1, 1, 1, 0, 0]
@@ -170,7 +170,7 @@ def test_readiness_changes_after_as_many_answers_in_a_row_as_it_takes(subject):
     assert seen == [False, False, False, True, True, True, True, True, True, False, False, True]
 
 
-def test_a_command_that_takes_too_long_has_failed(subject):
+def test_an_exec_probe_that_times_out_fails(subject):
     s = subject(livenessProbe=probe('slow', periodSeconds=10, timeoutSeconds=2, failureThreshold=1))
 
     async def forever(handle, container_id, spec, io):
@@ -210,7 +210,7 @@ def test_a_pod_that_never_restarts_does_not_announce_a_restart(subject):
         ('404 Not Found', (False, 'HTTP probe failed with statuscode: 404')),
     ],
 )
-async def test_a_probe_that_is_sent_to_another_host_passes_with_a_warning(answer, outcome):
+async def test_a_probe_that_is_redirected_to_another_host_passes_with_a_warning(answer, outcome):
     async def serve(reader, writer):
         first = await reader.readuntil(b'\r\n\r\n')
         head = '200 OK' if b'/there' in first else answer
@@ -243,7 +243,7 @@ UNREACHED = 'timeout: failed to connect service "{}" within 0.2s: context deadli
     ],
     ids=['serving', 'not serving', 'going away', 'ending', 'hanging', 'silent', 'no HTTP/2', 'not there'],
 )
-async def test_a_grpc_probe_tells_what_upstream_tells(says, outcome):
+async def test_a_grpc_probe_gives_the_same_messages_as_upstream(says, outcome):
     left = asyncio.Event()
 
     async def serve(reader, writer):
@@ -263,7 +263,7 @@ async def test_a_grpc_probe_tells_what_upstream_tells(says, outcome):
         await left.wait()
 
 
-def test_a_warning_of_a_probe_is_told_and_the_container_is_ready(subject, monkeypatch):
+def test_a_warning_of_a_probe_is_reported_and_the_container_is_ready(subject, monkeypatch):
     s = subject(readinessProbe={'httpGet': {'port': 80}, 'periodSeconds': 100})
     told = []
     monkeypatch.setattr(s, '_emit', lambda pod, kind, reason, text, **where: told.append((kind, reason, text)))
@@ -280,7 +280,7 @@ def test_a_warning_of_a_probe_is_told_and_the_container_is_ready(subject, monkey
     assert told == [('Warning', 'ProbeWarning', 'Readiness probe warning: Probe terminated redirects')]
 
 
-async def test_a_probe_sends_repeated_headers_and_takes_a_long_one():
+async def test_a_probe_sends_repeated_headers_and_accepts_a_long_response_header():
     sent = []
 
     async def handle(request):

@@ -1,4 +1,4 @@
-"""What pods are told about their images, in virtual time, by a registry that does as it is bidden."""
+"""Image pulls and their events, in virtual time, against a scripted registry."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ ABOUT_IMAGES = ('Pulling', 'Pulled', 'Failed', 'BackOff', 'ImageStandIn')
 
 
 class FakeRegistry:
-    """A registry whose every pull takes so long. answers: what comes of them, in order; then it has everything."""
+    """A registry whose pulls each take a fixed time. answers: their outcomes in order; after those, all succeed."""
 
     refusal = ''
 
@@ -104,7 +104,7 @@ def test_other_images_wait_for_their_turn_unless_pulls_may_run_side_by_side(make
     assert f' in 5s ({waited} including waiting).' in said(node, 'q', 'Pulled')[0]
 
 
-def test_always_asks_the_registry_again_and_never_does_not(make_node):
+def test_pull_policy_always_asks_the_registry_again_and_never_does_not(make_node):
     registry = FakeRegistry()
     node = make_node(registry)
 
@@ -120,7 +120,7 @@ def test_always_asks_the_registry_again_and_never_does_not(make_node):
     assert [reason for _, reason, _ in node.heard('p', 'ErrImageNeverPull')][:1] == ['ErrImageNeverPull']
 
 
-def test_a_long_pull_tells_how_far_it_is(make_node):
+def test_a_long_pull_reports_its_progress(make_node):
     node = make_node(FakeRegistry(100.0))
     seen = []
 
@@ -156,7 +156,7 @@ def test_a_refused_pull_backs_off_as_long_as_the_registry_wants(make_node):
     assert (round(second - first), round(third - second)) == (11, 61)
 
 
-def test_a_stand_in_runs_only_where_the_registry_is_out_of_reach_and_the_pod_hears_of_it(make_node):
+def test_a_stand_in_runs_only_if_the_registry_is_unreachable_and_the_pod_gets_an_event(make_node):
     registry = FakeRegistry()
     node = make_node(registry)
     registry.out_of_reach = 'registry docker.io cannot be reached'
@@ -185,7 +185,7 @@ def test_where_the_catalogue_comes_first_only_unknown_names_are_pulled(make_node
     assert registry.pulls == ['ghcr.io/me/app:latest']
 
 
-def test_pull_secrets_are_shown_to_the_registry(make_node):
+def test_pull_secrets_are_sent_to_the_registry(make_node):
     registry = FakeRegistry()
     node = make_node(registry)
     config = {'auths': {'ghcr.io': {'username': 'me', 'password': 'p'}}}
@@ -219,7 +219,7 @@ def test_a_stand_in_that_is_asked_for_counts_as_pulled_at_once(make_node):
 @pytest.mark.parametrize(
     ('seconds', 'text'), [(0.0, '0s'), (0.0123, '12ms'), (6.1, '6.1s'), (12.0, '12s'), (62.5, '1m2.5s')]
 )
-def test_durations_read_as_they_do_in_go(seconds, text):
+def test_durations_are_formatted_as_in_go(seconds, text):
     assert duration(seconds) == text
 
 

@@ -22,7 +22,7 @@ def asks(cpu, **more):
 
 
 def resizes(node, name):
-    """{condition: (reason, message)}, and the cpu that the container has."""
+    """The pod's resize conditions as {type: (reason, message)}, and the cpu that its container has."""
     status = node.status(name)
     found = {
         c['type']: (c['reason'] or '', c['message'] or '')
@@ -78,7 +78,7 @@ def test_a_resize_waits_until_another_pod_has_shrunk(node):
     assert resizes(node, 'p') == ({}, '3')
 
 
-def test_what_was_not_granted_takes_no_room(node):
+def test_a_resize_that_was_not_granted_reserves_no_resources(node):
     async def script():
         node.create('p', containers=asks('1'))
         await asyncio.sleep(5)
@@ -90,7 +90,7 @@ def test_what_was_not_granted_takes_no_room(node):
     assert node.status('other')['phase'] == 'Running'
 
 
-def test_a_wish_that_is_taken_back_is_not_pending_any_more(node):
+def test_a_resize_that_is_reverted_is_no_longer_pending(node):
     async def script():
         node.create('p', containers=asks('1'))
         await asyncio.sleep(5)

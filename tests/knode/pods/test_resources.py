@@ -1,4 +1,4 @@
-"""QoS classes, oom_score_adj, limits, and who is over one: tables."""
+"""Tables of QoS classes, oom_score_adj, limits, and the containers that exceed a limit."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ BOTH = {'cpu': '1', 'memory': '1Gi'}
         ({'containers': [container()], 'resources': {'requests': {'cpu': '1'}}}, 'Burstable'),
     ],
 )
-def test_qos_class(spec, expected):
+def test_the_qos_class_follows_from_requests_and_limits(spec, expected):
     assert qos_class(spec) == expected
 
 
@@ -48,22 +48,22 @@ def test_qos_class(spec, expected):
         ({'containers': [container()], 'priorityClassName': 'system-node-critical'}, -997),
     ],
 )
-def test_the_more_memory_a_container_asks_for_the_later_it_is_killed(spec, expected):
+def test_the_more_memory_a_container_requests_the_later_it_is_oom_killed(spec, expected):
     assert oom_score({'spec': spec}, spec['containers'][0], {'memory': '4Gi'}, qos_class(spec)) == expected
 
 
-def test_a_sidecar_is_not_killed_before_those_it_serves():
+def test_a_sidecar_is_not_oom_killed_before_the_main_containers():
     side = container('s', requests={'memory': '1Mi'}, restartPolicy='Always')
     spec = {'containers': [container(requests={'memory': '2Gi'})], 'initContainers': [side]}
     assert oom_score({'spec': spec}, side, {'memory': '4Gi'}, qos_class(spec)) == 500
 
 
-def test_what_the_pod_asks_for_stands_instead_of_its_containers():
+def test_pod_level_resources_replace_the_sum_of_the_containers():
     spec = {'containers': [container(requests={'cpu': '1', 'memory': '1Gi'})], 'resources': {'requests': {'cpu': '3'}}}
     assert requests({'spec': spec}) == {'cpu': 3000, 'memory': 1 << 30}
 
 
-def test_limits_go_to_the_kernel_and_a_wide_one_to_each_process():
+def test_limits_go_to_the_cgroup_and_a_generous_rlimit_to_each_process():
     c = container(requests={'cpu': '250m'}, limits={'cpu': '500m', 'memory': '64Mi'})
     limits = limits_of({'spec': {'containers': [c]}}, c, 100)
     assert (limits.cpu_milli, limits.cpu_request_milli, limits.memory_bytes, limits.pod_pids) == (
@@ -85,7 +85,7 @@ def test_limits_go_to_the_kernel_and_a_wide_one_to_each_process():
         ({'memory': '100Mi'}, {'a0': 70, 'b0': 90}, [('a', 64)]),
     ],
 )
-def test_who_is_over_a_memory_limit(make_record, *, pod_limit, used, expected):
+def test_the_watchdog_picks_the_containers_that_are_over_a_memory_limit(make_record, *, pod_limit, used, expected):
     spec = {
         'containers': [container('a', limits={'memory': '64Mi'}), container('b')],
         'resources': {'limits': pod_limit},

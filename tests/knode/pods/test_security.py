@@ -1,4 +1,4 @@
-"""What a securityContext comes to: with privilege, without, and where nothing could keep its promise."""
+"""How a securityContext is applied with and without privilege, and when it is refused."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ def test_a_privileged_agent_bounds_capabilities_as_engines_do(wishes, kept):
         ({'capabilities': {'add': ['NET_ADMIN']}}, 'cannot be added: this node agent is not privileged'),
     ],
 )
-def test_an_agent_without_privilege_refuses_to_pretend(wishes, words):
+def test_an_agent_without_privilege_refuses_capabilities_that_it_cannot_give(wishes, words):
     with pytest.raises(RunError, match=words):
         security.bounding(wishes, USER)
 
@@ -78,7 +78,7 @@ def test_another_user_is_refused_without_privilege(make_pod, wishes):
     assert security.user(pod, pod['spec']['containers'][0], own, USER) == (None, None, ())
 
 
-def test_root_is_refused_where_it_must_not_be(make_pod):
+def test_run_as_non_root_refuses_root(make_pod):
     pod = make_pod()
     with pytest.raises(ContainerConfigError) as refused:
         security.user(pod, pod['spec']['containers'][0], {'runAsNonRoot': True, 'runAsUser': 0}, ROOT)
@@ -94,7 +94,7 @@ def test_root_is_refused_where_it_must_not_be(make_pod):
         ({'readOnlyRootFilesystem': True}, 'cannot give containers a mount namespace'),
     ],
 )
-def test_what_would_be_a_hole_if_it_were_forgotten_is_refused(wishes, words):
+def test_security_settings_that_cannot_be_enforced_are_refused(wishes, words):
     with pytest.raises(RunError, match=words):
         security.check(wishes, USER)
 
@@ -127,7 +127,7 @@ def test_groups_that_cannot_be_given_are_announced():
     assert security.announcements(wishes, ROOT) == []
 
 
-def test_a_status_says_who_a_container_is():
+def test_a_container_status_shows_its_user():
     assert security.identity(1000, 2000, (3000, 2000)) == {
         'uid': 1000, 'gid': 2000, 'supplementalGroups': [2000, 3000],
     }  # fmt: skip

@@ -68,7 +68,7 @@ def test_a_mirror_names_the_pod_it_shows_and_belongs_to_the_node():
         (b'{"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "x"}}', 'spec.containers'),
     ],
 )
-def test_what_describes_no_pod_is_refused(manifest, complaint):
+def test_a_manifest_that_is_no_valid_pod_is_refused(manifest, complaint):
     with pytest.raises(ManifestError, match=complaint):
         static_pod(manifest, '/m/x', 'n', NOW)
 
@@ -93,7 +93,7 @@ class Told:
         return self.names
 
 
-async def test_the_directory_is_followed(env, tmp_path):
+async def test_static_pods_follow_changes_of_their_directory(env, tmp_path):
     told = Told()
     async with asyncio.TaskGroup() as group:
         following = group.create_task(StaticSource(env, tmp_path, 'n', told, told.warn).run())

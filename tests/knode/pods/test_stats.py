@@ -46,7 +46,7 @@ def reading(at_s: float, cpu_s: float) -> Reading:
     return Reading(AT, at_s, int(cpu_s * NS), 1 << 20, 1)
 
 
-def test_a_rate_needs_two_readings_or_a_known_beginning() -> None:
+def test_a_cpu_rate_needs_two_readings_or_a_known_start_time() -> None:
     assert Meter().add(reading(100, 7)).nano_cores is None
     young = Meter(begun_s=90).add(reading(100, 5))
     assert (young.nano_cores, young.window_s) == (NS // 2, 10)
@@ -64,7 +64,7 @@ def test_readings_in_quick_succession_keep_the_earlier_rate() -> None:
     assert [u.nano_cores for u in uses[1:]] == [NS, NS, NS]
 
 
-def test_time_of_a_process_that_ended_unseen_stays_in_the_total() -> None:
+def test_the_cpu_time_of_a_process_that_ended_between_samples_stays_in_the_total() -> None:
     meter = Meter()
     uses = [meter.add(reading(at, cpu)) for at, cpu in ((0, 4), (10, 9), (20, 3), (30, 5))]
     assert [u.cpu_ns // NS for u in uses] == [4, 9, 9, 11]
@@ -72,7 +72,7 @@ def test_time_of_a_process_that_ended_unseen_stays_in_the_total() -> None:
 
 
 def _truth(pids: list[int]) -> tuple[float, int]:
-    """(CPU seconds, bytes) by psutil."""
+    """The CPU seconds and resident bytes of these processes, according to psutil."""
     processes = [psutil.Process(p) for p in pids]
     times = [p.cpu_times() for p in processes]
     return sum(t.user + t.system for t in times), sum(p.memory_info().rss for p in processes)
@@ -133,7 +133,7 @@ async def test_the_collector_gives_each_container_a_rate_and_keeps_time_of_those
     assert ended.use.cpu_ns == busy.use.cpu_ns
 
 
-async def test_a_node_with_a_capacity_of_its_own_uses_what_its_pods_and_its_agent_use(rig: Any) -> None:
+async def test_a_node_with_a_configured_capacity_counts_only_its_pods_and_its_agent(rig: Any) -> None:
     handle = await rig.open()
     await rig.start(handle, 'sleep', '1000')
     collector = Collector(config(cpu='4', memory='8Gi'), rig.env, lambda: [state(rig, handle)])
@@ -244,7 +244,7 @@ def exposed_figures(collector: Any) -> dict[str, float]:
     return {name: float(value) for name, value in lines}
 
 
-def test_pods_are_counted_by_where_they_are_in_their_life() -> None:
+def test_pods_are_counted_by_their_lifecycle_state() -> None:
     working = {('sync', 'desired', ''): 4, ('terminating', 'orphan', ''): 2, ('terminated', 'desired', ''): 1,
                ('sync', 'desired', 'true'): 3}  # fmt: skip
     found = exposed_figures(AgentMetrics('n', lambda: Counts(9, 8, 7, 6, working)))
@@ -255,7 +255,7 @@ def test_pods_are_counted_by_where_they_are_in_their_life() -> None:
     assert [found[name] for name in names] == [5, 3, 3, 4, 6]
 
 
-def test_resource_metrics_have_upstreams_names_and_moments() -> None:
+def test_resource_metrics_have_upstreams_names_and_time_stamps() -> None:
     text = exposed(ResourceMetrics(snapshot))
     moment = int(AT.timestamp()) * 1000
     for line in (
@@ -268,7 +268,7 @@ def test_resource_metrics_have_upstreams_names_and_moments() -> None:
         assert line in text.splitlines(), text
 
 
-def test_cadvisor_metrics_name_pods_and_containers_by_their_path() -> None:
+def test_cadvisor_metrics_identify_pods_and_containers_by_their_cgroup_path() -> None:
     text = exposed(CadvisorMetrics(snapshot, 2, 8192))
     ids = [f'id="{i}"' for i in ('/', '/kubepods/podu1', '/kubepods/podu1/i1')]
     assert all(any(i in x for x in text.splitlines() if x.startswith('container_cpu_usage_seconds_total')) for i in ids)

@@ -95,7 +95,7 @@ def test_a_crashing_container_shows_back_off_and_its_last_state(make_pod, make_v
         (41.0, {'c': Wait('ErrImagePull')}, 'ErrImagePull'),
     ],
 )
-def test_an_exit_is_shown_first_and_then_the_back_off_until_the_next_start(
+def test_a_container_shows_its_exit_first_and_then_the_back_off_until_the_next_start(
     make_pod, make_view, make_record, *, age, waits, shown
 ):
     got = status(make_view(make_pod(), make_record(attempt=3, ended=2, backoff_s=40.0, age=age), waits=waits), PLACE)
@@ -155,7 +155,7 @@ def test_transition_times_stay_while_a_condition_stays(make_pod, make_view, make
     assert status(make_view(make_pod(), make_record(), now=1_900_000_000.0), later)['conditions'] == first['conditions']
 
 
-def test_a_condition_that_holds_again_loses_the_reason_for_which_it_did_not(make_pod, make_view, make_record):
+def test_a_condition_that_becomes_true_again_loses_its_old_reason(make_pod, make_view, make_record):
     waiting = status(make_view(make_pod()), PLACE)
     assert condition(waiting, 'Ready')['reason'] == 'ContainersNotReady'
     pod = make_pod() | {'status': waiting}
@@ -205,7 +205,7 @@ def test_quality_of_service_follows_requests_and_limits(resources, expected):
     assert qos_class({'containers': [{'name': 'c', 'resources': resources}]}) == expected
 
 
-def test_a_condemned_pod_says_so_once_and_fails_when_nothing_runs(make_pod, make_view, make_record):
+def test_a_pod_with_a_verdict_becomes_unready_and_fails_when_nothing_runs(make_pod, make_view, make_record):
     verdict = Verdict('Terminated', 'over', disruption='TerminationByKubelet')
     held = status(make_view(make_pod(), make_record(), verdict=verdict), PLACE)
     assert (held['phase'], held['reason'], condition(held, 'Ready')['status']) == ('Running', None, 'False')
@@ -213,7 +213,7 @@ def test_a_condemned_pod_says_so_once_and_fails_when_nothing_runs(make_pod, make
     assert (gone['phase'], gone['reason']) == ('Failed', 'Terminated')
 
 
-def test_the_status_told_last_outweighs_a_copy_in_the_api_that_lags(make_pod, make_view, make_record):
+def test_the_last_reported_status_wins_over_a_lagging_copy_in_the_api(make_pod, make_view, make_record):
     verdict = Verdict('Terminated', 'over', disruption='TerminationByKubelet')
     record = make_record(ended=0)
     first = status(make_view(make_pod(), record, verdict=verdict), PLACE)
@@ -227,7 +227,7 @@ def test_the_status_told_last_outweighs_a_copy_in_the_api_that_lags(make_pod, ma
     )
 
 
-def test_a_container_says_what_it_mounts_what_it_was_given_and_who_it_is(make_pod, make_view, make_record):
+def test_a_container_status_shows_its_mounts_resources_and_user(make_pod, make_view, make_record):
     mounts = [
         {'name': 'a', 'mountPath': '/a'},
         {'name': 'b', 'mountPath': '/b', 'readOnly': True},
@@ -249,14 +249,16 @@ def test_a_container_says_what_it_mounts_what_it_was_given_and_who_it_is(make_po
     assert got['user'] == {'linux': user}
 
 
-def test_of_a_pod_that_was_refused_nothing_is_said_about_containers(make_pod, make_view):
+def test_the_status_of_a_refused_pod_lists_no_containers(make_pod, make_view):
     verdict = Verdict('OutOfcpu', 'Pod was rejected: full', refused=True)
     got = status(make_view(make_pod(initContainers=[{'name': 'i', 'image': 'x'}]), sandbox='', verdict=verdict), PLACE)
     assert (got['phase'], got['reason']) == ('Failed', 'OutOfcpu')
     assert not {'containerStatuses', 'initContainerStatuses'} & got.keys()
 
 
-def test_a_container_that_never_started_has_failed_with_its_pod_if_its_turn_had_come(make_pod, make_view, make_record):
+def test_a_never_started_container_of_a_failed_pod_counts_as_failed_if_its_turn_had_come(
+    make_pod, make_view, make_record
+):
     def state(*records, **spec):
         view = make_view(make_pod(**spec), *records, sandbox='', verdict=Verdict('Evicted', 'low'))
         return status(view, PLACE)['containerStatuses'][0]['state']

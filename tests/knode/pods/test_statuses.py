@@ -1,4 +1,4 @@
-"""What the API says of a pod is what this node told it, whoever else writes."""
+"""The API ends up with the pod status that this node reported, even when other writers change it."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ def shown(**other: Any) -> dict[str, Any]:
 
 
 class Api:
-    """Takes every patch; each is a new revision from 10 on."""
+    """A fake API that accepts every patch. Each is a new revision, from 10 on."""
 
     def __init__(self) -> None:
         self.patches: list[dict[str, Any]] = []
@@ -49,7 +49,7 @@ class Api:
         return pod(9 + len(self.patches))
 
 
-async def test_how_long_the_api_did_not_have_a_status_is_counted():
+async def test_the_delay_until_the_api_has_a_status_is_measured():
     metrics = KubeletMetrics()
     await report(Statuses(Api(), Env.real(seed=1), metrics))  # type: ignore[arg-type]
     assert 'kubelet_pod_status_sync_duration_seconds_count 1.0' in render(metrics.registry).decode()
@@ -63,7 +63,7 @@ async def report(statuses: Statuses) -> None:
 
 
 async def written(*observed: dict[str, Any]) -> list[dict[str, Any]]:
-    """What is sent after STATUS was sent as revision 10 and then these pods are heard."""
+    """The patches that are sent when the watch shows these pods after STATUS was stored as revision 10."""
     api = Api()
     statuses = Statuses(api, Env.real(seed=1), KubeletMetrics())  # type: ignore[arg-type]
     await report(statuses)
@@ -90,7 +90,7 @@ async def written(*observed: dict[str, Any]) -> list[dict[str, Any]]:
     ],
     ids=['as it was told', 'unready', 'phase', 'no containers', 'container', 'older than what was told', 'ended'],
 )
-async def test_a_status_that_somebody_else_has_changed_is_put_right(found, again):
+async def test_a_status_that_another_writer_has_changed_is_corrected(found, again):
     assert await written(found) == ([STATUS] if again else [])
 
 
@@ -108,7 +108,7 @@ async def test_a_condition_that_holds_no_more_is_taken_away_once_it_is_seen():
     assert patch['conditions'] == [READY, {'$patch': 'delete', 'type': 'PodResizePending'}]
 
 
-async def test_what_is_heard_while_a_status_is_on_its_way_is_not_forgotten():
+async def test_a_watch_event_that_arrives_while_a_status_is_in_flight_is_not_lost():
     api = Api()
     statuses = Statuses(api, Env.real(seed=1), KubeletMetrics())  # type: ignore[arg-type]
     await report(statuses)

@@ -1,4 +1,4 @@
-"""Volumes made of API objects: replaced as one, kept up to date, readable by whom they are for."""
+"""Volumes made of API objects: they are replaced atomically, kept current, and readable by their containers."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def content(directory):
     return {p.name: p.read_text() for p in directory.iterdir() if not p.name.startswith('..')}
 
 
-def test_all_files_change_at_once_and_nothing_is_left_behind(tmp_path):
+def test_the_files_of_a_volume_change_atomically_and_nothing_is_left_behind(tmp_path):
     payload.write(tmp_path, {'a': File(b'1', 0o644), 'd/b': File(b'1', 0o400)}, 's1')
     (tmp_path / '..torn').mkdir()
     assert (tmp_path / 'd' / 'b').stat().st_mode & 0o777 == 0o400
@@ -45,7 +45,7 @@ def test_all_files_change_at_once_and_nothing_is_left_behind(tmp_path):
     assert os.readlink(tmp_path / 'a') == '..data/a'
 
 
-def test_what_has_not_changed_is_not_written(tmp_path):
+def test_unchanged_volume_content_is_not_rewritten(tmp_path):
     files = {'a': File(b'1', 0o600)}
     group = os.getegid()
     assert payload.write(tmp_path, files, 's1', gid=group)
@@ -256,7 +256,7 @@ async def test_the_volume_type_of_the_manual_works(volumes, make_pod, monkeypatc
         await volumes.set_up(mounted(make_pod(volumes=[{'name': 'w', 'flexVolume': {'driver': 'other'}}])))
 
 
-async def test_what_cannot_change_is_not_followed_nor_what_nobody_reads_any_more(volumes, make_pod):
+async def test_immutable_objects_and_released_volumes_are_not_watched(volumes, make_pod):
     optional = {'name': 'absent', 'secret': {'secretName': 'absent', 'optional': True}}
     pod = make_pod(volumes=[{'name': 'one', 'configMap': {'name': 'one'}}, optional])
     await volumes.set_up(pod)
@@ -268,7 +268,7 @@ async def test_what_cannot_change_is_not_followed_nor_what_nobody_reads_any_more
     assert not volumes.objects.followed
 
 
-async def test_what_an_earlier_agent_made_is_looked_at_at_once(volumes, make_pod, eventually):
+async def test_the_volumes_of_a_previous_agent_are_refreshed_at_once(volumes, make_pod, eventually):
     pod = make_pod(volumes=[{'name': 'one', 'configMap': {'name': 'one'}}])
     volumes._state.take(pod)
     volumes.resume()
@@ -278,7 +278,7 @@ async def test_what_an_earlier_agent_made_is_looked_at_at_once(volumes, make_pod
     assert content(volumes.path('one')) == {'k': '1'}
 
 
-async def test_a_volume_that_cannot_be_made_is_named(volumes, make_pod):
+async def test_a_volume_that_cannot_be_set_up_is_named_in_the_error(volumes, make_pod):
     field = {'path': 'f', 'fieldRef': {'fieldPath': 'spec.none'}}
     pod = make_pod(volumes=[{'name': 'v', 'downwardAPI': {'items': [field]}}])
     with pytest.raises(
@@ -297,7 +297,9 @@ async def test_a_volume_that_cannot_be_made_is_named(volumes, make_pod):
         ({'fsGroup': 2000}, 0o640, 0, 2000),
     ],
 )
-async def test_a_token_belongs_to_who_uses_it(volumes, make_pod, *, security, mode, owner, group):
+async def test_a_token_file_has_the_owner_and_mode_that_the_security_context_needs(
+    volumes, make_pod, *, security, mode, owner, group
+):
     source = {'serviceAccountToken': {'path': 't', 'audience': 'vault'}}
     pod = make_pod(securityContext=security, volumes=[{'name': 'v', 'projected': {'sources': [source]}}])
     await volumes.set_up(pod)
@@ -321,7 +323,7 @@ def test_a_sub_path_is_expanded(mount, found):
         ({'subPath': 'a/../b'}, "unable to provision SubPath `a/../b`: must not contain '..'"),
     ],
 )
-def test_a_sub_path_that_cannot_be_is_refused_in_upstreams_words(mount, words):
+def test_an_invalid_sub_path_is_refused_in_upstreams_words(mount, words):
     with pytest.raises(ContainerConfigError) as refused:
         sub_path(mount, {'X': 'x', 'Z': ''})
     assert str(refused.value) == words
@@ -332,7 +334,7 @@ def secret_pod(make_pod):
     return make_pod(volumes=[{'name': 'map', 'configMap': {'name': 'one'}}, {'name': 'v', 'projected': projected}])
 
 
-async def test_what_is_secret_never_reaches_the_disk_and_goes_with_its_pod(volumes, make_pod, tmp_path):
+async def test_secret_volumes_never_reach_the_disk_and_are_removed_with_their_pod(volumes, make_pod, tmp_path):
     pod = secret_pod(make_pod)
     await volumes.set_up(pod)
     memory = tmp_path / 'memory'
@@ -352,8 +354,8 @@ async def test_a_reboot_empties_the_memory_and_the_volumes_are_made_again(volume
     assert content(volumes.path('v')) == content(tmp_path / 'memory' / 'u1' / 'v') != {}
 
 
-async def test_a_volume_that_containers_see_on_disk_stays_there(volumes, make_pod, tmp_path):
-    """An agent from before, or one that was told to keep nothing in memory, has made it."""
+async def test_a_volume_that_containers_already_use_on_disk_stays_on_disk(volumes, make_pod, tmp_path):
+    """An older agent, or one that was set to keep nothing in memory, has made the volume."""
     volumes._host.memory, memory = Memory(), volumes._host.memory
     pod = secret_pod(make_pod)
     await volumes.set_up(pod)
@@ -364,7 +366,7 @@ async def test_a_volume_that_containers_see_on_disk_stays_there(volumes, make_po
     assert content(volumes.path('v')) == content(volumes.path('map'))
 
 
-async def test_a_directory_that_somebody_else_can_enter_is_not_used(volumes, make_pod, tmp_path):
+async def test_a_memory_directory_that_other_users_can_enter_is_not_used(volumes, make_pod, tmp_path):
     (tmp_path / 'memory').mkdir(mode=0o755)
     pod = secret_pod(make_pod)
     await volumes.set_up(pod)
@@ -372,7 +374,7 @@ async def test_a_directory_that_somebody_else_can_enter_is_not_used(volumes, mak
     assert content(volumes.path('v')) == content(volumes.path('map'))
 
 
-def test_what_an_agent_has_left_in_memory_is_found_by_the_next_one_and_by_who_ends_the_node(tmp_path, monkeypatch):
+def test_volumes_left_in_memory_are_found_by_the_next_agent_and_by_the_nodes_removal(tmp_path, monkeypatch):
     monkeypatch.setattr('knode.pods.volumes.memory._file_system', lambda path: 'tmpfs')
     (tmp_path / 'shm').mkdir()
     (tmp_path / 'n1').mkdir()
@@ -394,7 +396,7 @@ def test_what_an_agent_has_left_in_memory_is_found_by_the_next_one_and_by_who_en
     discard(tmp_path / 'n1')
 
 
-def test_a_disk_is_no_memory(tmp_path, monkeypatch):
+def test_a_directory_on_a_disk_is_not_used_for_volumes_in_memory(tmp_path, monkeypatch):
     monkeypatch.setattr('knode.pods.volumes.memory._file_system', lambda path: 'ext4')
     assert Memory.open(str(tmp_path), tmp_path).directory('u1') is None
     assert Memory.open('', tmp_path).directory('u1') is None
@@ -431,7 +433,7 @@ async def test_the_name_server_is_in_the_environment_where_resolv_conf_cannot_na
 async def test_volumes_that_a_logout_has_deleted_are_written_again_and_mounted_anew(
     volumes, make_pod, make_record, make_state, eventually, *, mounts, policy, restarted
 ):
-    """A node without mount namespaces, or a pod that an older agent has started."""
+    """This happens on a node without mount namespaces, or to a pod that an older agent has started."""
     pod = secret_pod(make_pod)
     pod['spec']['restartPolicy'] = policy
     state = make_state(pod, make_record(facts={'mounts': mounts}), annotate=AsyncMock(), stop=AsyncMock())
@@ -448,7 +450,7 @@ async def test_volumes_that_a_logout_has_deleted_are_written_again_and_mounted_a
     assert state.driver.stop.await_count == restarted
 
 
-async def test_a_pod_cannot_multiply_one_key_beyond_the_limit(volumes, make_pod, monkeypatch):
+async def test_a_pod_cannot_exceed_the_size_limit_by_repeating_one_key(volumes, make_pod, monkeypatch):
     monkeypatch.setattr('knode.pods.volumes.types.content.POD_BYTES_MAX', 1 << 20)
     volumes.objects.maps['big'] = {'k': 'x' * 100_000}
     source = {'name': 'big', 'items': [{'key': 'k', 'path': str(n)} for n in range(6)]}

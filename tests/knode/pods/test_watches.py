@@ -17,7 +17,7 @@ from knode.pods.watches import ObjectWatches
 
 
 class Api:
-    """What is watched right now, and the events still to be sent."""
+    """A fake API that knows the open watches, and the events that are still to be sent."""
 
     def __init__(self, env):
         self.env = env
@@ -90,7 +90,7 @@ async def test_pods_share_a_watch_and_it_ends_with_the_last_of_them(api, followe
     assert not followed.watched
 
 
-async def test_a_deleted_object_is_not_told_but_the_one_after_it_is(api, followed, eventually):
+async def test_a_watch_reports_no_deletion_but_reports_the_recreated_object(api, followed, eventually):
     changes: list[str] = []
     followed.follow(frozenset({A}), lambda ref, version: changes.append(version))
     await eventually(lambda: api.open)
@@ -100,7 +100,7 @@ async def test_a_deleted_object_is_not_told_but_the_one_after_it_is(api, followe
     await eventually(lambda: changes == ['5', '7'])
 
 
-async def test_beyond_the_bound_an_object_waits_for_a_free_watch(api, followed, eventually, monkeypatch):
+async def test_beyond_the_limit_an_object_waits_for_a_free_watch(api, followed, eventually, monkeypatch):
     monkeypatch.setattr(watches, 'WATCHES_MAX', 1)
     pods = [lambda ref, version: None, lambda ref, version: None]
     followed.follow(frozenset({A}), pods[0])
@@ -110,7 +110,7 @@ async def test_beyond_the_bound_an_object_waits_for_a_free_watch(api, followed, 
     await eventually(lambda: [*api.open] == ['secrets/default/b'])
 
 
-async def test_the_root_ca_is_read_once_for_each_version_that_its_watch_tells(api, monkeypatch):
+async def test_the_root_ca_is_read_once_for_each_version_that_its_watch_reports(api, monkeypatch):
     reads = []
 
     async def get(resource, name, namespace):

@@ -13,7 +13,7 @@ NO_NAMESPACE = dict.fromkeys(('mounts', 'pids', 'network'), 'no user namespace')
 
 
 class Settings:
-    """Files of /proc/sys."""
+    """A fake disk with the given files of /proc/sys."""
 
     def __init__(self, **given):
         self.given = {name.replace('__', '/'): value for name, value in given.items()}
@@ -33,7 +33,7 @@ def rows(ids, refusals=(), **settings):
 
 @pytest.fixture(autouse=True)
 def user(monkeypatch):
-    """An ordinary one, whatever the tests run as."""
+    """Pretend to be an ordinary user, whoever runs the tests."""
     monkeypatch.setattr('os.geteuid', lambda: 1000)
     monkeypatch.setattr(capabilities, '_name_of_user', lambda: 'ann')
 
@@ -61,13 +61,13 @@ def test_a_machine_without_user_namespaces_names_the_setting_that_forbids_them(s
         ('/usr/bin/newuidmap', [(100000, 65536)], ''),
     ],
 )
-def test_a_user_with_a_single_id_learns_what_gives_more(monkeypatch, tool, ranges, remedy):
+def test_a_user_with_a_single_id_is_shown_the_command_that_gives_more(monkeypatch, tool, ranges, remedy):
     monkeypatch.setattr('shutil.which', lambda name: tool)
     monkeypatch.setattr(capabilities, 'subordinate', lambda path: ranges)
     assert rows(Ids.SINGLE)['users'] == ('one for each container', remedy)
     assert rows(Ids.RANGE)['users'] == ('65536 for each container', '')
 
 
-def test_ports_are_named_only_while_the_kernel_keeps_them_back():
+def test_low_ports_are_listed_only_while_the_kernel_restricts_them():
     assert rows(Ids.RANGE, net__ipv4__ip_unprivileged_port_start='1024')['ports'][1].endswith('port_start=0')
     assert 'ports' not in rows(Ids.RANGE, net__ipv4__ip_unprivileged_port_start='0')

@@ -17,7 +17,7 @@ from knode.runtime.process import ProcessDriver
 HALF = Limits(cpu_milli=500, cpu_request_milli=250, memory_bytes=1 << 26, pod_pids=20)
 
 
-def test_limits_in_version_1():
+def test_limits_are_written_to_the_files_of_cgroup_version_1():
     assert files(HALF, unified=False) == {
         'cpu': {'cpu.shares': '256', 'cpu.cfs_period_us': '100000', 'cpu.cfs_quota_us': '50000'},
         'memory': {'memory.limit_in_bytes': '67108864'},
@@ -27,7 +27,7 @@ def test_limits_in_version_1():
     assert files(Limits(), unified=False)['cpu']['cpu.shares'] == '2'
 
 
-def test_limits_in_version_2():
+def test_limits_are_written_to_the_files_of_cgroup_version_2():
     assert files(HALF, unified=True) == {
         'cpu': {'cpu.weight': '10', 'cpu.max': '50000 100000'},
         'memory': {'memory.max': '67108864', 'memory.oom.group': '1'},
@@ -51,12 +51,12 @@ def test_hierarchies_are_found_where_they_are_mounted():
 
 @pytest.fixture
 def unified(env, tmp_path, monkeypatch) -> Cgroups:
-    """Version 2 on an ordinary file system: files are made when written."""
+    """A fake cgroup v2 hierarchy on an ordinary file system, whose files are created when they are written."""
     monkeypatch.setattr(cgroups, '_write', lambda path, text: path.write_text(text))
     return Cgroups(env, Hierarchies(True, dict.fromkeys(('cpu', 'memory', 'pids'), tmp_path / 'k')))
 
 
-def test_a_container_gets_a_group_below_its_pods(unified, tmp_path):
+def test_a_container_gets_a_cgroup_below_that_of_its_pod(unified, tmp_path):
     assert unified.limits_memory
     assert unified.make('u1', 'c1', HALF) == [f'{tmp_path}/k/podu1/c1/cgroup.procs']
     assert (tmp_path / 'k/podu1/pids.max').read_text() == '20'
@@ -66,7 +66,7 @@ def test_a_container_gets_a_group_below_its_pods(unified, tmp_path):
     assert (tmp_path / 'k/podu1/c1/cpu.max').read_text() == '25000 100000', 'the same group, resized'
 
 
-def test_counters_and_kills_are_read(unified, tmp_path):
+def test_cgroup_counters_and_oom_kills_are_read(unified, tmp_path):
     unified.make('u1', 'c1', HALF)
     group = tmp_path / 'k/podu1/c1'
     for name, text in {
@@ -82,7 +82,7 @@ def test_counters_and_kills_are_read(unified, tmp_path):
     assert unified.stats('u1', 'other') is None
 
 
-def test_what_cannot_be_written_is_done_without(env, tmp_path):
+def test_a_cgroup_that_cannot_be_written_is_skipped(env, tmp_path):
     (tmp_path / 'file').write_text('')
     groups = Cgroups(env, Hierarchies(False, {'pids': tmp_path / 'file' / 'k'}))
     assert groups.make('u1', 'c1', HALF) == []
@@ -104,7 +104,7 @@ PIDS = Path('/sys/fs/cgroup/pids')
 
 @pytest.mark.needs('root', 'cgroups-v1')
 async def test_a_pods_processes_are_counted_by_the_kernel(rig, env, eventually):
-    """Only the pids hierarchy: a memory group here could take the test out of the limits it runs under itself."""
+    """This uses only the pids hierarchy: a memory group could take the test out of the limits that it runs under."""
     root = PIDS / f'kubeling-test-{os.getpid()}'
     groups = Cgroups(env, Hierarchies(False, {'pids': root}))
     await rig.driver.close()

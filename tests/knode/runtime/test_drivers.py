@@ -1,4 +1,4 @@
-"""The driver suite: what every runtime driver owes its pods, one body for all of them."""
+"""The contract of runtime drivers: the same tests run against each of them."""
 
 from __future__ import annotations
 
@@ -61,7 +61,7 @@ class Subject:
         return next(r for r in self.driver.observe(handle) if r.id == container_id)
 
     async def ended(self, handle: Handle, container_id: str) -> Record:
-        """Woken by the driver's own notices: one that gives none fails here."""
+        """Wait for a container's end. Only the driver's notices wake it, so a driver that gives none fails here."""
         async with asyncio.timeout(WITHIN_S):
             while not self.record(handle, container_id).finished_ns:
                 self._changed.clear()
@@ -90,13 +90,13 @@ async def test_a_container_runs_until_it_ends_by_itself(subject):
     assert done.facts.image == 'x'
 
 
-async def test_one_that_cannot_start_is_a_record(subject):
+async def test_a_container_that_cannot_start_is_recorded_as_a_start_error(subject):
     r = await subject.start(await subject.open(), 'broken')
     assert (r.reason, r.exit_code, r.started_ns, r.running) == ('StartError', 128, 0, False)
     assert 'no such' in r.message
 
 
-async def test_stopping_asks_first_and_kills_after_the_grace(subject):
+async def test_stop_signals_first_and_kills_after_the_grace_period(subject):
     handle = await subject.open()
     polite, stubborn = [await subject.start(handle, n) for n in ('lasts', 'stubborn')]
     await subject.driver.stop(handle, polite.id, grace_s=1000)
@@ -107,7 +107,7 @@ async def test_stopping_asks_first_and_kills_after_the_grace(subject):
     assert (await subject.ended(handle, stubborn.id)).exit_code == 137
 
 
-async def test_killing_gives_a_reason(subject):
+async def test_kill_records_its_reason(subject):
     handle = await subject.open()
     r = await subject.start(handle, 'stubborn')
     await subject.driver.kill(handle, r.id, 'OOMKilled')
@@ -115,7 +115,7 @@ async def test_killing_gives_a_reason(subject):
     assert (done.exit_code, done.signal, done.facts.reason) == (137, 9, 'OOMKilled')
 
 
-async def test_what_runs_uses_something_and_what_does_not_uses_nothing(subject, eventually):
+async def test_only_running_containers_have_resource_usage(subject, eventually):
     handle = await subject.open()
     r = await subject.start(handle, 'lasts')
     # A process that is just becoming its program has no memory yet.
@@ -128,7 +128,7 @@ async def test_what_runs_uses_something_and_what_does_not_uses_nothing(subject, 
     assert r.id not in subject.driver.stats(handle)
 
 
-async def test_the_latest_two_attempts_are_remembered(subject):
+async def test_the_driver_keeps_the_records_of_the_latest_two_attempts(subject):
     handle = await subject.open()
     for attempt in range(4):
         r = await subject.start(handle, 'ends', attempt)
@@ -136,7 +136,7 @@ async def test_the_latest_two_attempts_are_remembered(subject):
     assert [r.attempt for r in subject.driver.observe(handle)] == [2, 3]
 
 
-async def test_facts_of_the_agents_are_kept_with_the_record(subject):
+async def test_the_agents_facts_are_kept_with_the_record(subject):
     handle = await subject.open()
     r = await subject.start(handle, 'lasts')
     await subject.driver.annotate(handle, r.id, {'ready': True})
@@ -180,14 +180,14 @@ async def test_pods_do_not_see_each_other(subject):
     assert subject.record(one, r.id).running
 
 
-async def test_a_running_container_can_be_held_to_other_limits(subject):
+async def test_the_limits_of_a_running_container_can_be_changed(subject):
     handle = await subject.open()
     record = await subject.start(handle, 'lasts')
     await subject.driver.resize(handle, record.id, Limits(cpu_milli=100, memory_bytes=1 << 30))
     assert subject.record(handle, record.id).running
 
 
-async def test_a_node_tells_what_its_handlers_can_do(env):
+async def test_a_node_lists_the_features_of_its_runtime_handlers(env):
     drivers = make_drivers(env)
     for driver in drivers.values():
         await driver.prepare()

@@ -16,7 +16,7 @@ from knode.runtime.shim import mounts
 
 @pytest.mark.needs('userns')
 @pytest.mark.parametrize('target', ['/etc/kubeling-test/deep/conf', '/kubeling-test', '/etc/kubeling-file'])
-async def test_a_mount_path_is_real_inside_and_absent_outside(rig, eventually, tmp_path, target):
+async def test_a_mount_path_exists_inside_the_container_and_not_on_the_host(rig, eventually, tmp_path, target):
     handle = await rig.open()
     source = tmp_path / 'data'
     (tmp_path / 'staging').mkdir()
@@ -94,7 +94,7 @@ async def test_a_covered_directory_shows_devices_files_and_sockets_with_few_moun
 
 
 @pytest.mark.needs('userns')
-async def test_a_mount_path_may_lead_through_links_and_upwards(rig, eventually, tmp_path):
+async def test_a_mount_path_may_contain_symlinks_and_parent_references(rig, eventually, tmp_path):
     handle = await rig.open()
     (tmp_path / 'data').mkdir()
     (tmp_path / 'data' / 'key').write_text('hello')
@@ -114,7 +114,7 @@ async def test_a_mount_path_may_lead_through_links_and_upwards(rig, eventually, 
 
 
 @pytest.mark.needs('userns')
-async def test_the_machines_consoles_are_not_shown_where_devices_are_covered(rig, eventually, tmp_path):
+async def test_the_machines_consoles_are_hidden_when_dev_is_covered(rig, eventually, tmp_path):
     (tmp_path / 'data').mkdir()
     mount = Mount(str(tmp_path / 'data'), '/dev/one')
     r = await rig.start(handle := await rig.open(), 'ls', '/dev', mounts=(mount,), staging=str(tmp_path / 'staging'))
@@ -128,7 +128,7 @@ def mode(path: Path) -> int:
     return path.stat().st_mode & 0o7777
 
 
-def test_a_sub_path_is_made_like_its_volume(tmp_path):
+def test_a_missing_sub_path_is_created_with_the_permissions_of_its_volume(tmp_path):
     tmp_path.chmod(0o2777)
     os.close(mounts.open_beneath(str(tmp_path), 'a/./b'))
     assert (mode(tmp_path / 'a'), mode(tmp_path / 'a' / 'b')) == (0o2777, 0o2777)

@@ -1,4 +1,4 @@
-"""PID namespaces of pods: who sees whom, and what is left when something ends.
+"""PID namespaces of pods: which processes see each other, and what is left when one ends.
 
 Tests that signal by name or to everybody do so after the same test has counted the processes that can be reached.
 """
@@ -63,7 +63,7 @@ async def test_a_signal_by_name_reaches_the_pod_alone(rig, eventually):
     assert rig.record(other, there.id).running
 
 
-async def test_no_container_can_end_the_sandbox(rig):
+async def test_no_container_can_kill_its_sandbox(rig):
     handle = await rig.open()
     r = await rig.start(handle, 'sleep', '1000', share_pids=True)
     assert await ask(rig, handle, r, COUNT) == ['3'], 'the first of them is the shim'
@@ -75,8 +75,8 @@ async def test_no_container_can_end_the_sandbox(rig):
 
 @pytest.mark.parametrize('share', [False, True])
 @pytest.mark.parametrize('victim', ['shim', 'container'])
-async def test_what_hides_from_its_container_ends_with_it(rig, eventually, share, victim):
-    """In a session of its own, with another parent, and without the environment that could tell whose it is."""
+async def test_a_process_that_detaches_from_its_container_ends_with_it(rig, eventually, share, victim):
+    """The process has its own session, another parent, and none of the environment that identifies its container."""
     handle = await rig.open()
     r = await rig.start(handle, 'sh', '-c', '(env -i setsid sleep 1000 &); exec sleep 1001', share_pids=share)
     processes = await eventually(
@@ -105,8 +105,8 @@ async def test_a_pod_that_asks_for_the_machines_processes_sees_them(rig, tmp_pat
     assert await ask(rig, handle, r, f'test -d /proc/{os.getpid()} && echo $PPID') == [str(handle.pid)]
 
 
-async def test_orphans_and_signals_are_those_of_any_program(rig, eventually):
-    """A program that is not made to be the first process: no zombies, and it ends by a signal that it sends itself."""
+async def test_a_container_leaves_no_zombies_and_can_be_ended_by_its_own_signal(rig, eventually):
+    """The program is not written to be PID 1. It still leaves no zombies, and ends by a signal that it sends itself."""
     handle = await rig.open()
     r = await rig.start(handle, 'sh', '-c', '(sleep 0 &); (sleep 0 &); sleep 0.1; kill -TERM $$; sleep 1000')
     done = await eventually(lambda: (x := rig.record(handle, r.id)).finished_ns and x)

@@ -19,7 +19,7 @@ from knode.runtime.shim.state import STATE_BYTES_MAX, latest
 from tests.support.waiting import WITHIN_S
 
 pytestmark = pytest.mark.parametrize('rig', ['own', 'machine'], indirect=True)
-"""Pods with PID namespaces, and those of a kernel that gives none."""
+"""Each test runs with PID namespaces, and as on a kernel that gives none."""
 
 
 async def test_exit_code_and_output_of_a_container_are_kept(rig, eventually):
@@ -64,7 +64,7 @@ async def test_stop_terminates_the_group_and_kills_it_after_the_grace(rig, event
     assert rig.record(handle, stubborn.id).exit_code == 128 + signal.SIGKILL
 
 
-async def test_a_killed_container_says_what_for(rig, eventually):
+async def test_a_killed_container_has_the_reason_in_its_record(rig, eventually):
     handle = await rig.open()
     r = await rig.start(handle, 'sh', '-c', 'trap "" TERM; sleep 1000 & wait')
     await rig.driver.kill(handle, r.id, 'OOMKilled')
@@ -72,7 +72,7 @@ async def test_a_killed_container_says_what_for(rig, eventually):
     assert (done.exit_code, done.facts.reason) == (137, 'OOMKilled')
 
 
-async def test_what_a_container_left_behind_ends_with_it(rig, eventually, tmp_path):
+async def test_processes_that_a_container_left_behind_end_with_it(rig, eventually, tmp_path):
     handle = await rig.open()
     # A double-forked daemon in a session of its own: neither child nor group leads to it.
     r = await rig.start(
@@ -145,7 +145,7 @@ async def test_records_that_cannot_be_written_end_nothing_and_are_written_later(
     await eventually(lambda: saved(handle) == {r.id: 0})
 
 
-async def test_a_book_that_grew_long_is_begun_anew(rig, eventually):
+async def test_a_state_log_that_has_grown_too_long_is_replaced(rig, eventually):
     handle = await rig.open()
     r = await rig.start(handle, 'sleep', '1000')
     book = Path(handle.directory, 'shim.json')
@@ -161,7 +161,7 @@ async def test_a_book_that_grew_long_is_begun_anew(rig, eventually):
 
 
 def saved(handle):
-    """{container id: exit code} in the shim's book."""
+    """The exit codes in the shim's state file, by container id."""
     state = latest(Path(handle.directory, 'shim.json').read_bytes())
     return {c['id']: c['exit_code'] for c in state['containers']}
 
@@ -179,7 +179,7 @@ async def test_a_container_starts_with_no_signal_ignored_or_held_back(rig):
     assert (int(status['SigBlk'], 16), int(status['SigIgn'], 16)) == (0, 0)
 
 
-async def test_a_handle_of_another_process_is_not_adopted(rig, eventually):
+async def test_a_handle_whose_pid_belongs_to_another_process_is_not_adopted(rig, eventually):
     handle = await rig.open()
     await eventually(Path(handle.directory, 'shim.json').exists)
     stranger = Handle(handle.driver, handle.uid, handle.directory, handle.pid, handle.start_ticks + 1)

@@ -1,4 +1,4 @@
-"""The shim's book."""
+"""Tests of the shim's state log, `shim.json`."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from knode.runtime.shim.state import STATE_FILE, StateLog, latest
 from tests.support.damage import flipped
 
 
-def test_of_a_book_the_last_whole_state_counts():
+def test_the_last_intact_state_in_the_log_counts():
     whole, torn = b'{"containers": []}\n{"containers": [1]}\n', b'{"containers": [1, 2'
     assert latest(whole + torn) == {'containers': [1]}
     with pytest.raises(ValueError, match='no whole state'):

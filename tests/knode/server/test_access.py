@@ -14,7 +14,7 @@ from knode.server.access import Access, subresources
 
 
 class Api:
-    """Answers reviews: one token, whose owner may read metrics."""
+    """A fake API that answers reviews. It knows one token, whose owner may read metrics."""
 
     def __init__(self) -> None:
         self.asked: list[str] = []
@@ -68,26 +68,26 @@ async def test_a_websocket_needs_the_verb_create(ask):
     assert 'verb=create' in (await ask('/exec/default/p/c', token='good', headers={'Upgrade': 'websocket'})).text
 
 
-async def test_who_is_not_known_is_unauthorized(ask):
+async def test_an_unknown_client_is_unauthorized(ask):
     assert (await ask('/metrics')).status == 401
     assert (await ask('/metrics', token='bad')).status == 401
     assert (await ask('/healthz')).status == 200
 
 
-async def test_answers_are_kept_for_a_while(ask):
+async def test_review_results_are_cached_for_a_while(ask):
     for _ in range(3):
         await ask('/metrics', token='good')
     assert ask.api.asked == ['TokenReview', 'SubjectAccessReview']
 
 
-async def test_the_clusters_own_clients_need_no_word_of_the_api_server(ask):
+async def test_the_api_server_and_system_masters_are_admitted_without_a_review(ask):
     masters = [('organizationName', 'system:masters'), ('commonName', 'admin')]
     assert (await ask('/exec/default/p/c', subject=masters)).status == 200
     assert (await ask('/pods', subject=[('commonName', 'kube-apiserver-kubelet-client')])).status == 200
     assert ask.api.asked == []
 
 
-async def test_without_webhooks_only_they_are_let_in(ask):
+async def test_without_webhooks_other_tokens_and_certificates_are_refused(ask):
     assert (await ask('/metrics', token='good', mode='Certificate')).status == 401
     assert (await ask('/metrics', subject=[('commonName', 'prom')], mode='Certificate')).status == 403
 
@@ -100,5 +100,5 @@ async def test_without_webhooks_only_they_are_let_in(ask):
         ('/containerLogs/default/p/c', ('proxy',)), ('/run/default/p/c', ('proxy',)),
     ],
 )  # fmt: skip
-def test_a_path_is_a_subresource_of_the_node(path, expected):
+def test_a_path_is_authorized_as_a_subresource_of_the_node(path, expected):
     assert subresources(path) == expected

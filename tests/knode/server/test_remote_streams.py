@@ -108,7 +108,7 @@ async def node(rig: Any, make_pod: Any) -> AsyncIterator[SimpleNamespace]:
         return clients[-1]
 
     def commands() -> list[str]:
-        """Last argument of what runs in the pod beside the container."""
+        """The last argument of each exec command that runs in the pod."""
         found = []
         for process in psutil.Process(handle.pid).children(recursive=True):
             with contextlib.suppress(psutil.Error):  # it has just ended
@@ -174,7 +174,7 @@ async def test_a_terminal_gets_its_size_and_a_quiet_client_its_pongs(node: Any) 
     assert client.pings == [5]
 
 
-async def test_the_oldest_protocols_tell_a_failure_in_words(node: Any) -> None:
+async def test_the_oldest_protocols_report_a_failure_as_plain_text(node: Any) -> None:
     for protocols in ([], ['channel.k8s.io'], ['v9.channel.k8s.io', 'v2.channel.k8s.io', V4]):
         client = await node.dial(exec_path('sh', '-c', 'exit+3', stdout='1'), *protocols)
         error, out = [await client.open(streamtype=t) for t in ('error', 'stdout')]
@@ -182,19 +182,19 @@ async def test_the_oldest_protocols_tell_a_failure_in_words(node: Any) -> None:
         client.duplex.close()
 
 
-async def test_a_client_of_other_protocols_is_told_what_there_is(node: Any) -> None:
+async def test_a_client_with_unsupported_protocols_gets_the_list_of_supported_ones(node: Any) -> None:
     client = await node.dial(exec_path('true', stdout='1'), 'v9.channel.k8s.io')
     assert client.answer.status == 403
     assert V4 in client.answer.headers.getall('X-Accepted-Stream-Protocol-Versions')
     assert b'unable to negotiate protocol' in await client.answer.body(1000)
 
 
-async def test_a_container_that_is_not_there_is_told_before_the_upgrade(node: Any) -> None:
+async def test_a_missing_container_is_reported_before_the_upgrade(node: Any) -> None:
     client = await node.dial('/exec/default/p/none?command=true&stdout=1', V4)
     assert (client.answer.status, await client.answer.body(100)) == (404, b'container not found ("none")')
 
 
-async def test_streams_nobody_asked_for_are_refused_and_missing_ones_end_the_connection(
+async def test_unrequested_streams_are_refused_and_missing_ones_end_the_connection(
     node: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(spdy_remote, 'CREATION_S', 0.2)
@@ -281,7 +281,7 @@ async def test_twenty_connections_are_forwarded_at_once(node: Any, echo: int) ->
     await pouring
 
 
-async def test_a_port_where_nobody_listens_is_said_on_the_error_stream(node: Any) -> None:
+async def test_a_closed_port_is_reported_on_the_error_stream(node: Any) -> None:
     client = await node.dial('/portForward/default/p', 'portforward.k8s.io')
     error = await client.open(streamtype='error', port='1', requestid='0')
     data = await client.open(streamtype='data', port='1', requestid='0')
@@ -374,7 +374,7 @@ async def test_without_stdin_once_the_end_of_input_detaches(
 
 @pytest.fixture
 def slow_client(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Each write to the client takes longer than the agent waits for the last output."""
+    """Make each write to the client take longer than the agent waits for the last output."""
     write = spdy_remote.SpdyStreams._write
 
     async def slowly(*args: Any) -> None:

@@ -1,4 +1,4 @@
-"""The agent's three doors: the guarded one, the open one that only reads, and the one that only tells its health."""
+"""The agent's three listeners: the authenticated API, the read-only API, and the health endpoint."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ GUARDED = ('/configz', '/runningpods/', '/containerLogs/default/p/c', '/logs/')
 
 @pytest.fixture
 async def doors(env, make_pod, make_record, make_state, tmp_path):
-    """Base URLs: main, healthz, reading."""
+    """The base URLs of the main, the healthz and the read-only listener."""
     health, reading = free_ports(2)
     config = NodeConfig(
         name='n', kubeconfig='/dev/null', data_dir=tmp_path, listen='127.0.0.1:0',
@@ -48,7 +48,7 @@ async def doors(env, make_pod, make_record, make_state, tmp_path):
     await server.close()
 
 
-async def test_each_door_opens_to_what_it_is_for(doors):
+async def test_each_listener_serves_only_its_own_routes(doors):
     async with aiohttp.ClientSession() as session:
         found = []
         for base in doors:
@@ -61,7 +61,7 @@ async def test_each_door_opens_to_what_it_is_for(doors):
     assert found == [{*OPEN, *GUARDED}, {'/healthz', '/healthz/ping'}, set(OPEN)]
 
 
-async def test_requests_are_counted_by_what_was_asked_for(doors):
+async def test_requests_are_counted_by_their_route(doors):
     async with aiohttp.ClientSession() as session:
         for path in ('/containerLogs/default/p/c', '/containerLogs/default/p/none', '/no/such', '/metrics/cadvisor'):
             async with session.get(doors[0] + path) as answer:
@@ -78,7 +78,7 @@ async def test_requests_are_counted_by_what_was_asked_for(doors):
         assert float(figures[f'kubelet_http_inflight_requests{labels}']) == (path == 'metrics')
 
 
-async def test_pods_are_shown_as_the_agent_knows_them_and_running_ones_as_the_runtime_does(doors):
+async def test_pods_lists_what_the_agent_knows_and_running_pods_what_the_runtime_knows(doors):
     async with aiohttp.ClientSession() as session:
         async with session.get(f'{doors[0]}/pods') as answer:
             pods = await answer.json()
@@ -102,13 +102,13 @@ async def test_pods_are_shown_as_the_agent_knows_them_and_running_ones_as_the_ru
         ('default/none/c', 404, 'pod does not exist'),
     ],
 )
-async def test_a_checkpoint_is_refused_as_by_a_runtime_that_makes_none(doors, path, code, text):
+async def test_a_checkpoint_request_is_refused_as_unsupported(doors, path, code, text):
     async with aiohttp.ClientSession() as session, session.post(f'{doors[0]}/checkpoint/{path}') as answer:
         assert answer.status == code
         assert text in await answer.text()
 
 
-async def test_the_settings_are_told_as_a_kubelets(doors):
+async def test_configz_shows_the_settings_as_a_kubelet_configuration(doors):
     async with aiohttp.ClientSession() as session, session.get(f'{doors[0]}/configz') as answer:
         told = (await answer.json())['kubeletconfig']
     assert (told['kind'], told['maxPods'], told['nodeLeaseDurationSeconds']) == ('KubeletConfiguration', 110, 40)

@@ -10,7 +10,7 @@ from knode.server.streams.remote import exit_status
 from knode.server.streams.spdy import DATA, DICTIONARY, PING, SYN_STREAM, Spdy, SpdyError, control, data_frame
 
 
-def test_the_dictionary_is_the_one_of_the_draft():
+def test_the_spdy_compression_dictionary_matches_the_specification():
     assert (len(DICTIONARY), zlib.adler32(DICTIONARY)) == (1423, 0xE3C6A7C2)
 
 

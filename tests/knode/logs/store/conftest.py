@@ -48,7 +48,7 @@ class Node:
         self._follow(pod)
 
     def print(self, *lines: object, pod: str = 'a', stream: bytes = b'stdout', end: str = '\n') -> None:
-        """One second after the last call."""
+        """Write lines to a pod's log, one second after the last call."""
         if pod not in self.logs:
             self.run(pod)
         self.now += SECOND

@@ -109,7 +109,7 @@ async def test_silent_containers_need_no_database(node: Node):
 
 
 async def write_megabytes(node: Node, count: int) -> None:
-    """After compression."""
+    """Write lines that take this many megabytes after compression."""
     for n in range(count * 10):
         node.print(f'mark {n}', *(os.urandom(5000).hex() for _ in range(20)))
         await node.collector.current()

@@ -12,7 +12,7 @@ from kcore.logql.parser import parse_logs
 from tests.knode.logs.store.conftest import Node, numbers
 
 
-async def test_the_shortcuts_of_a_search_miss_no_line(node: Node):
+async def test_the_search_optimisations_miss_no_line(node: Node):
     rng, written = random.Random(1), []
     words = ['Timeout', 'GET /a/x,y', 'größe', '\N{KELVIN SIGN}iss', '7f3a', 'x.z', 'x z', 'p|q', 'on', '']
     for pod in range(12):
@@ -37,7 +37,7 @@ async def test_a_rare_word_decompresses_only_its_block(node: Node, monkeypatch):
     assert len(read) == 1
 
 
-async def test_a_regular_expression_that_backtracks_elsewhere_ends(node: Node):
+async def test_a_regular_expression_with_catastrophic_backtracking_finishes(node: Node):
     node.print('a' * 100_000 + '!')
     assert await node.lines('{} |~ "(a+)+$"') == []
 
@@ -54,7 +54,7 @@ async def test_limit_direction_and_times_hold_across_pods_and_a_clock_that_steps
     assert await node.lines(start=start + 25 * SECOND, end=start + 35 * SECOND) == numbers(25, 35)
 
 
-async def test_a_result_of_long_lines_is_cut_without_a_hole(node: Node):
+async def test_a_result_of_long_lines_is_truncated_without_a_gap(node: Node):
     for n in range(30):
         node.print(f'{n} ' + 'x' * 200_000, pod='ab'[n % 2])
     node.print('30 short', pod='c')

@@ -33,7 +33,7 @@ def imported(name, member, **fields):
         ('127-64-0-2.n.pod.clusterset.local', 'A', 'NXDOMAIN'),
     ],
 )
-def test_answers(name, kind, data):
+def test_the_clusterset_zone_answers_with_the_expected_records(name, kind, data):
     services, slices = Store({}), Store({})
     alias = {'type': 'ExternalName', 'externalName': f'web.{SET}'}
     services.put({'metadata': {'name': 'alias', 'namespace': 'n'}, 'spec': alias})

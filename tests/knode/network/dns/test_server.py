@@ -1,4 +1,4 @@
-"""Questions over the wire: what the cluster knows, what others are asked, and what is none."""
+"""The DNS server over the wire: cluster names, forwarded queries, and invalid messages."""
 
 from __future__ import annotations
 
@@ -138,7 +138,7 @@ async def ask(name: str, kind: str = 'A', **more: Any) -> dns.message.Message:
 
 
 async def ask_stream(*names: str) -> list[dns.message.Message]:
-    """All at once on one connection."""
+    """Send all queries at once on one TCP connection, and return the answers."""
     reader, writer = await asyncio.open_connection(HOST, PORT)
     wires = [dns.message.make_query(n, 'A').to_wire() for n in names]
     writer.write(b''.join(len(w).to_bytes(2) + w for w in wires))
@@ -152,7 +152,7 @@ def addresses(answer: dns.message.Message) -> list[str]:
     return [r.to_text() for s in answer.answer for r in s if s.rdtype == 1]
 
 
-async def test_names_of_the_cluster_are_answered_with_authority_and_whatever_their_case(world):
+async def test_cluster_names_are_answered_authoritatively_in_any_letter_case(world):
     answer = await ask('WEB.ns.svc.Cluster.LOCAL')
     assert addresses(answer) == ['127.96.0.5']
     assert answer.flags & dns.flags.AA
@@ -160,19 +160,19 @@ async def test_names_of_the_cluster_are_answered_with_authority_and_whatever_the
     assert world.outside.asked == []
 
 
-async def test_what_is_missing_says_for_how_long(world):
+async def test_a_negative_answer_has_the_soa_record_with_its_ttl(world):
     for name, kind, code in (('nosuch.ns.svc', 'A', dns.rcode.NXDOMAIN), ('web.ns.svc', 'AAAA', dns.rcode.NOERROR)):
         answer = await ask(f'{name}.cluster.local', kind)
         assert (answer.rcode(), answer.answer) == (code, [])
         assert answer.authority[0].to_text().startswith('cluster.local. 5 IN SOA ns.dns.cluster.local.')
 
 
-async def test_addresses_of_many_come_in_changing_order(world):
+async def test_several_addresses_are_returned_in_changing_order(world):
     first = {addresses(await ask('few.ns.svc.cluster.local'))[0] for _ in range(60)}
     assert first == {'127.64.1.2', '127.64.1.3', '127.64.1.4'}
 
 
-async def test_an_answer_too_long_for_a_datagram_is_cut_and_whole_over_tcp_or_with_more_room(world):
+async def test_an_answer_too_long_for_a_datagram_is_truncated_but_whole_over_tcp_or_edns(world):
     name = 'many.ns.svc.cluster.local'
     cut = await ask(name)
     assert cut.flags & dns.flags.TC
@@ -181,7 +181,7 @@ async def test_an_answer_too_long_for_a_datagram_is_cut_and_whole_over_tcp_or_wi
     assert len(addresses(whole)) == MANY
 
 
-async def test_other_names_are_asked_for_outside_over_udp_and_tcp(world):
+async def test_external_names_are_forwarded_over_udp_and_tcp(world):
     answer = await ask('example.com')
     assert addresses(answer) == ['93.184.216.34']
     assert (await ask('nosuch.example')).rcode() == dns.rcode.NXDOMAIN
@@ -190,7 +190,7 @@ async def test_other_names_are_asked_for_outside_over_udp_and_tcp(world):
     assert sorted(a for answer in both for a in addresses(answer)) == ['127.96.0.5', '93.184.216.34']
 
 
-async def test_an_alias_is_followed_outside_and_stands_alone_when_nobody_answers(world):
+async def test_an_external_cname_is_resolved_or_returned_alone_if_no_server_answers(world):
     answer = await ask('out.ns.svc.cluster.local')
     assert [s.to_text() for s in answer.answer] == [
         'out.ns.svc.cluster.local. 5 IN CNAME example.com.', 'example.com. 5 IN A 93.184.216.34',
@@ -209,13 +209,13 @@ async def test_the_next_name_server_is_asked_when_one_refuses_or_is_silent(world
     assert world.outside.asked == ['example.com.']
 
 
-async def test_beyond_the_limit_questions_to_others_fail_at_once_and_the_clusters_do_not(world, monkeypatch):
+async def test_beyond_the_limit_forwarded_queries_fail_at_once_and_cluster_names_still_resolve(world, monkeypatch):
     monkeypatch.setattr(module, 'FORWARDS_MAX', 0)
     assert (await ask('example.com')).rcode() == dns.rcode.SERVFAIL
     assert addresses(await ask('web.ns.svc.cluster.local')) == ['127.96.0.5']
 
 
-async def test_what_is_no_question_is_refused_or_not_answered(world):
+async def test_a_message_that_is_no_valid_query_is_refused_or_ignored(world):
     notify = dns.message.make_query('a', 'A')
     notify.set_opcode(dns.opcode.NOTIFY)
     empty = dns.message.Message()
@@ -226,7 +226,7 @@ async def test_what_is_no_question_is_refused_or_not_answered(world):
     assert messages.parse(dns.message.make_response(notify).to_wire()) is None
 
 
-async def test_one_connection_too_many_is_closed_and_a_silent_one_too(world, monkeypatch):
+async def test_a_connection_beyond_the_limit_and_an_idle_connection_are_closed(world, monkeypatch):
     monkeypatch.setattr(module, 'CONNECTIONS_MAX', 1)
     first, held = await asyncio.open_connection(HOST, PORT)
     second, other = await asyncio.open_connection(HOST, PORT)
@@ -260,7 +260,7 @@ async def test_requests_and_responses_are_counted_as_coredns_counts_them(world):
 
 
 @given(st.binary(max_size=600))
-def test_no_bytes_make_the_parser_fail(data):
+def test_arbitrary_bytes_do_not_crash_the_parser(data):
     found = messages.parse(data)
     assert found is None or isinstance(found, bytes | messages.Query)
 
@@ -269,7 +269,7 @@ LABEL = st.from_regex(r'[a-z0-9_]([a-z0-9_-]{0,20}[a-z0-9_])?', fullmatch=True)
 
 
 @given(st.lists(LABEL, min_size=1, max_size=6), st.sampled_from(['A', 'AAAA', 'SRV', 'PTR', 'TXT', 'CNAME', 'ANY']))
-def test_every_question_about_the_zone_has_an_answer_that_can_be_written(labels, kind):
+def test_every_query_in_the_zone_has_an_answer_that_can_be_encoded(labels, kind):
     zone = Zone(SOURCES, 'cluster.local', '127.96.0.10')
     query = messages.parse(dns.message.make_query('.'.join([*labels, 'cluster.local']), kind).to_wire())
     assert isinstance(query, messages.Query)
@@ -280,7 +280,7 @@ def test_every_question_about_the_zone_has_an_answer_that_can_be_written(labels,
     assert dns.message.from_wire(wire).question == query.message.question
 
 
-def test_records_of_others_are_read_whatever_they_are():
+def test_a_malformed_response_of_another_server_yields_no_records():
     assert messages.records(b'nonsense') == ()
     assert Answer(records=(Record('a', 'A', '1.2.3.4'),)).code == 'NOERROR'
 
@@ -290,7 +290,7 @@ async def test_a_zone_transfer_is_not_forwarded(world):
     assert not world.outside.asked
 
 
-async def test_a_client_that_has_all_forwarded_questions_gives_way_to_another(world, monkeypatch):
+async def test_a_client_that_fills_the_limit_of_forwarded_queries_yields_to_another(world, monkeypatch):
     monkeypatch.setattr(module, 'FORWARDS_MAX', 2)
     world.outside.silent = True
     with socket.socket(type=socket.SOCK_DGRAM) as greedy:

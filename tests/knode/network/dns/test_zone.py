@@ -104,7 +104,7 @@ def test_names_have_the_records_of_the_specification(zone, name, kind, data):
     [('web.ns.svc', 'AAAA'), ('db.ns.svc', 'AAAA'), ('ns.svc', 'A'), ('ns.pod', 'A'), ('svc', 'A'),
      ('bare.ns.svc', 'SRV'), ('10-1-2-3.ns.pod', 'AAAA'), ('dns-version', 'A'), ('web.ns.svc', 'TXT')],
 )  # fmt: skip
-def test_a_name_that_is_there_without_such_records_has_no_data(zone, name, kind):
+def test_an_existing_name_without_records_of_that_type_gets_an_empty_answer(zone, name, kind):
     assert zone.answer(f'{name}.{D}', kind) == NO_DATA
 
 
@@ -114,22 +114,22 @@ def test_a_name_that_is_there_without_such_records_has_no_data(zone, name, kind)
      '_http._udp.web.ns.svc', '_nosuch._tcp.db.ns.svc', 'http.tcp.web.ns.svc', 'x.out.ns.svc', 'nonsense', 'x.ns.pod',
      '10-1-2.ns.pod', '10-1-2-3.other.pod', '10-1-2-777.ns.pod', 'google.com'],
 )  # fmt: skip
-def test_other_names_of_the_zone_are_not_there(zone, name):
+def test_unknown_names_in_the_zone_do_not_exist(zone, name):
     assert zone.answer(f'{name}.{D}', 'A') == UNKNOWN
 
 
-def test_names_outside_the_zone_are_somebody_elses(zone):
+def test_names_outside_the_zone_are_forwarded(zone):
     for name in ('example.com', 'xcluster.local', 'local', '', '1.2.3.in-addr.arpa', '1.0.0.127.in-addr.arpa'):
         assert zone.answer(name, 'A') is None
 
 
-def test_the_zone_tells_of_itself(zone):
+def test_the_zone_answers_ns_and_soa_queries_for_itself(zone):
     assert said(zone.answer(D, 'NS')) == [f'{D} NS ns.dns.{D}.']
     assert said(zone.answer(D, 'SOA')) == [f'{D} SOA {zone.authority().data}']
     assert zone.answer(D, 'A') == NO_DATA
 
 
-def test_targets_of_services_come_with_their_addresses(zone):
+def test_srv_targets_come_with_their_addresses(zone):
     extra = zone.answer(f'_web._tcp.db.ns.svc.{D}', 'SRV').extra
     assert [(r.name, r.data) for r in extra] == [
         (f'db-0.db.ns.svc.{D}', '127.64.0.2'), (f'127-64-0-3.db.ns.svc.{D}', '127.64.0.3'),
@@ -142,19 +142,19 @@ def test_targets_of_services_come_with_their_addresses(zone):
     ('ip', 'target'),
     [('127.96.0.5', f'web.ns.svc.{D}.'), ('127.64.0.2', f'db-0.db.ns.svc.{D}.'), ('127.64.0.8', f'w.web.ns.svc.{D}.')],
 )
-def test_addresses_lead_back_to_services_and_named_endpoints(zone, ip, target):
+def test_reverse_lookups_find_services_and_named_endpoints(zone, ip, target):
     name = '.'.join(reversed(ip.split('.'))) + '.in-addr.arpa'
     assert said(zone.answer(name, 'PTR')) == [f'{name} PTR {target}']
     assert zone.answer(name, 'A') == NO_DATA
 
 
-def test_addresses_of_the_cluster_that_have_no_name_are_not_asked_for_outside(zone):
+def test_reverse_lookups_of_unnamed_cluster_addresses_are_not_forwarded(zone):
     assert zone.answer('3.0.64.127.in-addr.arpa', 'PTR') == UNKNOWN  # ready, but without a name
     assert zone.answer('4.0.64.127.in-addr.arpa', 'PTR') == UNKNOWN  # named, but not ready
     assert zone.answer('8.8.8.8.in-addr.arpa', 'PTR') is None
 
 
-def test_an_external_name_leads_out_or_to_another_service_of_the_cluster(zone):
+def test_an_external_name_resolves_to_an_outside_name_or_to_another_service(zone):
     out = zone.answer(f'out.ns.svc.{D}', 'A')
     assert (said(out), out.alias) == ([f'out.ns.svc.{D} CNAME example.com.'], 'example.com')
     inside = zone.answer(f'in.ns.svc.{D}', 'A')

@@ -173,7 +173,7 @@ async def test_a_server_admits_the_tcp_ports_of_its_ingress_and_a_dead_server_is
     assert not pair.listener.serves(Open(False, proxy, CLIENT)), 'the agent itself listens there'
 
 
-async def test_a_reset_stays_a_reset(pair):
+async def test_a_tcp_reset_is_passed_on_as_a_reset(pair):
     client, server = await pair.connect()
     server.send(b'x')
     await pair.loop.sock_recv(client, 1)
@@ -194,7 +194,7 @@ async def test_a_deleted_node_loses_its_link_until_it_is_back(pair):
     await pair.connect()
 
 
-async def test_datagrams_keep_their_bounds_and_skip_a_backend_that_refuses(pair):
+async def test_datagrams_keep_their_boundaries_and_skip_a_backend_that_refuses(pair):
     client, server = (pair.keep(socket.socket(type=socket.SOCK_DGRAM)) for _ in range(2))
     client.bind((CLIENT, 0))
     server.bind((POD, PORT))
@@ -207,7 +207,7 @@ async def test_datagrams_keep_their_bounds_and_skip_a_backend_that_refuses(pair)
         assert await pair.loop.sock_recv(client, 1 << 16) == data
 
 
-async def test_a_successor_gets_new_connections_while_old_ones_go_on(pair):
+async def test_the_next_agent_gets_new_connections_while_old_ones_go_on(pair):
     client, server = await pair.connect()
     old = pair.listener
     await pair.listen()
@@ -243,7 +243,7 @@ OPEN = HEAD.pack(Kind.OPEN, 1, len(REQUEST)) + REQUEST
     ],
     ids=['user', 'no group', 'long frame', 'short request'],
 )
-async def test_other_users_and_bad_frames_end_the_link(pair, user, sent):
+async def test_a_wrong_user_or_a_bad_frame_ends_the_link(pair, user, sent):
     with contextlib.suppress(ConnectionError):
         reader, writer = await asyncio.open_connection(*pair.sock.getsockname(), ssl=pair.identity(*user).client())
         pair.stack.callback(writer.close)
@@ -273,6 +273,6 @@ def test_only_pod_addresses_of_other_machines_have_an_owner():
     assert [table.owner(address) for address in asked] == ['far', None, None, '', None]
 
 
-def test_the_oldest_node_with_routes_chooses_the_mode():
+def test_the_oldest_node_with_kernel_routes_decides_the_network_mode():
     peers = [Peer(mode, FAR, '', 1, mode, str(age)) for age, mode in enumerate(['carrier', 'vxlan', 'routes'])]
     assert (cluster_mode(peers), cluster_mode(peers[:1])) == ('vxlan', 'carrier')

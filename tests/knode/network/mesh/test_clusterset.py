@@ -93,7 +93,7 @@ async def exporter(tmp_path):
         await stop(task)
 
 
-async def test_a_client_has_an_address_of_the_member_that_signed_its_node(exporter):
+async def test_a_client_gets_an_address_of_the_member_that_signed_its_nodes_certificate(exporter):
     for member, claimed, seen in (
         ('b', CLIENT, moved(CLIENT, RANGES['b'])),
         ('c', CLIENT, moved(CLIENT, RANGES['c'])),

@@ -27,7 +27,7 @@ GET = 'GET / HTTP/1.1\r\nHost: front\r\n\r\n'
 
 
 def create(api, name, sockets):
-    """Returns the addresses of two Services: one that the kernel can translate, and one that the agent relays."""
+    """Create a pod and return the addresses of its two Services: one for the kernel's rules, and one for the relay."""
     node, network = PODS[name]
     program = Path(prober.__file__).read_text().replace("'0.0.0.0'", "'$(POD_IP)'")
     container = {
@@ -58,7 +58,7 @@ def addresses_of(api, path):
 
 
 async def check_ingress(api, sockets, ip):
-    """The Ingress redirects its clients. It denies pod b and the server's localhost."""
+    """Check that the Ingress redirects its clients, and denies pod b and the server's localhost."""
     notes = {'permanent-redirect': 'http://moved.test', 'denylist-source-range': f'{ip["b"]}/32,127.0.0.1/32'}
     meta = {'name': 'front', 'annotations': {f'nginx.ingress.kubernetes.io/{k}': v for k, v in notes.items()}}
     rule = {'path': '/', 'pathType': 'Prefix', 'backend': {'service': {'name': 'none', 'port': {'number': 80}}}}
@@ -81,7 +81,7 @@ async def check_ingress(api, sockets, ip):
 
 
 def check_label_opens_no_port(api, server, agent):
-    """The source ranges keep the ingress from deleting the Service as unused."""
+    """Check that labelling a Service opens no port. Its source ranges keep the ingress from deleting it as unused."""
     spec = {'type': 'LoadBalancer', 'ports': [{'port': 7000}], 'loadBalancerSourceRanges': ['127.0.0.0/8']}
     api.call('POST', f'{DEFAULT}/services', body={'metadata': {'name': 'forged', 'labels': LABELS}, 'spec': spec})
     cluster_ip, _ = addresses_of(api, f'{DEFAULT}/services/forged')
@@ -103,7 +103,7 @@ def check_label_opens_no_port(api, server, agent):
 
 
 def check_tenant_gets_nothing_of_the_machine(api, server, pod, agent):
-    """pod: its socket; it runs on the agent."""
+    """Check that a tenant reaches nothing of the machine. pod: the socket of a pod that runs on the agent."""
     spec = {'selector': {'name': 'c'}, 'externalIPs': [server.address], 'ports': [{'port': 10251, 'targetPort': 80}]}
     api.call('POST', f'{DEFAULT}/services', body={'metadata': {'name': 'thief'}, 'spec': spec})
     until('the refusal', lambda: 'a component of the cluster has this port' in str(api.get(f'{DEFAULT}/events')))
@@ -121,12 +121,12 @@ def file_of(machine, path):
 
 
 def pid_of(machine, component):
-    """In the machine's own process namespace."""
+    """A component's pid in the machine's own process namespace."""
     return str(json.loads(file_of(machine, f'run/{component}.pid').read_text())['pid'])
 
 
 def restart_agents_without_the_api(*machines):
-    """The first machine is the server."""
+    """Restart the node agents while the API is down. The first machine is the server."""
     for machine in machines:
         saved = file_of(machine, 'node-1/services.json')
         until('the saved Services', lambda saved=saved: 'thief' in saved.read_text())

@@ -25,13 +25,13 @@ _numbers = itertools.count()
 
 
 class Pod:
-    """An address and a process that does in its network what it is told."""
+    """A test pod: an address, and a process that runs commands in its network namespace."""
 
     def __init__(self, uid: str, address: str, process: asyncio.subprocess.Process) -> None:
         self.uid, self.address, self.process = uid, address, process
 
     async def do(self, *order: Any) -> Any:
-        """Raises OSError with the number that the process got."""
+        """Run a command in the pod. A failure raises OSError with the errno that the process got."""
         assert self.process.stdin is not None
         assert self.process.stdout is not None
         self.process.stdin.write(json.dumps(order).encode() + b'\n')
@@ -47,7 +47,7 @@ class Pod:
 
 
 def holders(name: str) -> list[int]:
-    """Their pids."""
+    """The pids of the holder processes of this cluster name."""
     processes = psutil.process_iter(['cmdline', 'status'])
     lines = {p.pid: p.info['cmdline'] or [] for p in processes if p.info['status'] != psutil.STATUS_ZOMBIE}
     return [pid for pid, line in lines.items() if f'network={name}' in line and 'netns/__main__.py' in ' '.join(line)]
@@ -58,7 +58,7 @@ Make = Callable[[PodNetworks, str], Awaitable[Pod]]
 
 @pytest.fixture
 async def name() -> AsyncIterator[str]:
-    """Of a cluster that nobody else has. Afterwards no process of it is left."""
+    """A unique cluster name. After the test, no process of that cluster may be left."""
     found = f'test-{os.getpid()}-{next(_numbers)}'
     yield found
     await until(lambda: not keepers(found, this_machine()) and not holders(found))

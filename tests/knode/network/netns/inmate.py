@@ -1,4 +1,4 @@
-"""A process in a pod's network, which does as it is told: lines of JSON on its standard input and output.
+"""A process in a pod's network that runs commands: lines of JSON on its standard input and output.
 
 Run by path with the arguments of a process that keeps the namespaces, then `pod=FD`.
 """
@@ -30,7 +30,7 @@ def accept(name: str, what: str) -> list[object]:
 
 
 def connect(name: str, address: str, port: int) -> str:
-    """What the server says first."""
+    """Open a connection, keep it under this name, and return the server's greeting."""
     sockets[name] = socket.create_connection((address, port), 5)
     return sockets[name].recv(100).decode()
 
@@ -44,7 +44,7 @@ def hear(name: str) -> str:
 
 
 def ask(address: str, port: int, what: str) -> str:
-    """By UDP."""
+    """Send a UDP datagram and return the answer."""
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sock:
         sock.settimeout(5)
         sock.connect((address, port))

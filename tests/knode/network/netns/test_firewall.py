@@ -19,7 +19,7 @@ def spans(*texts):
 
 
 async def admits(networks, client):
-    """A permitted handshake ends before one of the node that starts later."""
+    """Whether the policy admits a client: its handshake then ends before one that the node starts later."""
     attempt = asyncio.ensure_future(networks.connect(A, 80, client=client))
     for _ in range(3):
         (await networks.connect(A, 80)).close()
@@ -31,7 +31,7 @@ async def admits(networks, client):
 
 
 @pytest.mark.needs('userns')
-async def test_rules_outlive_their_agent_until_the_next_one_has_its_own(networks, pod):
+async def test_firewall_rules_outlive_their_agent_until_the_next_one_installs_its_own(networks, pod):
     await (await pod(networks, A)).do('listen', 'web', '0.0.0.0', 80)
     clients = [REMOTE, '127.0.0.1', '127.64.0.1']
 
@@ -51,7 +51,7 @@ async def test_rules_outlive_their_agent_until_the_next_one_has_its_own(networks
 
 
 @pytest.mark.needs('userns')
-async def test_rules_beyond_one_transaction(networks, pod):
+async def test_a_policy_with_more_rules_than_fit_one_transaction_is_enforced(networks, pod):
     await (await pod(networks, A)).do('listen', 'web', '0.0.0.0', 80)
     first = int(IPv4Address(REMOTE))
     even = Permit(tuple((n, n) for n in range(first, first + 20_000, 2)))
@@ -76,7 +76,7 @@ async def test_rules_beyond_one_transaction(networks, pod):
      ('0.0.0.0/0', [], ['0.0.0.0-255.255.255.255']), ('::/0', [], []), ('garbage', [], []),
      ('2.0.0.0/8', ['1.0.0.0/9', '4.0.0.0/8'], ['2.0.0.0-2.255.255.255']), ('2.0.0.0/8', ['garbage'], [])],
 )  # fmt: skip
-def test_ip_blocks_including_those_that_were_stored_without_validation(cidr, exceptions, expected):
+def test_ip_blocks_become_address_ranges_even_if_they_were_stored_without_validation(cidr, exceptions, expected):
     spec = {'policyTypes': ['Ingress'], 'ingress': [{'from': [{'ipBlock': {'cidr': cidr, 'except': exceptions}}]}]}
     policy = Policy({'metadata': {'namespace': 'd'}, 'spec': spec}, lambda group: ())
     assert [*policy.permits('Ingress', ())] == [Permit(spans(*expected))]

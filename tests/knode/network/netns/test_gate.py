@@ -1,4 +1,4 @@
-"""What pods with networks of their own reach beside each other."""
+"""What pods with their own networks can reach, apart from each other."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ pytestmark = pytest.mark.needs('userns')
 A, B = '127.64.0.2', '127.64.0.3'
 SERVICE = Frontend('TCP', '127.96.0.9', 80)
 HOST = f'127.{70 + os.getpid() % 20}.{os.getpid() // 20 % 250}.7'
-"""Of a program on the host's network."""
+"""The address of a program on the host's network."""
 REFUSED = str(errno.ECONNREFUSED)
 
 
@@ -52,7 +52,7 @@ async def gate(networks: PodNetworks) -> AsyncIterator[SimpleNamespace]:
 
 @pytest.fixture
 async def serve() -> AsyncIterator[Callable[..., Any]]:
-    """Servers of the host's network that say who asks."""
+    """Starts servers on the host's network that answer with the client's address."""
     async with contextlib.AsyncExitStack() as stack:
 
         async def start(host: str, port: int = 0) -> int:
@@ -112,7 +112,7 @@ async def test_a_pod_is_refused_where_the_other_side_refuses(networks, pod, gate
     assert not gate.work.connections
 
 
-async def test_what_is_bound_to_localhost_alone_is_not_reached(networks, pod, gate, serve) -> None:
+async def test_a_program_of_the_host_that_is_bound_only_to_localhost_is_not_reached(networks, pod, gate, serve) -> None:
     a = await pod(networks, A)
     port = await serve('127.0.0.1')
     for address in ('127.0.0.1', '127.1.0.1'):
@@ -125,7 +125,7 @@ async def test_what_is_bound_to_localhost_alone_is_not_reached(networks, pod, ga
     [('127.0.0.1', False), ('127.63.255.255', False), ('127.64.0.1', True), ('127.191.0.1', True), ('0.0.0.0', False),
      ('169.254.169.254', False), ('224.0.0.1', False), ('255.255.255.255', False), ('192.0.2.1', True)],
 )  # fmt: skip
-def test_what_pods_may_reach_through_the_host(address: str, allowed: bool) -> None:
+def test_pods_may_reach_only_permitted_addresses_through_the_host(address: str, allowed: bool) -> None:
     assert may_reach(address) == allowed
 
 
@@ -143,7 +143,9 @@ async def test_a_service_leads_to_pods_and_to_programs_of_the_host(networks, pod
         await a.do('connect', 'it', SERVICE.ip, SERVICE.port)
 
 
-async def test_a_flow_on_the_number_of_the_new_listener_does_not_keep_an_agent_out(networks, monkeypatch) -> None:
+async def test_a_udp_flow_on_the_port_of_the_new_listener_does_not_block_the_agents_start(
+    networks, monkeypatch
+) -> None:
     bind = socket.socket.bind
 
     def taken_for_udp(sock: socket.socket, address: tuple[str, int]) -> None:
@@ -157,7 +159,7 @@ async def test_a_flow_on_the_number_of_the_new_listener_does_not_keep_an_agent_o
         assert flow.getsockname()[1]
 
 
-async def test_the_next_agent_takes_over(networks, pod, gate, serve) -> None:
+async def test_the_next_agent_takes_over_the_outgoing_traffic_of_pods(networks, pod, gate, serve) -> None:
     a = await pod(networks, A)
     port = await serve(HOST)
     assert await a.do('connect', 'it', HOST, port) == A
@@ -168,8 +170,8 @@ async def test_the_next_agent_takes_over(networks, pod, gate, serve) -> None:
     assert await a.do('connect', 'it', HOST, port) == A
 
 
-async def test_the_agents_own_connection_to_a_lost_pod_does_not_come_back_to_it(networks, gate) -> None:
-    """It would dial again for each, until the queue is full and no pod gets out."""
+async def test_the_agents_own_connection_to_a_lost_pod_is_refused_and_does_not_loop(networks, gate) -> None:
+    """Otherwise the agent would dial again for each connection, until the queue is full and no pod gets out."""
     with pytest.raises(ConnectionRefusedError):
         await networks.connect(A, 80)
     assert not gate.work.failed

@@ -51,7 +51,7 @@ async def test_pods_see_each_others_own_address(networks: PodNetworks, pod: Make
     await still_joined(a, b)
 
 
-async def test_a_silent_pod_is_not_answered_for_by_its_neighbour(networks: PodNetworks, pod: Make) -> None:
+async def test_a_pod_that_does_not_listen_is_not_answered_for_by_another_pod(networks: PodNetworks, pod: Make) -> None:
     a, b = await pod(networks, A), await pod(networks, B)
     await a.do('listen', 'web', '0.0.0.0', 80)
     with pytest.raises(ConnectionRefusedError):
@@ -60,7 +60,7 @@ async def test_a_silent_pod_is_not_answered_for_by_its_neighbour(networks: PodNe
         await b.do('connect', 'it', '127.0.0.1', 80)
 
 
-async def test_pods_reach_what_the_agent_listens_at(networks: PodNetworks, pod: Make) -> None:
+async def test_pods_reach_addresses_at_which_the_agent_listens(networks: PodNetworks, pod: Make) -> None:
     a, loop = await pod(networks, A), asyncio.get_running_loop()
     with await networks.listen('127.96.0.10', 53) as listener:
 
@@ -136,7 +136,9 @@ async def test_a_cluster_with_the_same_address_in_another_network_shares_nothing
     await until(lambda: holders(name) == ours)
 
 
-async def test_a_pod_of_a_build_that_named_no_machine_is_still_found(networks, pod: Make, name: str, monkeypatch):
+async def test_a_pod_from_an_older_release_that_records_no_machine_is_still_found(
+    networks, pod: Make, name: str, monkeypatch
+):
     arguments, descriptors = networks.keeping()
     monkeypatch.setattr(networks, 'keeping', lambda: (arguments[:3], descriptors))
     a = await pod(networks, A)
@@ -145,7 +147,7 @@ async def test_a_pod_of_a_build_that_named_no_machine_is_still_found(networks, p
 
 
 async def still_alive(name: str) -> None:
-    """Longer than a holder needs to end."""
+    """Check that the cluster's holder is still the same process after a client has come and gone."""
     probe = PodNetworks(Env.real(), name, IDS)
     [pid] = holders(name)
     await probe.prepare()
@@ -153,7 +155,7 @@ async def still_alive(name: str) -> None:
     assert holders(name) == [pid]
 
 
-async def test_an_address_is_given_again_at_once(networks: PodNetworks, pod: Make) -> None:
+async def test_the_address_of_a_removed_pod_can_be_reused_at_once(networks: PodNetworks, pod: Make) -> None:
     a = await pod(networks, A)
     await a.do('listen', 'web', '0.0.0.0', 80)
     await networks.remove(a.uid)
@@ -165,8 +167,10 @@ async def test_an_address_is_given_again_at_once(networks: PodNetworks, pod: Mak
         pass
 
 
-async def test_who_does_not_see_the_machines_root_is_turned_away(networks: PodNetworks, name: str) -> None:
-    """As a container that shares the host's network would be."""
+async def test_the_holder_refuses_a_client_that_does_not_see_the_machines_root(
+    networks: PodNetworks, name: str
+) -> None:
+    """A container that shares the host's network would be such a client."""
     with socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET) as stranger:
         stranger.settimeout(10)
         stranger.connect(wire.address(name, os.getuid()))
@@ -177,7 +181,7 @@ async def test_who_does_not_see_the_machines_root_is_turned_away(networks: PodNe
             wire.receive(stranger)
 
 
-async def test_a_wrong_order_is_answered_and_ends_nothing(networks: PodNetworks, name: str) -> None:
+async def test_an_invalid_request_gets_an_error_and_the_holder_keeps_running(networks: PodNetworks, name: str) -> None:
     before = holders(name)
     for wrong in ({'order': 'dance'}, {'order': 'add'}, {'order': 'add', 'address': 'x'}):
         order = wrong.pop('order')
@@ -186,6 +190,6 @@ async def test_a_wrong_order_is_answered_and_ends_nothing(networks: PodNetworks,
     assert holders(name) == before
 
 
-async def test_without_user_namespaces_it_says_so(name: str) -> None:
+async def test_preparing_pod_networks_without_user_namespaces_is_a_clear_error(name: str) -> None:
     with pytest.raises(NetworkError, match='no user namespace'):
         await PodNetworks(Env.real(), name, None).prepare()

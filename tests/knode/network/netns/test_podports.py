@@ -26,7 +26,7 @@ pytestmark = pytest.mark.needs('userns')
 CAPABILITIES_V3, CAP_NET_BIND_SERVICE = 0x20080522, 10
 PREFIX = f'127.{70 + os.getpid() % 20}.{os.getpid() // 20 % 250}'
 A = f'{PREFIX}.2'
-"""The host's network sees these addresses: no other test may have them."""
+"""A pod's address. The host's network sees it, so no other test may use it."""
 
 
 @pytest.fixture
@@ -81,7 +81,7 @@ async def test_a_pod_that_was_reached_answers_on_the_host_at_once(networks: PodN
 
 @pytest.fixture
 def unprivileged() -> Iterator[None]:
-    """This thread may not listen at low ports, even if it is root's."""
+    """Drop this thread's privilege to listen at low ports during the block, even as root."""
     libc, header, sets = ctypes.CDLL(None), (ctypes.c_uint32 * 2)(CAPABILITIES_V3, 0), (ctypes.c_uint32 * 6)()
     assert libc.capget(header, sets) == 0
     effective, *others = sets
@@ -92,14 +92,16 @@ def unprivileged() -> Iterator[None]:
 
 @pytest.mark.needs('low-ports')
 @pytest.mark.usefixtures('unprivileged')
-async def test_without_privilege_low_ports_are_told_of(networks: PodNetworks, pod: Make, side) -> None:
+async def test_low_ports_that_cannot_be_bound_without_privilege_are_reported(
+    networks: PodNetworks, pod: Make, side
+) -> None:
     a = await pod(networks, A)
     await a.do('listen', 'web', '0.0.0.0', 80)
     await until(lambda: side.refused)
     assert side.refused == [(f'pod {a.uid}', 80)]
 
 
-async def test_a_port_that_the_host_has_taken_is_told_of(networks: PodNetworks, pod: Make, side) -> None:
+async def test_a_port_that_the_host_has_taken_is_reported(networks: PodNetworks, pod: Make, side) -> None:
     server = await asyncio.start_server(lambda reader, writer: None, A, 8080)
     a = await pod(networks, A)
     await a.do('listen', 'web', '0.0.0.0', 8080)

@@ -1,4 +1,4 @@
-"""Which backend a client gets."""
+"""Tests of the choice of a backend: round robin and session affinity."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ def test_a_client_keeps_its_backend_until_it_is_silent_too_long_or_the_backend_g
     assert first(picks.order(BACKENDS, 'c', 10, 110.0)) == first(Choice().order(BACKENDS, 'c', 10, 0.0))
 
 
-def test_a_client_whose_affinity_has_run_out_is_placed_anew():
+def test_a_client_whose_affinity_has_expired_gets_another_backend():
     picks, got = Choice(), set()
     for now in range(0, 60, 20):
         got.add(backend := first(picks.order(BACKENDS[:3], 'c', 15, now)))
@@ -55,7 +55,7 @@ def test_a_client_whose_affinity_has_run_out_is_placed_anew():
     assert got == {*BACKENDS[:3]}
 
 
-def test_a_proxy_that_knows_nobody_sends_each_client_where_another_one_does_and_moves_only_those_of_a_lost_backend():
+def test_proxies_without_affinity_state_agree_on_backends_and_move_only_the_clients_of_a_lost_one():
     here, there = Choice(), Choice()
     before = {c: first(here.order(BACKENDS, c, 10, 0.0)) for c in CLIENTS}
     assert before == {c: first(there.order(BACKENDS, c, 10, 0.0)) for c in CLIENTS}

@@ -49,7 +49,7 @@ def led(made: Any, frontend: Frontend = PORT) -> list[str]:
     return [b.ip for b in target.backends] if target else []
 
 
-def test_a_cluster_ip_leads_to_what_is_ready_and_to_each_address_once():
+def test_a_cluster_ip_leads_to_each_ready_endpoint_once():
     slices = [piece(endpoint(2), endpoint(3, ready=False)), piece(endpoint(2), endpoint(4), name='s-0')]
     made = plan(service(), slices, FACTS)
     assert led(made) == ['127.64.1.2', '127.64.1.4']
@@ -63,11 +63,11 @@ def test_only_the_service_of_the_api_leads_through_the_balancer_of_the_machine()
     assert found == [('127.0.0.1', 6443), None]
 
 
-def test_an_endpoint_whose_readiness_nobody_tells_is_ready():
+def test_an_endpoint_without_a_ready_condition_counts_as_ready():
     assert led(plan(service(), [piece({'addresses': ['127.64.1.2']})], FACTS)) == ['127.64.1.2']
 
 
-def test_endpoints_that_end_serve_only_when_none_is_ready():
+def test_terminating_endpoints_serve_only_when_none_is_ready():
     ending = endpoint(2, ready=False, serving=True, ending=True)
     dead = endpoint(3, ready=False, serving=False, ending=True)
     assert led(plan(service(), [piece(ending, dead)], FACTS)) == ['127.64.1.2']
@@ -85,7 +85,7 @@ def test_endpoints_that_end_serve_only_when_none_is_ready():
         {'labels': {'service.kubernetes.io/headless': ''}},
     ],
 )
-def test_some_services_are_not_the_proxys_matter(spec):
+def test_services_that_the_proxy_does_not_handle_get_no_frontends(spec):
     assert not plan(service(**spec), [piece(endpoint(2))], FACTS).targets
 
 
@@ -146,7 +146,7 @@ def test_a_health_check_port_counts_the_nodes_own_endpoints():
     assert not plan(service(**local | {'externalTrafficPolicy': 'Cluster'}), [piece(endpoint(2))], FACTS).health
 
 
-def test_hints_keep_traffic_in_the_zone_only_while_every_endpoint_has_one_and_some_are_for_it():
+def test_topology_hints_apply_only_if_every_endpoint_has_one_and_some_are_for_this_zone():
     east, west = ({'hints': {'forZones': [{'name': z}]}} for z in ('east', 'west'))
     assert led(plan(service(), [piece(endpoint(2, **east), endpoint(3, **west))], FACTS)) == ['127.64.1.2']
     for endpoints in ((endpoint(2, **east), endpoint(3)), (endpoint(2, **west), endpoint(3, **west))):
@@ -155,7 +155,7 @@ def test_hints_keep_traffic_in_the_zone_only_while_every_endpoint_has_one_and_so
     assert len(led(plan(service(), [piece(endpoint(2, **east), endpoint(3, **west))], nowhere))) == 2
 
 
-def test_session_affinity_lasts_three_hours_unless_told():
+def test_session_affinity_lasts_three_hours_by_default():
     assert plan(service(), [piece(endpoint(2))], FACTS).targets[PORT].affinity_s == 0
     sticky = service(sessionAffinity='ClientIP')
     assert plan(sticky, [piece(endpoint(2))], FACTS).targets[PORT].affinity_s == 10_800
@@ -170,7 +170,7 @@ BACKENDS = (Backend('127.64.1.2', 1, 'n1'), Backend('127.64.2.2', 1, 'n2'), Back
     ('client', 'nodes'),
     [('127.64.1.77', ['n1']), ('127.64.2.3', ['n2']), ('127.64.3.3', []), ('127.0.0.1', ['n1', 'n2'])],
 )
-def test_what_is_near_a_client_is_told_by_its_address(client, nodes):
+def test_the_node_of_a_client_is_derived_from_its_address(client, nodes):
     assert [b.node for b in near(BACKENDS, client, 24)] == nodes
 
 
@@ -185,7 +185,7 @@ ENDPOINTS = st.lists(
 
 @given(ENDPOINTS, st.sampled_from(['Cluster', 'Local']), st.sampled_from(['Cluster', 'Local']), st.data())
 def test_every_frontend_leads_to_exactly_what_the_rules_of_upstream_allow(endpoints, internal, external, data):
-    """CategorizeEndpoints, said once more: the first group that is not empty, of all nodes or of the policy's."""
+    """The expected result restates CategorizeEndpoints: the first non-empty group, of all nodes or of the policy's."""
     cut = data.draw(st.integers(0, len(endpoints)))
     slices = data.draw(st.permutations([piece(*endpoints[:cut], name='a'), piece(*endpoints[cut:], name='b')]))
     ports = [{'name': 'web', 'port': 80, 'protocol': 'TCP', 'nodePort': 30080}]

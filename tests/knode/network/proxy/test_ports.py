@@ -102,7 +102,7 @@ async def test_connections_take_turns_and_the_backend_sees_the_clients_address(p
     assert {*first.echo.peers, *second.echo.peers} == {f'{NET}.77'}
 
 
-async def test_half_closed_connections_carry_the_rest_of_the_other_way(proxy, serve):
+async def test_a_half_closed_connection_still_carries_data_the_other_way(proxy, serve):
     await serve(10)
     proxy.set(to(10))
     reader, writer = await asyncio.open_connection(VIP, PORT)
@@ -115,7 +115,7 @@ async def test_half_closed_connections_carry_the_rest_of_the_other_way(proxy, se
     await until(lambda: not proxy.work.connections)
 
 
-async def test_a_backend_that_is_gone_is_given_up_for_the_next_one(proxy, serve):
+async def test_a_backend_that_is_gone_is_skipped_for_the_next_one(proxy, serve):
     await serve(11)
     proxy.set(to(10, 11))
     assert [await who() for _ in range(4)] == ['11'] * 4
@@ -125,7 +125,7 @@ async def test_a_backend_that_is_gone_is_given_up_for_the_next_one(proxy, serve)
         await who()
 
 
-async def test_a_backend_that_no_route_leads_to_is_given_up_for_the_next_one(proxy, serve):
+async def test_an_unroutable_backend_is_skipped_for_the_next_one(proxy, serve):
     await serve(11)
     target = Target('d/s', 'd/s:x', (Backend('255.255.255.255', PORT), backend(11)))
     proxy.set(Plan({TCP: target}, {}))
@@ -133,7 +133,7 @@ async def test_a_backend_that_no_route_leads_to_is_given_up_for_the_next_one(pro
     assert proxy.work.failed == 1
 
 
-async def test_without_endpoints_nobody_listens(proxy, serve):
+async def test_a_service_without_endpoints_has_no_listener(proxy, serve):
     await serve(10)
     proxy.set(to(10))
     assert await who() == '10'
@@ -175,7 +175,7 @@ async def test_a_reset_on_one_side_is_a_reset_on_the_other(proxy, serve):
     server.close()
 
 
-async def test_a_slow_reader_holds_its_own_writer_and_nobody_else(proxy, serve):
+async def test_a_slow_reader_slows_only_its_own_writer(proxy, serve):
     """The writer can hand over what kernel and proxy hold, and no more; others are served meanwhile."""
     await serve(10)
     proxy.set(to(10))
@@ -203,7 +203,7 @@ async def test_a_slow_reader_holds_its_own_writer_and_nobody_else(proxy, serve):
     await until(lambda: not proxy.work.relays)
 
 
-async def test_clients_stay_where_they_are_while_affinity_is_on(proxy, serve):
+async def test_clients_keep_their_backend_while_affinity_is_on(proxy, serve):
     for n in (10, 11, 12):
         await serve(n)
     proxy.set(to(10, 11, 12, affinity_s=100))
@@ -215,7 +215,7 @@ async def test_clients_stay_where_they_are_while_affinity_is_on(proxy, serve):
     assert {await who(source=f'{NET}.50') for _ in range(3)} == {'10', '11', '12'}
 
 
-async def test_policy_local_resets_who_has_no_endpoint_on_its_node(proxy, serve):
+async def test_policy_local_resets_a_client_whose_node_has_no_endpoint(proxy, serve):
     await serve(10)
     proxy.set(to(10, near=True))
     assert await who(source=f'{NET}.50') == '10'
@@ -252,7 +252,7 @@ def datagrams(source: str = '127.0.0.1') -> socket.socket:
     return client
 
 
-async def test_datagrams_of_a_client_go_one_way_until_their_endpoint_goes(proxy, serve):
+async def test_datagrams_of_a_client_go_to_one_endpoint_until_it_is_removed(proxy, serve):
     await serve(10)
     await serve(11)
     proxy.set(to(10, 11, frontends=(UDP,)))
@@ -277,7 +277,7 @@ async def test_a_first_datagram_that_is_refused_goes_to_the_next_backend(proxy, 
         assert (await ask(client, b'b'))[2] == 'b'
 
 
-async def test_flows_end_in_silence_and_beyond_the_limit_the_one_silent_longest(proxy, serve, monkeypatch):
+async def test_idle_flows_end_and_beyond_the_limit_the_longest_idle_one_ends(proxy, serve, monkeypatch):
     from knode.network.proxy import udp
 
     await serve(10)
@@ -300,7 +300,7 @@ async def test_flows_end_in_silence_and_beyond_the_limit_the_one_silent_longest(
         assert proxy.work.refused == 0
 
 
-async def test_where_nobody_can_listen_it_is_said_once_and_tried_again(proxy, serve):
+async def test_a_failure_to_listen_is_reported_once_and_retried(proxy, serve):
     await serve(10)
     with socket.create_server((VIP, PORT)) as taken:
         proxy.set(to(10))
@@ -314,7 +314,7 @@ async def test_where_nobody_can_listen_it_is_said_once_and_tried_again(proxy, se
     assert await who() == '10'
 
 
-async def test_ports_without_privilege_and_protocols_that_are_not_served_are_told(proxy, monkeypatch):
+async def test_privileged_ports_and_unsupported_protocols_are_reported(proxy, monkeypatch):
     def refuse(*_: Any) -> None:
         raise OSError(errno.EACCES, 'Permission denied')
 
@@ -326,7 +326,7 @@ async def test_ports_without_privilege_and_protocols_that_are_not_served_are_tol
     ]
 
 
-async def test_an_address_that_two_services_claim_is_the_firsts_until_that_goes(proxy, serve):
+async def test_an_address_that_two_services_claim_belongs_to_the_first_until_it_is_deleted(proxy, serve):
     await serve(10)
     await serve(11)
     proxy.set(to(10))
@@ -336,8 +336,8 @@ async def test_an_address_that_two_services_claim_is_the_firsts_until_that_goes(
     assert await who() == '11'
 
 
-async def test_those_who_listen_together_share_new_connections_and_take_over_from_each_other(proxy, serve):
-    """With affinity the first of them has all, as its memory alone is exact."""
+async def test_agents_that_share_a_port_share_new_connections_and_take_over_from_each_other(proxy, serve):
+    """With session affinity the first agent gets all connections, because only its table of clients is exact."""
     await serve(10)
     other = Ports(Work(Env.real().clock, lambda: 24), lambda *_: None)
     taken = [0, 0]
@@ -364,7 +364,7 @@ async def test_those_who_listen_together_share_new_connections_and_take_over_fro
     other.close()
 
 
-async def test_of_those_who_listen_together_the_first_has_all_flows_until_it_goes(proxy, serve):
+async def test_the_first_of_the_agents_that_share_a_port_gets_all_udp_flows_until_it_stops(proxy, serve):
     await serve(10)
     other = Ports(Work(Env.real().clock, lambda: 24), lambda *_: None)
     for ports in (proxy.ports, other):
@@ -383,7 +383,7 @@ async def test_of_those_who_listen_together_the_first_has_all_flows_until_it_goe
     other.close()
 
 
-async def test_a_client_that_has_all_connections_or_flows_gives_way_to_another(proxy, serve):
+async def test_a_client_that_holds_all_connections_or_flows_yields_to_another(proxy, serve):
     await serve(10)
     proxy.work.connections_max = proxy.work.flows_max = 3
     other = Frontend('UDP', OTHER, PORT)

@@ -1,4 +1,4 @@
-"""From what the watches say to who listens, and what is told when nobody can."""
+"""The proxy's controller: how watched Services become listeners, and which events a failure to listen causes."""
 
 from __future__ import annotations
 
@@ -86,7 +86,7 @@ def listens(ip: str, port: int) -> bool:
         return client.connect_ex((ip, port)) == 0
 
 
-async def test_frontends_follow_services_slices_and_what_the_node_knows_of_itself(world):
+async def test_frontends_follow_changes_of_services_slices_and_the_nodes_own_facts(world):
     world.slice(POD)
     world.service()
     await until(lambda: listens(VIP, 18080) and listens(NODE, 30080))
@@ -106,7 +106,7 @@ async def test_frontends_follow_services_slices_and_what_the_node_knows_of_itsel
     assert value('kubeling_proxy_frontends') == 0
 
 
-async def test_a_service_that_nobody_can_serve_has_an_event(world):
+async def test_a_service_that_cannot_be_served_gets_an_event(world):
     with socket.create_server((VIP, 18080)):
         world.service()
         world.slice(POD)
@@ -116,7 +116,7 @@ async def test_a_service_that_nobody_can_serve_has_an_event(world):
     assert text.startswith(f'this machine cannot reach {VIP}:18080/TCP: another process has taken the port')
 
 
-async def test_an_address_of_another_machine_is_none_of_our_business_unless_it_is_the_cluster_ip(world):
+async def test_an_address_of_another_machine_is_ignored_silently_unless_it_is_the_cluster_ip(world):
     world.slice(POD)
     world.service(externalIPs=['198.51.100.1'])
     await until(lambda: listens(VIP, 18080))
@@ -126,7 +126,7 @@ async def test_an_address_of_another_machine_is_none_of_our_business_unless_it_i
     assert 'no address of this machine' in world.told[0][2]
 
 
-async def test_load_balancers_hear_whether_this_node_has_endpoints(world):
+async def test_the_health_check_port_tells_load_balancers_whether_this_node_has_endpoints(world):
     local = {'type': 'LoadBalancer', 'externalTrafficPolicy': 'Local', 'healthCheckNodePort': 31000}
     world.service(**local)
 
@@ -181,7 +181,7 @@ def small(monkeypatch):
     monkeypatch.setattr(backlog, 'SLICE_S', 0.0)
 
 
-async def test_a_namespace_that_has_filled_the_node_gives_way_to_others_and_hears_of_it(small, world):
+async def test_a_namespace_that_uses_all_of_the_nodes_ports_yields_to_others_and_gets_an_event(small, world):
     put_many(world, 'greedy', VIP, 100)
     await until(lambda: listens(VIP, 18019) and world.told)
     put_many(world, 'other', NODE, 15)

@@ -24,7 +24,7 @@ INFINITY = resource.RLIM_INFINITY
         ((INFINITY, INFINITY), None, 65_536),
     ],
 )
-async def test_the_soft_limit_is_raised_as_far_as_the_hard_one_allows(monkeypatch, limits, raised, room):
+async def test_the_soft_limit_of_descriptors_is_raised_as_far_as_the_hard_one_allows(monkeypatch, limits, raised, room):
     given: list[Any] = []
     monkeypatch.setattr(resource, 'getrlimit', lambda kind: limits)
     monkeypatch.setattr(resource, 'setrlimit', lambda kind, new: given.append(new))
