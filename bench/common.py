@@ -48,7 +48,7 @@ class Settings:
     runs: int = 1
     smoke: bool = False
     peers: tuple[Side, ...] = ()
-    """Measured in turn with Kubeling; the better one is what a figure is compared with."""
+    """The stores to compare with. Each is measured in turn with Kubeling, and the better one counts."""
     cases: frozenset[tuple[str, str]] | None = None
     """The names of the benchmarks and cases to measure; None for all."""
     results: list[Result] = field(default_factory=list)

@@ -30,7 +30,7 @@ def curves(results: Iterable[Result]) -> dict[str, dict[int, Figures]]:
 
 
 def draw(stores: dict[str, dict[int, Figures]], path: Path, caption: str) -> None:
-    """Lines are medians. Bands reach from the lowest run to the highest."""
+    """Draw the chart. Lines are medians, and bands reach from the lowest run to the highest."""
     picture = Figure(figsize=(10, 4), layout='constrained')
     picture.supxlabel(caption, fontsize='small')
     for axes, (metric, title) in zip(picture.subplots(1, 2), PANELS.items(), strict=True):

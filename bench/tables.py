@@ -32,7 +32,7 @@ def medians(records: Iterable[Record]) -> list[Record]:
 
 
 def tables(records: Sequence[Record], order: Sequence[str] = (), *, busy: bool = False) -> str:
-    """Cases with the same first column and peer share a table.
+    """The Markdown tables of the records. Cases with the same first column and peer share a table.
 
     order:  of the metrics; by default as measured.
     busy:   the figures were measured beside busy loops, which have their own targets.

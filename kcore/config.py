@@ -98,7 +98,7 @@ def explain(e: ValidationError) -> list[str]:
 
 
 def _parse(cls: type[Config], name: str, value: Any) -> Any:
-    """Comma lists for tuple fields, `a=b` lists for dict fields, or JSON for both; pydantic reads the rest."""
+    """Parse a flag's text: comma lists for tuples, `a=b` lists for dicts, or JSON for both. pydantic reads the rest."""
     kind = str(cls.model_fields[name].annotation)
     if not isinstance(value, str):
         return value

@@ -75,7 +75,7 @@ def parse(text: str, zone: tzinfo = UTC) -> Schedule:
 
 
 def load_zone(name: str) -> ZoneInfo:
-    """Raises ValueError."""
+    """Load a time zone by name. Raises ValueError."""
     try:
         return ZoneInfo(name)
     except (KeyError, ValueError, OSError):

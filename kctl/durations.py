@@ -11,7 +11,7 @@ _PART = re.compile(r'(\d+(?:\.\d+)?)(ms|s|m|h|d)')
 
 
 def seconds(text: str) -> float:
-    """Raises CliError."""
+    """Parse a duration into seconds. Raises CliError."""
     sign = -1.0 if text.startswith('-') else 1.0
     body = text.lstrip('+-')
     if re.fullmatch(r'\d+(\.\d+)?', body):

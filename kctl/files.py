@@ -9,7 +9,7 @@ from kctl.errors import CliError
 
 
 def read(path: Path) -> bytes:
-    """Raises CliError."""
+    """Read a file that the command line names. Raises CliError."""
     try:
         return Env.real().disk.read(path)
     except OSError as e:

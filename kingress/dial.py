@@ -55,7 +55,7 @@ class Dialer:
             log.info('pods are reached through the host network only', err=str(e))
 
     async def dial(self, host: str, port: int) -> socket.socket:
-        """Raises OSError."""
+        """Connect to a backend. Raises OSError."""
         if not self._networks.has(host):
             try:
                 return await from_host(host, port)

@@ -131,7 +131,7 @@ def cost(cpu: float, count: int) -> dict[str, float]:
 
 
 async def load(server: Server, clients: int, requests: Iterator[bytes], seconds: float = float('inf')) -> Figures:
-    """Each client sends the next request when its last one has succeeded, until requests or seconds run out."""
+    """Load the server until requests or seconds run out. Each client sends its next request when the last succeeded."""
     times: list[float] = []
 
     async def client(connection: Connection) -> None:

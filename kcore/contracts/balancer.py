@@ -15,7 +15,7 @@ LOWEST_PORT_ANNOTATION = 'kubeling.dev/lowest-port'
 RESERVED_ANNOTATION = 'kubeling.dev/reserved-addresses'
 """The Node annotation that lists IP:PORT of its machine's components, separated by commas."""
 PORT_SHIFT = 20_000
-"""Added to a privileged port. 8080 is often taken on all addresses, and browsers block 10080."""
+"""The number added to a privileged port. 8080 is often taken on all addresses, and browsers block 10080."""
 
 
 def entries_of(obj: Obj) -> list[Obj]:

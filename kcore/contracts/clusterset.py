@@ -72,7 +72,7 @@ class Roster:
 
     @staticmethod
     def decode(text: str) -> Roster:
-        """Raises ValueError."""
+        """Parse the annotation's text. Raises ValueError."""
         try:
             given = orjson.loads(text)
             agents = tuple(Agent(a['node'], a['pods'], a['address'], a['port']) for a in given['agents'])

@@ -30,7 +30,7 @@ class AppendFile(Protocol):
         """Write all of `data` at the end; durable only after `sync`. Raises OSError (ENOSPC, EIO)."""
 
     def sync(self) -> None:
-        """fdatasync. An OSError here is fatal for the writer: the kernel may have dropped the dirty pages."""
+        """Call fdatasync(2). An OSError is fatal for the writer: the kernel may have dropped the dirty pages."""
 
     def truncate(self, size: int) -> None: ...
 

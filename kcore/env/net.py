@@ -69,7 +69,7 @@ class Acceptor(Server, Protocol):
     """A listening socket whose owner decides when to take the next connection."""
 
     async def accept(self) -> Incoming:
-        """Raises OSError."""
+        """Wait for the next connection. Raises OSError."""
 
 
 class Network(Protocol):

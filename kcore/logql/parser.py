@@ -22,7 +22,7 @@ _PATH_STEP = re.compile(r'\[([0-9]{1,9})\]|\["([^"]*)"\]|([^.\[\]]+)')
 
 
 def parse(text: str) -> LogQuery | Metric:
-    """Raises QueryError."""
+    """Parse a log query or a metric query. Raises QueryError."""
     tokens = Tokens(text)
     query = _logs(tokens) if tokens.peek() == '{' else _binary(tokens)
     if tokens.peek():
@@ -31,7 +31,7 @@ def parse(text: str) -> LogQuery | Metric:
 
 
 def parse_logs(text: str) -> LogQuery:
-    """Raises QueryError."""
+    """Parse a log query. Raises QueryError."""
     if not isinstance(query := parse(text), LogQuery):
         raise QueryError('a log query is expected here, not a metric query')
     return query
@@ -92,7 +92,7 @@ def _label_filter(t: Tokens) -> Condition:
 
 
 def _wanted_fields(t: Tokens) -> dict[str, str]:
-    """`status, first="servers[0]"`: the field of each label."""
+    """Parse a list like `status, first="servers[0]"` into the field of each label."""
 
     def pair() -> tuple[str, str]:
         name = t.take('name')

@@ -152,7 +152,7 @@ def pruning(matchers: Sequence[Matcher], *, keep: bool) -> Stage:
 
 
 def template(text: str) -> Callable[[bytes, Labels], str]:
-    """Text with `{{.label}}` and `{{__line__}}`. Raises QueryError."""
+    """Compile a template with `{{.label}}` and `{{__line__}}`. Raises QueryError."""
     parts = _PLACEHOLDER.split(text)
     if any('{{' in literal for literal in parts[::2]):
         raise QueryError('templates support only {{.label}} and {{__line__}}')

@@ -90,7 +90,7 @@ class Tokens:
         return items
 
     def enclosed(self, opening: str, item: Callable[[], T], closing: str) -> list[T]:
-        """Any number of items with commas between them."""
+        """Consume a comma-separated list of items between `opening` and `closing`."""
         self.expect(opening)
         items = [] if self.peek() == closing else self.separated(item, ',')
         self.expect(closing)

@@ -39,7 +39,7 @@ class Identity:
         protocols: Sequence[str] = (),
         trusted: Callable[[], str] = str,
     ) -> None:
-        """`pair`: certificate (or chain) and key; a pure client may have none. `client_certificates`: of a server.
+        """`pair`: certificate (or chain) and key; a pure client may have none. `client_certificates`: for servers only.
 
         `trusted`: further authorities as PEM, asked for each connection.
         Raises BadCertificate.

@@ -10,7 +10,7 @@ import tempfile
 from datetime import datetime
 
 _DEPTH_ZERO_SELF_SIGNED = 18
-"""OpenSSL's verification result."""
+"""OpenSSL's verification result for a self-signed server certificate."""
 
 
 def foreign_client(

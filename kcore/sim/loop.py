@@ -114,7 +114,7 @@ class _SimTask(asyncio.Task[Any]):
 
 
 class SimLoop(asyncio.SelectorEventLoop):
-    """Virtual time on `clock`; interleavings from `rng`."""
+    """An event loop that takes its virtual time from `clock`, and the order of its tasks from `rng`."""
 
     _ready: _ReadyQueue
 

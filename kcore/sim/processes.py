@@ -12,5 +12,5 @@ from kcore.env import Process
 
 class NoProcesses:
     async def spawn(self, argv: Sequence[str], **_: Any) -> Process:
-        """Raises FileNotFoundError."""
+        """Always raise FileNotFoundError."""
         raise FileNotFoundError(errno.ENOENT, os.strerror(errno.ENOENT), argv[0])

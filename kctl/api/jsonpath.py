@@ -30,7 +30,7 @@ _SLICE = re.compile(r'(-?\d*):(-?\d*)(?::(-?\d+))?\Z')
 class Loop:
     path: str
     body: list[Loop | str | tuple[str]] = field(default_factory=list)
-    """Nested loops, literal text, one-tuples of paths."""
+    """The loop's parts: nested loops, literal text, and paths as one-tuples."""
 
 
 def escaped(text: str) -> str:

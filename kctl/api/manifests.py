@@ -74,7 +74,7 @@ def _sources(files: Iterable[str], recursive: bool) -> Iterator[tuple[str, bytes
 
 
 def _fetched(url: str) -> bytes:
-    """Raises CliError."""
+    """Download a manifest. Raises CliError."""
     from urllib.error import HTTPError  # noqa: PLC0415 — few manifests come from afar
     from urllib.request import urlopen  # noqa: PLC0415
 

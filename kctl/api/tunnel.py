@@ -37,7 +37,7 @@ class Connection:
         return await self.arrived.get()
 
     async def send(self, data: bytes) -> None:
-        """Raises ConnectionResetError."""
+        """Send data to the pod. Raises ConnectionResetError."""
         await self._tunnel.send(data_frame(self.data, data))
 
     async def end(self) -> None:
@@ -71,7 +71,7 @@ class Tunnel:
 
     @contextlib.asynccontextmanager
     async def connection(self, port: int) -> AsyncIterator[Connection]:
-        """Raises ConnectionResetError."""
+        """Open a connection to a port of the pod. Raises ConnectionResetError."""
         error, data, request = next(self._ids), next(self._ids), str(next(self._requests))
         made = Connection(self, data, error)
         self._streams[error] = self._streams[data] = made

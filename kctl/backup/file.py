@@ -55,7 +55,7 @@ class Writer:
 
 @contextlib.contextmanager
 def writing(path: Path, head: Obj, passphrase: str, env: Env) -> Iterator[Writer]:
-    """Raises ClusterError, OSError."""
+    """Write a new backup file during the block. Raises ClusterError, OSError."""
     with drafted(path, passphrase, env) as stream:
         yield (writer := Writer(stream, head, passphrase))
         writer.close()

@@ -42,7 +42,7 @@ def default_name(layout: Layout, env: Env) -> str:
 
 
 def save(layout: Layout, file: Path, passphrase: str, env: Env, *, volumes: bool = True) -> Saved:
-    """Raises ClusterError, StoreError, OSError."""
+    """Write a backup of the cluster to a file. Raises ClusterError, StoreError, OSError."""
     keys = SharedKeys.read(layout.pki, env)
     if lost := [name for name in ('ca.crt', 'ca.key', f'{TOKEN_KEY}.key', SECRET_KEYS) if not keys.files.get(name)]:
         raise ClusterError(f'{layout.pki / lost[0]} is missing or empty, and a backup without it cannot be restored.')

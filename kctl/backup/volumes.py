@@ -38,7 +38,7 @@ class Volume(BaseModel):
 
     @staticmethod
     def of(part: Part) -> Volume:
-        """Raises ClusterError."""
+        """The volume that a part of a backup describes. Raises ClusterError."""
         try:
             return Volume.model_validate(part.about)
         except ValidationError as e:

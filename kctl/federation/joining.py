@@ -75,7 +75,7 @@ async def join(
 
 
 async def leave(hub: Client, name: str, *, keep: bool = False, force: bool = False, timeout_s: float = WAIT_S) -> None:
-    """Raises CliError, ClientError."""
+    """Remove a member from the hub. Raises CliError, ClientError."""
     record = await _find(hub, MEMBERS, name)
     if not record:
         raise CliError(f'there is no member "{name}"; `kctl federation status` lists the members')

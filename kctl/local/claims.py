@@ -112,7 +112,7 @@ def held(layout: Layout, env: Env) -> Iterator[int]:
 
 @contextlib.contextmanager
 def turn() -> Iterator[None]:
-    """One cluster of this machine at a time looks for free addresses and claims them."""
+    """Hold the turn during the block: one cluster of a machine at a time looks for and claims free addresses."""
     with socket.socket(socket.AF_UNIX) as mine:
         while SOCKETS.exists():
             try:

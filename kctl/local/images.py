@@ -51,7 +51,7 @@ def _matching(pattern: str) -> Callable[[click.Context, click.Parameter, Sequenc
 
 
 def parse_sources(text: str) -> tuple[str, ...]:
-    """Raises ClusterError."""
+    """Parse the value of `--image-sources`. Raises ClusterError."""
     found = tuple(part.strip() for part in text.split(','))
     if not set(found) <= SOURCES or len(set(found)) != len(found):
         raise ClusterError(f'--image-sources must be registry, catalogue or both with a comma between, not {text!r}.')
@@ -59,7 +59,7 @@ def parse_sources(text: str) -> tuple[str, ...]:
 
 
 def node_flags(sources: Sequence[str], mirrors: Sequence[str], insecure: Sequence[str]) -> dict[str, str]:
-    """The same settings as flags of a node agent."""
+    """The image options as flags of a node agent."""
     urls: dict[str, list[str]] = {}
     for mirror in mirrors:
         registry, _, url = mirror.rpartition('=')

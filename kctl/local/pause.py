@@ -35,7 +35,7 @@ def is_requested(layout: Layout) -> bool:
 
 @contextlib.asynccontextmanager
 async def held(layout: Layout, env: Env) -> AsyncIterator[None]:
-    """Raises ClusterError."""
+    """Keep the API servers stopped during the block. Raises ClusterError."""
     env.disk.mkdir((layout.data / FILE).parent)
     with (layout.data / FILE).open('wb') as file:
         fcntl.flock(file, fcntl.LOCK_EX)

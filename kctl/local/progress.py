@@ -16,7 +16,7 @@ REDRAW_S = 0.1
 
 
 class Progress:
-    """Writes to standard error; on a terminal the current step's line counts the seconds."""
+    """Shows progress on standard error. On a terminal, the current step's line counts the seconds."""
 
     def __init__(self, env: Env, *, quiet: bool = False) -> None:
         self._env, self._quiet = env, quiet

@@ -20,7 +20,7 @@ COMMON = frozenset({'images', 'logs', 'run'})
 CONTENTS = {'api': {'history'}, 'node': {'manifests', 'pods'}, 'store': {'lock', 'wal', 'state'}}
 """A component's folder is empty or has one of these. `node-18` may as well be a release of Node.js."""
 LEFTOVERS = ('store-[0-9]*/lock', 'api-[0-9]*/history', 'node-[0-9]*/pods', 'logs/store-[0-9].log')
-"""Components write these again if their directory is deleted while they run."""
+"""The files that components write again if their directory is deleted while they run."""
 
 
 def note_earlier(data: Path, env: Env) -> None:

@@ -34,7 +34,7 @@ def stop(
     processes: list[psutil.Process], timeout_s: float, say: Callable[[str], None],
     more_s: Callable[[], float] = lambda: 0.0,
 ) -> None:  # fmt: skip
-    """SIGTERM, and SIGKILL for those that run on after a time. Raises ClusterError where that is refused.
+    """Send SIGTERM, and SIGKILL to those that still run after a time. Raises ClusterError if that is refused.
 
     more_s:  asked when the time is over: how much longer it may take.
     """

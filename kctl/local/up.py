@@ -84,7 +84,7 @@ class Reports:
 
 
 async def up(layout: Layout, reports_fd: int, env: Env, progress: Progress) -> None:
-    """Raises ClusterError that says what did not come up and which log tells why."""
+    """Wait until the cluster is up. Raises ClusterError that says what did not come up and which log tells why."""
     reports = Reports(reports_fd)
     async with asyncio.TaskGroup() as group:
         reading = start(group, 'reports', reports.read())

@@ -37,7 +37,7 @@ class Watcher:
         namespace: str | None = None,
         hint: str = 'see the logs',
     ) -> None:
-        """Raises ClusterError after START_TIMEOUT_S."""
+        """Wait until the objects satisfy `done`. Raises ClusterError after START_TIMEOUT_S."""
         try:
             await self.progress.wait(what, seen(self.client, resource, namespace, done), timeout_s=START_TIMEOUT_S)
         except TimeoutError as e:

@@ -25,7 +25,7 @@ async def require_unused(storage: Storage, name: str, stopped: Collection[str] =
 
 
 async def copy(source: Storage, target: Storage, event_ttl_s: int) -> None:
-    """Raises ClusterError, StorageError."""
+    """Copy all objects from `source` to `target`. Raises ClusterError, StorageError."""
     turns = asyncio.Semaphore(WRITERS)
 
     async def write(item: Versioned) -> None:

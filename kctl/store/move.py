@@ -56,7 +56,7 @@ class Move:
     say: Callable[[str], None]
 
     async def run(self) -> None:
-        """Raises ClusterError, StorageError."""
+        """Carry out the move. Raises ClusterError, StorageError."""
         old, new, env = self.old, self.new, self.env
         if not (running := bool(clusters.of(old, env))):
             require_stopped(old.data, env)

@@ -161,7 +161,7 @@ def image_flags(
 
 
 def join_token(token: str, file: Path | None, env: Env) -> str:
-    """Raises CliError."""
+    """The join token from the flag or from its file. Raises CliError."""
     if file is None:
         return token
     if token:
@@ -170,7 +170,7 @@ def join_token(token: str, file: Path | None, env: Env) -> str:
 
 
 def url(text: str, option: str = '--server') -> str:
-    """Raises CliError."""
+    """The https URL of an API server, from the value of an option. Raises CliError."""
     found = text if '://' in text else f'https://{text}'
     if urlsplit(found).scheme != 'https' or not urlsplit(found).hostname:
         raise CliError(f'{option}: {text!r} is not the https URL of an API server')

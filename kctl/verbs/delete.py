@@ -66,7 +66,7 @@ def command(session: Session, **options: Any) -> None:
 
 
 def _options(options: dict[str, Any]) -> Obj:
-    """DeleteOptions. Raises CliError."""
+    """The DeleteOptions for the command's flags. Raises CliError."""
     if options['now'] and options['grace_period'] != -1:
         raise CliError('--now and --grace-period cannot be specified together')
     if (policy := PROPAGATION.get(options['cascade'])) is None:

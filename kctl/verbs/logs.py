@@ -240,7 +240,7 @@ def _containers(pod: Obj, options: dict[str, Any], pods: int) -> list[str]:
 
 
 def _copy(session: Session, pod: Obj, container: str, options: dict[str, Any], *, end: bytes = b'') -> None:
-    """One log to standard output, line by line as it arrives; `end` completes an unfinished last line."""
+    """Copy one log to standard output, line by line as it arrives. `end` completes an unfinished last line."""
     meta = pod['metadata']
     params = {
         'container': container,

@@ -99,7 +99,7 @@ def _pod_rows(item: Obj, use: Use, *, split: bool) -> list[list[str]]:
 
 
 def _ask(session: Session, path: str, name: str, selector: str) -> list[Obj]:
-    """Raises CliError, Refused."""
+    """Fetch metrics from metrics.k8s.io. Raises CliError, Refused."""
     if name and selector:
         raise CliError('only one of NAME or selector can be provided')
     try:

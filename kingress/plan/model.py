@@ -75,7 +75,7 @@ class Plan:
     sites: dict[Address, Site] = field(default_factory=dict)
     writes: dict[str, Write] = field(default_factory=dict)
     warnings: dict[tuple[str, str, str], Obj] = field(default_factory=dict)
-    """(uid, reason, message) → object"""
+    """The object to warn about, by (uid, reason, message)."""
     read: set[tuple[Resource, str]] = field(default_factory=set)
     """Objects that were looked up by key, whether they exist or not."""
     services: set[str] = field(default_factory=set)
@@ -170,7 +170,7 @@ class Plan:
             raise Unusable('RefNotPermitted', text)
 
     def secret(self, key: str, name: str) -> bytes:
-        """Raises ValueError."""
+        """One entry of a Secret. Raises ValueError."""
         secret = self.get(SECRETS, key)
         if secret is None:
             raise ValueError(f'Secret {key} does not exist')
@@ -179,7 +179,7 @@ class Plan:
         return base64.b64decode(secret['data'][name])
 
     def certificate(self, key: str) -> ssl.SSLContext:
-        """Raises ValueError."""
+        """The TLS context for the certificate in a Secret. Raises ValueError."""
         pair = self.secret(key, 'tls.crt'), self.secret(key, 'tls.key')
         try:
             return certificates.load(pair)

@@ -123,7 +123,7 @@ class Stream(ABC):
             self.on_sent()
 
     def receive(self, event: events.Event) -> None:
-        """Raises Malformed."""
+        """Apply an HTTP/2 event to this stream. Raises Malformed."""
         message = self.incoming
         if message is None:
             raise Malformed('data before the headers')

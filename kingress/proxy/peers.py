@@ -59,7 +59,7 @@ class Caller(Protocol):
         """The head has arrived, or more of the body."""
 
     def on_backend_lost(self, why: str, *, unprocessed: bool = False) -> None:
-        """unprocessed: the backend has certainly not acted on the request."""
+        """Called when the backend is lost. unprocessed: it has certainly not acted on the request."""
 
     def on_backend_full(self, full: bool) -> None:
         """The backend's send buffer has filled or drained."""

@@ -19,7 +19,7 @@ IDLE_S = 4
 SHUNNED_S = 3
 """After a failed connect, other endpoints are preferred for this long."""
 Dial = Callable[[str, int], Awaitable[socket.socket]]
-"""Raises OSError."""
+"""A function that connects to a host and port. It raises OSError."""
 Lookup = Callable[[str, str], Sequence[Address]]
 """The usable endpoints of a Service and a port name."""
 

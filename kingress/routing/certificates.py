@@ -29,7 +29,7 @@ def server_context() -> ssl.SSLContext:
 
 
 def load(pair: Pair) -> ssl.SSLContext:
-    """Raises ValueError."""
+    """The TLS context for a certificate chain and its key. Raises ValueError."""
     if context := _loaded.get(pair):
         return context
     context, descriptor = server_context(), linux.memory_file('certificate')

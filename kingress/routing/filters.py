@@ -14,7 +14,7 @@ from kingress.routing.table import AUTHORITY, Networks
 NewTarget = Callable[[Request], bytes]
 USUAL_PORTS = {'http': 80, 'https': 443}
 ORIGIN_BYTES_MAX = 300
-"""Enough for a scheme, the longest host name and a port."""
+"""The longest Origin header: enough for a scheme, the longest host name and a port."""
 
 
 def header(name: str, value: str) -> Header:

@@ -51,7 +51,7 @@ class Message:
         return b','.join(values) if values else None
 
     def remove(self, names: Collection[bytes]) -> None:
-        """`names` are in lower case."""
+        """Remove the headers with these names, which are in lower case."""
         self.headers = [header for header in self.headers if header[0].lower() not in names]
 
 

@@ -75,7 +75,7 @@ def _inserted(name: bytes, place: Place) -> Text:
 
 
 def check_count(text: bytes) -> None:
-    """Raises ValueError."""
+    """Raise ValueError if a text has too many variables."""
     within(len(_VARIABLE.findall(text)), PLACEHOLDERS_MAX, 'placeholders')
 
 

@@ -112,7 +112,7 @@ class _Document:
 
 
 def _key(parent: Any, part: str, *, adding: bool) -> Any:
-    """Raises LookupError."""
+    """The key or index that a path's part means in `parent`. Raises LookupError."""
     if isinstance(parent, dict):
         return part
     if not isinstance(parent, list):

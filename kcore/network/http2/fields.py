@@ -54,7 +54,7 @@ def request_head(fields: Iterable[Field]) -> Head:
 
 
 def check_field(name: bytes, value: bytes) -> None:
-    """Raises StreamViolation."""
+    """Check a header's name and value. Raises StreamViolation."""
     if not _NAME(name) or _CONTROL(value) or name in OF_CONNECTION or (name == b'te' and value != b'trailers'):
         raise StreamViolation('a header is invalid')
 

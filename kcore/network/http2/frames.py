@@ -60,7 +60,7 @@ def check(kind: int, number: int, size: int) -> None:
 
 
 def unpadded(flags: int, payload: bytes) -> bytes:
-    """Raises Violation."""
+    """A frame's payload without its padding. Raises Violation."""
     if not flags & PADDED:
         return payload
     if not payload or payload[0] >= len(payload):
@@ -73,7 +73,7 @@ def settings(values: dict[int, int]) -> bytes:
 
 
 def read_settings(payload: bytes) -> dict[int, int]:
-    """Raises Violation."""
+    """Parse the payload of a SETTINGS frame. Raises Violation."""
     if len(payload) > SETTINGS_MAX * _SETTING.size:
         raise Violation('a frame has too many settings', Code.ENHANCE_YOUR_CALM)
     pairs = list(_SETTING.iter_unpack(payload))

@@ -75,7 +75,7 @@ class Output:
             stream.send_frame()
 
     def charge(self, cost: int) -> None:
-        """Raises Violation when the client has sent too much that serves no request."""
+        """Spend the client's credit. Raises Violation when it has sent too much that serves no request."""
         now = self.loop.time()
         self.credit = min(CREDIT_MAX, self.credit + (now - self._credited_at) * CREDIT_PER_S) - cost
         self._credited_at = now
@@ -166,7 +166,7 @@ class Stream:
         self._acknowledge()
 
     def receive_end(self, trailers: Sequence[Field] = ()) -> None:
-        """Raises StreamViolation."""
+        """Take the end of the request. Raises StreamViolation."""
         if self._due:
             raise StreamViolation('the body is shorter than its Content-Length')
         self.is_received = True
@@ -175,7 +175,7 @@ class Stream:
             self._close()
 
     def widen(self, size: int) -> None:
-        """Raises StreamViolation."""
+        """Enlarge the stream's send window. Raises StreamViolation."""
         self._window += size
         if self._window > frames.WINDOW_MAX:
             raise StreamViolation('the window is too large', Code.FLOW_CONTROL_ERROR)

@@ -131,7 +131,7 @@ def loaded(data_dir: Path, env: Env) -> Layout:
 
 
 def elsewhere(env: Env) -> str:
-    """` (…)` with the directories of the clusters that run."""
+    """The text ` (…)` for an error message, with the directories of the clusters that run."""
     from kctl.local import clusters  # noqa: PLC0415
 
     found = sorted({str(one.data) for one in clusters.everywhere(env)})

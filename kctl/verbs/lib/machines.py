@@ -53,7 +53,7 @@ def secret_from(file: Path, option: str, what: str, env: Env) -> str:
 
 
 def machine_in(data_dir: Path, env: Env, *, server: bool = False) -> MachineLayout:
-    """Raises ClusterError."""
+    """The layout of the machine in a data directory. Raises ClusterError."""
     with imports.quickly():
         from kctl.machines.plan import load_machine, require_server  # noqa: PLC0415
 

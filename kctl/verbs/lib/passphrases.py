@@ -21,7 +21,7 @@ PASSPHRASE_FILE = click.option(
 
 
 def passphrase(file: Path | None, env: Env, *, new: bool) -> str:
-    """Raises ClusterError."""
+    """Read the passphrase of a backup. Raises ClusterError."""
     if file is not None:
         found = secret_from(file, '--passphrase-file', 'Passphrase', env)
     elif not (found := os.environ.get(VARIABLE, '')) and sys.stdin.isatty():

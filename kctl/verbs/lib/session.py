@@ -192,7 +192,7 @@ def with_session(command: Callable[..., int | None]) -> Callable[..., int | None
 
 
 def say(text: str) -> None:
-    """One line on standard output, at once."""
+    """Print a line on standard output, and flush it."""
     print(text, flush=True)
 
 
