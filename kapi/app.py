@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import ssl
+import zlib
 from functools import partial
 from typing import NoReturn
 
@@ -12,6 +13,7 @@ from aiohttp import web
 
 from kapi.config import ApiConfig
 from kapi.loops import endpoints
+from kapi.schemas.builtin import RELEASE, definitions
 from kapi.server.connection import HEAD_BYTES_MAX
 from kapi.server.listener import Door, Listener
 from kapi.server.service import ApiServer
@@ -48,6 +50,7 @@ def tls_context(config: ApiConfig, env: Env) -> ssl.SSLContext:
 async def run(config: ApiConfig, env: Env, ready: Ready) -> None:
     """Serve until cancelled. Raises OSError when the address is taken or a certificate cannot be read."""
     tls = tls_context(config, env)
+    _load_schemas()
     try:
         driver = open_storage(config.storage, env)
     except ValueError as e:
@@ -66,6 +69,14 @@ async def run(config: ApiConfig, env: Env, ready: Ready) -> None:
             await _serve(server, tls, ready)
     finally:
         await server.close()
+
+
+def _load_schemas() -> None:
+    """A server without its schemas would report ready and then fail every write."""
+    try:
+        definitions()
+    except (OSError, EOFError, ValueError, zlib.error) as e:
+        raise tasks.BadSetting(f'cannot read the schemas of Kubernetes {RELEASE}; reinstall Kubeling: {e}') from e
 
 
 async def _start_cache(server: ApiServer) -> None:
