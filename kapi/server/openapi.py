@@ -13,8 +13,8 @@ from kapi.registry.kind import Kind
 from kapi.schemas.builtin import RELEASE
 from kapi.schemas.openapi import referred
 from kapi.server import openapiv2
-from kapi.server.discovery import groups_of
-from kapi.server.openapipaths import Paths, Subresource, discovery_path
+from kapi.server.discovery import Advertised, groups_of
+from kapi.server.openapipaths import Paths, discovery_path
 from kapi.server.schemas import Schemas
 from kcore.meta.objects import Obj
 
@@ -27,7 +27,7 @@ class OpenApi:
         catalog: Catalog,
         schemas: Schemas,
         aggregator: Aggregator,
-        subresources: Callable[[Kind], Iterable[Subresource]],
+        subresources: Callable[[Kind], Iterable[Advertised]],
     ) -> None:
         self._subresources = subresources
         self._catalog = catalog

@@ -10,10 +10,10 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Iterator
-from typing import Protocol
 
 from kapi.registry.kind import Kind
 from kapi.schemas.openapi import META, reference
+from kapi.server.discovery import Advertised
 from kapi.server.schemas import Schemas
 from kcore.meta.gvk import NAMESPACES, Resource
 from kcore.meta.objects import Obj
@@ -48,15 +48,6 @@ _SUCCESSES = {'post': ('201', '202'), 'put': ('201',), 'patch': ('201',), 'delet
 _TEXT = {'type': 'string'}
 
 
-class Subresource(Protocol):
-    @property
-    def name(self) -> str: ...
-    @property
-    def verbs(self) -> tuple[str, ...]: ...
-    @property
-    def body(self) -> Resource | None: ...
-
-
 def discovery_path(r: Resource) -> Obj:
     """The list of the resources in a built-in group and version."""
     group, tag = _names(r)
@@ -72,10 +63,10 @@ class Paths:
         self._kind, self._r, self._schemas = kind, kind.resource, schemas
         self._custom = not schemas.builtin(kind.resource)
 
-    def all(self, subresources: Iterable[Subresource]) -> Obj:
+    def all(self, subresources: Iterable[Advertised]) -> Obj:
         return {path: _item(path, operations) for path, operations in self._operations(subresources) if operations}
 
-    def _operations(self, subresources: Iterable[Subresource]) -> Iterator[tuple[str, Obj]]:
+    def _operations(self, subresources: Iterable[Advertised]) -> Iterator[tuple[str, Obj]]:
         r, verbs = self._r, self._kind.verbs
         base = r.path('{namespace}') if r.namespaced else r.path()
         one = f'{base}/{{name}}'
@@ -127,7 +118,7 @@ class Paths:
         found['responses'] = _responses('' if custom and action == 'patch' else action, answer, media)
         return found | {'parameters': query} | ({'requestBody': request} if request else {})
 
-    def _connections(self, sub: Subresource, suffix: str = '') -> Obj:
+    def _connections(self, sub: Advertised, suffix: str = '') -> Obj:
         methods = ('get', 'post', *(('put', 'delete', 'options', 'head', 'patch') if sub.name == 'proxy' else ()))
         return {
             method: self._labels('connect', ('connect', method.title()), sub.name.title() + suffix, sub.body or self._r)
