@@ -184,8 +184,8 @@ def _tree(kind: str) -> Tree:
 def _touches(value: Any, tree: Tree, old: Obj) -> bool:
     """Whether the value has a path of the tree. A part that `old` has too is skipped."""
     for holder in value if isinstance(value, list) else (value,):
-        for key, below in tree.items():
-            part = holder.get(key)
+        for key in holder.keys() & tree.keys():
+            part, below = holder[key], tree[key]
             if part is not None and part != old.get(key) and (not below or (part and _touches(part, below, {}))):
                 return True
     return False

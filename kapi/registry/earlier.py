@@ -87,9 +87,11 @@ class EarlierObjects:
     async def watch(self, prefix: str, *, from_rv: int) -> AsyncIterator[Batch]:
         async with aclosing(cast('AsyncGenerator[Batch, None]', self._inner.watch(prefix, from_rv=from_rv))) as batches:
             async for batch in batches:
-                yield Batch(batch.rv, [self._seen_event(event) for event in batch.events])
+                yield Batch(batch.rv, [*map(self._seen_event, batch.events)])
 
     def _seen_event(self, event: Event) -> Event:
+        if not (_EARLIER.match(event.value) or _EARLIER.match(event.prev or b'') or self._workloads):
+            return event
         prev = event.prev and self._normal(event.key, event.prev, self._keep_templates)
         self._workloads.discard(event.key)
         value = self._normal(event.key, event.value, self._keep_templates)

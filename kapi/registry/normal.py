@@ -18,7 +18,7 @@ _STRUCTS = frozenset({'metadata', 'spec', 'status'})
 _FRACTION = re.compile(rb'[0-9]{7}[mun]"')
 
 
-def normalise(kind: Kind, obj: Obj, old: Obj | None = None, *, spec_is_normal: bool = False) -> None:
+def normalise(kind: Kind, obj: Obj, old: Obj | None = None) -> None:
     """Bring an object into the normal form, in place, after defaults and `prepare`.
 
     Parts that equal the stored object's are normal already.
@@ -30,7 +30,6 @@ def normalise(kind: Kind, obj: Obj, old: Obj | None = None, *, spec_is_normal: b
     root, meta = schema.root, obj['metadata']
     managed = meta.pop('managedFields', None)  # the server's own work, and often half of the object
     changed = [key for key, value in obj.items() if value != old[key]] if old and obj.keys() == old.keys() else None
-    changed = ['metadata', 'status'] if spec_is_normal else changed
     if changed is not None and {*changed} <= _STRUCTS and all(map(obj.get, changed)):
         for key in changed:
             normalise_value(root.fields[key], obj[key])

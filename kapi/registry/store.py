@@ -157,7 +157,8 @@ class Registry:
         metadata.stamp_new(obj, self.env.new_uid(), self.env.clock.wall())
         write.warnings += strategy.adapt(obj, None, self.gates)
         strategy.prepare(obj, None)
-        normalise(kind, obj, spec_is_normal=strategy.keeps_normal_spec and not attributes.needs_defaults)
+        if attributes.needs_defaults or not strategy.keeps_normal_form:
+            normalise(kind, obj)
         if strategy.generation:
             obj['metadata']['generation'] = 1
         errors = chain(metadata.validate_new(kind, obj), strategy.validate(obj, None), write.view_errors(obj, None))
@@ -259,7 +260,7 @@ class Registry:
         metadata.carry_over(new, old)
         new = write.rules.shape(kind, new, old)
         strategy = kind.strategy
-        write.rules.default(kind, new)
+        write.rules.default(kind, new, old)
         self.ownership.record(kind, new, old, write)
         metadata.drop_repeated_owners(new, write.warnings)
         attributes = _attributes('UPDATE', kind, namespace, write, obj=new, old=old)

@@ -52,8 +52,8 @@ class Strategy:
     """The warning for a DELETE without a propagation policy, if the kind orphans its dependants by default."""
     status_on_create = False
     """A create may bring its status along (Node: the agent registers itself with one)."""
-    keeps_normal_spec = False
-    """Defaults and `prepare` leave a new object's spec in its normal form, which saves a pass over it."""
+    keeps_normal_form = False
+    """Defaults and `prepare` leave a new object in its normal form, which saves a pass over it."""
     status_keeps: tuple[str, ...] = ()
     """Fields of the metadata that a write through /status leaves as they were; `*` is all of them."""
     unowned: Mapping[str, Obj] = MappingProxyType({})
@@ -66,6 +66,10 @@ class Strategy:
 
     def default(self, obj: Obj) -> None:
         """Fill in the API's defaults, in place; idempotent. Runs on every write and after mutating admission."""
+
+    def default_update(self, new: Obj, old: Obj) -> None:
+        """Fill in the defaults of an update. A kind may skip the parts that equal those of the stored object."""
+        self.default(new)
 
     def default_status(self, obj: Obj) -> None:
         """Fill in the defaults for a write that takes the spec from the stored object."""

@@ -35,8 +35,8 @@ class Rules:
         """The requested object without the changes that this write may not make. Runs before admission."""
         return new
 
-    def default(self, kind: Kind, new: Obj) -> None:
-        kind.strategy.default(new)
+    def default(self, kind: Kind, new: Obj, old: Obj) -> None:
+        kind.strategy.default_update(new, old)
 
     def check(self, kind: Kind, new: Obj, old: Obj) -> Iterable[Invalid]:
         """Fill in the fields that the server owns, then validate. Runs after mutating admission."""
@@ -70,7 +70,7 @@ class _Status(Rules):
     def shape(self, kind: Kind, new: Obj, old: Obj) -> Obj:
         return status_view(new, old, kind.strategy.status_keeps)
 
-    def default(self, kind: Kind, new: Obj) -> None:
+    def default(self, kind: Kind, new: Obj, old: Obj) -> None:
         kind.strategy.default_status(new)
 
     def check(self, kind: Kind, new: Obj, old: Obj) -> Iterable[Invalid]:

@@ -124,7 +124,7 @@ def _whole(value: Any, node: Node) -> Obj:
     if isinstance(value, dict):
         for key in () if node.atomic else sorted(value):
             item = value[key]
-            found['f:' + key] = {} if type(item) in _SCALARS else _whole(item, node.child(key) or ANY)
+            found['f:' + key] = {} if not item or type(item) in _SCALARS else _whole(item, node.child(key) or ANY)
     elif node.list_type != 'atomic':
         items = keyed(value, node)
         for element in sorted(items):

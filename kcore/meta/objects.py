@@ -87,7 +87,7 @@ def get_path(obj: AnyObj, path: str) -> Any:
     """The value at a dotted path such as `spec.template.spec`, or None. Lists are not entered."""
     found: Any = obj
     for part in path.split('.'):
-        if not isinstance(found, Mapping):
+        if type(found) is not dict and not isinstance(found, Mapping):  # the second test is slow
             return None
         found = found.get(part)
     return found

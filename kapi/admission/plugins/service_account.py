@@ -9,10 +9,11 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+import orjson
+
 from kapi.admission.chain import Attributes, Concern, Operation, Phase, Plugin, look_up
 from kapi.registry.metadata import generated_name
 from kapi.storage.cache import Cache
-from kapi.storage.codec import clone
 from kcore.env import Env
 from kcore.meta.objects import Obj, annotations_of, get_path, name_of
 from kcore.meta.podrefs import named_in
@@ -35,6 +36,7 @@ TOKEN_PROJECTION: Obj = {
     'defaultMode': 0o644,
 }
 """The default token volume. Nearly every pod has it, so validation recognises it and does not check it again."""
+_PROJECTION = orjson.dumps(TOKEN_PROJECTION)
 MIRROR = 'kubernetes.io/config.mirror'
 ENFORCE_SECRETS = 'kubernetes.io/enforce-mountable-secrets'
 
@@ -101,7 +103,7 @@ class ServiceAccount(Plugin):
         volumes = spec.setdefault('volumes', [])
         volume = next((v for v in volumes if v.get('name', '').startswith(VOLUME_PREFIX)), None)
         if volume is None:
-            volume = {'name': generated_name(VOLUME_PREFIX, self._env.rng), 'projected': clone(TOKEN_PROJECTION)}
+            volume = {'name': generated_name(VOLUME_PREFIX, self._env.rng), 'projected': orjson.loads(_PROJECTION)}
             volumes.append(volume)
         mount = {'name': volume['name'], 'mountPath': MOUNT_PATH, 'readOnly': True}
         for container in bare:

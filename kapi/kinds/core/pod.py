@@ -16,7 +16,7 @@ from kapi.kinds.podspec.annotated import (
     check_profiles_agree,
     match_apparmor,
 )
-from kapi.kinds.podspec.defaults import CONTAINER_LISTS, GRACE_PERIOD_S, default_pod
+from kapi.kinds.podspec.defaults import CONTAINER_LISTS, GRACE_PERIOD_S, default_pod, drop_init_annotations
 from kapi.kinds.podspec.placement import merge_label_keys
 from kapi.kinds.podspec.spec import check_pod_spec
 from kapi.kinds.podspec.volumes import check_volumes_of_pod
@@ -43,10 +43,16 @@ class PodStrategy(BuiltinStrategy):
     status_keeps = ('ownerReferences',)
     returns_deleted_object = True
     graceful = True
-    keeps_normal_spec = True
+    keeps_normal_form = True
 
     def default(self, obj: Obj) -> None:
         default_pod(obj)
+
+    def default_update(self, new: Obj, old: Obj) -> None:
+        if new.get('spec') == old['spec']:
+            drop_init_annotations(new)
+        else:
+            default_pod(new)
 
     def default_status(self, obj: Obj) -> None:
         status = status_of(obj)

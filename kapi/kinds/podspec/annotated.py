@@ -14,7 +14,7 @@ from kapi.kinds.podspec.placement import check_tolerations
 from kapi.schemas import schema_for
 from kapi.schemas.decode import DecodeError, conform
 from kcore.meta.gvk import PODS
-from kcore.meta.objects import Obj, annotations_of, get_path, spec_of
+from kcore.meta.objects import Obj, annotations_of, spec_of
 
 MIRROR = 'kubernetes.io/config.mirror'
 APPARMOR = 'container.apparmor.security.beta.kubernetes.io/'
@@ -116,8 +116,10 @@ def match_apparmor(pod: Obj) -> Iterator[str]:
     Source: pkg/registry/core/pod/strategy.go.
     """
     notes, spec = annotations_of(pod), pod['spec']
-    shared = get_path(spec, 'securityContext.appArmorProfile')
-    for container in containers_of(spec) if get_path(spec, 'os.name') != 'windows' else ():
+    shared = spec.get('securityContext', {}).get('appArmorProfile')
+    for container in () if 'os' in spec and spec['os'].get('name') == 'windows' else containers_of(spec):
+        if not (notes or shared or 'securityContext' in container):
+            continue
         key, own = APPARMOR + container.get('name', ''), container.get('securityContext', {}).get('appArmorProfile')
         if key not in notes:
             if (own or shared) and (text := _annotation_of(shared if own is None else own)):

@@ -61,11 +61,16 @@ def default_template(template: Obj | None) -> None:
     """Defaults of a PodTemplateSpec."""
     if template is not None:
         default_pod_spec(ensure_spec(template))
-        if notes := annotations_of(template):
-            for key in _INIT_ANNOTATIONS:
-                notes.pop(key, None)
-            if not notes:
-                del template['metadata']['annotations']
+        drop_init_annotations(template)
+
+
+def drop_init_annotations(template: Obj) -> None:
+    """Remove the annotations that declared init containers before the spec had a field for them."""
+    if notes := annotations_of(template):
+        for key in _INIT_ANNOTATIONS:
+            notes.pop(key, None)
+        if not notes:
+            del template['metadata']['annotations']
 
 
 def default_pod_spec(spec: Obj) -> None:

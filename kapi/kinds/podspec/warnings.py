@@ -74,7 +74,9 @@ def warn_pod(pod: Field) -> None:
             name, value = variable['name'].text, variable['value'].text
             if f'$({name})' not in value or value == f'$({name})':
                 variable.warn(f'hides previous definition of "{name}", which may be dropped when using apply')
-    _ports([port for container in containers for port in container.each('ports')])
+    ports = [port for container in containers for port in container.get('ports') or ()]
+    if len(ports) > 1 or (ports and 'hostIP' in ports[0]):
+        _ports([port for container in containers for port in container.each('ports')])
     if (grace := spec['terminationGracePeriodSeconds']).number < 0:
         grace.warn('must be >= 0; negative values are invalid and will be treated as 1')
 

@@ -75,9 +75,9 @@ def test_the_sieve_passes_only_valid_objects_hides_no_error_and_changes_nothing_
     assert verdicts == {True, False}
 
 
-def test_defaults_and_prepare_keep_the_spec_of_a_pod_normal():
+def test_defaults_and_prepare_keep_a_pod_normal():
     schema, rng = schema_for(gvk.PODS), random.Random(1)
-    assert pod.STRATEGY.keeps_normal_spec
+    assert pod.STRATEGY.keeps_normal_form
     for _ in range(500):
         obj = value_of(schema.root, rng) | {'kind': 'Pod'}
         assert schema.sift(obj)
@@ -86,7 +86,7 @@ def test_defaults_and_prepare_keep_the_spec_of_a_pod_normal():
             pod.STRATEGY.adapt(obj, None, frozenset())
             pod.STRATEGY.prepare(obj, None)
             assert schema.sift(again := clone(obj))
-            assert again['spec'] == obj['spec']
+            assert again == obj
 
 
 def test_a_clean_custom_object_needs_no_pruning_and_no_defaults():
