@@ -11,7 +11,8 @@ from kclient.api import Client
 from kclient.errors import AlreadyExists, ClientError, Conflict, Forbidden, Invalid, NotFound
 from kclient.events import EventRecorder
 from kclient.queue import WorkQueue
-from kcore.meta.objects import name_of, namespace_of, uid_of
+from kcore.contracts.ingress import RESOLVED
+from kcore.meta.objects import Obj, key_of, name_of, namespace_of, uid_of
 from kcore.tasks import start_essential, start_restarting
 from kingress.plan.model import Plan, Write
 
@@ -35,6 +36,8 @@ class Writer:
         self._sent: dict[str, Write] = {}
         """Updates that the cache does not show yet."""
         self._warned: set[tuple[str, str, str]] = set()
+        self._reported: dict[tuple[str, str, str], Obj] = {}
+        """The warnings that have become events."""
         self.follow(plan)
 
     def follow(self, plan: Plan) -> None:
@@ -45,6 +48,10 @@ class Writer:
         for warning in plan.warnings.keys() - self._warned:
             self._warnings.add_after(warning, SETTLE_S)
         self._warned = set(plan.warnings)
+        for warning in sorted(self._reported.keys() - self._warned):
+            obj, (_, reason, message) = self._reported.pop(warning), warning
+            if any(uid_of(store.get(key_of(obj)) or {}) == uid_of(obj) for store in plan.stores.values()):
+                self._events.event(obj, 'Normal', RESOLVED, f'{reason} no longer applies: {message}')
 
     async def run(self) -> None:
         try:
@@ -63,6 +70,7 @@ class Writer:
             self._warnings.done(warning)
             if obj := self._plan.warnings.get(warning):
                 self._events.event(obj, 'Warning', *warning[1:])
+                self._reported[warning] = obj
                 self._warnings.add_after(warning, REMIND_S)
 
     async def _work(self) -> NoReturn:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ssl
+from collections.abc import Mapping
 from typing import Any
 
 import aiohttp
@@ -24,6 +25,7 @@ CONNECTIONS_MAX = 256
 """Concurrent streams to all node agents; further ones wait for a free connection."""
 SUMMARY_BYTES_MAX = 16 * 1024 * 1024
 """A larger summary counts as no answer."""
+READ_BYTES_MAX = 256 << 10
 SEARCH_BYTES_MAX = 64 << 20
 SEARCH_SILENCE_S = 5.0
 """An agent sends a byte each second while it searches its logs."""
@@ -62,6 +64,16 @@ class Kubelets:
         except (InternalError, aiohttp.ClientError, orjson.JSONDecodeError) as e:
             raise Unreachable(str(e)) from e
         return found
+
+    async def read(self, node: Obj, path: str, params: Mapping[str, str]) -> bytes | None:
+        """A short answer of a node's agent. None if the agent refuses, or the node has none. Raises Unreachable."""
+        if is_simulated(node):
+            return None
+        try:
+            async with self.request('GET', url_of(node) + path, params=params) as answer:
+                return await http.read_prefix(answer, READ_BYTES_MAX) if answer.status == 200 else None
+        except (InternalError, aiohttp.ClientError) as e:
+            raise Unreachable(str(e)) from e
 
     async def search_logs(self, node: Obj, search: Search) -> Obj:
         """The answer of a node's log store. Raises Unreachable."""

@@ -6,23 +6,27 @@ from collections.abc import Callable
 
 from kapi.errors import NotFound, Unavailable
 from kapi.history.changes import Change, Ref
-from kapi.history.reader import Reader
 from kapi.history.records import FOREVER, micros, time_text
-from kapi.why import generic, infrastructure, pods, refusals, services, workloads
+from kapi.why import claims, generic, infrastructure, pods, refusals, routes, services, workloads
 from kapi.why.chains import chains, deletion_chain
 from kapi.why.findings import SEVERITIES, Finding, Findings, ago, listed
+from kapi.why.inquiry import Inquiry
 from kcore.meta.gvk import PODS
 from kcore.meta.objects import Obj, deleting, meta
 from kcore.meta.times import parse_time
 
 FINDINGS_MAX = 30
-RULES: dict[str, Callable[[Reader, Ref, Obj], Findings]] = {
+RULES: dict[str, Callable[[Inquiry, Ref, Obj], Findings]] = {
     'pods': pods.pod,
     'nodes': infrastructure.node,
-    'persistentvolumeclaims': infrastructure.claim,
+    'persistentvolumeclaims': claims.claim,
     'poddisruptionbudgets.policy': infrastructure.budget,
     'services': services.service,
-    'ingresses.networking.k8s.io': services.ingress,
+    'ingresses.networking.k8s.io': routes.ingress,
+    'gateways.gateway.networking.k8s.io': routes.gateway,
+    'httproutes.gateway.networking.k8s.io': routes.route,
+    'grpcroutes.gateway.networking.k8s.io': routes.route,
+    'networkpolicies.networking.k8s.io': services.policy,
     'replicationcontrollers': workloads.workload,
     'replicasets.apps': workloads.workload,
     'deployments.apps': workloads.workload,
@@ -34,9 +38,9 @@ RULES: dict[str, Callable[[Reader, Ref, Obj], Findings]] = {
 }
 
 
-async def explain(reader: Reader, ref: Ref) -> Obj:
+async def explain(reader: Inquiry, ref: Ref) -> Obj:
     """The user may get the object. Raises NotFound if nothing is known about it."""
-    notes: list[str] = []
+    notes = reader.notes
     try:
         await reader.history.settle()
     except Unavailable as e:
@@ -65,7 +69,7 @@ async def explain(reader: Reader, ref: Ref) -> Obj:
     }  # fmt: skip
 
 
-async def _present(reader: Reader, ref: Ref, obj: Obj) -> Findings:
+async def _present(reader: Inquiry, ref: Ref, obj: Obj) -> Findings:
     sources = [generic.deletion(reader, ref, obj)] if deleting(obj) else []
     if not deleting(obj) or ref.resource == PODS:
         sources.append(RULES.get(ref.resource.qualified, generic.reported)(reader, ref, obj))
@@ -74,7 +78,7 @@ async def _present(reader: Reader, ref: Ref, obj: Obj) -> Findings:
             yield finding
 
 
-async def _absent(reader: Reader, ref: Ref, last: Change | None) -> Findings:
+async def _absent(reader: Inquiry, ref: Ref, last: Change | None) -> Findings:
     async for finding in refusals.recent(reader, ref, None):
         yield finding
     if last is not None:

@@ -2,14 +2,18 @@
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import AsyncIterator, Iterable, Sequence
 from dataclasses import dataclass
+from difflib import get_close_matches
 from typing import Literal
+
+import orjson
 
 from kapi.history.changes import Ref
 from kapi.history.reader import Reader
 from kapi.history.records import moment_of
-from kcore.meta.gvk import EVENTS, PODS
+from kcore.meta.gvk import EVENTS, PODS, Resource
 from kcore.meta.objects import Obj, get_path, is_pod_finished, labels_of, namespace_of, uid_of
 from kcore.meta.selectors import LabelSelector
 from kcore.meta.times import age
@@ -17,6 +21,8 @@ from kcore.meta.times import age
 Severity = Literal['problem', 'waiting', 'info']
 SEVERITIES: tuple[Severity, ...] = ('problem', 'waiting', 'info')
 NAMES_MAX = 5
+COMPARED_MAX = 200
+"""Label sets that are compared with a selector, and the characters of each."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,12 +36,16 @@ class Finding:
     severity: Severity = 'problem'
     table: Sequence[Sequence[str]] = ()
     """The first row names the columns."""
+    output: Sequence[str] = ()
+    """The last lines of a container's log."""
 
     def json(self) -> Obj:
         table = {'table': {'columns': self.table[0], 'rows': self.table[1:]}} if len(self.table) > 1 else {}
+        output = {'output': self.output} if self.output else {}
         return {
             'reason': self.reason, 'severity': self.severity, 'object': self.ref.json(), 'message': self.message,
-            'details': [*filter(None, self.details)], 'advice': [*dict.fromkeys(filter(None, self.advice))], **table,
+            'details': [*filter(None, self.details)], 'advice': [*dict.fromkeys(filter(None, self.advice))],
+            **table, **output,
         }  # fmt: skip
 
 
@@ -54,6 +64,20 @@ async def selected_pods(reader: Reader, namespace: str, selector: LabelSelector)
     return [
         p for p in await reader.objects(PODS, namespace) if selector.matches(labels_of(p)) and not is_pod_finished(p)
     ]
+
+
+async def closest_labels(reader: Reader, namespace: str, wanted: Obj) -> list[str]:
+    """A sentence about the pod whose labels are most like the wanted ones, if there is one."""
+    labels = [labels_of(pod) for pod in await reader.objects(PODS, namespace)]
+    others = {pairs({k: v for k, v in found.items() if k in wanted} or found)[:COMPARED_MAX] for found in labels}
+    close = get_close_matches(pairs(wanted)[:COMPARED_MAX], sorted(others)[:COMPARED_MAX], n=1)
+    return [f'The closest labels on a pod are {text}.' for text in close]
+
+
+def apply_command(resource: Resource, name: str, **fields: object) -> str:
+    """A shell command that creates a cluster-scoped object."""
+    obj = {'apiVersion': resource.api_version, 'kind': resource.kind, 'metadata': {'name': name}, **fields}
+    return f'echo {shlex.quote(orjson.dumps(obj).decode())} | kctl apply -f -'
 
 
 def ago(reader: Reader, timestamp: str | None) -> str:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import defaultdict
+from collections.abc import Callable
 from itertools import islice, pairwise, takewhile
 
 from kapi.history.changes import Ref, note_of
@@ -113,6 +114,18 @@ async def reported(reader: Reader, ref: Ref, obj: Obj) -> Findings:
     if isinstance(observed, int) and observed < meta(obj).get('generation', 0):
         advice = ['If this lasts, check that the controller runs.']
         yield Finding(ref, 'NotObserved', 'The controller has not seen the last change yet.', (), advice, 'waiting')
-    for event in [e for e in await events_of(reader, obj) if e.get('type') == 'Warning'][:SHOWN_MAX]:
-        message = f'A warning was reported {ago(reader, event.get("lastTimestamp") or event.get("eventTime"))}.'
-        yield Finding(ref, event.get('reason') or 'Warning', message, [event.get('message')], severity='info')
+    async for finding in warnings(reader, ref, obj):
+        yield finding
+
+
+async def warnings(reader: Reader, ref: Ref, obj: Obj, wanted: Callable[[str], bool] = bool) -> Findings:
+    """The newest warning events with a wanted reason. They may be over, so they do not count as problems."""
+    found = [e for e in await events_of(reader, obj) if e.get('type') == 'Warning']
+    for event in [e for e in found if wanted(e.get('reason') or 'Warning')][:SHOWN_MAX]:
+        reason, when = (
+            event.get('reason') or 'Warning',
+            ago(reader, event.get('lastTimestamp') or event.get('eventTime')),
+        )
+        yield Finding(
+            ref, reason, f'The warning {reason} was reported {when}.', [event.get('message')], severity='info'
+        )

@@ -1,14 +1,13 @@
-"""Findings about what pods depend on: nodes, claims and disruption budgets."""
+"""Findings about what pods depend on: nodes and disruption budgets."""
 
 from __future__ import annotations
 
 from kapi.history.changes import Ref
 from kapi.history.reader import Reader
 from kapi.kinds.policy import poddisruptionbudget
-from kapi.kinds.storage import storageclass
-from kapi.why.findings import Finding, Findings, ago, counted, events_of, listed
-from kcore.meta.gvk import NODES, PERSISTENTVOLUMES, PODS
-from kcore.meta.objects import Obj, condition_is, get_condition, get_path, labels_of, namespace_of, spec_of, status_of
+from kapi.why.findings import Finding, Findings, ago, counted
+from kcore.meta.gvk import PODS
+from kcore.meta.objects import Obj, condition_is, get_condition, labels_of, namespace_of, spec_of, status_of
 from kcore.meta.selectors import from_label_selector
 
 BUDGETS = poddisruptionbudget.KIND.resource
@@ -43,51 +42,6 @@ async def node(reader: Reader, ref: Ref, obj: Obj) -> Findings:
                 yield finding
     elif failure is None:
         yield Finding(ref, 'Ready', 'The node is ready.', severity='info')
-
-
-async def claim(reader: Reader, ref: Ref, obj: Obj) -> Findings:
-    spec, phase = spec_of(obj), status_of(obj).get('phase')
-    if phase == 'Bound':
-        yield await _stranded(reader, ref, spec.get('volumeName') or '') or Finding(
-            ref, 'Bound', f'The claim is bound to volume {spec.get("volumeName")}.', severity='info'
-        )
-        return
-    event: Obj = next(iter(await events_of(reader, obj)), {})
-    name, details = spec.get('storageClassName'), [event.get('message')]
-    if phase == 'Lost':
-        advice = ['Restore the PersistentVolume, or delete the claim and create it again.']
-        yield Finding(ref, 'ClaimLost', f'Claim {ref.name} has lost its volume.', details, advice)
-    elif name and await reader.is_missing(Ref(storageclass.KIND.resource, '', name)):
-        message = f'Claim {ref.name} has no volume: its StorageClass "{name}" does not exist.'
-        advice = ['Create the claim again with a class from `kctl get storageclasses`, or create a matching volume.']
-        yield Finding(ref, 'ClaimUnbound', message, (), advice)
-    elif event.get('reason') in {'WaitForFirstConsumer', 'WaitForPodScheduled'}:
-        message = f'Claim {ref.name} gets its volume when a pod that uses it is scheduled.'
-        yield Finding(ref, 'WaitForFirstConsumer', message, severity='waiting')
-    else:
-        advice = ['Create a PersistentVolume with its class, size and access modes, or use a class with a provisioner.']
-        yield Finding(ref, 'ClaimUnbound', f'Claim {ref.name} has no volume.', details, advice)
-
-
-async def _stranded(reader: Reader, ref: Ref, name: str) -> Finding | None:
-    """If no node has the volume of a bound claim. That takes the rights to read the volume and to list nodes."""
-    source = Ref(PERSISTENTVOLUMES, '', name)
-    volume = await reader.get(source) if await reader.allowed(source) and await reader.allowed(Ref(NODES)) else None
-    terms = get_path(volume or {}, 'spec.nodeAffinity.required.nodeSelectorTerms') or ()
-    rules = [[r for r in term.get('matchExpressions') or () if r['operator'] == 'In'] for term in terms]
-    if not rules or any(
-        all(labels_of(node).get(r['key']) in r['values'] for r in wanted)
-        for node in await reader.objects(NODES)
-        for wanted in rules
-    ):
-        return None
-    needs = [f'It needs a node with {r["key"]}={listed(r["values"])}.' for r in rules[0]]
-    advice = [
-        'To use the data, join that machine again, or copy its volume directory to a new machine and join that one.',
-        f'To give the data up for good, run `kctl delete {ref.args}` and delete the pods that use the claim.',
-    ]
-    message = f'The node that has the volume of claim {ref.name} is no longer in the cluster.'
-    return Finding(ref, 'VolumeNodeGone', message, needs, advice)
 
 
 async def budget(_: Reader, ref: Ref, obj: Obj) -> Findings:

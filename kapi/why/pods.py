@@ -8,10 +8,11 @@ from dataclasses import replace
 
 from kapi.history.changes import Ref
 from kapi.history.milestones import container_statuses, eviction_of
-from kapi.history.reader import Reader
-from kapi.why import infrastructure
+from kapi.why import claims, generic, infrastructure, policies
 from kapi.why.containers import Container
 from kapi.why.findings import Finding, Findings, counted, events_of
+from kapi.why.inquiry import Inquiry
+from kapi.why.remedies import ENDINGS, HOST_PATH, SETUPS, advice_for
 from kapi.why.scheduling import unscheduled
 from kcore.meta.gvk import CONFIGMAPS, NODES, PERSISTENTVOLUMECLAIMS, PODS, SECRETS
 from kcore.meta.objects import Obj, condition_is, deleting, get_path, is_pod_finished, is_pod_ready, spec_of, status_of
@@ -21,6 +22,8 @@ SAMPLES_MAX = 5
 """Of many pods, one of each state is explained, up to this many."""
 _CREATE = {'configmaps': (CONFIGMAPS, 'configmap'), 'secrets': (SECRETS, 'secret generic')}
 _SETUP_FAILURES = frozenset({'FailedMount', 'FailedAttachVolume', 'FailedCreatePodSandBox'})
+_SURPRISES = frozenset({'ImageStandIn', 'SharedNetwork', 'SecurityNotEnforced', 'VolumesLost', 'FailedPreStopHook'})
+"""Warnings about a pod that runs, but otherwise than its author expects."""
 _EVICTIONS = {
     'Evicted': ('by its node, for lack of a resource', 'Set requests and limits that cover what the pod uses.'),
     'PreemptionByScheduler': ('to make room for a pod of higher priority', 'Add capacity, or raise its priority.'),
@@ -40,7 +43,14 @@ def eviction(ref: Ref, obj: Obj) -> Finding | None:
     return Finding(ref, 'Evicted', f'The pod was evicted {why}.', [found.get('message')], [advice])
 
 
-async def pod(reader: Reader, ref: Ref, obj: Obj) -> Findings:
+async def pod(reader: Inquiry, ref: Ref, obj: Obj) -> Findings:
+    surprises = generic.warnings(reader, ref, obj, _SURPRISES.__contains__)
+    for source in (_state(reader, ref, obj), surprises, policies.of_pod(reader, obj)):
+        async for finding in source:
+            yield finding
+
+
+async def _state(reader: Inquiry, ref: Ref, obj: Obj) -> Findings:
     found = [finding async for finding in _obstacles(reader, ref, obj)]
     node, status = spec_of(obj).get('nodeName'), status_of(obj)
     if all(finding.severity == 'info' for finding in found) and not deleting(obj):
@@ -57,20 +67,22 @@ async def pod(reader: Reader, ref: Ref, obj: Obj) -> Findings:
         yield finding
 
 
-async def _obstacles(reader: Reader, ref: Ref, obj: Obj) -> Findings:
+async def _obstacles(reader: Inquiry, ref: Ref, obj: Obj) -> Findings:
     node, status = Ref(NODES, '', spec_of(obj).get('nodeName') or ''), status_of(obj)
     if node.name and not is_pod_finished(obj) and (failure := await _node_failure(reader, node, obj)):
         yield failure
     if evicted := eviction(ref, obj):
         yield evicted
     elif status.get('phase') == 'Failed' and status.get('reason'):
-        yield Finding(ref, status['reason'], f'The node ended the pod: {status["reason"]}.', [status.get('message')])
+        reason = status['reason']
+        advice = [advice_for(ENDINGS, reason)]
+        yield Finding(ref, reason, f'The node ended the pod: {reason}.', [status.get('message')], advice)
     elif not deleting(obj):
         async for finding in _on_node(reader, ref, obj) if node.name else _without_node(reader, ref, obj):
             yield finding
 
 
-async def _node_failure(reader: Reader, node: Ref, obj: Obj) -> Finding | None:
+async def _node_failure(reader: Inquiry, node: Ref, obj: Obj) -> Finding | None:
     if found := await reader.get(node):
         return infrastructure.node_failure(reader, node, found)
     if await reader.is_missing(node):
@@ -82,13 +94,13 @@ async def _node_failure(reader: Reader, node: Ref, obj: Obj) -> Finding | None:
     return None
 
 
-async def _without_node(reader: Reader, ref: Ref, obj: Obj) -> Findings:
+async def _without_node(reader: Inquiry, ref: Ref, obj: Obj) -> Findings:
     for plural, name in sorted(named_in(spec_of(obj), ref.name)):
         claim = Ref(PERSISTENTVOLUMECLAIMS, ref.namespace, name)
         if plural != claim.resource.plural:
             continue
         if found := await reader.get(claim):
-            async for finding in infrastructure.claim(reader, claim, found):
+            async for finding in claims.claim(reader, claim, found):
                 if finding.severity == 'problem':
                     yield finding
         elif await reader.is_missing(claim):
@@ -96,20 +108,26 @@ async def _without_node(reader: Reader, ref: Ref, obj: Obj) -> Findings:
     yield await unscheduled(reader, ref, obj)
 
 
-async def _on_node(reader: Reader, ref: Ref, obj: Obj) -> Findings:
+async def _on_node(reader: Inquiry, ref: Ref, obj: Obj) -> Findings:
     events, statuses = await events_of(reader, obj), container_statuses(obj)
-    found = [finding for status in statuses for finding in Container(reader, ref, obj, status, events).findings()]
+    found = [finding for status in statuses async for finding in Container(reader, ref, obj, status, events).findings()]
     if not found and status_of(obj).get('phase') == 'Pending' and not condition_is(obj, 'PodReadyToStartContainers'):
-        message = 'The node cannot set up the volumes or the network of the pod.'
-        advice = ['Correct what the message names. The node retries by itself.']
-        failures = [event for event in events if event.get('reason') in _SETUP_FAILURES]
-        found = [Finding(ref, event['reason'], message, [event.get('message')], advice) for event in failures[:1]]
+        found = [_not_set_up(ref, obj, event) for event in events if event.get('reason') in _SETUP_FAILURES][:1]
     for finding in found:
         yield _missing_configuration(ref, obj, finding) or finding
     for gate in (g['conditionType'] for g in spec_of(obj).get('readinessGates') or ()):
         if not condition_is(obj, gate):
             advice = ['Check the controller that sets this condition, or remove the gate.']
             yield Finding(ref, 'ReadinessGate', f'The pod waits for its readiness gate {gate}.', (), advice, 'waiting')
+
+
+def _not_set_up(ref: Ref, obj: Obj, event: Obj) -> Finding:
+    reason, said = event['reason'], event.get('message', '')
+    what = 'the sandbox or the network' if reason == 'FailedCreatePodSandBox' else 'a volume'
+    host_paths = (volume['name'] for volume in spec_of(obj).get('volumes') or () if 'hostPath' in volume)
+    on_machine = 'hostPath type check' in said or any(f'volume "{name}"' in said for name in host_paths)
+    advice = HOST_PATH if on_machine else advice_for(SETUPS, said)
+    return Finding(ref, reason, f'The node cannot set up {what} of the pod.', [said], [advice])
 
 
 def _missing_configuration(ref: Ref, obj: Obj, finding: Finding) -> Finding | None:
@@ -129,7 +147,7 @@ def _missing(ref: Ref, needed: Ref, remedy: str) -> Finding:
     return Finding(needed, f'Missing{kind}', message, (), [f'{remedy}, or correct the name in the pod.'])
 
 
-async def unready(reader: Reader, pods: Sequence[Obj]) -> Findings:
+async def unready(reader: Inquiry, pods: Sequence[Obj]) -> Findings:
     """What is wrong with the pods of a workload or a Service."""
     groups: dict[object, list[Obj]] = defaultdict(list)
     for obj in pods:
@@ -138,5 +156,5 @@ async def unready(reader: Reader, pods: Sequence[Obj]) -> Findings:
             groups[status_of(obj).get('phase'), deleting(obj), waits].append(obj)
     for first, *others in sorted(groups.values(), key=len, reverse=True)[:SAMPLES_MAX]:
         alike = f'The state is the same in {counted(len(others), "other pod")}.' if others else ''
-        async for finding in pod(reader, Ref.of(PODS, first), first):
+        async for finding in _state(reader, Ref.of(PODS, first), first):
             yield replace(finding, details=[*finding.details, alike])

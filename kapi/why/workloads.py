@@ -2,23 +2,28 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 from kapi.history.changes import Ref
-from kapi.history.reader import Reader
 from kapi.kinds.autoscaling import horizontalpodautoscaler
 from kapi.kinds.batch import job as job_kind
-from kapi.why import pods
-from kapi.why.findings import Finding, Findings, ago, counted, events_of, listed, selected_pods
+from kapi.why import generic, pods, policies
+from kapi.why.findings import Finding, Findings, ago, counted, events_of, listed, pairs, selected_pods
+from kapi.why.inquiry import Inquiry
 from kapi.why.refusals import refusal
 from kcore.meta.gvk import DEPLOYMENTS, PODS, REPLICASETS, Resource
 from kcore.meta.objects import (
     Obj,
     condition_is,
     controller_of,
+    deleting,
     get_condition,
+    get_path,
     is_pod_finished,
+    is_pod_ready,
+    labels_of,
     meta,
+    name_of,
     spec_of,
     status_of,
     uid_of,
@@ -29,26 +34,34 @@ AUTOSCALERS = horizontalpodautoscaler.KIND.resource
 JOBS = job_kind.KIND.resource
 
 
-async def _owned(reader: Reader, resource: Resource, owner: Obj) -> list[Obj]:
+async def _owned(reader: Inquiry, resource: Resource, owner: Obj) -> list[Obj]:
     found = await reader.objects(resource, meta(owner)['namespace'], containing=uid_of(owner))
     return [obj for obj in found if (controller_of(obj) or {}).get('uid') == uid_of(owner)]
 
 
-async def workload(reader: Reader, ref: Ref, obj: Obj) -> Findings:
+async def workload(reader: Inquiry, ref: Ref, obj: Obj) -> Findings:
     """A Deployment, ReplicaSet, ReplicationController, StatefulSet or DaemonSet."""
     spec, status = spec_of(obj), status_of(obj)
     wanted = spec.get('replicas') or status.get('desiredNumberScheduled') or 0
     ready = status.get('readyReplicas') or status.get('numberReady') or 0
     owners = await _owned(reader, REPLICASETS, obj) if ref.resource == DEPLOYMENTS else [obj]
     own = [pod for owner in owners for pod in await _owned(reader, PODS, owner)]
-    if failure := await _failed_create(reader, ref, obj, lacks_pods=max(len(own), ready) < wanted):
+    if failure := await _failed_create(reader, ref, obj, lacking=max(len(own), ready) < wanted):
         yield failure
     async for finding in pods.unready(reader, [p for p in own if ready < wanted or not is_pod_finished(p)]):
         yield finding
     for finding in _rollout(ref, obj, wanted):
         yield finding
+    for finding in _outdated(ref, obj, own):
+        yield finding
     message = f'Ready pods: {ready} of {wanted}.'
-    yield Finding(ref, 'Replicas', message, severity='waiting' if ready < wanted else 'info')
+    yield (
+        Finding(ref, 'Replicas', message, severity='waiting' if ready < wanted else 'info')
+        if wanted
+        else _idle(ref, obj)
+    )
+    if own and (blocked := await policies.dns(reader, own[0])):
+        yield blocked
     for scaler in await reader.objects(AUTOSCALERS, ref.namespace, containing=ref.name):
         if reader.referred(spec_of(scaler).get('scaleTargetRef'), ref.namespace) == ref:
             async for finding in autoscaler(reader, Ref.of(AUTOSCALERS, scaler), scaler):
@@ -57,15 +70,38 @@ async def workload(reader: Reader, ref: Ref, obj: Obj) -> Findings:
         yield overlap
 
 
-async def _failed_create(reader: Reader, ref: Ref, obj: Obj, *, lacks_pods: bool) -> Finding | None:
+def _idle(ref: Ref, obj: Obj) -> Finding:
+    """For a workload that wants no pods."""
+    if ref.resource.kind != 'DaemonSet':
+        return Finding(ref, 'Replicas', f'The {ref.resource.kind} is scaled to 0 replicas.', severity='info')
+    selector = get_path(obj, 'spec.template.spec.nodeSelector')
+    details = [f'Its nodeSelector requires {pairs(selector)}.' if selector else '']
+    advice = ["Compare its nodeSelector, affinity and tolerations with the nodes' labels and taints."]
+    return Finding(ref, 'NoNodes', 'The DaemonSet has no pods, because it fits no node.', details, advice, 'waiting')
+
+
+def _outdated(ref: Ref, obj: Obj, own: Sequence[Obj]) -> Iterator[Finding]:
+    """An ordered StatefulSet does not replace a broken pod, even after its template was corrected."""
+    current = status_of(obj).get('updateRevision')
+    old = [p for p in own if labels_of(p).get('controller-revision-hash') != current and not deleting(p)]
+    stuck = [name_of(pod) for pod in old if not is_pod_ready(pod)]
+    if current and stuck and spec_of(obj).get('podManagementPolicy') == 'OrderedReady':
+        message = f'The rollout waits until pod {stuck[0]} is ready, which still has an earlier template.'
+        advice = [f'If the new template corrects it, delete the pod: `kctl delete pod {stuck[0]} -n {ref.namespace}`.']
+        yield Finding(ref, 'OutdatedPod', message, (), advice)
+
+
+async def _failed_create(reader: Inquiry, ref: Ref, obj: Obj, *, lacking: bool) -> Finding | None:
     """Only some kinds report this in a condition. The others emit an event."""
     failure = get_condition(obj, 'ReplicaFailure')
-    if failure is None and lacks_pods:
+    if failure is None and lacking:
         attempts = (e for e in await events_of(reader, obj) if e.get('reason') in {'FailedCreate', 'SuccessfulCreate'})
         failure = next(attempts, None)
     if failure is None or failure.get('reason') != 'FailedCreate':
         return None
-    return refusal(ref, 'The creation of a pod', failure.get('message', ''))
+    return refusal(
+        ref, f'The creation of a {"Job" if ref.resource.kind == "CronJob" else "pod"}', failure.get('message', '')
+    )
 
 
 def _rollout(ref: Ref, obj: Obj, wanted: int) -> Iterator[Finding]:
@@ -91,7 +127,7 @@ def _rollout(ref: Ref, obj: Obj, wanted: int) -> Iterator[Finding]:
         yield Finding(ref, 'RollingOut', 'The rollout is not complete.', progress, advice, 'waiting')
 
 
-async def _overlap(reader: Reader, ref: Ref, obj: Obj, own_uids: set[str]) -> Finding | None:
+async def _overlap(reader: Inquiry, ref: Ref, obj: Obj, own_uids: set[str]) -> Finding | None:
     selector = (from_label_selector if ref.resource.group else from_labels)(spec_of(obj).get('selector'))
     owners = filter(None, map(controller_of, await selected_pods(reader, ref.namespace, selector)))
     others = sorted({f'{owner["kind"].lower()}/{owner["name"]}' for owner in owners if owner['uid'] not in own_uids})
@@ -102,7 +138,7 @@ async def _overlap(reader: Reader, ref: Ref, obj: Obj, own_uids: set[str]) -> Fi
     return Finding(ref, 'SelectorOverlap', message, details, ['Give each workload labels of its own.'], 'info')
 
 
-async def autoscaler(_: Reader, ref: Ref, obj: Obj) -> Findings:
+async def autoscaler(_: Inquiry, ref: Ref, obj: Obj) -> Findings:
     least, most = spec_of(obj).get('minReplicas', 1), spec_of(obj).get('maxReplicas')
     able, active, limited = (get_condition(obj, t) or {} for t in ('AbleToScale', 'ScalingActive', 'ScalingLimited'))
     details, title = [*_metrics(obj)], f'Autoscaler {ref.name}'
@@ -144,32 +180,40 @@ def _suspended(ref: Ref) -> Finding:
     return Finding(ref, 'Suspended', f'The {ref.resource.kind} is suspended.', (), advice, 'waiting')
 
 
-async def job(reader: Reader, ref: Ref, obj: Obj) -> Findings:
+async def job(reader: Inquiry, ref: Ref, obj: Obj) -> Findings:
     active = status_of(obj).get('active') or 0
     if condition_is(obj, 'Complete'):
         yield Finding(ref, 'Completed', 'The Job has completed.', severity='info')
         return
     if condition_is(obj, 'Failed'):
         details = [(get_condition(obj, 'Failed') or {}).get('message')]
-        advice = ['A failed Job is not retried. Correct the cause, delete the Job and create it again.']
+        restarts = get_path(obj, 'spec.template.spec.restartPolicy') == 'OnFailure'
+        advice = [
+            'A failed Job is not retried. Correct the cause, delete the Job and create it again.',
+            'Its pods were deleted. With restartPolicy: Never, failed pods stay and are explained here.' * restarts,
+        ]
         yield Finding(ref, 'JobFailed', 'The Job has failed.', details, advice)
     elif spec_of(obj).get('suspend'):
         yield _suspended(ref)
     else:
         running = Finding(ref, 'Running', f'The Job has {counted(active, "active pod")}.', severity='waiting')
-        yield await _failed_create(reader, ref, obj, lacks_pods=not active) or running
+        yield await _failed_create(reader, ref, obj, lacking=not active) or running
     async for finding in pods.unready(reader, await _owned(reader, PODS, obj)):
         yield finding
 
 
-async def cronjob(reader: Reader, ref: Ref, obj: Obj) -> Findings:
+async def cronjob(reader: Inquiry, ref: Ref, obj: Obj) -> Findings:
     spec, last = spec_of(obj), status_of(obj).get('lastScheduleTime')
     if spec.get('suspend'):
         yield _suspended(ref)
     message = f'The schedule "{spec.get("schedule")}" ' + (f'last ran {ago(reader, last)}.' if last else 'has not run.')
     blocked = spec.get('concurrencyPolicy') == 'Forbid' and status_of(obj).get('active')
     details = ['No Job starts while one is active, because concurrencyPolicy is Forbid.' if blocked else '']
+    if failure := await _failed_create(reader, ref, obj, lacking=True):
+        yield failure
     yield Finding(ref, 'Scheduled', message, details, severity='info')
+    async for finding in generic.warnings(reader, ref, obj, lambda reason: reason != 'FailedCreate'):
+        yield finding
     for newest in sorted(await _owned(reader, JOBS, obj), key=lambda j: meta(j)['creationTimestamp'])[-1:]:
         async for finding in job(reader, Ref.of(JOBS, newest), newest):
             yield finding

@@ -7,7 +7,7 @@ from datetime import datetime
 from typing import NamedTuple
 
 from kcore.meta.gvk import Resource
-from kcore.meta.objects import Obj, labels_of
+from kcore.meta.objects import Obj, annotations_of, labels_of, spec_of
 from kcore.meta.times import format_time
 
 CONTROLLER = 'kubeling.dev/ingress'
@@ -22,8 +22,15 @@ GRPCROUTES = Resource(GROUP, 'v1', 'grpcroutes', 'GRPCRoute', optional=True)
 REFERENCEGRANTS = Resource(GROUP, 'v1beta1', 'referencegrants', 'ReferenceGrant', optional=True)
 EXTERNAL_NAMES_ANNOTATION = 'kubeling.dev/ingress-external-names'
 """With the value `true` on a Namespace, its ExternalName Services may be backends."""
+DEFAULT_MARK = 'ingressclass.kubernetes.io/is-default-class'
+RESOLVED = 'Resolved'
+"""The reason of the event that takes a warning back. Its message ends with a colon and that of the warning."""
 LABELS = {'app.kubernetes.io/managed-by': 'kubeling-ingress'}
 """The labels of the Services that hold the proxy's addresses."""
+
+
+def class_of(ingress: Obj) -> str:
+    return spec_of(ingress).get('ingressClassName') or annotations_of(ingress).get('kubernetes.io/ingress.class', '')
 
 
 def is_managed(service: Obj) -> bool:

@@ -13,6 +13,8 @@ from dataclasses import dataclass, replace
 
 import orjson
 
+from kcore.contracts.balancer import INGRESS_CLIENT
+from kcore.contracts.clusterdns import PORT
 from kcore.meta.names import NAME_LABEL
 from kcore.meta.objects import Obj, labels_of, namespace_of, spec_of
 from kcore.meta.selectors import EVERYTHING, LabelSelector, from_label_selector, from_labels
@@ -52,6 +54,18 @@ class Group:
 
     def at(self, port: Obj) -> Group:
         return replace(self, port=port['port'], protocol=protocol_of(port))
+
+
+def built_in(cluster_dns: str) -> tuple[Obj, Obj]:
+    """The name servers and the ingress as pods of kube-system, which is how policies written elsewhere name them."""
+    ports = [{'name': n, 'protocol': p, 'containerPort': PORT} for n, p in (('dns', 'UDP'), ('dns-tcp', 'TCP'))]
+    dns = {
+        'metadata': {'labels': {'k8s-app': 'kube-dns'}},
+        'spec': {'containers': [{'ports': ports}]},
+        'status': {'podIP': cluster_dns},
+    }
+    labels = {'app.kubernetes.io/name': 'kubeling-ingress'}
+    return dns, {'metadata': {'labels': labels}, 'status': {'podIP': INGRESS_CLIENT}}
 
 
 def named_pairs(egress: Iterable[Obj] | None) -> int:

@@ -23,7 +23,13 @@ _LEVELS = _WORDS | {b'i': 'info', b'w': 'warn', b'e': 'error', b'f': 'fatal', b'
 _KLOG = re.compile(rb'([iwef])\d{4} \d\d:')
 _LEVEL, _SEVERITY = (re.compile(key + rb'(?:": ?"|="?)([a-z]+)') for key in (b'l(?:evel|vl)', b'severity'))
 _DELIMITERS = bytes.maketrans(b'[]()<>|:', b' ' * 8)
+_ESCAPE = re.compile(rb'\x1b\[[0-9;:?]*[A-Za-z]')
 _PAIR = re.compile(r'([^\s="]+)(?:=("(?:[^"\\]|\\.)*+"?|\S*))?')
+
+
+def plain(text: bytes) -> bytes:
+    """Without the terminal's escape sequences for colours and the cursor."""
+    return _ESCAPE.sub(b'', text)
 
 
 def level(line: bytes) -> str:

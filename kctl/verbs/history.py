@@ -9,7 +9,8 @@ import click
 
 from kcore.meta.objects import Obj
 from kctl.errors import CliError
-from kctl.verbs.lib.history import OUTPUT, STATUS, ask, author, field_lines, label, local, moment, one_target, show
+from kctl.explanations import author, label, local
+from kctl.verbs.lib.history import OUTPUT, STATUS, ask, field_lines, moment, one_target, show
 from kctl.verbs.lib.session import Session, Verb, warn, with_session
 from kctl.verbs.lib.targets import Target, choose
 

@@ -7,7 +7,7 @@ from dataclasses import replace
 from typing import Any
 
 from kcore.contracts.balancer import INGRESS_ANNOTATION, entries_of
-from kcore.contracts.ingress import CONTROLLER, INGRESSCLASSES, INGRESSES
+from kcore.contracts.ingress import CONTROLLER, DEFAULT_MARK, INGRESSCLASSES, INGRESSES, class_of
 from kcore.meta.gvk import SERVICES
 from kcore.meta.objects import Obj, annotations_of, get_path, key_of, name_of, namespace_of, spec_of, uid_of
 from kingress.plan.addresses import Frontend
@@ -23,7 +23,6 @@ from kingress.routing.table import Backend, PathKind, Paths, Rule, Site, pattern
 SERVICE = {'namespace': 'kube-system', 'name': 'kubeling-ingress', 'annotations': {INGRESS_ANNOTATION: 'true'}}
 NGINX = 'nginx'
 """The class name of ingress-nginx. It is served unless another controller has an IngressClass of this name."""
-DEFAULT_MARK = 'ingressclass.kubernetes.io/is-default-class'
 KINDS: dict[str, PathKind] = {'Exact': 'exact', 'Prefix': 'prefix', 'ImplementationSpecific': 'start'}
 SPECIAL = frozenset('*+?()[]{}|^$\\')
 CLOSED = Rule((Backend(filters=(filters.refuse(503, 'the Ingress cannot be served as written; see its events'),)),))
@@ -53,10 +52,6 @@ async def _serve(plan: Plan, ours: list[Obj]) -> None:
         _publish(plan, ingress, entries)
 
 
-def _class_of(ingress: Obj) -> str:
-    return spec_of(ingress).get('ingressClassName') or annotations_of(ingress).get('kubernetes.io/ingress.class', '')
-
-
 def _select(plan: Plan) -> list[Obj]:
     """The Ingresses to serve. One that has moved to another class loses our address."""
     classes = plan.oldest_first(INGRESSCLASSES)
@@ -67,7 +62,7 @@ def _select(plan: Plan) -> list[Obj]:
     key, ours = key_of({'metadata': SERVICE}), []
     address = _status_entries(plan.entries(plan.get(SERVICES, key) or {}))
     for ingress in plan.oldest_first(INGRESSES):
-        name = _class_of(ingress)
+        name = class_of(ingress)
         if served.get(name):
             ours.append(ingress)
         elif address and entries_of(ingress) == address:
@@ -114,7 +109,7 @@ class _Table:
         for ingress in ingresses:
             await plan.pause()
             with plan.alone(ingress):
-                notes = Annotations(plan, ingress, redirects_to_tls=_class_of(ingress) == NGINX)
+                notes = Annotations(plan, ingress, redirects_to_tls=class_of(ingress) == NGINX)
                 if notes.canary:
                     plan.warn(ingress, 'NotServed', 'a canary Ingress gets no traffic; use the weights of an HTTPRoute')
                 else:

@@ -28,6 +28,7 @@ from knode.node.config import NodeConfig
 from knode.node.errors import BadRequestError, NotFoundError, ProtocolRefused
 from knode.pods.model import containers_of
 from knode.pods.state import PodState
+from knode.pods.stats.network import listening
 from knode.pods.workers import Workers
 from knode.runtime.driver import Record
 from knode.server.access import Access
@@ -76,6 +77,7 @@ class NodeServer:
             )
         app = self._reading(web.Application(middlewares=[self._traffic.counted('readwrite'), self._guard, _errors]))
         app.router.add_get('/containerLogs/{namespace}/{pod}/{container}', self._logs)
+        app.router.add_get('/sockets/{namespace}/{pod}', self._sockets)
         app.router.add_get('/configz', self._stats.configz)
         app.router.add_get('/runningpods/', self._running_pods)
         app.router.add_get('/runningpods', self._running_pods)
@@ -152,6 +154,14 @@ class NodeServer:
         why = 'rpc error: code = Unimplemented desc = method CheckpointContainer not implemented'
         text = f'checkpointing of {where["namespace"]}/{where["pod"]}/{container} failed ({why})'
         return web.Response(status=500, text=text)
+
+    async def _sockets(self, request: web.Request) -> web.Response:
+        """The addresses and TCP ports on which a pod listens, for `kctl why`."""
+        worker = self._workers.find(request.match_info['namespace'], request.match_info['pod'])
+        state = worker.state if worker else None
+        if not (state and state.handle and state.own_network and state.sandbox) or state.driver.capabilities.simulated:
+            raise NotFoundError('there is no such pod with a network of its own')
+        return web.json_response(await asyncio.to_thread(listening, state.handle.pid))
 
     async def _logs(self, request: web.Request) -> web.StreamResponse:
         where = request.match_info

@@ -10,7 +10,7 @@ import pytest
 
 from kclient.errors import ApiError
 from kcore.env import Env
-from kcore.meta.gvk import CONFIGMAPS, SECRETS, SERVICES, Resource
+from kcore.meta.gvk import CONFIGMAPS, PODS, SECRETS, SERVICES, Resource
 from kctl.local import pki
 from tests.conformance.pods import PATIENTLY, WITHIN_S, World, condition, first, says
 from tests.hush import hushed
@@ -84,6 +84,26 @@ threading.Event().wait()
                 assert (await ask('127.0.0.1', int(line.split(':')[1].split()[0]))).endswith('here\n')
         finally:
             forward.kill()
+
+
+async def test_why_says_on_which_address_and_port_a_program_listens(pods):
+    script = 'import socket, sys, time; s = socket.create_server((sys.argv[1], 8080)); time.sleep(600)'
+    for name, address in (('local', '127.0.0.1'), ('open', '0.0.0.0')):
+        probe = probed(tcpSocket={'port': 8080})
+        await pods.create(name, 'python3', '-c', script, address, image='small-python', container=probe)
+    await pods.ready('open')
+    pods.kubectl('label', 'pod', 'open', 'app=open')
+    pods.kubectl('expose', 'pod', 'open', '--port=80')
+
+    async def summary(resource, name):
+        answer = await pods.client.request('GET', f'/kubeling/why{resource.path(pods.namespace, name)}')
+        return (await answer.json())['summary']
+
+    async def explained():
+        return 'probe fails: the program listens on 127.0.0.1 only' in await summary(PODS, 'local')
+
+    await until(explained)
+    assert 'the pod listens on port 8080, but not on 80' in await summary(SERVICES, 'open')
 
 
 async def test_a_pod_reaches_the_api_with_its_service_account(pods):

@@ -150,9 +150,11 @@ def test_invalid_rules_become_events_and_spare_the_other_rules(lab: Lab):
     assert lab.warned('IgnoredAnnotation', 'limit-rps')
     assert lab.warned('Conflict', 'Ingress default/front already serves /one')
     assert lab.warned('InvalidPath', 'invalid RE2 expression')
+    assert lab.warned('BackendNotFound', 'Service default/late does not exist')
     lab.service('late', lab.ports['c'])
     lab.settle()
     assert fetch('/late').outcome == 'c'
+    assert lab.warned('Resolved', 'BackendNotFound no longer applies: Service default/late does not exist')
 
 
 def test_the_certificate_follows_the_server_name(lab: Lab):

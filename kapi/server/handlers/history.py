@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Mapping
 from contextlib import suppress
 
 import orjson
@@ -24,7 +25,7 @@ from kapi.server.lists import list_reply
 from kapi.server.respond import entry_reply
 from kapi.storage.encryption import PREFIXES as SEALED
 from kapi.storage.entries import Entry
-from kcore.meta.gvk import Resource
+from kcore.meta.gvk import NODES, Resource
 from kcore.meta.objects import Obj
 from kcore.meta.times import parse_duration, parse_time
 
@@ -44,10 +45,7 @@ async def route(ctx: Context) -> Reply:
         raise MethodNotAllowed
     match ctx.info.path.rstrip('/').split('/', 3)[2:]:
         case ['why', path]:
-            from kapi.why.explain import explain  # noqa: PLC0415 — most servers are never asked
-
-            reader = _reader(ctx)
-            answer = await explain(reader, await _object(ctx, reader, path))
+            answer = await _why(ctx, path)
         case ['history', path]:
             answer = await _history(ctx, path)
         case ['diff']:
@@ -62,6 +60,20 @@ async def route(ctx: Context) -> Reply:
 def _reader(ctx: Context) -> Reader:
     server = ctx.server
     return Reader(ctx.user, server.authz, server.cache, server.catalog, server.history)
+
+
+async def _why(ctx: Context, path: str) -> Obj:
+    from kapi.why.explain import explain  # noqa: PLC0415 — most servers are never asked
+    from kapi.why.inquiry import Inquiry  # noqa: PLC0415
+
+    server = ctx.server
+
+    async def agents(name: str, route: str, params: Mapping[str, str]) -> bytes | None:
+        node = server.cache.peek(Ref(NODES, '', name).key)
+        return await server.kubelets.read(node.obj, route, params) if node else None
+
+    reader = Inquiry(agents, ctx.user, server.authz, server.cache, server.catalog, server.history)
+    return await explain(reader, await _object(ctx, reader, path))
 
 
 async def _object(ctx: Context, reader: Reader, path: str) -> Ref:

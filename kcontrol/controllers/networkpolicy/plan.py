@@ -3,27 +3,14 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 
-from kcore.contracts.balancer import INGRESS_CLIENT
-from kcore.contracts.clusterdns import PORT
 from kcore.contracts.peers import LABEL, NAMESPACE, Group, named_ports
 from kcore.meta.objects import Obj, is_pod_finished, labels_of, spec_of, status_of
 
 MANAGED = {'endpointslice.kubernetes.io/managed-by': 'networkpolicy.kubeling.dev'}
 PER_ENDPOINT = 100
 """The API's limit of addresses. With its 1,000 endpoints, one slice then holds every pod of a cluster."""
-
-
-def built_in(cluster_dns: str) -> Iterator[Obj]:
-    """The name servers and the ingress as pods of kube-system, which is how policies written elsewhere name them."""
-    ports = [{'name': n, 'protocol': p, 'containerPort': PORT} for n, p in (('dns', 'UDP'), ('dns-tcp', 'TCP'))]
-    yield {
-        'metadata': {'labels': {'k8s-app': 'kube-dns'}},
-        'spec': {'containers': [{'ports': ports}]},
-        'status': {'podIP': cluster_dns},
-    }
-    yield {'metadata': {'labels': {'app.kubernetes.io/name': 'kubeling-ingress'}}, 'status': {'podIP': INGRESS_CLIENT}}
 
 
 def address_of(pod: Obj) -> str:

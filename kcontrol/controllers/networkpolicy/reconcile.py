@@ -7,10 +7,20 @@ from collections.abc import Iterable
 
 from kclient.errors import AlreadyExists
 from kcontrol.controller import Ctx, Result, Watching, controller
-from kcontrol.controllers.networkpolicy.plan import address_of, built_in, slices
+from kcontrol.controllers.networkpolicy.plan import address_of, slices
 from kcontrol.scheduler.terms import IN_NAMESPACE, SelectorIndex
 from kcontrol.selecting import selected, selecting
-from kcore.contracts.peers import LABEL, NAMESPACE, NOT_ENFORCED, OWN_NETWORK, Group, group_of, groups_of, selector_of
+from kcore.contracts.peers import (
+    LABEL,
+    NAMESPACE,
+    NOT_ENFORCED,
+    OWN_NETWORK,
+    Group,
+    built_in,
+    group_of,
+    groups_of,
+    selector_of,
+)
 from kcore.meta.gvk import ENDPOINTSLICES, NAMESPACES, NETWORKPOLICIES, PODS
 from kcore.meta.names import NAME_LABEL
 from kcore.meta.objects import Obj, annotations_of, condition_is, labels_of, name_of, namespace_of

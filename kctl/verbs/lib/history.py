@@ -12,10 +12,11 @@ from typing import Any
 import click
 
 from kcore.meta.objects import Obj
-from kcore.meta.times import format_micro, parse_time
+from kcore.meta.times import format_micro
 from kctl import printers
 from kctl.durations import seconds
 from kctl.errors import CliError, Refused
+from kctl.explanations import local
 from kctl.verbs.lib.session import Session, say, warn
 from kctl.verbs.lib.targets import Target, named
 
@@ -62,18 +63,6 @@ def show(answer: Obj, output: str | None, lines: Iterable[str]) -> None:
         say(_CONTROL.sub(lambda match: repr(match[0])[1:-1], text))
     for gap in answer.get('coverage', {}).get('gaps', ()):
         warn(f'Warning: the history has a gap from {local(gap["from"])} to {local(gap["to"])}: {gap["reason"]}')
-
-
-def local(timestamp: str) -> str:
-    return parse_time(timestamp).astimezone().strftime('%Y-%m-%d %H:%M:%S')
-
-
-def label(ref: Obj) -> str:
-    return f'{ref["kind"].lower()}/{ref["name"]}'
-
-
-def author(found: Obj) -> str:
-    return f'{found["text"]}, reconcile {found["reconcile"]}' if 'reconcile' in found else str(found['text'])
 
 
 def field_lines(fields: Iterable[Obj]) -> Iterator[str]:

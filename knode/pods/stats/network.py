@@ -1,10 +1,18 @@
-"""Counters of the network interfaces of this machine and of pods, from /proc/net/dev."""
+"""The network interfaces of this machine and of pods with their counters, and a pod's sockets, from /proc/net."""
 
 from __future__ import annotations
 
+import contextlib
+import sys
 from dataclasses import dataclass
+from ipaddress import ip_address
+from itertools import islice
+from textwrap import wrap
 
 from knode.node.linux import host
+
+LISTEN = '0A'
+SOCKETS_MAX = 1024
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,6 +46,19 @@ def of_pod(pid: int) -> list[Interface]:
         return [i for i in parse(host.read_file(f'/proc/{pid}/net/dev').decode()) if i.name == 'eth0'] if pid else []
     except OSError:  # the pod has just ended
         return []
+
+
+def listening(pid: int) -> list[tuple[str, int]]:
+    """The address and port of the listening TCP sockets in the network of a process. Source: proc_net_tcp.rst."""
+    found = []
+    for table in ('tcp', 'tcp6'):
+        with contextlib.suppress(FileNotFoundError):  # the kernel lacks IPv6
+            lines = host.read_file(f'/proc/{pid}/net/{table}').decode().splitlines()[1:]
+            for row in islice((row for row in map(str.split, lines) if row[3] == LISTEN), SOCKETS_MAX):
+                words, _, port = row[1].partition(':')
+                address = ip_address(b''.join(int(word, 16).to_bytes(4, sys.byteorder) for word in wrap(words, 8)))
+                found.append((str(getattr(address, 'ipv4_mapped', None) or address), int(port, 16)))
+    return found
 
 
 def parse(text: str) -> list[Interface]:

@@ -16,71 +16,17 @@ from aiohttp.test_utils import RawTestServer
 from kclient.errors import ApiError
 from kcore.meta.gvk import CONFIGMAPS, DEPLOYMENTS, PODS
 from kcore.meta.objects import name_of, owner_ref
-from kctl.testing import Cluster
-from kctl.verbs.why import lines
+from tests.kapi.why.stage import PROBE, WEB, Stage, make, pod, service, template, workload
 
 pytestmark = [pytest.mark.kubeling, pytest.mark.whole]
 
-PROBE = {'httpGet': {'path': '/healthz', 'port': 8080}}
-WEB = {'matchLabels': {'app': 'web'}}
 ADMISSION = 'admissionregistration.k8s.io/v1'
-
-
-def make(kind: str, name: str, api: str = 'v1', **fields) -> dict:
-    return {'apiVersion': api, 'kind': kind, **fields, 'metadata': {'name': name, **fields.get('metadata', {})}}
-
-
-def template(spec: dict | None = None, script: dict | None = None, **container) -> dict:
-    notes = {f'simulated.kubeling.dev/{key}': value for key, value in (script or {}).items()}
-    return {
-        'metadata': {'labels': {'app': 'web'}, 'annotations': notes},
-        'spec': {'containers': [{'name': 'app', 'image': 'nginx', **container}], **(spec or {})},
-    }
-
-
-def pod(spec: dict | None = None, script: dict | None = None, **container) -> dict:
-    return make('Pod', 'x', **template(spec, script, **container))
-
-
-def workload(replicas: int = 2, kind: str = 'Deployment', **options) -> dict:
-    return make(kind, 'web', 'apps/v1', spec={'replicas': replicas, 'selector': WEB, 'template': template(**options)})
-
-
-def service(app: str = 'web', port: int | str = 80) -> dict:
-    return make('Service', 'web', spec={'selector': {'app': app}, 'ports': [{'port': 80, 'targetPort': port}]})
 
 
 def autoscaler(least: int, most: int) -> dict:
     target = {'apiVersion': 'apps/v1', 'kind': 'Deployment', 'name': 'web'}
     spec = {'scaleTargetRef': target, 'minReplicas': least, 'maxReplicas': most}
     return make('HorizontalPodAutoscaler', 'web', 'autoscaling/v2', spec=spec)
-
-
-class Stage(Cluster):
-    def __init__(self) -> None:
-        super().__init__(seed=1, settings={'node': {'cpu': '4'}})
-
-    async def set_up(self, *objects: dict, wait: str = '5s') -> None:
-        await self.apply(*objects)
-        await self.clock.advance(wait)
-
-    async def ask(self, route: str, **options) -> dict:
-        answer = await self.client.request('GET', f'/kubeling/{route}', **options)
-        assert answer.ok, await answer.text()
-        return await answer.json()
-
-    async def says(self, target: str, *phrases: str, **options) -> str:
-        """The explanation has these phrases in this order."""
-        resource, name, namespace = await self._one(target, None)
-        text = '\n'.join(lines(await self.ask(f'why{resource.path(namespace, name)}', **options)))
-        rest = ' '.join(text.split())
-        for phrase in phrases:
-            assert phrase in rest, f'"{phrase}" is missing in:\n{text}'
-            rest = rest.partition(phrase)[2]
-        return text
-
-    async def timeline(self, name: str) -> list[str]:
-        return [item['reason'] for item in (await self.ask('timeline'))['items'] if item['object']['name'] == name]
 
 
 @pytest.fixture
@@ -110,7 +56,7 @@ SITUATIONS = {
     'unschedulable: claim': (
         [make('PersistentVolumeClaim', 'data', spec=CLAIM),
          pod({'volumes': [{'name': 'v', 'persistentVolumeClaim': {'claimName': 'data'}}]})], '5s', 'pod/x',
-        'its StorageClass "gold" does not exist', 'kctl get storageclasses',
+        'its StorageClass "gold" does not exist', '"provisioner":"local.kubeling.dev"', 'kctl get storageclasses',
     ),
     'readiness probe': (
         [pod(script={'ready': 'false'}, readinessProbe=PROBE)], '30s', 'pod/x',
@@ -125,8 +71,9 @@ SITUATIONS = {
         'more than its memory limit of 64Mi', 'Raise resources.limits.memory',
     ),
     'crash loop': (
-        [pod(script={'run-for': '1', 'exit-code': '127'})], '25s', 'pod/x',
-        'with code 127', 'CrashLoopBackOff', 'command does not exist', '`kctl logs x -n default -c app --previous`',
+        [pod(script={'run-for': '1', 'exit-code': '127', 'logs': 'a\n\x1b[31mFATAL\x1b[0m: no DB_URL'})], '25s',
+        'pod/x', 'with code 127', 'CrashLoopBackOff', 'output: │ a │ FATAL: no DB_URL', 'command does not exist',
+        '`kctl logs x -n default -c app`',
     ),
     'quota': ([QUOTA, workload()], '10s', 'deploy/web', 'ResourceQuota small does not allow it', 'raise the quota'),
     'quota, known only from an event': ([QUOTA, workload(kind='StatefulSet')], '10s', 'sts/web', 'ResourceQuota small'),
@@ -152,7 +99,15 @@ SITUATIONS = {
     'ingress without its service': (
         [make('Ingress', 'web', 'networking.k8s.io/v1', spec={
             'ingressClassName': 'other', 'defaultBackend': {'service': {'name': 'web', 'port': {'number': 80}}},
-        })], '1s', 'ingress/web', 'Service "web" does not exist', 'kctl get ingressclasses',
+        })], '1s', 'ingress/web', 'IngressClass "other" does not exist', '| kctl apply -f -', 'Service "web" does',
+    ),
+    'daemon set without nodes': (
+        [make('DaemonSet', 'd', 'apps/v1', spec={'selector': WEB, 'template': template({'nodeSelector': {'a': 'b'}})})],
+        '2s', 'ds/d', 'fits no node', 'requires a=b',
+    ),
+    'missing key of a ConfigMap': (
+        [make('ConfigMap', 'c'), pod(env=[{'name': 'A', 'valueFrom': {'configMapKeyRef': {'name': 'c', 'key': 'k'}}}])],
+        '5s', 'pod/x', 'Add the key k to the ConfigMap default/c',
     ),
     'overlapping selectors': (
         [workload(1), workload(1, 'StatefulSet')], '5s', 'deploy/web', 'pods that belong to statefulset/web',
@@ -189,7 +144,7 @@ async def test_a_pull_failure_and_its_back_off_show_the_error_of_the_registry(cl
     await cluster.apply(pod(image='shop:v9'))
     for reason, words in (('ErrImagePull', 'could not be pulled.'), ('ImagePullBackOff', 'before it tries again')):
         await cluster.eventually('pod/x', f'{{.status.containerStatuses[0].state.waiting.reason}}={reason}')
-        await cluster.says('pod/x', '"shop:v9"', words, 'manifest unknown', 'imagePullSecrets')
+        await cluster.says('pod/x', '"shop:v9"', words, 'manifest unknown', 'lacks this name or tag')
 
 
 async def test_a_missing_config_map_is_traced_to_its_deletion(cluster):

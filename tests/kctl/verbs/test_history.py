@@ -1,5 +1,6 @@
 """`kctl why`, `history`, `diff` and `get --as-of` against a real API server."""
 
+import json
 import re
 from datetime import datetime
 
@@ -31,6 +32,21 @@ def test_the_verbs_show_past_states_changes_and_authors(space, monkeypatch):
     assert space('diff', 'cm/old', '--from', then).out == 'configmap/old deleted, by kubernetes-admin (kctl delete)\n'
     assert 'Warning: the history begins at' in space('diff', '--from', '1d').err
     assert re.search(r'Who deleted it\?\n.*\n.* by kubernetes-admin \(kctl delete\)', space('why', 'cm/old').out)
+
+
+def test_why_with_a_type_explains_the_objects_that_have_a_problem(space):
+    assert space('why', 'svc').err == 'No resources found.\n'
+    space('create', 'configmap', 'fine')
+    assert 'Nothing is waiting or failing' in space('why', 'cm').err
+    for name in ('a', 'b'):
+        spec = {'selector': {'app': name}, 'ports': [{'port': 80}]}
+        service = {'apiVersion': 'v1', 'kind': 'Service', 'metadata': {'name': name, 'labels': {'n': name}}}
+        assert space('apply', '-f', '-', stdin=json.dumps(service | {'spec': spec})).code == 0
+    assert re.findall(r'== (\S+)|labels (app=.)', space('why', 'svc,cm').out) == [
+        ('service/a', ''), ('', 'app=a'), ('service/b', ''), ('', 'app=b'),
+    ]  # fmt: skip
+    (only,) = json.loads(space('why', 'svc', '-l', 'n=b', '-o', 'json').out)['items']
+    assert only['object']['name'] == 'b'
 
 
 @pytest.mark.parametrize(

@@ -1,0 +1,42 @@
+"""Compares the port of a probe or a Service with the sockets on which the pod listens."""
+
+from __future__ import annotations
+
+from ipaddress import ip_address
+from typing import NamedTuple
+
+from kapi.why.findings import listed
+from kapi.why.inquiry import Sockets
+from kcore.contracts.peers import named_ports
+from kcore.meta.objects import Obj, status_of
+
+
+class Mismatch(NamedTuple):
+    cause: str
+    """A clause that begins in lower case."""
+    advice: str
+
+
+def number_of(pod: Obj, port: int | str, protocol: str = 'TCP') -> int | None:
+    """None if the pod has no port of this name."""
+    if isinstance(port, int):
+        return port
+    return next((number for *named, number in named_ports(pod) if named == [port, protocol]), None)
+
+
+def mismatch(pod: Obj, sockets: Sockets | None, port: int | None, field: str) -> Mismatch | None:
+    """Why connections to the pod's address are refused. field: the setting that names the port."""
+    if sockets is None or port is None:
+        return None
+    own = status_of(pod).get('podIP')
+    reachable = {number for address, number in sockets if address == own or ip_address(address).is_unspecified}
+    if port in reachable:
+        return None
+    if local := sorted({address for address, number in sockets if number == port}):
+        advice = "Make the program listen on 0.0.0.0. Probes and other pods connect to the pod's address."
+        return Mismatch(f'the program listens on {listed(local)} only', advice)
+    if others := listed(map(str, sorted(reachable or {number for _, number in sockets}))):
+        advice = f'Set {field} to the port of the program. If it opens port {port} later, give it more time.'
+        return Mismatch(f'the pod listens on port {others}, but not on {port}', advice)
+    advice = f'Make the program serve port {port}. If it is still starting, give it more time.'
+    return Mismatch('the pod listens on no TCP port', advice)

@@ -1,0 +1,110 @@
+"""Advice for the messages with which a node refuses to pull, mount or start something."""
+
+from __future__ import annotations
+
+import re
+
+Remedies = tuple[tuple[str, str], ...]
+"""Regular expressions and their advice, which may use the groups. The first match counts."""
+MESSAGE_CHARS_MAX = 4096
+FALLBACK = 'Correct what the message names. The node retries by itself.'
+
+_LOAD = 'For an image on your machine, use `docker save IMAGE | kctl image load`.'
+PULLS: Remedies = (
+    (r'Pod Security level', 'Do what the message says. The node retries by itself.'),
+    (r'no such file on this node', 'Correct the path of the program. It has to exist on the machine of the node.'),
+    (r'asks no registry|runs no images', f'This node cannot pull. {_LOAD}'),
+    (r'no match for platform', "The image was not built for the node's processor. Use a tag for that platform."),
+    (r'no space left', "Free disk space on the node's machine."),
+    (r': 429 |toomanyrequests', 'The registry limits pulls. Wait, or add imagePullSecrets with an account.'),
+    (
+        r'pull access denied|: 403 |unauthorized|denied:',
+        'Check the name of the image. If it is private, add imagePullSecrets with a valid login. ' + _LOAD,
+    ),
+    (
+        r'failed to do request.*(?i:certificate|ssl|tls)',
+        "The TLS connection to the registry failed. docs/images.md shows how to trust its CA or to allow plain HTTP.",
+    ),
+    (
+        r'failed to do request|was interrupted',
+        f"The node cannot reach the registry. Check its host name and the machine's network. {_LOAD}",
+    ),
+    (r'not found|manifest unknown', f'The registry lacks this name or tag. Check both for typing errors. {_LOAD}'),
+    (r'', f'Check the name and the tag of the image. For a private registry, add imagePullSecrets. {_LOAD}'),
+)  # fmt: skip
+
+STARTS: Remedies = (
+    (
+        r'error mounting volumes: .*(?:not a directory|is a (?:file|directory))',
+        'A file and a directory cannot cover each other. To mount one key as a file, set subPath to that key.',
+    ),
+    (r'error mounting volumes: subPath|(?i:subPath) ', 'Correct the subPath of that entry in volumeMounts.'),
+    (
+        r'error mounting volumes: .*read-only file system',
+        'The mount point cannot be created inside a read-only volume. Choose a mountPath outside that volume, '
+        'or combine both sources in one projected volume.',
+    ),
+    (r'error mounting volumes', 'Correct the entry in volumeMounts with the path that the message names.'),
+    (
+        r'exec format error',
+        "The file is a script without a #! line, or it was built for another processor than the node's.",
+    ),
+    (
+        r'exec: "[^" ]+ [^"]*": (?:executable file not found|stat )',
+        'The command contains a space. Write each word as its own item, or use [sh, -c, "..."].',
+    ),
+    (r'exec: "-', 'The command begins with an option. command replaces the entry point, so put options into args.'),
+    (r'exec: .*(?:not found|no such file)', 'The image has no such program. Correct the command.'),
+    (
+        r'exec \S+: no such file',
+        'The file exists, but its interpreter or loader does not. Check its #! line, also for Windows line ends.',
+    ),
+    (
+        r'exec.*(?:permission denied|is a directory)',
+        'The command is not an executable file. For a script from a ConfigMap, set defaultMode: 0755 on the volume.',
+    ),
+    (r'chdir to cwd', "Set workingDir to a directory that exists and that the container's user may enter."),
+    (r'runAsNonRoot|non-root policy', 'Set securityContext.runAsUser to a number other than 0, or drop runAsNonRoot.'),
+    (
+        r"couldn't find key (\S+) in (\w+) (\S+)",
+        'Add the key {0} to the {1} {2}, correct the key in the pod, or mark the reference as optional.',
+    ),
+    (r'', FALLBACK),
+)  # fmt: skip
+
+SETUPS: Remedies = (
+    (r'non-existent \w+ key: (\S+)', "Add the key {0} to the ConfigMap or Secret, or correct the volume's items."),
+    (r'Multi-Attach', 'The volume can be attached to one node only. Stop the pod that uses it on the other node.'),
+    (r'is not supported|are supported', 'Use emptyDir, a ConfigMap, a Secret, or a claim of the built-in class.'),
+    (r'', FALLBACK),
+)
+HOST_PATH = (
+    "A hostPath is a path of the node's machine, and the agent uses it with its own user's rights. "
+    'Prepare the path there, or use a PersistentVolumeClaim, which needs no preparation.'
+)
+
+ENDINGS: Remedies = (
+    (r'^DeadlineExceeded', 'Raise spec.activeDeadlineSeconds, or make the program finish sooner.'),
+    (r'^OutOf(.+)', 'The node had too little {0} left. Remove spec.nodeName, so that the scheduler chooses a node.'),
+    (r'^NodeAffinity', "Make the nodeSelector and the nodeAffinity fit the node's labels, or remove spec.nodeName."),
+    (r'^NodePorts', 'Another pod of the node has the same hostPort. Choose another port, or use a Service.'),
+    (r'^SysctlForbidden', 'Remove that entry from securityContext.sysctls.'),
+)
+"""For the reason of a pod that its node has ended."""
+
+OUTPUTS: Remedies = (
+    (
+        r'(?i)no private IP',
+        'Pods have addresses in 127.0.0.0/8 here, which this program does not choose by itself. '
+        'Pass it status.podIP as its advertise address, or turn its clustering off.',
+    ),
+)
+"""For the output of programs that fail here and not on other clusters."""
+
+
+def advice_for(remedies: Remedies, message: str | None) -> str:
+    """Empty if no remedy fits."""
+    for pattern, advice in remedies:
+        if match := re.search(pattern, (message or '')[:MESSAGE_CHARS_MAX]):
+            return advice.format(*match.groups())
+    return ''
