@@ -43,7 +43,7 @@ class Driver(Protocol):
         """The value of an event, which must have VALUE_BYTES."""
 
     async def lease(self, ttl_s: int) -> Callable[[], Awaitable[object]]:
-        """A new lease, and what keeps it alive once."""
+        """Grant a lease, and return a function that renews it once."""
 
     async def close(self) -> None: ...
 

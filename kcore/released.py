@@ -41,7 +41,7 @@ class Finder:
         return None
 
     def exec_module(self, module: ModuleType) -> None:
-        """An import returns what `sys.modules` holds after this call."""
+        """Replace the module by the moved one. An import returns what `sys.modules` holds after this call."""
         if new := self._moved[module.__name__]:
             __import__(new)
             sys.modules[module.__name__] = sys.modules[new]

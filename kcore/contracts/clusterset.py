@@ -38,7 +38,7 @@ def moved(address: str, prefix: str) -> str:
 class Agent:
     node: str
     pods: str
-    """The podCIDR."""
+    """The podCIDR of the agent's node."""
     address: str
     port: int
 

@@ -26,7 +26,7 @@ class Process(Protocol):
 
 
 class Processes(Protocol):
-    """Starts children."""
+    """Starts child processes."""
 
     async def spawn(
         self,

@@ -27,7 +27,7 @@ SEARCH_S = 25.0
 
 Labels = dict[str, str]
 Entry = tuple[int, str, Labels]
-"""Time, line, labels."""
+"""A log entry: time, line and labels."""
 
 
 class QueryError(ValueError):

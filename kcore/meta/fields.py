@@ -111,7 +111,7 @@ class Applied:
 
 
 def conflict_message(conflicts: Sequence[FieldConflict]) -> str:
-    """The message of the 409."""
+    """The message of the 409 response for these conflicts."""
     if len(conflicts) == 1:
         only = conflicts[0]
         return f'Apply failed with 1 conflict: conflict with {_shown(only)}: {show(only.path)}'

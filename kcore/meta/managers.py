@@ -38,7 +38,7 @@ _recent_manager = lru_cache(maxsize=1024)(Manager)
 
 
 def manager(name: str, operation: Literal['Apply', 'Update'], api_version: str, subresource: str) -> Manager:
-    """A shared instance, unless its texts are long. A cluster has few managers, and every write names several."""
+    """A `Manager`, shared unless its texts are long. A cluster has few managers, and every write names several."""
     short = len(name) + len(api_version) + len(subresource) <= 512
     return (_recent_manager if short else Manager)(name, operation, api_version, subresource)
 

@@ -31,7 +31,7 @@ class UpgradeError(Exception):
 
 
 class Duplex(asyncio.Protocol):
-    """Bytes in both directions."""
+    """A two-way byte stream on an upgraded connection."""
 
     def __init__(self) -> None:
         self._transport: asyncio.Transport | None = None

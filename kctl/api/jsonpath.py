@@ -44,7 +44,7 @@ def compact(value: Any) -> str:
 
 
 def relaxed(path: str) -> str:
-    """The path in `a.b`, `.a.b` or `{.a.b}`."""
+    """Normalise a path that is written as `a.b`, `.a.b` or `{.a.b}`."""
     path = path.strip('{}')
     return path if path.startswith(('.', '[')) else f'.{path}'
 

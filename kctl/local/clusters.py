@@ -25,7 +25,7 @@ _POST = re.compile(r'(?P<data>.*)/run/(?P<name>supervisor|server-\d+)\.pid(?P<go
 
 @dataclass(frozen=True, slots=True)
 class Running:
-    """A supervisor."""
+    """A running supervisor."""
 
     name: str
     """The supervisor's name: `supervisor`, or `server-1` … for a single machine."""

@@ -40,7 +40,7 @@ def shown(url: str) -> str:
 
 @contextlib.asynccontextmanager
 async def connected(url: str, env: Env) -> AsyncIterator[EtcdStorage]:
-    """The driver with its state loaded. Nothing is written. Raises ClusterError."""
+    """Connect to the etcd, and yield its storage driver with the state loaded. Writes nothing. Raises ClusterError."""
     try:
         async with contextlib.AsyncExitStack() as stack:
             etcd = EtcdStorage(urlsplit(url), env)

@@ -159,7 +159,7 @@ def _period(options: dict[str, Any]) -> dict[str, str]:
 
 
 def _pods(session: Session, options: dict[str, Any]) -> list[Obj]:
-    """The pods meant. Raises CliError, Refused."""
+    """The pods that the command line selects. Raises CliError, Refused."""
     args: Sequence[str] = options['args']
     if options['selector']:
         if args:

@@ -128,7 +128,7 @@ def _located(status: int, location: NewTarget) -> Filter:
 
 
 def redirect(status: int, scheme: str, port: int, host: str = '', target: NewTarget | None = None) -> Filter:
-    """The port defaults to the usual one of a given scheme. All else defaults to the request's."""
+    """A filter that redirects. The port defaults to that of a given scheme, and all else to the request's."""
     name = paths.url(host)
     if scheme:
         usual = USUAL_PORTS[scheme]

@@ -25,7 +25,7 @@ ROUNDS_MAX = {'bcrypt': 14, 'sha256_crypt': 1_000_000, 'sha512_crypt': 1_000_000
 _HASHES = CryptContext(['apr_md5_crypt', 'md5_crypt', 'ldap_sha1', 'ldap_salted_sha1', 'des_crypt', *ROUNDS_MAX])
 _THREADS = ThreadPoolExecutor(2, 'passwords')
 _turns: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
-"""A namespace verifies one password at a time, so a flood of its log-ins does not queue before those of others."""
+"""One lock per namespace. Each verifies one password at a time, so a flood of its log-ins delays no other."""
 
 
 @lru_cache(1024)

@@ -24,7 +24,7 @@ log = structlog.get_logger('knode.images')
 
 PERIOD_S = 300.0
 EVERYTHING = 1 << 62
-"""Bytes, more than any disk has."""
+"""A number of bytes that is more than any disk has."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -10,7 +10,7 @@ import os
 import sys
 
 MOVED = {f'knode.images.{name}': f'knode.standins.{name}' for name in ('agnhost', 'echo', 'hello', 'pause', 'static')}
-"""Manifests name `hello` by its old path. An agent of release 0.2.0 that still runs names them all so."""
+"""The old module paths of the stand-ins. Manifests use that of `hello`, and a running 0.2.0 agent uses them all."""
 
 
 def main() -> int:

@@ -93,7 +93,7 @@ def export(home: str, snapshot: bool, fd: int) -> Status:
 
 
 def unpack(home: str, size: int, fd: int) -> Status:
-    """Make a new home from an archive."""
+    """Create a volume's home directory from an archive."""
     os.mkdir(home, 0o700)
     with trees.opened(home) as directory, os.fdopen(fd, 'rb') as source:
         quota.start_project(directory)

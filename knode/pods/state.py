@@ -72,7 +72,7 @@ class PodState:
 
     @property
     def shares_network(self) -> bool:
-        """Its sandbox is open, on the machine's network."""
+        """Whether the pod's sandbox is open and uses the machine's network."""
         return self.handle is not None and not self.handle.own_network
 
     @property

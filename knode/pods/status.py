@@ -28,7 +28,7 @@ NOT_FOUND = {
 
 @dataclass(frozen=True, slots=True)
 class Place:
-    """Where the pod runs and since when."""
+    """The pod's addresses and start time, and what else its status needs beside the view."""
 
     pod_ip: str
     host_ip: str

@@ -36,7 +36,7 @@ class State:
 
 
 def launched(record: Record, script: Mapping[str, Any], now_ns: int, pid: int = 0) -> Record:
-    """The record after its start, which the script may fail."""
+    """A container's record after its start, which the script may make fail."""
     if problem := script.get('start-error'):
         return replace(record, finished_ns=now_ns, exit_code=128, reason='StartError', message=problem)
     return replace(record, started_ns=now_ns, pid=pid)

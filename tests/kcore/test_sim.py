@@ -79,7 +79,7 @@ def crashed(seed: int, preallocate: int = 0) -> tuple[bytes, AppendFile]:
     return data[600:], file
 
 
-def test_a_crash_takes_only_what_was_not_synced() -> None:
+def test_a_crash_loses_only_what_was_not_synced() -> None:
     outcomes = set()
     for seed in range(60):
         rest, file = crashed(seed)

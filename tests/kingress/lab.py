@@ -190,7 +190,7 @@ class Lab:
         self._made.clear()
 
     def put(self, resource, key: str, spec: dict | str | None = None, *, annotations=None, labels=None, **more) -> None:
-        """Create or replace."""
+        """Create or replace an object."""
         name, namespace = self._place(resource, key)
         metadata = {'name': name, 'namespace': namespace, 'annotations': annotations, 'labels': labels}
         obj = {'apiVersion': resource.api_version, 'kind': resource.kind, **more}

@@ -157,7 +157,7 @@ def test_invalid_rules_become_events_and_spare_the_other_rules(lab: Lab):
     assert lab.warned('Resolved', 'BackendNotFound no longer applies: Service default/late does not exist')
 
 
-def test_the_certificate_follows_the_server_name(lab: Lab):
+def test_the_certificate_is_chosen_by_the_tls_server_name(lab: Lab):
     trust = {'one.test': lab.certificate('one', 'one.test'), 'x.two.test': lab.certificate('two', '*.two.test')}
     lab.secret('bad', {'tls.crt': trust['one.test'], 'tls.key': b'garbage'})
     hosts = {'one': 'one.test', 'two': '*.two.test', 'bad': 'bad.test'}

@@ -34,7 +34,7 @@ def test_a_costly_regular_expression_is_refused(pattern, limit):
         regex(pattern)
 
 
-def test_a_long_list_of_origins_works(lab: Lab):
+def test_a_long_list_of_cors_origins_works(lab: Lab):
     origins = ','.join(f'https://shop{n}.test,https://*.team{n}.test:*' for n in range(1000))
     lab.ingress('/ a', nginx={'enable-cors': 'true', 'cors-allow-origin': origins})
     good = ['https://shop999.test', 'https://a.b.team999.test:1']

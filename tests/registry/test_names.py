@@ -127,7 +127,7 @@ def test_proxies_of_the_environment_are_used_except_for_this_machine(monkeypatch
     assert proxy_of(Hosts.of({'a': 'https://127.0.0.1:5000'}, []).endpoints('a')[0].url) is None
 
 
-def test_several_challenges_may_stand_in_one_header():
+def test_several_authentication_challenges_may_stand_in_one_header():
     header = 'Basic realm="a, b", Bearer realm="https://auth.io/token",service=s,scope="repository:x:pull,push"'
     assert challenges([header, 'Negotiate']) == [
         Challenge('basic', 'a, b'), Challenge('bearer', 'https://auth.io/token', 's', 'repository:x:pull,push'),

@@ -152,7 +152,7 @@ async def test_a_hostile_layer_is_refused_and_leaves_nothing(any_node, served, n
     assert any_node.records.all() == ()
 
 
-async def test_trees_deeper_than_any_path_are_removed(any_node, served):
+async def test_trees_deeper_than_the_longest_path_are_removed(any_node, served):
     deep = '/'.join(['d' * 100] * 35)
     entries = [directory(deep), link('a', deep), directory(f'a/{deep}'), link('b', f'a/{deep}'), directory(f'b/{deep}')]
     served.content.image('x', '1', [entries])

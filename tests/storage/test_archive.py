@@ -31,7 +31,7 @@ def exported(data, file):  # noqa: F811
 
 
 @pytest.mark.parametrize('free_share_min', [0, 1], ids=['from a copy', 'in place'])
-def test_a_volume_arrives_with_owners_modes_times_links_and_holes(data, tmp_path, monkeypatch, free_share_min):  # noqa: F811
+def test_an_archived_volume_keeps_owners_modes_times_links_and_holes(data, tmp_path, monkeypatch, free_share_min):  # noqa: F811
     monkeypatch.setattr(operations, 'FREE_SHARE_MIN', free_share_min)
     with (data / 'sparse').open('wb') as file:
         file.write(b'data' * 400_000)

@@ -30,7 +30,7 @@ class Need:
     program: bool = False
     """Whether the need can be installed, in which case CI must have it."""
     packages: tuple[str, ...] = ()
-    """The Debian packages that provide it."""
+    """The Debian packages that provide the need."""
 
 
 def which(program: str) -> str | None:

@@ -8,7 +8,7 @@ from typing import Any
 import orjson
 
 SHOWN_CHARS_MAX = 200
-"""Of a failed operation's path in the message."""
+"""Most characters of a failed operation's path in an error message."""
 
 
 class PatchError(ValueError):

@@ -212,7 +212,7 @@ def _hashable(item: Any, merge_key: str) -> Any:
 
 
 def _positions(items: list[Any], merge_key: str) -> dict[Any, int]:
-    """The first index of each identity."""
+    """The first index of each item of a list, by its merge key."""
     return {_hashable(items[i], merge_key): i for i in range(len(items) - 1, -1, -1)}
 
 

@@ -65,7 +65,7 @@ class Writer:
         }
 
     def send(self, method: str, path: str, obj: Obj) -> Obj:
-        """The stored object; offline, the given one."""
+        """Send a write and return the stored object. Offline, it returns the given one."""
         return obj if self.offline else self._session.http.call(method, path, self._params, obj)
 
     def patch(self, path: str, kind: str, patch: Any, unpatched: Obj, **params: str) -> Obj:

@@ -37,7 +37,7 @@ class Formatter:
 
     @property
     def full(self) -> bool:
-        """The byte limit is reached."""
+        """Whether the byte limit is reached."""
         return self._left is not None and self._left <= 0
 
     def text(self, records: bytes) -> bytes:

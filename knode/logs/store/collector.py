@@ -88,7 +88,7 @@ class LogCollector:
                 self._release(folders)
 
     async def current(self) -> Store | None:
-        """The store, after one more chunk of each changed log; None: nothing was ever stored."""
+        """Copy one more chunk of each changed log, and return the store; None if nothing was ever stored."""
         self._alarms.poll()
         if self._changed or self._writing.locked() or (self.store is None and self._exists()):
             await self._copy(self._changed)

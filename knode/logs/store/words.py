@@ -33,7 +33,7 @@ def word_list(text: bytes) -> bytes | None:
 
 
 def word_test(filters: Iterable[LineFilter]) -> Callable[[bytes], bool]:
-    """A test of a word list. If it fails, no line of the block passes all filters."""
+    """Build a test for a block's word list. If the test fails, no line of the block passes all filters."""
     needs = [[phrase.encode().translate(_TABLE, _DELETED).split() for phrase in _phrases(f)] for f in filters]
     return lambda words: all(any(all(word in words for word in phrase) for phrase in choice) for choice in needs)
 

@@ -17,7 +17,7 @@ from knode.network.proxy.work import Work
 
 
 class Carrier:
-    """Implements `knode.network.proxy.remote.Remote`."""
+    """Carries connections over the links to other agents. It implements `knode.network.proxy.remote.Remote`."""
 
     def __init__(self, address: str, table: Owners, work: Work, dialler: Callable[[Peer], Dialler]) -> None:
         """address: the node's address.

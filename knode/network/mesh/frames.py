@@ -33,7 +33,7 @@ class Kind(IntEnum):
     CREDIT = 6
     """Grants more window. The payload is the number of bytes that were delivered."""
     OFFER = 7
-    """Payload: see `knode.network.mesh.offers`."""
+    """Announces a pod's ports. `knode.network.mesh.offers` describes the payload."""
     READY = 8
     """The dialling agent is admitted and has received all offers."""
     LEAVING = 9

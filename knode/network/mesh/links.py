@@ -11,7 +11,7 @@ from knode.network.mesh.inbound import Listener
 
 
 class Links:
-    """With a `run`, it implements `knode.network.proxy.proxier.Machines`."""
+    """Base class for an agent's links. With a `run`, it implements `knode.network.proxy.proxier.Machines`."""
 
     def __init__(self, warn: Callable[[str, str], None]) -> None:
         """warn: emits an event about this node."""

@@ -147,7 +147,7 @@ class Holder:
 
 
 def _port_monitors() -> list[int]:
-    """What `knode.network.netns.listening` needs to know of the present namespace."""
+    """The descriptors with which `knode.network.netns.listening` watches the current network namespace."""
     files = filter(os.path.exists, (f'/proc/thread-self/net/{name}' for name in ('sockstat', 'sockstat6', 'dev')))
     counts = [os.open(file, os.O_RDONLY | os.O_CLOEXEC) for file in files]
     return [*counts, socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, NETLINK_SOCK_DIAG).detach()]

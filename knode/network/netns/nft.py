@@ -277,7 +277,7 @@ def to_socket() -> bytes:
 
 
 def queue(number: int) -> bytes:
-    """Let a process decide (`knode.network.netns.queue`); without one go on.
+    """Let a process decide about the packet (`knode.network.netns.queue`). It passes if no process listens.
 
     The expression of iptables, which more kernels have than nf_tables' own.
     """

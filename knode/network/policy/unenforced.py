@@ -24,7 +24,7 @@ class Unenforced:
         self, client: Client, events: EventRecorder, workers: LocalPods,
         *, policies: Informer, pods: Informer,
     ) -> None:  # fmt: skip
-        """policies: indexed by NAMESPACE_INDEX."""
+        """The informer `policies` must be indexed by NAMESPACE_INDEX."""
         self._client, self._events, self._states = client, events, workers.states
         self._policies, self._pods = policies.store, pods.store
         self._wake = asyncio.Event()

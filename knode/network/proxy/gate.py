@@ -31,7 +31,7 @@ from knode.network.proxy.work import Work
 CONNECT_S = 60.0
 """After this a silent server counts as unreachable. The pod may have given up before."""
 ACCEPTED_S = 10.0
-"""A pod that has not finished its handshake by then has gone."""
+"""A pod that has not finished its handshake within this time counts as gone."""
 HELD_MAX = 16
 """Unanswered attempts of one pod while half of the agent's connections are in use. TCP repeats a dropped one."""
 CLOSED = (MACHINE, *map(IPv4Network, ('0.0.0.0/8', '169.254.0.0/16', '224.0.0.0/3')))

@@ -51,7 +51,7 @@ def _is_bound(server: Address, kind: socket.SocketKind) -> bool:
 
 
 class Carried(Protocol):
-    """A connection or a flow."""
+    """A relayed TCP connection or UDP flow."""
 
     def abort(self) -> None: ...
 

@@ -32,7 +32,7 @@ SETTLE_S = 60.0
 
 @dataclass(frozen=True, slots=True)
 class _Target:
-    """One pod to be read, taken from its worker on the loop."""
+    """A pod to be sampled, copied from its worker on the event loop."""
 
     namespace: str
     name: str

@@ -49,7 +49,7 @@ async def accept(request: web.BaseRequest, protocol: str) -> Duplex:
 
 
 class Carrier(Protocol):
-    """What SPDY's bytes travel on."""
+    """The connection on which SPDY's bytes travel."""
 
     async def receive(self) -> bytes:
         """Receive some bytes; empty at the end of the connection."""
@@ -59,7 +59,7 @@ class Carrier(Protocol):
 
 
 class SpdyConnection:
-    """Frames over a carrier. Pings are answered here."""
+    """SPDY frames over a `Carrier`. It answers pings by itself."""
 
     def __init__(self, carrier: Carrier) -> None:
         self._carrier = carrier

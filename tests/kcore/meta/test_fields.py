@@ -312,7 +312,7 @@ def test_server_side_apply_keeps_kubectls_last_applied_annotation_current():
     assert fields.LAST_APPLIED not in large['metadata']['annotations'], 'it would not fit beside itself'
 
 
-def test_an_object_without_owners_belongs_to_before_first_apply():
+def test_the_fields_of_an_object_without_managers_go_to_the_manager_before_first_apply():
     result = apply(thing({'replicas': 1}), thing({'replicas': 2}), SCHEMA, A, NOW)
     assert result.conflicts[0].owner.name == fields.BEFORE_FIRST_APPLY
 

@@ -55,7 +55,7 @@ async def test_an_answer_that_breaks_off_is_an_error():
         await get(handle)
 
 
-async def test_headers_are_limited_by_their_sum_and_the_body_does_not_count():
+async def test_the_limit_on_headers_applies_to_their_total_and_not_to_the_body():
     def with_headers(count):
         async def handle(_):
             return web.Response(body=bytes(2 << 20), headers={f'X-{n}': 'x' * 10_000 for n in range(count)})

@@ -20,7 +20,7 @@ FACTS = Downward('127.64.0.2', '127.0.0.1', 'n1', {'cpu': '4', 'memory': '8Gi'})
         ('$', '$'), ('$$', '$'), ('$(', '$('), ('$()', '$()'), ('a$(A', 'a$(A'),
     ],
 )  # fmt: skip
-def test_references_expand_as_upstream(text, expected):
+def test_variable_references_expand_as_in_upstream(text, expected):
     assert expand(text, {'A': 'a'}) == expected
 
 

@@ -52,7 +52,7 @@ def test_a_cpu_rate_needs_two_readings_or_a_known_start_time() -> None:
     assert (young.nano_cores, young.window_s) == (NS // 2, 10)
 
 
-def test_the_rate_is_that_between_the_last_two_readings() -> None:
+def test_the_cpu_rate_is_computed_from_the_last_two_readings() -> None:
     meter = Meter()
     uses = [meter.add(reading(at, cpu)) for at, cpu in ((0, 0), (10, 10), (20, 12.5))]
     assert [u.nano_cores for u in uses] == [None, NS, NS // 4]

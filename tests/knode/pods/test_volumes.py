@@ -208,7 +208,7 @@ def token_volume(seconds):
 
 
 @pytest.mark.parametrize(('watched', 'period'), [(True, 600), (False, 60)])
-def test_a_watched_object_is_read_less_often(tmp_path, watched, period):
+def test_a_watched_object_is_polled_less_often(tmp_path, watched, period):
     node = VirtualNode(tmp_path)
     node.host.objects.is_watching = lambda refs: watched
     assert requests_of(node, {'configMap': {'name': 'm'}}, lambda: asyncio.sleep(1210)) == [*range(0, 1210, period)]

@@ -101,7 +101,7 @@ async def test_an_unreadable_log_does_not_hold_up_the_others(node: Node):
     assert 'Is a directory' in node.events['LogStoreFailed']
 
 
-async def test_silent_containers_need_no_database(node: Node):
+async def test_no_database_is_created_while_containers_write_nothing(node: Node):
     node.run('a')
     await node.collector.finish(node.root / 'pods/a')
     assert await node.collector.current() is None

@@ -105,7 +105,7 @@ async def test_the_name_server_has_its_own_socket_beside_the_gate(networks, pod,
     transport.close()
 
 
-async def test_a_pod_is_refused_where_the_other_side_refuses(networks, pod, gate) -> None:
+async def test_a_pods_connection_is_refused_when_the_destination_refuses(networks, pod, gate) -> None:
     a = await pod(networks, A)
     with pytest.raises(OSError, match=REFUSED):
         await a.do('connect', 'it', HOST, 1)
